@@ -1,7 +1,7 @@
 //! An HTTP/1.1 client that keeps its connections, with or without TLS. Start at [`Server::post`].
 //!
-//! The caller's task writes and reads the socket itself. A general client needs more CPU for a request than a server needs to
-//! refuse it, and takes that CPU from servers on the same machine.
+//! The caller's task writes and reads the socket itself. A general client needs more CPU for a request than a server
+//! needs to refuse it, and takes that CPU from servers on the same machine.
 
 use std::error::Error;
 use std::io;

@@ -1,8 +1,8 @@
 //! Generates load on an ingress and prints the result as one line of JSON.
 //!
-//! In a closed loop, `--in-flight N` calls are always in progress. In an open loop, `--rate R` calls per second start at
-//! fixed times, and latencies include the delay of calls that start late (no coordinated omission). With `--pid`, the result
-//! contains the CPU time, peak memory and written bytes of the server. A wrong result counts as an error.
+//! In a closed loop, `--in-flight N` calls are always in progress. In an open loop, `--rate R` calls per second start
+//! at fixed times, and latencies include the delay of calls that start late (no coordinated omission). With `--pid`,
+//! the result contains the CPU time, peak memory and written bytes of the server. A wrong result counts as an error.
 //!
 //! `abide-bench-endpoint` serves the handlers. Start at [`run::run`].
 
@@ -47,7 +47,8 @@ struct Arguments {
     /// Timeout of a call in seconds.
     #[arg(long, default_value_t = 30.0)]
     deadline: f64,
-    /// Open loop: up to this many clients wait at a time and leave at the deadline without an error. Further calls are left out.
+    /// Open loop: up to this many clients wait at a time and leave at the deadline without an error. Further calls are
+    /// left out.
     #[arg(long, requires = "rate")]
     impatient: Option<usize>,
     /// Closed loop: stop after this many calls have succeeded.

@@ -44,12 +44,7 @@ fn usage_of(pid: u32) -> io::Result<Usage> {
 /// The sum of fields 14 and 15, counted from 1. Field 2 is the command name in parentheses, which may contain spaces.
 fn cpu_seconds(stat: &str) -> f64 {
     let after_name = stat.rsplit(") ").next().unwrap_or_default();
-    let ticks: f64 = after_name
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .filter_map(|field| field.parse::<f64>().ok())
-        .sum();
+    let ticks: f64 = after_name.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<f64>().ok()).sum();
     ticks / TICKS_PER_SECOND
 }
 

@@ -36,10 +36,7 @@ pub fn line(label: &str, load: &Load, outcome: &Outcome) -> Value {
     if !load.pids.is_empty() {
         let per_thousand = 1000.0 / (requests.max(1)) as f64;
         let cpu = outcome.after.cpu_seconds - outcome.before.cpu_seconds;
-        let written = outcome
-            .after
-            .written_bytes
-            .saturating_sub(outcome.before.written_bytes);
+        let written = outcome.after.written_bytes.saturating_sub(outcome.before.written_bytes);
         line["cpu_s"] = json!(rounded(cpu));
         line["cpu_s_per_1000"] = json!(rounded(cpu * per_thousand));
         line["written_bytes"] = json!(written);

@@ -60,17 +60,11 @@ impl Response {
 mod tests {
     use super::*;
 
-    const REFUSAL: &[u8] =
-        b"HTTP/1.1 503 Busy\r\nRetry-After: 1\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}";
+    const REFUSAL: &[u8] = b"HTTP/1.1 503 Busy\r\nRetry-After: 1\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}";
 
     #[tokio::test]
     async fn a_response_can_arrive_in_parts_but_must_be_complete() {
-        let expected = Response {
-            status: 503,
-            can_retry: true,
-            closes: true,
-            body: b"{}".to_vec(),
-        };
+        let expected = Response { status: 503, can_retry: true, closes: true, body: b"{}".to_vec() };
         for cut in 0..REFUSAL.len() {
             let (mut first, rest) = REFUSAL.split_at(cut);
             let whole = Response::read(&mut first.chain(rest)).await;

@@ -158,10 +158,7 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
         None => (load.duration, after.await.unwrap_or_default()),
     };
     let before = before.await.unwrap_or_default();
-    let results = shared
-        .results
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let results = shared.results.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(error) = &results.first_error {
         eprintln!("first of {} errors: {error}", results.errors);
     }
@@ -185,9 +182,7 @@ async fn closed_loop(shared: &Arc<Shared>, in_flight: usize) {
         callers.spawn(async move {
             let take = |left: u64| left.checked_sub(1);
             while Instant::now() < shared.stop_at
-                && (shared.left)
-                    .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
-                    .is_ok()
+                && (shared.left).fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
             {
                 if shared.call_and_count(Instant::now()).await == Some(Answer::Refused) {
                     shared.left.fetch_add(1, Ordering::Relaxed);
@@ -273,9 +268,7 @@ impl Shared {
             status => {
                 let (address, expected) = (&server.address, call.expected);
                 let body = String::from_utf8_lossy(&response.body);
-                Err(format!(
-                    "{address}: expected {expected:?}, received {status}: {body:.500}"
-                ))
+                Err(format!("{address}: expected {expected:?}, received {status}: {body:.500}"))
             }
         }
     }

@@ -135,17 +135,12 @@ impl Workload {
             }
         }
         let body = format!("{input}{}", white_space(random, parameters.padding));
-        Call {
-            path,
-            body,
-            expected,
-        }
+        Call { path, body, expected }
     }
 
     /// The name on the command line.
     pub fn name(self) -> String {
-        self.to_possible_value()
-            .map_or_else(String::new, |value| value.get_name().to_owned())
+        self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }
 }
 

@@ -29,7 +29,8 @@ pub(crate) struct Arguments {
     /// Use the defaults for production: do not create a cluster automatically
     #[arg(long)]
     production: bool,
-    /// Set the name of this node, which must be unique and cannot change [default: that of the data in the base directory, or the host name]
+    /// Set the name of this node, which must be unique and cannot change [default: that of the data in the base
+    /// directory, or the host name]
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
     /// Set the name of the cluster to create or join [default: localcluster]
@@ -66,12 +67,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "REPLICATION")]
     default_replication: Option<ReplicationSpec>,
     /// Join the cluster through the node ports of these metadata servers, separated by commas
-    #[arg(
-        long,
-        value_name = "ADDRESSES",
-        value_delimiter = ',',
-        alias = "metadata-store-address"
-    )]
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', alias = "metadata-store-address")]
     metadata_addresses: Option<Vec<String>>,
     /// Set the log filter, in the syntax of RUST_LOG [default: warn,abide=info]
     #[arg(long, value_name = "FILTER")]
@@ -128,8 +124,7 @@ impl Arguments {
             (environment().collect(), None)
         };
         let machine = abide_config::Machine::detect();
-        let (mut config, mut warnings) =
-            Config::load_without_default_name(machine, file, environment)?;
+        let (mut config, mut warnings) = Config::load_without_default_name(machine, file, environment)?;
         warnings.extend(warning);
         self.apply(&mut config);
         if let Some(home) = std::env::home_dir() {
@@ -162,23 +157,12 @@ impl Arguments {
             config.bind_address = self.bind_address;
         }
         if self.advertised_address.is_some() {
-            config
-                .advertised_address
-                .clone_from(&self.advertised_address);
+            config.advertised_address.clone_from(&self.advertised_address);
         }
         set(&mut config.auto_provision, self.auto_provision.as_ref());
-        set(
-            &mut config.default_num_partitions,
-            self.default_num_partitions.as_ref(),
-        );
-        set(
-            &mut config.default_replication,
-            self.default_replication.as_ref(),
-        );
-        set(
-            &mut config.metadata_client.addresses,
-            self.metadata_addresses.as_ref(),
-        );
+        set(&mut config.default_num_partitions, self.default_num_partitions.as_ref());
+        set(&mut config.default_replication, self.default_replication.as_ref());
+        set(&mut config.metadata_client.addresses, self.metadata_addresses.as_ref());
         set(&mut config.log_filter, self.log_filter.as_ref());
         if let Some(format) = self.log_format {
             config.log_format = match format {
@@ -215,10 +199,7 @@ mod tests {
             ("--bind-ip", config.bind_ip.to_string()),
             ("--bind-port", config.bind_port.to_string()),
             ("--auto-provision", config.auto_provision.to_string()),
-            (
-                "--default-num-partitions",
-                config.default_num_partitions.to_string(),
-            ),
+            ("--default-num-partitions", config.default_num_partitions.to_string()),
             ("--log-filter", config.log_filter),
         ] {
             // The description follows on the next lines, until the next option.
@@ -227,10 +208,7 @@ mod tests {
                 text.starts_with(&format!("{option} ")).then_some(text)
             });
             let text = text.unwrap_or_default();
-            assert!(
-                text.contains(&format!("[default: {default}]")),
-                "{option}: {text}"
-            );
+            assert!(text.contains(&format!("[default: {default}]")), "{option}: {text}");
         }
     }
 
@@ -238,11 +216,7 @@ mod tests {
     fn options_override_the_file() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("node.toml");
-        std::fs::write(
-            &file,
-            "node-name = \"a\"\ncluster-name = \"c\"\nbind-port = 7001\n",
-        )
-        .unwrap();
+        std::fs::write(&file, "node-name = \"a\"\ncluster-name = \"c\"\nbind-port = 7001\n").unwrap();
         let file = file.to_str().unwrap();
         let arguments = Arguments::parse_from([
             "abide-server",
@@ -255,10 +229,7 @@ mod tests {
             "--shutdown-timeout=10s",
         ]);
         let (config, _) = arguments.config().unwrap();
-        assert_eq!(
-            (config.node_name.as_str(), config.cluster_name.as_str()),
-            ("b", "c")
-        );
+        assert_eq!((config.node_name.as_str(), config.cluster_name.as_str()), ("b", "c"));
         assert_eq!((config.bind_port, config.auto_provision), (7001, false));
         assert_eq!(config.roles, [Role::Worker, Role::LogServer]);
         assert_eq!(config.shutdown_timeout, Duration::from_secs(10));
@@ -271,11 +242,7 @@ mod tests {
         std::fs::create_dir(&former).unwrap();
         std::fs::write(former.join("node.json"), "{}").unwrap();
         let name_with = |options: &[&str]| {
-            let command = [
-                "abide-server",
-                "--base-dir",
-                volume.path().to_str().unwrap(),
-            ];
+            let command = ["abide-server", "--base-dir", volume.path().to_str().unwrap()];
             let arguments = Arguments::parse_from([&command, options].concat());
             arguments.config().unwrap().0.node_name
         };

@@ -31,8 +31,8 @@ const RAFT: &str = "openraft";
 
 /// What follows ESC in the styles of the log. None of them hides or moves text.
 const STYLES: [&str; 15] = [
-    "[0m", "[1m", "[2m", "[3m", "[2;3m", "[31m", "[32m", "[33m", "[34m", "[35m", "[1;31m",
-    "[1;32m", "[1;33m", "[1;34m", "[1;35m",
+    "[0m", "[1m", "[2m", "[3m", "[2;3m", "[31m", "[32m", "[33m", "[34m", "[35m", "[1;31m", "[1;32m", "[1;33m",
+    "[1;34m", "[1;35m",
 ];
 
 /// Starts logging. The result changes the filter at runtime.
@@ -47,26 +47,14 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
     let colours = !config.log_disable_ansi_codes
         && io::stdout().is_terminal()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let stderr = move || Escaping {
-        stream: io::stderr(),
-        colours,
-    };
-    let stdout = move || Escaping {
-        stream: io::stdout(),
-        colours,
-    };
+    let stderr = move || Escaping { stream: io::stderr(), colours };
+    let stdout = move || Escaping { stream: io::stdout(), colours };
     let writer = stderr.with_max_level(Level::WARN).or_else(stdout);
     let time = LogTime::of_environment();
-    let layer = tracing_subscriber::fmt::layer::<Registry>()
-        .with_timer(time.clone())
-        .with_writer(writer)
-        .with_ansi(colours);
+    let layer =
+        tracing_subscriber::fmt::layer::<Registry>().with_timer(time.clone()).with_writer(writer).with_ansi(colours);
     let layer = match config.log_format {
-        LogFormat::Pretty => layer
-            .pretty()
-            .with_file(false)
-            .with_line_number(false)
-            .boxed(),
+        LogFormat::Pretty => layer.pretty().with_file(false).with_line_number(false).boxed(),
         LogFormat::Compact => layer.compact().boxed(),
         LogFormat::Json => {
             let inner = format().with_timer(time).json().flatten_event(true);
@@ -76,10 +64,7 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
     };
     // Not a filter of the layer: that would drop the next message of a thread after a library, such
     // as rdkafka, has asked whether a disabled level is enabled.
-    let started = tracing_subscriber::registry()
-        .with(layer)
-        .with(filter)
-        .try_init();
+    let started = tracing_subscriber::registry().with(layer).with(filter).try_init();
     started.map_err(|error| format!("cannot start logging: {error}"))?;
     let apply = move |text: &str| {
         let filter = self::filter(text)?;
@@ -96,9 +81,7 @@ pub(crate) fn override_filter(config: &mut Config) {
 }
 
 fn filter_of_environment() -> Option<String> {
-    std::env::var(FILTER_VARIABLE)
-        .ok()
-        .filter(|filter| !filter.is_empty())
+    std::env::var(FILTER_VARIABLE).ok().filter(|filter| !filter.is_empty())
 }
 
 /// Writes the time of a message in the zone that the variable `TZ` names, or else in UTC.
@@ -107,9 +90,7 @@ struct LogTime(Option<TimeZone>);
 
 impl LogTime {
     fn of_environment() -> Self {
-        let zone = std::env::var("TZ")
-            .ok()
-            .and_then(|name| abide_input::time::zone(name.trim_start_matches(':')));
+        let zone = std::env::var("TZ").ok().and_then(|name| abide_input::time::zone(name.trim_start_matches(':')));
         Self(zone)
     }
 }
@@ -117,12 +98,7 @@ impl LogTime {
 impl FormatTime for LogTime {
     fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
         let now = Timestamp::now();
-        match self
-            .0
-            .as_ref()
-            .map(|zone| zone.to_offset(now))
-            .filter(|offset| !offset.is_zero())
-        {
+        match self.0.as_ref().map(|zone| zone.to_offset(now)).filter(|offset| !offset.is_zero()) {
             Some(offset) => write!(writer, "{:.6}", now.display_with_offset(offset)),
             None => write!(writer, "{now:.6}"),
         }
@@ -210,10 +186,7 @@ impl<F> WithNode<F> {
     fn new(config: &Config, inner: F) -> Self {
         let text = |text: &str| serde_json::Value::from(text).to_string();
         let (cluster, node) = (text(&config.cluster_name), text(&config.node_name));
-        Self {
-            inner,
-            head: format!("{{\"cluster_name\":{cluster},\"node_name\":{node},"),
-        }
+        Self { inner, head: format!("{{\"cluster_name\":{cluster},\"node_name\":{node},") }
     }
 }
 
@@ -223,15 +196,9 @@ where
     N: for<'a> FormatFields<'a> + 'static,
     F: FormatEvent<S, N>,
 {
-    fn format_event(
-        &self,
-        context: &FmtContext<'_, S, N>,
-        mut writer: Writer<'_>,
-        event: &Event<'_>,
-    ) -> fmt::Result {
+    fn format_event(&self, context: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let mut line = String::new();
-        self.inner
-            .format_event(context, Writer::new(&mut line), event)?;
+        self.inner.format_event(context, Writer::new(&mut line), event)?;
         let rest = line.strip_prefix('{').ok_or(fmt::Error)?;
         writer.write_str(&self.head)?;
         writer.write_str(rest)
@@ -256,10 +223,7 @@ mod tests {
     fn invalid_filters_are_rejected() {
         for wrong in ["", "  ", "abide=loud", "a=b=c"] {
             let error = filter(wrong).unwrap_err();
-            assert!(
-                error.starts_with(&format!("invalid log filter '{wrong}'")),
-                "{error}"
-            );
+            assert!(error.starts_with(&format!("invalid log filter '{wrong}'")), "{error}");
         }
     }
 
@@ -273,9 +237,7 @@ mod tests {
             let file = tempfile::NamedTempFile::new().unwrap();
             let stream = file.reopen().unwrap();
             let writer = std::sync::Mutex::new(Escaping { stream, colours });
-            let log = tracing_subscriber::fmt()
-                .with_writer(writer)
-                .with_ansi(colours);
+            let log = tracing_subscriber::fmt().with_writer(writer).with_ansi(colours);
             tracing::subscriber::with_default(log.pretty().finish(), || {
                 let _span = tracing::info_span!("attempt", number = 1).entered();
                 tracing::warn!(%key, "failed");
@@ -291,17 +253,7 @@ mod tests {
 
     #[test]
     fn raft_messages_are_hidden_by_default() {
-        assert!(
-            filter("info")
-                .unwrap()
-                .to_string()
-                .contains("openraft=error")
-        );
-        assert!(
-            !filter("openraft=debug")
-                .unwrap()
-                .to_string()
-                .contains("openraft=error")
-        );
+        assert!(filter("info").unwrap().to_string().contains("openraft=error"));
+        assert!(!filter("openraft=debug").unwrap().to_string().contains("openraft=error"));
     }
 }

@@ -46,9 +46,7 @@ fn main() -> ExitCode {
     let log_filter = match logging::start(&config) {
         Ok(log_filter) => log_filter,
         Err(error) => {
-            warnings
-                .iter()
-                .for_each(|warning| eprintln!("warning: {warning}"));
+            warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
             complain(&*error);
             return ExitCode::from(MISUSED);
         }
@@ -61,9 +59,7 @@ fn main() -> ExitCode {
     logging::override_filter(&mut config);
     let load = move || {
         let (mut config, warnings) = arguments.config().map_err(|error| error_chain(&*error))?;
-        warnings
-            .iter()
-            .for_each(|warning| tracing::warn!("{warning}"));
+        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         logging::override_filter(&mut config);
         Ok(config)
     };
@@ -88,12 +84,7 @@ fn run(config: Config, load: LoadConfig, log_filter: LogFilter) -> Result<(), Bo
         .worker_threads(abide_node::sizing(&config).worker_threads)
         .enable_all()
         .build()?;
-    let reason = runtime.block_on(abide_node::Node::run(
-        config,
-        load,
-        log_filter,
-        abide_version::COMMIT,
-    ));
+    let reason = runtime.block_on(abide_node::Node::run(config, load, log_filter, abide_version::COMMIT));
     // Do not wait for blocked threads. The node has already finished its work.
     runtime.shutdown_background();
     if let Err(error @ NodeError::Outdated(_)) = &reason {

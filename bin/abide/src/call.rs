@@ -1,6 +1,7 @@
 //! `abide call`: calls a handler through the ingress.
 //!
-//! Start at [`run`]. [`progress`] says why a call takes long, and [`mistakes`] why the ingress does not know its target.
+//! Start at [`run`]. [`progress`] says why a call takes long, and [`mistakes`] why the ingress does not know its
+//! target.
 
 mod mistakes;
 mod progress;
@@ -53,11 +54,7 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
         let output = json!({ "invocation_id": id, "result": result });
         return Ok(format!("{output}\n"));
     }
-    let end = if text.is_empty() || text.ends_with('\n') {
-        ""
-    } else {
-        "\n"
-    };
+    let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
     Ok(format!("{text}{end}"))
 }
 
@@ -84,8 +81,7 @@ async fn wait_for_result(
     match send(keyed, Identity::IdempotencyKey(key)).await {
         // Nothing has started. The run of a workflow needs no further key.
         Err(Failure::Rejected(rejection))
-            if !rejection.from_handler
-                && rejection.message.contains("idempotency key with workflow") =>
+            if !rejection.from_handler && rejection.message.contains("idempotency key with workflow") =>
         {
             send(request()?, Identity::Workflow).await
         }
@@ -103,25 +99,18 @@ pub(crate) fn parts(target: &str) -> Result<Vec<&str>, Failure> {
         [Some(service), key, Some(handler)]
     });
     match parts {
-        Some(parts @ [Some(service), _, Some(handler)])
-            if !service.is_empty() && !handler.is_empty() =>
-        {
+        Some(parts @ [Some(service), _, Some(handler)]) if !service.is_empty() && !handler.is_empty() => {
             Ok(parts.into_iter().flatten().collect())
         }
         _ => Err(Failure::Usage {
             message: format!("invalid handler '{target}'"),
-            hint: "use Service/handler or Service/key/handler; `abide services` lists them"
-                .to_owned(),
+            hint: "use Service/handler or Service/key/handler; `abide services` lists them".to_owned(),
         }),
     }
 }
 
 /// Adds the headers and the input.
-fn with_content(
-    mut request: RequestBuilder,
-    call: &Call,
-    input: Option<String>,
-) -> Result<RequestBuilder, Failure> {
+fn with_content(mut request: RequestBuilder, call: &Call, input: Option<String>) -> Result<RequestBuilder, Failure> {
     if let Some(key) = &call.idempotency_key {
         request = request.header(IDEMPOTENCY_KEY, key);
     }
@@ -138,9 +127,7 @@ fn with_content(
         return Ok(request.body(input));
     }
     check_json(&input, "input")?;
-    Ok(request
-        .header("content-type", "application/json")
-        .body(input))
+    Ok(request.header("content-type", "application/json").body(input))
 }
 
 /// The parts of a header such as `x-tenant: a`.
@@ -168,20 +155,11 @@ pub(crate) fn check_json(text: &str, what: &str) -> Result<(), Failure> {
         return Ok(());
     };
     // The column counts bytes from 1, and is that of the first wrong one.
-    let start: usize = text
-        .split_inclusive('\n')
-        .take(error.line().saturating_sub(1))
-        .map(str::len)
-        .sum();
-    let (before, rest) =
-        text.split_at(text.floor_char_boundary(start + error.column().saturating_sub(1)));
+    let start: usize = text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
+    let (before, rest) = text.split_at(text.floor_char_boundary(start + error.column().saturating_sub(1)));
     let hint = match rest.chars().next() {
-        Some('}' | ']') if before.trim_end().ends_with(',') => {
-            "remove the comma after the last item"
-        }
-        Some('/' | '#')
-            if rest.starts_with("//") || rest.starts_with("/*") || rest.starts_with("# ") =>
-        {
+        Some('}' | ']') if before.trim_end().ends_with(',') => "remove the comma after the last item",
+        Some('/' | '#') if rest.starts_with("//") || rest.starts_with("/*") || rest.starts_with("# ") => {
             "remove the comment; JSON has none"
         }
         Some('\'' | '“' | '”' | '‘' | '„') => {
@@ -190,15 +168,10 @@ pub(crate) fn check_json(text: &str, what: &str) -> Result<(), Failure> {
         Some(space) if space.is_whitespace() && !space.is_ascii() => {
             "replace the no-break space at that place with a normal one"
         }
-        _ if error.is_eof() && text.trim_start().starts_with(['{', '[']) => {
-            "close each bracket and quotation mark"
-        }
+        _ if error.is_eof() && text.trim_start().starts_with(['{', '[']) => "close each bracket and quotation mark",
         _ => r#"quote JSON for the shell; a text also needs double quotes, as in '"Ada"'"#,
     };
-    Err(Failure::Usage {
-        message: format!("invalid JSON in the {what}: {error}"),
-        hint: hint.to_owned(),
-    })
+    Err(Failure::Usage { message: format!("invalid JSON in the {what}: {error}"), hint: hint.to_owned() })
 }
 
 #[cfg(test)]

@@ -65,7 +65,8 @@ pub(crate) const AUTHORITY_VARIABLE: &str = "ABIDE_CACERT";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = GLOBAL)]
 pub(crate) struct Target {
-    /// Connect to the admin API at this URL, or at the first of several that responds. A cluster of `cluster.sh` or `abide dev` replaces the default
+    /// Connect to the admin API at this URL, or at the first of several that responds. A cluster of `cluster.sh` or
+    /// `abide dev` replaces the default
     #[arg(
         long,
         value_name = "URL",
@@ -108,23 +109,17 @@ pub(crate) struct Target {
 impl Target {
     /// The nodes of a cluster on this machine.
     pub(crate) fn of(cluster: &LocalCluster) -> Self {
-        let list =
-            |url: fn(&LocalNode) -> &str| Vec::from_iter(cluster.nodes.iter().map(url)).join(",");
+        let list = |url: fn(&LocalNode) -> &str| Vec::from_iter(cluster.nodes.iter().map(url)).join(",");
         Self {
             admin: list(|node| &node.admin),
             ingress: list(|node| &node.ingress),
-            token: cluster
-                .token_file
-                .as_ref()
-                .and_then(|file| std::fs::read_to_string(file).ok()),
-            cacert: cluster
-                .certificates
-                .as_ref()
-                .map(|folder| folder.join("ca.pem")),
+            token: cluster.token_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()),
+            cacert: cluster.certificates.as_ref().map(|folder| folder.join("ca.pem")),
         }
     }
 
-    /// Fills in what the user has not set from a cluster on this machine. An explicit URL decides which cluster that is, if any.
+    /// Fills in what the user has not set from a cluster on this machine. An explicit URL decides which cluster that
+    /// is, if any.
     pub(crate) fn use_local_cluster(&mut self, is_default: impl Fn(&str) -> bool) {
         let cluster = match (is_default("admin"), is_default("ingress")) {
             (true, true) => abide_local_cluster::find(9070),
@@ -290,10 +285,7 @@ mod tests {
         for command in commands {
             let alone = format!("`{command}`");
             let with_arguments = format!("`{command} ");
-            assert!(
-                PAGE.contains(&alone) || PAGE.contains(&with_arguments),
-                "docs/abide.md does not have {command}"
-            );
+            assert!(PAGE.contains(&alone) || PAGE.contains(&with_arguments), "docs/abide.md does not have {command}");
         }
     }
 
@@ -312,12 +304,7 @@ mod tests {
     #[test]
     fn completions_contain_commands_and_options() {
         let mut script = Vec::new();
-        clap_complete::generate(
-            clap_complete::Shell::Bash,
-            &mut command(),
-            "abide",
-            &mut script,
-        );
+        clap_complete::generate(clap_complete::Shell::Bash, &mut command(), "abide", &mut script);
         let script = String::from_utf8(script).unwrap();
         for word in ["invocations", "restart", "--idempotency-key"] {
             assert!(script.contains(word), "{word}");

@@ -3,18 +3,13 @@
 use crate::cli::{self, Cli, Command};
 use crate::failure::Failure;
 use crate::server::Server;
-use crate::{
-    call, deployments, incidents, init, invocations, limits, schedules, services, sql, state,
-    streams,
-};
+use crate::{call, deployments, incidents, init, invocations, limits, schedules, services, sql, state, streams};
 
 /// Runs a command that ends by itself. Returns the text for stdout.
 pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure> {
     match &cli.command {
         // They print while they run.
-        Command::Dev(_) | Command::Test(_) | Command::Run(_) | Command::Mcp { .. } => {
-            Ok(String::new())
-        }
+        Command::Dev(_) | Command::Test(_) | Command::Run(_) | Command::Mcp { .. } => Ok(String::new()),
         Command::Completions { shell } => Ok(completions(*shell)),
         Command::Init(options) => init::run(options, cli.json),
         Command::Services(options) => services::run(server, options, cli.json).await,

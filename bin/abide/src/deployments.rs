@@ -23,11 +23,7 @@ use crate::server::{Server, parameters, route};
 const HELD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs `abide deployments`.
-pub(crate) async fn run(
-    server: &Server,
-    options: &Deployments,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn run(server: &Server, options: &Deployments, cli: &Cli) -> Result<String, Failure> {
     let traffic = Shares::load(server).await?;
     match options.command.as_ref().unwrap_or(&Command::List) {
         Command::List => return Ok(traffic.show(cli.json)),
@@ -39,16 +35,9 @@ pub(crate) async fn run(
             return remove(server, traffic.find(deployment)?, *force, cli).await;
         }
         Command::Promote { deployment } => {
-            change(
-                server,
-                &traffic.find(deployment)?.id,
-                json!({"percent": 100}),
-            )
-            .await?
+            change(server, &traffic.find(deployment)?.id, json!({"percent": 100})).await?
         }
-        Command::Ramp(options) => {
-            ramp(server, &traffic.find(&options.deployment)?.id, options, cli).await?
-        }
+        Command::Ramp(options) => ramp(server, &traffic.find(&options.deployment)?.id, options, cli).await?,
         Command::Rollback { deployment } => {
             let id = &traffic.to_roll_back(deployment.as_deref())?.id;
             change(server, id, json!({"percent": 0})).await?;
@@ -61,7 +50,8 @@ pub(crate) async fn run(
     Ok(Shares::load(server).await?.show(cli.json))
 }
 
-/// The id for the id or the URL of a deployment. An id is not looked up, because invocations can outlive their deployment.
+/// The id for the id or the URL of a deployment. An id is not looked up, because invocations can outlive their
+/// deployment.
 pub(crate) async fn id_of(server: &Server, name: &str) -> Result<String, Failure> {
     if name.trim().parse::<DeploymentId>().is_ok() {
         return Ok(name.trim().to_owned());
@@ -82,10 +72,7 @@ pub(crate) async fn chosen(server: &Server, name: Option<&str>) -> Result<Option
 
 async fn change(server: &Server, id: &str, body: Value) -> Result<(), Failure> {
     let path = route(&["api", "v1", "deployments", id, "traffic"]);
-    server
-        .admin(Method::PUT, &path, Some(&body))
-        .await
-        .map(drop)
+    server.admin(Method::PUT, &path, Some(&body)).await.map(drop)
 }
 
 async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<(), Failure> {
@@ -94,10 +81,7 @@ async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<()
         body["min_invocations"] = options.min_invocations.into();
     }
     change(server, id, body).await.map_err(|failure| {
-        failure.advise(
-            409,
-            "run `abide deployments` to see the address and the state of each deployment",
-        )
+        failure.advise(409, "run `abide deployments` to see the address and the state of each deployment")
     })?;
     if !options.wait {
         return Ok(());
@@ -110,23 +94,18 @@ async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<()
             if share.state == TrafficState::Current {
                 break;
             }
-            let reason = traffic
-                .reason_of(id)
-                .unwrap_or("another release has ended it");
+            let reason = traffic.reason_of(id).unwrap_or("another release has ended it");
             let successors = traffic.successors_of(id);
             let remaining = after_rollback(server, id, &successors, &cli.target).await;
             return Err(Failure::Negative {
                 message: format!("the ramp has rolled back: {reason}"),
-                hint: Some(format!(
-                    "run `abide invocations list --on {id}` to see what ran there; {remaining}"
-                )),
+                hint: Some(format!("run `abide invocations list --on {id}` to see what ran there; {remaining}")),
             });
         };
         let is_news = ramp.held != held && held_at.is_none_or(|at| HELD_INTERVAL <= at.elapsed());
         if ramp.percent != percent || is_news {
             note!("{}", traffic::progress(ramp));
-            (percent, held, held_at) =
-                (ramp.percent, ramp.held.clone(), is_news.then(Instant::now));
+            (percent, held, held_at) = (ramp.percent, ramp.held.clone(), is_news.then(Instant::now));
         }
         if ramp.next_at.is_none() {
             break;
@@ -136,17 +115,9 @@ async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<()
     Ok(())
 }
 
-async fn remove(
-    server: &Server,
-    share: &DeploymentTraffic,
-    force: bool,
-    cli: &Cli,
-) -> Result<String, Failure> {
+async fn remove(server: &Server, share: &DeploymentTraffic, force: bool, cli: &Cli) -> Result<String, Failure> {
     let id = &share.id;
-    let plan = format!(
-        "{} ({id}) will be removed, even if invocations need it",
-        share.address
-    );
+    let plan = format!("{} ({id}) will be removed, even if invocations need it", share.address);
     if force {
         confirm(&[plan], cli.yes)?;
     }

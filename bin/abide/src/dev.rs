@@ -1,8 +1,8 @@
 //! `abide dev`: runs a server on this machine for the development of services.
 //!
-//! Start at [`run`]. [`plan`] chooses the services, [`command`] keeps them running, and [`service`] registers them when they
-//! change. [`calls`], [`deadlocks`], [`open_steps`] and [`replays`] find out what their handlers do. All of them report
-//! [`event`]s, which one loop prints.
+//! Start at [`run`]. [`plan`] chooses the services, [`command`] keeps them running, and [`service`] registers them when
+//! they change. [`calls`], [`deadlocks`], [`open_steps`] and [`replays`] find out what their handlers do. All of them
+//! report [`event`]s, which one loop prints.
 
 pub(crate) mod calls;
 mod command;
@@ -42,10 +42,7 @@ pub(crate) const MAX_EVENTS: usize = 100;
 
 /// Runs until the user or the server ends it, or a command of the user fails to start.
 pub(crate) async fn run(options: &Dev, json: bool) -> Result<(), Failure> {
-    let Plan {
-        services,
-        mut commands,
-    } = Plan::of(options).await?;
+    let Plan { services, mut commands } = Plan::of(options).await?;
     let mut signals = Signals::new(&ENDING)?;
     let mut cluster = Cluster::start(&layout(options))?;
     let (events, happened) = mpsc::channel(MAX_EVENTS);
@@ -63,14 +60,8 @@ pub(crate) async fn run(options: &Dev, json: bool) -> Result<(), Failure> {
 }
 
 /// Keeps the commands running.
-async fn first_failure(
-    commands: &mut [UserCommand],
-    events: Sender<Event>,
-    returned: &Arc<Notify>,
-) -> Failure {
-    let running = commands
-        .iter_mut()
-        .map(|it| it.keep_running(events.clone(), Arc::clone(returned)));
+async fn first_failure(commands: &mut [UserCommand], events: Sender<Event>, returned: &Arc<Notify>) -> Failure {
+    let running = commands.iter_mut().map(|it| it.keep_running(events.clone(), Arc::clone(returned)));
     match running.collect::<FuturesUnordered<_>>().next().await {
         Some(Err(failure)) => failure,
         None => pending().await,
@@ -111,11 +102,7 @@ async fn serve(
         watchers.spawn(replays::check(server.clone(), to_replay, events.clone()));
     }
     let (succeeded, to_examine) = mpsc::channel(MAX_EVENTS);
-    watchers.spawn(open_steps::check(
-        server.clone(),
-        to_examine,
-        events.clone(),
-    ));
+    watchers.spawn(open_steps::check(server.clone(), to_examine, events.clone()));
     watchers.spawn(retries::hurry(server.clone(), Arc::clone(returned)));
     watchers.spawn(deadlocks::watch(server.clone(), events.clone()));
     watchers.spawn(calls::watch(server, events));
@@ -130,12 +117,7 @@ async fn serve(
         // Under load, a sample of the calls is enough.
         match event {
             Event::Registered { .. } | Event::ServiceUp { .. } => returned.notify_one(),
-            Event::Call(call)
-                if matches!(
-                    call.change,
-                    Change::Succeeded { .. } | Change::Failed { .. }
-                ) =>
-            {
+            Event::Call(call) if matches!(call.change, Change::Succeeded { .. } | Change::Failed { .. }) => {
                 let _ = succeeded.try_send(call.id.clone());
                 let _ = completed.try_send(call);
             }
@@ -162,11 +144,7 @@ fn local_cluster(options: &Dev) -> LocalCluster {
     let node = |index: u16| {
         let ports = [options.ingress_port, options.admin_port, options.node_port];
         let [ingress, admin, node] = ports.map(|first| options.url(first.saturating_add(index)));
-        LocalNode {
-            ingress,
-            admin,
-            node,
-        }
+        LocalNode { ingress, admin, node }
     };
     LocalCluster {
         folder: std::env::current_dir().unwrap_or_default(),

@@ -15,11 +15,7 @@ pub(crate) enum Failure {
     #[error("{message}")]
     Usage { message: String, hint: String },
     #[error("cannot connect to the {api} at {url}: {cause}")]
-    Unreachable {
-        api: Api,
-        url: String,
-        cause: String,
-    },
+    Unreachable { api: Api, url: String, cause: String },
     #[error("{0}")]
     Rejected(Box<Rejection>),
     #[error("invalid response from {url}: {detail}")]
@@ -30,18 +26,10 @@ pub(crate) enum Failure {
     NotFound { what: String, hint: String },
     /// Each failure was reported when it happened. `done` is the output for the others.
     #[error("{failed} of {total} {what} did not change")]
-    Partial {
-        done: String,
-        what: &'static str,
-        failed: usize,
-        total: usize,
-    },
+    Partial { done: String, what: &'static str, failed: usize, total: usize },
     /// The command has worked, and its answer is no.
     #[error("{message}")]
-    Negative {
-        message: String,
-        hint: Option<String>,
-    },
+    Negative { message: String, hint: Option<String> },
     #[error("a handler has changed the state of {object} at the same time")]
     Conflict { object: String },
     #[error("aborted: not confirmed")]
@@ -140,8 +128,7 @@ impl Failure {
             Self::Rejected(rejection) => match (&rejection.hint, rejection.status) {
                 (Some(hint), _) => hint.clone(),
                 (None, 429 | 503) if !rejection.from_handler => {
-                    "try again in a moment; `abidectl status` shows the problems of the cluster"
-                        .to_owned()
+                    "try again in a moment; `abidectl status` shows the problems of the cluster".to_owned()
                 }
                 (None, 401) if !rejection.from_handler => {
                     format!("set `--token` or {TOKEN_VARIABLE} to a valid access token")
@@ -149,14 +136,9 @@ impl Failure {
                 _ => return None,
             },
             Self::Negative { hint, .. } => return hint.clone(),
-            Self::Conflict { .. } => {
-                "run `abide state get` to see the current state, then try again".to_owned()
-            }
+            Self::Conflict { .. } => "run `abide state get` to see the current state, then try again".to_owned(),
             Self::NotConfirmed => "use `--yes` to skip the confirmation".to_owned(),
-            Self::NoServer => {
-                "set ABIDE_BIN to the folder that contains it, or add the folder to the PATH"
-                    .to_owned()
-            }
+            Self::NoServer => "set ABIDE_BIN to the folder that contains it, or add the folder to the PATH".to_owned(),
             Self::Incomplete { .. } => "add a `limit` or a condition to the query".to_owned(),
             Self::Response { .. }
             | Self::Partial { .. }

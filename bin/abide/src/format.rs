@@ -20,8 +20,7 @@ pub(crate) fn ahead(at: Timestamp) -> String {
 
 /// One line for each field that has a value.
 pub(crate) fn field_lines(fields: &[(&str, Option<String>)]) -> String {
-    let line = |(name, value): &(&str, Option<String>)| {
-        Some(format!("{:<17}{}\n", format!("{name}:"), value.as_ref()?))
-    };
+    let line =
+        |(name, value): &(&str, Option<String>)| Some(format!("{:<17}{}\n", format!("{name}:"), value.as_ref()?));
     fields.iter().filter_map(line).collect()
 }

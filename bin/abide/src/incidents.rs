@@ -1,4 +1,5 @@
-//! `abide incidents`: stuck, stranded and failed invocations by handler and cause, with the command that repairs each group.
+//! `abide incidents`: stuck, stranded and failed invocations by handler and cause, with the command that repairs each
+//! group.
 
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
 use abide_input::text::shell_word;
@@ -19,8 +20,7 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     let service = options.service.as_deref();
     let path = format!("/api/v1/incidents{}", parameters(&[("service", service)]));
     let found = server.get(&path).await;
-    let WithJson::<Incidents> { json, body } =
-        found.map_err(|failure| failure.advise(404, "upgrade the server"))?;
+    let WithJson::<Incidents> { json, body } = found.map_err(|failure| failure.advise(404, "upgrade the server"))?;
     let mut incidents = body.incidents;
     if !body.complete {
         note!(
@@ -54,13 +54,9 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     Ok(blocks.collect::<Vec<_>>().join("\n"))
 }
 
-/// Says how many invocations remain on the deployment `id` after its rollback, and how to move them to one of `successors`.
-pub(crate) async fn after_rollback(
-    server: &Server,
-    id: &str,
-    successors: &[&str],
-    target: &Target,
-) -> String {
+/// Says how many invocations remain on the deployment `id` after its rollback, and how to move them to one of
+/// `successors`.
+pub(crate) async fn after_rollback(server: &Server, id: &str, successors: &[&str], target: &Target) -> String {
     // The rollback has succeeded, so a failed count must not fail the command.
     let found = server.get::<Incidents>("/api/v1/incidents").await;
     let found = found.unwrap_or_default();
@@ -72,16 +68,14 @@ pub(crate) async fn after_rollback(
         (0, true) => return "no unfinished invocation remains on it".to_owned(),
         (0, false) => "its unfinished invocations are not counted yet".to_owned(),
         (_, true) => format!("it still has {}", count(number, "unfinished invocation")),
-        (_, false) => format!(
-            "it still has at least {}",
-            count(number, "unfinished invocation")
-        ),
+        (_, false) => format!("it still has at least {}", count(number, "unfinished invocation")),
     };
     let target = target_options(target);
     // An invocation that the release has paused would otherwise stay paused on the successor.
-    let has_paused = found.incidents.iter().any(|it| {
-        0 < it.paused && it.cause.is_some() && it.deployments.iter().any(|on| on.id == id)
-    });
+    let has_paused = found
+        .incidents
+        .iter()
+        .any(|it| 0 < it.paused && it.cause.is_some() && it.deployments.iter().any(|on| on.id == id));
     let resume = if has_paused { " --resume" } else { "" };
     let command = |to: &&str| format!("\n  {}{resume}{target}", rescue_command(id, to));
     let moves = successors.iter().map(command);
@@ -92,10 +86,7 @@ pub(crate) async fn after_rollback(
 pub(crate) fn target_options(target: &Target) -> String {
     let authority = target.cacert.as_ref().map(|it| it.display().to_string());
     let mut options = String::new();
-    for (option, value) in [
-        ("--admin", Some(&target.admin)),
-        ("--cacert", authority.as_ref()),
-    ] {
+    for (option, value) in [("--admin", Some(&target.admin)), ("--cacert", authority.as_ref())] {
         let is_given = std::env::args_os().any(|it| it.to_string_lossy().starts_with(option));
         if let Some(value) = value.filter(|_| is_given) {
             options += &format!(" {option} {}", shell_word(value));
@@ -113,20 +104,13 @@ fn headline(incident: &Incident) -> String {
         (of_kind(Kind::Failed), "failed"),
     ];
     let counts = counts.iter().filter(|(number, _)| 0 < *number);
-    let counts: Vec<_> = counts
-        .map(|(number, word)| format!("{number} {word}"))
-        .collect();
+    let counts: Vec<_> = counts.map(|(number, word)| format!("{number} {word}")).collect();
     let releases = incident.deployments.iter().map(|it| match &it.address {
         Some(address) => format!("revision {} at {address}", or_dash(it.revision)),
         None => format!("the removed deployment {}", it.id),
     });
-    let mut line = format!(
-        "{}/{}: {}; oldest: {}",
-        incident.service,
-        incident.handler,
-        counts.join(", "),
-        ago(incident.since.0)
-    );
+    let mut line =
+        format!("{}/{}: {}; oldest: {}", incident.service, incident.handler, counts.join(", "), ago(incident.since.0));
     if !incident.deployments.is_empty() {
         line += &format!("; {}", releases.collect::<Vec<_>>().join(", "));
     }
@@ -136,9 +120,7 @@ fn headline(incident: &Incident) -> String {
 fn cause(incident: &Incident) -> &str {
     match (&incident.cause, &incident.id) {
         (Some(cause), _) => cause,
-        _ if incident.kind == Kind::Stranded => {
-            "their deployment was rolled back, and they will continue on its code"
-        }
+        _ if incident.kind == Kind::Stranded => "their deployment was rolled back, and they will continue on its code",
         (None, Some(_)) => "paused by an operator",
         (None, None) => "further causes",
     }
@@ -174,15 +156,9 @@ fn command(incident: &Incident) -> String {
         return rescue_command(&from.id, to);
     }
     let Some(id) = &incident.id else {
-        let status = if incident.kind == Kind::Failed {
-            "failed"
-        } else {
-            "unfinished"
-        };
+        let status = if incident.kind == Kind::Failed { "failed" } else { "unfinished" };
         let [service, handler] = [&incident.service, &incident.handler].map(|it| shell_word(it));
-        return format!(
-            "abide invocations list --service {service} --handler {handler} --status {status}"
-        );
+        return format!("abide invocations list --service {service} --handler {handler} --status {status}");
     };
     let action = incident.action.as_ref();
     let (verb, option) = match action.map(|it| (&*it.operation, &*it.deployment)) {

@@ -22,10 +22,7 @@ macro_rules! source {
         source!($folder, $name, $name)
     };
     ($folder:literal, $name:literal, $source:literal) => {
-        (
-            $name,
-            include_str!(concat!("../templates/", $folder, "/", $source)),
-        )
+        ($name, include_str!(concat!("../templates/", $folder, "/", $source)))
     };
 }
 
@@ -83,11 +80,7 @@ fn add_lines(path: &Path, content: &str) -> io::Result<()> {
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');
     }
-    let missing = Vec::from_iter(
-        content
-            .lines()
-            .filter(|line| !text.lines().any(|it| it == *line)),
-    );
+    let missing = Vec::from_iter(content.lines().filter(|line| !text.lines().any(|it| it == *line)));
     text.extend(missing.iter().flat_map(|line| [line, "\n"]));
     fs::write(path, text)
 }
@@ -108,16 +101,11 @@ pub(crate) fn run(options: &Init, json: bool) -> Result<String, Failure> {
         let created = path.parent().map_or(Ok(()), fs::create_dir_all);
         created
             .and_then(|()| add_lines(&path, content))
-            .map_err(|source| Failure::Io {
-                what: format!("write {}", path.display()),
-                source,
-            })?;
+            .map_err(|source| Failure::Io { what: format!("write {}", path.display()), source })?;
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     if json {
-        return Ok(json_lines([
-            json!({ "files": names, "start": start, "test": test }),
-        ]));
+        return Ok(json_lines([json!({ "files": names, "start": start, "test": test })]));
     }
     Ok(format!(
         "created {} in {}\n\n\
@@ -156,18 +144,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join(IGNORED);
         fs::write(&file, "node_modules\r\n.DS_Store").unwrap();
-        run(
-            &Init {
-                language: Language::Typescript,
-                folder: folder.path().to_owned(),
-            },
-            false,
-        )
-        .unwrap();
-        assert_eq!(
-            fs::read_to_string(file).unwrap(),
-            "node_modules\r\n.DS_Store\n.env\n"
-        );
+        run(&Init { language: Language::Typescript, folder: folder.path().to_owned() }, false).unwrap();
+        assert_eq!(fs::read_to_string(file).unwrap(), "node_modules\r\n.DS_Store\n.env\n");
     }
 
     #[test]
@@ -175,16 +153,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("service.ts"), "mine").unwrap();
         let (language, path) = (Language::Typescript, folder.path().to_owned());
-        assert!(
-            run(
-                &Init {
-                    language,
-                    folder: path
-                },
-                false
-            )
-            .is_err()
-        );
+        assert!(run(&Init { language, folder: path }, false).is_err());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
         assert_eq!(fs::read(folder.path().join("service.ts")).unwrap(), b"mine");
     }

@@ -1,6 +1,7 @@
 //! `abide invocations`: lists, explains and controls invocations.
 //!
-//! Start at [`run`]. [`search`] finds them, [`waiting`] asks what an invocation waits for, [`journal`] turns journals into steps.
+//! Start at [`run`]. [`search`] finds them, [`waiting`] asks what an invocation waits for, [`journal`] turns journals
+//! into steps.
 
 mod change;
 mod conditions;
@@ -35,11 +36,7 @@ use crate::json::with_short_times;
 use crate::server::Server;
 
 /// Runs `abide invocations`.
-pub(crate) async fn run(
-    server: &Server,
-    options: &Invocations,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Result<String, Failure> {
     use change::{Action, change};
     let Some(command) = &options.command else {
         return list::list(server, &options.list, cli.json).await;
@@ -47,8 +44,7 @@ pub(crate) async fn run(
     if options.list != List::default() {
         return Err(Failure::Usage {
             message: "cannot use a name or a filter before the command".to_owned(),
-            hint: "write it after the command, as in `abide invocations resume --status paused`"
-                .to_owned(),
+            hint: "write it after the command, as in `abide invocations resume --status paused`".to_owned(),
         });
     }
     let read = async |name| resolve(server, name, Purpose::Read).await;
@@ -65,10 +61,7 @@ pub(crate) async fn run(
         Command::Kill(selection) => (selection, Action::Kill),
         Command::Pause(selection) => (selection, Action::Pause),
         Command::Purge(selection) => (selection, Action::Purge),
-        Command::Resume {
-            selection,
-            deployment,
-        } => {
+        Command::Resume { selection, deployment } => {
             let chosen = chosen(server, deployment.deployment.as_deref()).await?;
             return change(server, selection, Action::Resume(chosen.as_deref()), cli).await;
         }
@@ -90,8 +83,5 @@ async fn why(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     if let Some(advice) = advice {
         note!("hint: {advice}");
     }
-    Ok(format!(
-        "{}\n",
-        sentence::sentence(&chain, jiff::Timestamp::now())
-    ))
+    Ok(format!("{}\n", sentence::sentence(&chain, jiff::Timestamp::now())))
 }

@@ -27,11 +27,7 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
             let text = format!("{} changed: {stored}", named(&options.subject));
             Ok(done(changed, text, cli))
         }
-        Command::Pause {
-            subject,
-            until,
-            note,
-        } => {
+        Command::Pause { subject, until, note } => {
             let mut rule = match until {
                 Some(until) => json!({ "pattern": subject, "closed_until": until }),
                 None => json!({ "pattern": subject, "paused": true }),
@@ -117,10 +113,7 @@ fn done(response: Value, text: String, cli: &Cli) -> String {
 fn settings(options: &SetLimit) -> Result<Value, Failure> {
     let mut rule = json!({ "pattern": options.subject, "limits": {} });
     let limits = &mut rule["limits"];
-    for (name, count) in [
-        ("concurrency", &options.concurrency),
-        ("burst", &options.burst),
-    ] {
+    for (name, count) in [("concurrency", &options.concurrency), ("burst", &options.burst)] {
         if let Some(count) = count {
             limits[name] = match count.as_str() {
                 "none" => Value::Null,
@@ -212,8 +205,7 @@ fn limits(rule: &Rule, now: Timestamp) -> String {
         rule.concurrency.map(|count| format!("{count} at once")),
         rule.rate.clone(),
         rule.burst.map(|burst| format!("burst {burst}")),
-        (rule.priority.filter(|priority| *priority > 0))
-            .map(|seconds| format!("priority {seconds}s")),
+        (rule.priority.filter(|priority| *priority > 0)).map(|seconds| format!("priority {seconds}s")),
     ];
     let limits: Vec<String> = limits.into_iter().flatten().collect();
     match limits.is_empty() {
@@ -240,12 +232,8 @@ mod tests {
 
     #[test]
     fn a_changed_rule_is_shown_as_it_is_stored() {
-        let rule =
-            Rule::of(&json!({"limits": {"rate": "1/second", "concurrency": 3}, "paused": true}));
-        assert_eq!(
-            limits(&rule, Timestamp::now()),
-            "paused, 3 at once, 1/second"
-        );
+        let rule = Rule::of(&json!({"limits": {"rate": "1/second", "concurrency": 3}, "paused": true}));
+        assert_eq!(limits(&rule, Timestamp::now()), "paused, 3 at once, 1/second");
     }
 
     #[test]
@@ -253,11 +241,7 @@ mod tests {
         let table = [
             (None, Some("5/s"), json!({ "rate": "5/s" })),
             (Some("3"), None, json!({ "concurrency": 3 })),
-            (
-                Some("none"),
-                Some("none"),
-                json!({ "concurrency": null, "rate": null, "burst": null }),
-            ),
+            (Some("none"), Some("none"), json!({ "concurrency": null, "rate": null, "burst": null })),
         ];
         for (concurrency, rate, limits) in table {
             assert_eq!(set(concurrency, rate).unwrap()["limits"], limits);

@@ -77,10 +77,9 @@ async fn run(cli: &Cli) -> Result<u8, Failure> {
     let print = match &cli.command {
         Command::Call(_)
         | Command::State(State::Get { name: Some(_), .. })
-        | Command::Invocations(Invocations {
-            command: Some(InvocationsCommand::Export { .. }),
-            ..
-        }) => abide_terminal::payload,
+        | Command::Invocations(Invocations { command: Some(InvocationsCommand::Export { .. }), .. }) => {
+            abide_terminal::payload
+        }
         _ => abide_terminal::piece,
     };
     // A closed pipe, as with `head`, is not an error.

@@ -24,15 +24,8 @@ const FINISH_WITHIN: Duration = Duration::from_secs(5);
 
 /// Serves a client until it closes stdin.
 pub(crate) async fn run(server: &Server, allow_changes: bool) -> Result<(), Failure> {
-    let toolbox = Toolbox {
-        server: server.clone(),
-        allow_changes,
-    };
-    let mut session = Session {
-        toolbox,
-        running: JoinSet::new(),
-        requests: HashMap::new(),
-    };
+    let toolbox = Toolbox { server: server.clone(), allow_changes };
+    let mut session = Session { toolbox, running: JoinSet::new(), requests: HashMap::new() };
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     loop {
         tokio::select! {

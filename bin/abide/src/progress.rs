@@ -17,11 +17,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) fn of(total: u64) -> Self {
-        Self {
-            total,
-            done: 0,
-            shown_at: Instant::now(),
-        }
+        Self { total, done: 0, shown_at: Instant::now() }
     }
 
     /// Prints the `output` for `count` more invocations.

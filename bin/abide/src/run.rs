@@ -31,10 +31,7 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
     let mut signals = Signals::new(&[Signal::INT, Signal::TERM])?;
     let mut command = command(&options.command);
     let start = format!("start {}", command.as_std().get_program().display());
-    let mut child = command
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(Failure::cannot(&start))?;
+    let mut child = command.kill_on_drop(true).spawn().map_err(Failure::cannot(&start))?;
     let process = child.id().unwrap_or_default();
     let found = tokio::select! {
         found = find(options, target, process) => found,
@@ -74,9 +71,7 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
 async fn find(options: &Run, target: &Target, process: u32) -> Result<Registration, Failure> {
     let ip = match options.ip {
         Some(ip) => ip,
-        None => own_address(target)
-            .await
-            .map_err(Failure::cannot("find the IP address of this machine"))?,
+        None => own_address(target).await.map_err(Failure::cannot("find the IP address of this machine"))?,
     };
     let service = match &options.service {
         Some(name) => name.clone(),
@@ -100,8 +95,7 @@ async fn find(options: &Run, target: &Target, process: u32) -> Result<Registrati
 
 /// The address of this machine in the network of the server.
 async fn own_address(target: &Target) -> io::Result<IpAddr> {
-    let url = reqwest::Url::parse(target.ingress.split(',').next().unwrap_or_default())
-        .map_err(io::Error::other)?;
+    let url = reqwest::Url::parse(target.ingress.split(',').next().unwrap_or_default()).map_err(io::Error::other)?;
     let host = url.host_str().unwrap_or("localhost");
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let port = url.port_or_known_default().unwrap_or(80);
@@ -120,11 +114,10 @@ async fn own_address(target: &Target) -> io::Result<IpAddr> {
 fn folder_name() -> Result<String, Failure> {
     let folder = std::env::current_dir().map_err(Failure::cannot("read the current folder"))?;
     let name = folder.file_name().map(|name| name.to_string_lossy());
-    name.map(|name| name.into_owned())
-        .ok_or_else(|| Failure::Usage {
-            message: "the service has no name".to_owned(),
-            hint: "set `--service`".to_owned(),
-        })
+    name.map(|name| name.into_owned()).ok_or_else(|| Failure::Usage {
+        message: "the service has no name".to_owned(),
+        hint: "set `--service`".to_owned(),
+    })
 }
 
 /// Waits until the service listens. Fails if it listens only for this machine and others would look for it at `ip`.

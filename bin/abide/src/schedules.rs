@@ -1,6 +1,7 @@
 //! `abide schedules`: shows and changes schedules.
 //!
-//! Start at [`run`]. [`requests`] sends requests, [`show`] has the texts, and [`apply`] reconciles the schedules with files that declare them.
+//! Start at [`run`]. [`requests`] sends requests, [`show`] has the texts, and [`apply`] reconciles the schedules with
+//! files that declare them.
 
 mod apply;
 mod files;
@@ -19,11 +20,7 @@ use crate::json::WithJson;
 use crate::server::{Server, route};
 
 /// Runs `abide schedules`.
-pub(crate) async fn run(
-    server: &Server,
-    options: &Schedules,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn run(server: &Server, options: &Schedules, cli: &Cli) -> Result<String, Failure> {
     match options.command.as_ref().unwrap_or(&Command::List) {
         Command::List => Ok(show::list(all(server).await?, cli.json)),
         Command::Show { name } => details(server, name, cli.json).await,
@@ -41,17 +38,10 @@ pub(crate) async fn run(
             Ok(done(resumed, format!("{name} resumed"), cli.json))
         }
         Command::Trigger { name } => {
-            let run: WithJson<TriggerScheduleResponse> =
-                post(server, name, "trigger", None).await?;
-            Ok(done(
-                Request::from(run.json),
-                run.body.invocation_id,
-                cli.json,
-            ))
+            let run: WithJson<TriggerScheduleResponse> = post(server, name, "trigger", None).await?;
+            Ok(done(Request::from(run.json), run.body.invocation_id, cli.json))
         }
-        Command::Backfill { name, from, until } => {
-            backfill(server, name, (from, until.as_deref()), cli.json).await
-        }
+        Command::Backfill { name, from, until } => backfill(server, name, (from, until.as_deref()), cli.json).await,
         Command::Delete { name } => {
             get(server, name).await?;
             let plan = format!("the schedule '{name}' will be deleted; its invocations continue");
@@ -91,11 +81,8 @@ async fn backfill(
     let (from, until) = (read(from)?, until.map(read).transpose()?);
     let body = json!({ "from": from, "until": until });
     let started: Schedule = post(server, name, "backfill", Some(&body)).await?;
-    let [from, until] =
-        [from, until.unwrap_or(context.now)].map(|at| show::local(at, &context.zone));
-    let text = format!(
-        "{name} runs its times from {from} until {until}; `abide schedules show {name}` lists them"
-    );
+    let [from, until] = [from, until.unwrap_or(context.now)].map(|at| show::local(at, &context.zone));
+    let text = format!("{name} runs its times from {from} until {until}; `abide schedules show {name}` lists them");
     Ok(done(started, text, json))
 }
 
@@ -150,9 +137,5 @@ fn definition(options: &SetSchedule) -> Result<Request, Failure> {
         // The server has the defaults.
         fields.retain(|_, value| !value.is_null());
     }
-    Ok(Request {
-        fields: body,
-        payload,
-        state: (),
-    })
+    Ok(Request { fields: body, payload, state: () })
 }

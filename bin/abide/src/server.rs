@@ -31,11 +31,7 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(90);
 /// How often long work repeats a request while a leader is missing, a second apart.
 const RETRIES_MAX: u32 = 15;
 /// Characters of a path that need no encoding.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// A server, or any node of a cluster.
 #[derive(Debug, Clone)]
@@ -110,12 +106,7 @@ impl Server {
     }
 
     /// Sends a request to the admin API.
-    pub(crate) async fn admin(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<Response, Failure> {
+    pub(crate) async fn admin(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response, Failure> {
         self.admin_with(method, path, body).await
     }
 
@@ -136,17 +127,9 @@ impl Server {
     }
 
     /// Like [`Self::admin`], with a body that is sent unchanged.
-    pub(crate) async fn send_bytes(
-        &self,
-        method: Method,
-        path: &str,
-        body: String,
-    ) -> Result<Response, Failure> {
-        let request = self
-            .http
-            .request(method, format!("{}{path}", self.admin.first()));
-        self.send(Api::Admin, request.body(body).timeout(ADMIN_TIMEOUT))
-            .await
+    pub(crate) async fn send_bytes(&self, method: Method, path: &str, body: String) -> Result<Response, Failure> {
+        let request = self.http.request(method, format!("{}{path}", self.admin.first()));
+        self.send(Api::Admin, request.body(body).timeout(ADMIN_TIMEOUT)).await
     }
 
     /// A request of long work, which survives a failover. It must be safe to repeat.
@@ -212,8 +195,7 @@ impl Server {
 
     /// A request to the ingress, for [`Server::call`].
     pub(crate) fn ingress_request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.http
-            .request(method, format!("{}{path}", self.ingress.first()))
+        self.http.request(method, format!("{}{path}", self.ingress.first()))
     }
 
     /// Sends a request to the ingress.
@@ -226,14 +208,11 @@ impl Server {
             Api::Admin => &self.admin,
             Api::Ingress => &self.ingress,
         };
-        let response = urls
-            .send(request)
-            .await
-            .map_err(|error| Failure::Unreachable {
-                api,
-                url: urls.to_string(),
-                cause: root_cause(&error),
-            })?;
+        let response = urls.send(request).await.map_err(|error| Failure::Unreachable {
+            api,
+            url: urls.to_string(),
+            cause: root_cause(&error),
+        })?;
         for warning in response.headers().get_all(WARNING) {
             let warning = String::from_utf8_lossy(warning.as_bytes());
             let text = warning.split('"').nth(1).unwrap_or(&warning);
@@ -291,13 +270,7 @@ async fn rejection(response: Response) -> Rejection {
         Err(_) if text.trim().is_empty() => format!("the server responded with {status}"),
         Err(_) => text.trim().to_owned(),
     };
-    Rejection {
-        status: status.as_u16(),
-        message,
-        from_handler,
-        invocation,
-        hint: None,
-    }
+    Rejection { status: status.as_u16(), message, from_handler, invocation, hint: None }
 }
 
 /// Removes the repetition from messages such as `[META0003] [META0003] …`.
@@ -316,10 +289,7 @@ mod tests {
 
     #[test]
     fn paths_and_queries_can_contain_any_text() {
-        assert_eq!(
-            route(&["state", "My_Service", "a/b ü"]),
-            "/state/My_Service/a%2Fb%20%C3%BC"
-        );
+        assert_eq!(route(&["state", "My_Service", "a/b ü"]), "/state/My_Service/a%2Fb%20%C3%BC");
         assert_eq!(parameters(&[("a", None), ("b", Some("x&y"))]), "?b=x%26y");
         assert_eq!(quote("it's"), "'it''s'");
     }
@@ -338,10 +308,7 @@ mod tests {
             assert_eq!(base(url, 9070).unwrap(), "http://localhost:9070");
         }
         for wrong in ["", "ftp://x"] {
-            assert!(
-                matches!(base(wrong, 9070), Err(Failure::Usage { .. })),
-                "{wrong}"
-            );
+            assert!(matches!(base(wrong, 9070), Err(Failure::Usage { .. })), "{wrong}");
         }
     }
 }

@@ -18,17 +18,11 @@ use crate::server::{Server, decode, parameters, route};
 const LARGE_STATE_BYTES: u64 = 100_000;
 
 /// Runs `abide services`.
-pub(crate) async fn run(
-    server: &Server,
-    options: &Services,
-    json: bool,
-) -> Result<String, Failure> {
+pub(crate) async fn run(server: &Server, options: &Services, json: bool) -> Result<String, Failure> {
     match &options.command {
         None | Some(ServicesCommand::List) => list(server, json).await,
         Some(ServicesCommand::Show { service }) => show(server, service, json).await,
-        Some(ServicesCommand::Figures { service, last }) => {
-            figures(server, service, last, json).await
-        }
+        Some(ServicesCommand::Figures { service, last }) => figures(server, service, last, json).await,
         Some(ServicesCommand::Register(options)) => register(server, options, json).await,
     }
 }
@@ -41,25 +35,15 @@ pub(crate) async fn all(server: &Server) -> Result<Vec<ServiceMetadata>, Failure
 
 /// Fails if a service or a handler is not registered and resembles one that is. Other names can be those of removed
 /// services, or be hidden from the client.
-pub(crate) async fn check_names(
-    server: &Server,
-    service: Option<&str>,
-    handler: Option<&str>,
-) -> Result<(), Failure> {
+pub(crate) async fn check_names(server: &Server, service: Option<&str>, handler: Option<&str>) -> Result<(), Failure> {
     if service.or(handler).is_none() {
         return Ok(());
     }
     let services = all(server).await?;
     let wanted = (services.iter()).filter(|it| service.is_none_or(|name| it.name == name));
     let handlers = wanted.flat_map(|it| &it.handlers).map(|it| &*it.name);
-    let names: [(_, _, Vec<_>); 2] = [
-        (
-            "service",
-            service,
-            services.iter().map(|it| &*it.name).collect(),
-        ),
-        ("handler", handler, handlers.collect()),
-    ];
+    let names: [(_, _, Vec<_>); 2] =
+        [("service", service, services.iter().map(|it| &*it.name).collect()), ("handler", handler, handlers.collect())];
     for (kind, name, known) in names {
         let Some(name) = name.filter(|name| !known.contains(name)) else {
             continue;
@@ -76,11 +60,7 @@ pub(crate) async fn check_names(
 }
 
 /// Gets something of a service, and suggests another name if it does not exist.
-async fn get_of<T: DeserializeOwned>(
-    server: &Server,
-    service: &str,
-    path: &str,
-) -> Result<T, Failure> {
+async fn get_of<T: DeserializeOwned>(server: &Server, service: &str, path: &str) -> Result<T, Failure> {
     match server.get(path).await {
         Err(failure) if failure.has_status(404) => {
             let services = all(server).await?;
@@ -103,9 +83,7 @@ async fn list(server: &Server, json: bool) -> Result<String, Failure> {
         return Ok(json_lines(items(&listed.json, "services")));
     }
     if listed.body.services.is_empty() {
-        note!(
-            "there are no services yet; register one with `abide services register URL` or `abide dev`"
-        );
+        note!("there are no services yet; register one with `abide services register URL` or `abide dev`");
         return Ok(String::new());
     }
     Ok(overview(&listed.body.services))
@@ -121,10 +99,7 @@ fn overview(services: &[ServiceMetadata]) -> String {
             service.deployment_id.clone(),
         ]
     });
-    table(
-        &["SERVICE", "TYPE", "HANDLERS", "REVISION", "DEPLOYMENT"],
-        rows,
-    )
+    table(&["SERVICE", "TYPE", "HANDLERS", "REVISION", "DEPLOYMENT"], rows)
 }
 
 async fn show(server: &Server, name: &str, json: bool) -> Result<String, Failure> {
@@ -149,10 +124,7 @@ async fn show(server: &Server, name: &str, json: bool) -> Result<String, Failure
 async fn register(server: &Server, options: &Register, json: bool) -> Result<String, Failure> {
     let mut body = json!({ "uri": options.url, "force": options.force });
     // Only if they are set, because servers of an earlier version warn about them.
-    for (field, is_set) in [
-        ("standby", options.standby),
-        ("keep_private", options.force),
-    ] {
+    for (field, is_set) in [("standby", options.standby), ("keep_private", options.force)] {
         if is_set {
             body[field] = true.into();
         }
@@ -162,15 +134,11 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         server.get::<Value>("/api/v1/traffic").await?;
     }
     let before = all(server).await?;
-    let mut response = server
-        .admin(Method::POST, "/deployments", Some(&body))
-        .await;
+    let mut response = server.admin(Method::POST, "/deployments", Some(&body)).await;
     if response.as_ref().is_err_and(Failure::lacks_http_2) {
         note!("the service does not support HTTP/2, so it is registered with HTTP/1.1");
         body["use_http_11"] = true.into();
-        response = server
-            .admin(Method::POST, "/deployments", Some(&body))
-            .await;
+        response = server.admin(Method::POST, "/deployments", Some(&body)).await;
     }
     let response = response.map_err(|failure| failure.advise(500, match options.url.strip_prefix("registry://") {
             Some(name) => format!("check that an instance runs, for example with `abide run --service {name} -- node app.js`"),
@@ -186,20 +154,12 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     }
     let RegisterDeploymentResponse { id, services, .. } = &registered.body;
     let former = |service: &ServiceMetadata| before.iter().find(|it| it.name == service.name);
-    if is_known
-        && services
-            .iter()
-            .any(|it| former(it).is_none_or(|it| it.deployment_id != *id))
-    {
-        note!(
-            "the traffic has not changed; run `abide deployments promote {id}` to send new invocations there"
-        );
+    if is_known && services.iter().any(|it| former(it).is_none_or(|it| it.deployment_id != *id)) {
+        note!("the traffic has not changed; run `abide deployments promote {id}` to send new invocations there");
     } else if options.standby && !is_known {
         note!("it is on standby; run `abide deployments check {id}`, and then `promote` or `ramp`");
     } else if !is_known {
-        let was_private = services
-            .iter()
-            .filter(|it| former(it).is_some_and(|it| !it.public));
+        let was_private = services.iter().filter(|it| former(it).is_some_and(|it| !it.public));
         for ServiceMetadata { name, public, .. } in was_private {
             match public {
                 true => note!(
@@ -215,14 +175,8 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     })
 }
 
-async fn figures(
-    server: &Server,
-    service: &str,
-    last: &str,
-    json: bool,
-) -> Result<String, Failure> {
-    let path = route(&["api", "v1", "services", service, "figures"])
-        + &parameters(&[("last", Some(last))]);
+async fn figures(server: &Server, service: &str, last: &str, json: bool) -> Result<String, Failure> {
+    let path = route(&["api", "v1", "services", service, "figures"]) + &parameters(&[("last", Some(last))]);
     let figures: WithJson<ServiceFigures> = get_of(server, service, &path).await?;
     if !figures.body.complete {
         note!("the figures are incomplete: a node has not answered");
@@ -234,22 +188,10 @@ async fn figures(
     let rows = totals.iter().map(|total| {
         let it = &total.counts;
         let counts = [it.succeeded, it.failed, it.failed_attempts].map(|it| it.to_string());
-        let times =
-            [it.p50_ms, it.p99_ms].map(|ms| or_dash(ms.map(|it| short_duration(it.ceil() as u64))));
+        let times = [it.p50_ms, it.p99_ms].map(|ms| or_dash(ms.map(|it| short_duration(it.ceil() as u64))));
         [&names(total)[..], &counts, &times].concat()
     });
-    let times = table(
-        &[
-            "HANDLER",
-            "DEPLOYMENT",
-            "SUCCEEDED",
-            "FAILED",
-            "FAILED ATTEMPTS",
-            "MEDIAN",
-            "P99",
-        ],
-        rows,
-    );
+    let times = table(&["HANDLER", "DEPLOYMENT", "SUCCEEDED", "FAILED", "FAILED ATTEMPTS", "MEDIAN", "P99"], rows);
     Ok(format!("{times}\n{}", bytes(&totals)))
 }
 

@@ -10,14 +10,13 @@ use crate::server::Server;
 /// Returns the rows as a table or as JSON lines.
 pub(crate) async fn run(server: &Server, query: &str, json: bool) -> Result<String, Failure> {
     let begun = Instant::now();
-    let rows: Rows = server.query(query).await.map_err(|failure| {
-        failure.advise(400, "run `abide sql 'show tables'` to see the tables")
-    })?;
+    let rows: Rows = server
+        .query(query)
+        .await
+        .map_err(|failure| failure.advise(400, "run `abide sql 'show tables'` to see the tables"))?;
     if let Some(error) = &rows.error {
         // Incomplete rows could be mistaken for the result.
-        return Err(Failure::Incomplete {
-            error: error.clone(),
-        });
+        return Err(Failure::Incomplete { error: error.clone() });
     }
     if json {
         return Ok(rows.into_json_lines());

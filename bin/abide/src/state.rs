@@ -27,12 +27,7 @@ const PLANNED_NAMES_MAX: usize = 10;
 /// Runs `abide state`.
 pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<String, Failure> {
     match command {
-        State::Get {
-            service,
-            key,
-            name,
-            selection,
-        } => {
+        State::Get { service, key, name, selection } => {
             let part = Part {
                 prefix: selection.prefix.as_deref(),
                 limit: selection.limit,
@@ -41,9 +36,7 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
             match (key, name) {
                 (None, _) => keys(server, service, part, cli.json).await,
                 (Some(key), None) => entries(server, Object { service, key }, part, cli.json).await,
-                (Some(key), Some(name)) => {
-                    get(server, Object { service, key }, name, cli.json).await
-                }
+                (Some(key), Some(name)) => get(server, Object { service, key }, name, cli.json).await,
             }
         }
         State::Set(options) => {
@@ -51,10 +44,7 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
             if !options.raw {
                 check_json(&value, "value")?;
             }
-            let object = Object {
-                service: &options.service,
-                key: &options.key,
-            };
+            let object = Object { service: &options.service, key: &options.key };
             let version = values::version(server, object, Some(&options.name)).await?;
             change::entry(server, object, &options.name, &version, Some(value)).await?;
             Ok(String::new())
@@ -70,12 +60,7 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
     }
 }
 
-async fn keys(
-    server: &Server,
-    service: &str,
-    part: Part<'_>,
-    json: bool,
-) -> Result<String, Failure> {
+async fn keys(server: &Server, service: &str, part: Part<'_>, json: bool) -> Result<String, Failure> {
     #[derive(Deserialize)]
     struct Row {
         service_key: String,
@@ -83,8 +68,7 @@ async fn keys(
         bytes: u64,
     }
     let limit = part.limit.unwrap_or(KEYS_DEFAULT);
-    let prefix =
-        (part.prefix).map(|prefix| format!("and starts_with(service_key, {})", quote(prefix)));
+    let prefix = (part.prefix).map(|prefix| format!("and starts_with(service_key, {})", quote(prefix)));
     let query = format!(
         "select service_key, count(*) as entries, sum(value_length) as bytes from state \
          where service_name = {} {} group by service_key order by service_key limit {limit}",
@@ -99,9 +83,9 @@ async fn keys(
         check_names(server, Some(service), None).await?;
     }
     if json {
-        return Ok(json_lines(rows.iter().map(
-            |row| json!({ "key": row.service_key, "entries": row.entries, "size": row.bytes }),
-        )));
+        return Ok(json_lines(
+            rows.iter().map(|row| json!({ "key": row.service_key, "entries": row.entries, "size": row.bytes })),
+        ));
     }
     if rows.is_empty() {
         match part.prefix {
@@ -110,34 +94,21 @@ async fn keys(
         }
         return Ok(String::new());
     }
-    let rows = rows
-        .into_iter()
-        .map(|row| vec![row.service_key, row.entries.to_string(), size(row.bytes)]);
+    let rows = rows.into_iter().map(|row| vec![row.service_key, row.entries.to_string(), size(row.bytes)]);
     Ok(table(&["KEY", "ENTRIES", "SIZE"], rows))
 }
 
-async fn entries(
-    server: &Server,
-    object: Object<'_>,
-    part: Part<'_>,
-    json: bool,
-) -> Result<String, Failure> {
+async fn entries(server: &Server, object: Object<'_>, part: Part<'_>, json: bool) -> Result<String, Failure> {
     let (entries, has_more) = values::entries(server, object, part).await?;
     if entries.is_empty() {
         check_names(server, Some(object.service), None).await?;
     }
     if has_more {
         let shown = entries.len();
-        note!(
-            "only the first {shown} entries are shown; use `--prefix` or `--limit` to see others"
-        );
+        note!("only the first {shown} entries are shown; use `--prefix` or `--limit` to see others");
     }
     if json {
-        return Ok(json_lines(
-            entries
-                .iter()
-                .map(|entry| to_json(&entry.name, values::text(entry))),
-        ));
+        return Ok(json_lines(entries.iter().map(|entry| to_json(&entry.name, values::text(entry)))));
     }
     if entries.is_empty() {
         match part.prefix {
@@ -151,18 +122,10 @@ async fn entries(
         let text = values::text(&entry).trim_end().replace('\n', " ") + end;
         vec![entry.name, size(entry.size as u64), text]
     };
-    Ok(table(
-        &["NAME", "SIZE", "VALUE"],
-        entries.into_iter().map(row),
-    ))
+    Ok(table(&["NAME", "SIZE", "VALUE"], entries.into_iter().map(row)))
 }
 
-async fn get(
-    server: &Server,
-    object: Object<'_>,
-    name: &str,
-    json: bool,
-) -> Result<String, Failure> {
+async fn get(server: &Server, object: Object<'_>, name: &str, json: bool) -> Result<String, Failure> {
     let value = values::value(server, object, name).await?;
     let value = value.ok_or_else(|| Failure::NotFound {
         what: format!("entry '{}' of {object}", inline(name)),
@@ -206,10 +169,7 @@ async fn clear(server: &Server, object: Object<'_>, yes: bool) -> Result<(), Fai
     let more = (PLANNED_NAMES_MAX < count).then(|| "…".to_owned());
     let names: Vec<String> = names.take(PLANNED_NAMES_MAX).chain(more).collect();
     let entries = if count == 1 { "entry" } else { "entries" };
-    let plan = format!(
-        "{count} {entries} of {object} will be deleted: {}",
-        names.join(", ")
-    );
+    let plan = format!("{count} {entries} of {object} will be deleted: {}", names.join(", "));
     confirm(&[plan], yes)?;
     change::clear(server, object, &summary.version).await
 }

@@ -36,27 +36,11 @@ struct Listed {
 pub(crate) async fn run(server: &Server, options: &Streams, json: bool) -> Result<String, Failure> {
     match &options.command {
         None => list(server, [None, None], LIMIT_DEFAULT, json).await,
-        Some(StreamsCommand::List {
-            service,
-            key,
-            limit,
-        }) => {
-            list(
-                server,
-                [service.as_deref(), key.as_deref()],
-                limit.unwrap_or(LIMIT_DEFAULT),
-                json,
-            )
-            .await
+        Some(StreamsCommand::List { service, key, limit }) => {
+            list(server, [service.as_deref(), key.as_deref()], limit.unwrap_or(LIMIT_DEFAULT), json).await
         }
-        Some(StreamsCommand::Follow(options)) => {
-            follow(server, options, json).await.map(|()| String::new())
-        }
-        Some(StreamsCommand::Enable {
-            service,
-            retention,
-            size_limit,
-        }) => {
+        Some(StreamsCommand::Follow(options)) => follow(server, options, json).await.map(|()| String::new()),
+        Some(StreamsCommand::Enable { service, retention, size_limit }) => {
             let body = json!({ "streams": true, "stream_retention": retention, "stream_size_limit": size_limit });
             configure(server, service, &body, json).await
         }
@@ -66,17 +50,9 @@ pub(crate) async fn run(server: &Server, options: &Streams, json: bool) -> Resul
     }
 }
 
-async fn configure(
-    server: &Server,
-    service: &str,
-    body: &Value,
-    json: bool,
-) -> Result<String, Failure> {
-    let response = server
-        .admin(Method::PATCH, &route(&["services", service]), Some(body))
-        .await;
-    let response = response
-        .map_err(|failure| failure.advise(404, "run `abide services` to see all services"))?;
+async fn configure(server: &Server, service: &str, body: &Value, json: bool) -> Result<String, Failure> {
+    let response = server.admin(Method::PATCH, &route(&["services", service]), Some(body)).await;
+    let response = response.map_err(|failure| failure.advise(404, "run `abide services` to see all services"))?;
     let changed: WithJson<ServiceMetadata> = decode(response).await?;
     if changed.body.streams != body["streams"] {
         return Err(Failure::NotFound {
@@ -84,46 +60,23 @@ async fn configure(
             hint: "upgrade the server".to_owned(),
         });
     }
-    let ServiceMetadata {
-        stream_retention,
-        stream_size_limit,
-        ..
-    } = changed.body;
+    let ServiceMetadata { stream_retention, stream_size_limit, .. } = changed.body;
     Ok(match stream_retention.zip(stream_size_limit) {
         _ if json => json_lines([changed.json]),
         Some((retention, limit)) => {
-            let retention = if retention == "0s" {
-                "forever".to_owned()
-            } else {
-                retention
-            };
-            let limit = if limit == 0 {
-                "none".to_owned()
-            } else {
-                size(limit)
-            };
-            table(
-                &["SERVICE", "RETENTION", "SIZE LIMIT"],
-                [vec![service.to_owned(), retention, limit]],
-            )
+            let retention = if retention == "0s" { "forever".to_owned() } else { retention };
+            let limit = if limit == 0 { "none".to_owned() } else { size(limit) };
+            table(&["SERVICE", "RETENTION", "SIZE LIMIT"], [vec![service.to_owned(), retention, limit]])
         }
         None => String::new(),
     })
 }
 
-async fn list(
-    server: &Server,
-    [service, key]: [Option<&str>; 2],
-    limit: usize,
-    json: bool,
-) -> Result<String, Failure> {
+async fn list(server: &Server, [service, key]: [Option<&str>; 2], limit: usize, json: bool) -> Result<String, Failure> {
     check_names(server, service, None).await?;
     let conditions = [("service_name", service), ("service_key", key)];
-    let conditions = conditions.map(|(column, value)| {
-        value
-            .map(|it| format!(" and {column} = {}", quote(it)))
-            .unwrap_or_default()
-    });
+    let conditions =
+        conditions.map(|(column, value)| value.map(|it| format!(" and {column} = {}", quote(it))).unwrap_or_default());
     let query = format!(
         "select * from sys_stream where true{} order by modified_at desc, path limit {limit}",
         conditions.concat()
@@ -136,9 +89,7 @@ async fn list(
         return Ok(json_lines(rows.into_iter().map(|it| it.json)));
     }
     if rows.is_empty() {
-        note!(
-            "there are no such streams; a service needs `abide streams enable SERVICE` before it can have any"
-        );
+        note!("there are no such streams; a service needs `abide streams enable SERVICE` before it can have any");
         return Ok(String::new());
     }
     let rows = rows.into_iter().map(|WithJson { body: it, .. }| {
@@ -152,36 +103,22 @@ async fn list(
             ago(it.modified_at.0),
         ]
     });
-    Ok(table(
-        &["STREAM", "SCOPE", "STATE", "MESSAGES", "SIZE", "CHANGED"],
-        rows,
-    ))
+    Ok(table(&["STREAM", "SCOPE", "STATE", "MESSAGES", "SIZE", "CHANGED"], rows))
 }
 
 async fn follow(server: &Server, options: &Follow, json: bool) -> Result<(), Failure> {
     let (mut offset, mut reconnects) = (None::<String>, 0);
     loop {
-        let selection = [
-            ("path", Some(&*options.path)),
-            ("scope", options.scope.as_deref()),
-            ("offset", offset.as_deref()),
-        ];
-        let page: StreamMessages = match server
-            .get(&format!(
-                "/api/v1/stream-messages{}",
-                parameters(&selection)
-            ))
-            .await
+        let selection =
+            [("path", Some(&*options.path)), ("scope", options.scope.as_deref()), ("offset", offset.as_deref())];
+        let page: StreamMessages = match server.get(&format!("/api/v1/stream-messages{}", parameters(&selection))).await
         {
             Ok(page) => page,
             Err(failure)
                 if offset.is_some()
                     && reconnects < RECONNECTS_MAX
                     && (failure.has_status(503)
-                        || matches!(
-                            failure,
-                            Failure::Unreachable { .. } | Failure::Response { .. }
-                        )) =>
+                        || matches!(failure, Failure::Unreachable { .. } | Failure::Response { .. })) =>
             {
                 reconnects += 1;
                 tokio::time::sleep(RECONNECT_AFTER).await;
@@ -210,10 +147,7 @@ fn lines(page: &StreamMessages, json: bool) -> String {
         (false, true) if page.is_base64 => json!({ "base64": message }).to_string() + "\n",
         (false, true) => json!({ "text": message }).to_string() + "\n",
         (false, false) if page.is_base64 => format!("base64:{message}\n"),
-        (false, false) => format!(
-            "{}\n",
-            escape(message.strip_suffix('\n').unwrap_or(message))
-        ),
+        (false, false) => format!("{}\n", escape(message.strip_suffix('\n').unwrap_or(message))),
     };
     page.messages.iter().map(line).collect()
 }

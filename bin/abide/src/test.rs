@@ -1,7 +1,7 @@
 //! `abide test`: runs the user's tests beside a temporary node.
 //!
-//! Start at [`run`]. [`services`] starts and registers the services, with a [`relay`] before them that forces replays and
-//! repeats steps. [`sleeps`] ends long waits, and [`findings`] reports the faults of handlers.
+//! Start at [`run`]. [`services`] starts and registers the services, with a [`relay`] before them that forces replays
+//! and repeats steps. [`sleeps`] ends long waits, and [`findings`] reports the faults of handlers.
 
 mod findings;
 mod log;
@@ -96,14 +96,10 @@ struct Session<'a> {
 impl Session<'_> {
     async fn run(&mut self, sources: impl Iterator<Item = (Source, u16)>) -> Result<u8, Failure> {
         let server = Server::new(&self.target)?;
-        let variables = [
-            (ADMIN_VARIABLE, self.target.admin.clone()),
-            (INGRESS_VARIABLE, self.target.ingress.clone()),
-        ];
+        let variables = [(ADMIN_VARIABLE, self.target.admin.clone()), (INGRESS_VARIABLE, self.target.ingress.clone())];
         for (source, port) in sources {
             let log = self.log.as_ref().map(ServiceLog::file);
-            self.services
-                .push(Service::start(source, port, &variables, log)?);
+            self.services.push(Service::start(source, port, &variables, log)?);
         }
         self.cluster.wait_until_serving(&server).await?;
         let findings = self.findings.clone();
@@ -120,21 +116,13 @@ impl Session<'_> {
             failure = services::first_exit(&mut self.services) => return Err(failure),
         };
         for call in open_steps::find(&server, None).await {
-            note!(
-                "warning: {} {}\nhint: {OPEN_STEP_HINT}",
-                inline(&call.target),
-                call.change
-            );
+            note!("warning: {} {}\nhint: {OPEN_STEP_HINT}", inline(&call.target), call.change);
         }
         Ok(code)
     }
 
     async fn register(&mut self, server: &Server, findings: &Findings) -> Result<(), Failure> {
-        let Test {
-            replay,
-            repeat_steps,
-            ..
-        } = *self.options;
+        let Test { replay, repeat_steps, .. } = *self.options;
         for service in &mut self.services {
             let mut endpoint = service.discover(server).await?;
             if replay || repeat_steps {
@@ -156,7 +144,8 @@ impl Session<'_> {
     }
 }
 
-/// A debugger or a watch mode needs the terminal. Without one, a process group also catches what the tests leave running.
+/// A debugger or a watch mode needs the terminal. Without one, a process group also catches what the tests leave
+/// running.
 fn start_tests(command: &mut Command) -> Result<Process, Failure> {
     match io::stdin().is_terminal() {
         true => Process::in_foreground(command),

@@ -22,9 +22,7 @@ use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::access::{Access, Ca, Token};
 pub(crate) use self::arguments::NodeNames;
-pub(crate) use self::cluster::{
-    Config, LogFilter, LogFilterCommand, MetadataServer, Nodes, Provision, SetConfig, Top,
-};
+pub(crate) use self::cluster::{Config, LogFilter, LogFilterCommand, MetadataServer, Nodes, Provision, SetConfig, Top};
 pub(crate) use self::logs::{Dump, Logs};
 pub(crate) use self::metadata::{Document, Metadata};
 pub(crate) use self::partitions::{Leadership, Partitions, Placement, Sort};
@@ -56,7 +54,8 @@ const GLOBAL: &str = "Global options";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = GLOBAL)]
 pub(crate) struct Target {
-    /// Connect to the first of these node ports that responds, separated by commas. A cluster of `cluster.sh` or `abide dev` replaces the default
+    /// Connect to the first of these node ports that responds, separated by commas. A cluster of `cluster.sh` or
+    /// `abide dev` replaces the default
     #[arg(
         short = 's',
         long,
@@ -69,13 +68,7 @@ pub(crate) struct Target {
     )]
     pub(crate) address: Vec<String>,
     /// Connect with TLS, with the files ca.pem, operator.pem and operator.key in this folder
-    #[arg(
-        long,
-        value_name = "DIR",
-        env = "ABIDECTL_CERTIFICATES",
-        hide_env_values = true,
-        global = true
-    )]
+    #[arg(long, value_name = "DIR", env = "ABIDECTL_CERTIFICATES", hide_env_values = true, global = true)]
     pub(crate) certificates: Option<PathBuf>,
     /// Limit the time to connect, in milliseconds
     #[arg(long, value_name = "MS", default_value = "3000", value_parser = arguments::millis, global = true)]
@@ -86,7 +79,8 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Fills in what the user has not set from a cluster on this machine. An explicit address decides which cluster that is, if any.
+    /// Fills in what the user has not set from a cluster on this machine. An explicit address decides which cluster
+    /// that is, if any.
     pub(crate) fn use_local_cluster(&mut self, has_default_address: bool) {
         let cluster = if has_default_address {
             abide_local_cluster::find(5122)
@@ -102,10 +96,7 @@ impl Target {
 
     /// Another node, with the same timeouts.
     pub(crate) fn at(&self, address: &str) -> Self {
-        Self {
-            address: vec![address.to_owned()],
-            ..self.clone()
-        }
+        Self { address: vec![address.to_owned()], ..self.clone() }
     }
 
     pub(crate) fn connect_timeout(&self) -> Duration {

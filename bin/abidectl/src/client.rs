@@ -8,16 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use abide_rpc::proto::cluster::cluster_client::ClusterClient;
-use abide_rpc::proto::cluster::{
-    ClusterStatus, DescribeCluster, GetDocument, GetDocumentReply, GetLogs, LogEntry,
-};
+use abide_rpc::proto::cluster::{ClusterStatus, DescribeCluster, GetDocument, GetDocumentReply, GetLogs, LogEntry};
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_rpc::proto::metadata::{ProvisionRequest, ProvisionSpec, provision_reply};
 use abide_rpc::proto::operations::operations_client::OperationsClient;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
-use abide_rpc::proto::recovery::{
-    LogSurvey, MetadataSurvey, RecoverLog, RecoverMetadata, SurveyLogs, SurveyMetadata,
-};
+use abide_rpc::proto::recovery::{LogSurvey, MetadataSurvey, RecoverLog, RecoverMetadata, SurveyLogs, SurveyMetadata};
 use abide_rpc::proto::snapshots::snapshots_client::SnapshotsClient;
 use abide_terminal::root_cause;
 use abide_tls::{CertificateFiles, Certificates, connect_channel_as_client};
@@ -50,23 +46,16 @@ impl Node {
         };
         let mut tried = Vec::new();
         for address in &target.address {
-            let endpoint = endpoint(address)?
-                .connect_timeout(target.connect_timeout())
-                .timeout(target.request_timeout());
+            let endpoint =
+                endpoint(address)?.connect_timeout(target.connect_timeout()).timeout(target.request_timeout());
             let connected = match &certificates {
-                Some(certificates) => {
-                    connect_channel_as_client(&endpoint, Arc::clone(certificates)).await
-                }
+                Some(certificates) => connect_channel_as_client(&endpoint, Arc::clone(certificates)).await,
                 None => endpoint.connect().await,
             };
             match connected {
                 Ok(channel) => {
                     let address = address.trim().to_owned();
-                    return Ok(Self {
-                        address,
-                        channel,
-                        target: target.clone(),
-                    });
+                    return Ok(Self { address, channel, target: target.clone() });
                 }
                 Err(error) => tried.push(format!("{address}: {}", root_cause(&error))),
             }
@@ -86,10 +75,7 @@ impl Node {
 
     /// The data of each metadata server.
     pub(crate) async fn survey_metadata(&self) -> Result<MetadataSurvey, Failure> {
-        let answer = self
-            .recovery()
-            .metadata(SurveyMetadata { local: false })
-            .await;
+        let answer = self.recovery().metadata(SurveyMetadata { local: false }).await;
         self.reply(answer)
     }
 
@@ -132,15 +118,8 @@ impl Node {
         Ok(self.reply(answer)?.logs)
     }
 
-    pub(crate) async fn document(
-        &self,
-        key: String,
-        linearizable: bool,
-    ) -> Result<GetDocumentReply, Failure> {
-        let answer = self
-            .cluster()
-            .document(GetDocument { key, linearizable })
-            .await;
+    pub(crate) async fn document(&self, key: String, linearizable: bool) -> Result<GetDocumentReply, Failure> {
+        let answer = self.cluster().document(GetDocument { key, linearizable }).await;
         self.reply(answer)
     }
 
@@ -157,9 +136,8 @@ impl Node {
         let answer = channel.call(request).await.map_err(|error| lost(&error))?;
         let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect();
         let body = body.await.map_err(|error| lost(&*error))?.to_bytes();
-        serde_json::from_slice(&body).map_err(|_| {
-            self.refused("invalid health report; check that this is a node port".to_owned())
-        })
+        serde_json::from_slice(&body)
+            .map_err(|_| self.refused("invalid health report; check that this is a node port".to_owned()))
     }
 
     /// Creates a cluster and returns its fingerprint.
@@ -172,10 +150,7 @@ impl Node {
             match self.reply(client.provision(request.clone()).await)?.outcome {
                 Some(provision_reply::Outcome::Waiting(detail)) if Instant::now() < until => {
                     if !std::mem::replace(&mut has_waited, true) {
-                        abide_terminal::note!(
-                            "waiting for all nodes in `metadata-client.addresses`: {}",
-                            detail
-                        );
+                        abide_terminal::note!("waiting for all nodes in `metadata-client.addresses`: {}", detail);
                     }
                     tokio::time::sleep(PROVISION_RETRY_AFTER).await;
                 }
@@ -185,8 +160,7 @@ impl Node {
         match outcome {
             Some(provision_reply::Outcome::Waiting(detail)) => Err(Failure::Operation {
                 detail: format!("cannot create a cluster, because a node may have one: {detail}"),
-                hint: "start all nodes in `metadata-client.addresses`, or remove their addresses"
-                    .to_owned(),
+                hint: "start all nodes in `metadata-client.addresses`, or remove their addresses".to_owned(),
                 misused: false,
             }),
             Some(provision_reply::Outcome::Provisioned(fingerprint)) => Ok(fingerprint),
@@ -194,10 +168,7 @@ impl Node {
                 Err(Failure::AlreadyProvisioned { fingerprint })
             }
             Some(provision_reply::Outcome::Invalid(detail)) => Err(self.refused(detail)),
-            None => {
-                Err(self
-                    .refused("unknown response; use the abidectl of the same version".to_owned()))
-            }
+            None => Err(self.refused("unknown response; use the abidectl of the same version".to_owned())),
         }
     }
 
@@ -222,9 +193,7 @@ impl Node {
 
     /// The message in a response of this node.
     pub(crate) fn reply<T>(&self, answer: tonic::Result<tonic::Response<T>>) -> Result<T, Failure> {
-        answer
-            .map(tonic::Response::into_inner)
-            .map_err(|status| self.failure(&status))
+        answer.map(tonic::Response::into_inner).map_err(|status| self.failure(&status))
     }
 
     /// Converts an error of this node.
@@ -234,10 +203,7 @@ impl Node {
 
     /// An error in a response of this node.
     pub(crate) fn refused(&self, detail: String) -> Failure {
-        Failure::Refused {
-            address: self.address.clone(),
-            detail,
-        }
+        Failure::Refused { address: self.address.clone(), detail }
     }
 }
 
@@ -254,16 +220,11 @@ async fn load_certificates(folder: &Path) -> Result<Arc<Certificates>, Failure> 
 
 /// Parses `http://host:port` or `host:port`.
 fn endpoint(address: &str) -> Result<Endpoint, Failure> {
-    let fail = |detail: String| Failure::Address {
-        address: address.trim().to_owned(),
-        detail,
-    };
+    let fail = |detail: String| Failure::Address { address: address.trim().to_owned(), detail };
     let url = abide_input::address::url(address).map_err(|error| fail(error.to_string()))?;
     match url.scheme_str() {
         Some("http") => Ok(Endpoint::from(url)),
-        _ => Err(fail(
-            "the scheme must be http; use `--certificates` for TLS".to_owned(),
-        )),
+        _ => Err(fail("the scheme must be http; use `--certificates` for TLS".to_owned())),
     }
 }
 
@@ -274,16 +235,10 @@ mod tests {
 
     #[test]
     fn an_address_may_lack_the_scheme_but_not_the_host() {
-        assert_eq!(
-            endpoint("node1:5122").unwrap().uri().to_string(),
-            "http://node1:5122/"
-        );
+        assert_eq!(endpoint("node1:5122").unwrap().uri().to_string(), "http://node1:5122/");
         assert!(endpoint(" http://node1:5122/").is_ok());
         for wrong in ["", "https://node1:5122", "http://", "a b"] {
-            assert!(
-                matches!(endpoint(wrong), Err(Failure::Address { .. })),
-                "{wrong}"
-            );
+            assert!(matches!(endpoint(wrong), Err(Failure::Address { .. })), "{wrong}");
         }
     }
 }

@@ -6,9 +6,5 @@ use crate::failure::Failure;
 
 /// Prints the plan and asks for confirmation, unless `yes` is set.
 pub(crate) fn confirm(plan: &[String], answer: &Answer, yes: bool) -> Result<(), Failure> {
-    if abide_terminal::confirm(plan, answer, yes) {
-        Ok(())
-    } else {
-        Err(Failure::NotConfirmed)
-    }
+    if abide_terminal::confirm(plan, answer, yes) { Ok(()) } else { Err(Failure::NotConfirmed) }
 }

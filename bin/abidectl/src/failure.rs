@@ -34,26 +34,15 @@ pub(crate) enum Failure {
     AlreadyProvisioned { fingerprint: u64 },
     /// A node rejected a change.
     #[error("{detail}")]
-    Operation {
-        detail: String,
-        hint: String,
-        misused: bool,
-    },
+    Operation { detail: String, hint: String, misused: bool },
     #[error("invalid JSON in the {what}: {detail}")]
     NotJson { what: &'static str, detail: String },
     #[error("cannot apply the patch to '{key}': {source}")]
-    Patch {
-        key: String,
-        source: json_patch::PatchError,
-    },
+    Patch { key: String, source: json_patch::PatchError },
     #[error("no changes specified")]
     NoChange { hint: &'static str },
     #[error("cannot {action} {}: {source}", path.display())]
-    File {
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    File { action: &'static str, path: PathBuf, source: io::Error },
     #[error(transparent)]
     Tokens(#[from] abide_access::TokensError),
     #[error("cannot create the certificate: {0}")]
@@ -98,16 +87,13 @@ impl Failure {
         match status.code() {
             Code::FailedPrecondition => Self::NotJoined { address, detail },
             // Without a source, the status came from the node, not from the connection.
-            Code::Unavailable if std::error::Error::source(status).is_none() => {
-                Self::Refused { address, detail }
+            Code::Unavailable if std::error::Error::source(status).is_none() => Self::Refused { address, detail },
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => {
+                Self::Unreachable { tried: vec![format!("{address}: {detail}")] }
             }
-            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Self::Unreachable {
-                tried: vec![format!("{address}: {detail}")],
-            },
             Code::Unimplemented => Self::Refused {
                 address,
-                detail: "unknown command; check that this is an Abide node of the same version"
-                    .to_owned(),
+                detail: "unknown command; check that this is an Abide node of the same version".to_owned(),
             },
             _ => Self::Refused { address, detail },
         }
@@ -117,37 +103,27 @@ impl Failure {
     pub(crate) fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Address { .. } => "use http://HOST:PORT of a node port",
-            Self::Unreachable { .. } => {
-                "set `--address` or ABIDECTL_ADDRESS to a node port; the default port is 5122"
-            }
+            Self::Unreachable { .. } => "set `--address` or ABIDECTL_ADDRESS to a node port; the default port is 5122",
             Self::NotJoined { .. } => {
                 "run `abidectl provision` to create a cluster, or start the other nodes of an existing one"
             }
             Self::NotReady { .. } => "run `abidectl status` to see the problems of the cluster",
             Self::InvocationId { .. } => "copy the complete id, which starts with inv_",
             Self::NoPartition { count, .. } => {
-                return Some(format!(
-                    "run `abidectl partitions list` to see the {count} partitions"
-                ));
+                return Some(format!("run `abidectl partitions list` to see the {count} partitions"));
             }
             Self::NoDocument { .. } => "run `abidectl metadata get` to list all keys",
             Self::AlreadyProvisioned { .. } => "run `abidectl status` to see it",
             Self::Operation { hint, .. } => hint,
-            Self::NotJson { .. } => {
-                "quote the JSON for the shell, or use `-` to read it from stdin"
-            }
+            Self::NotJson { .. } => "quote the JSON for the shell, or use `-` to read it from stdin",
             Self::Patch { key, .. } => {
-                return Some(format!(
-                    "run `abidectl metadata get {key}` to see the document"
-                ));
+                return Some(format!("run `abidectl metadata get {key}` to see the document"));
             }
             Self::NoChange { hint } => hint,
             Self::TimedOut { .. } => "run the same command again to continue waiting",
             Self::RecoveryPending { .. } => "run the same command again to see the progress",
             Self::RecoverySkipped { name } => {
-                return Some(format!(
-                    "start {name} again unless a supervisor does so, then run `abidectl status`"
-                ));
+                return Some(format!("start {name} again unless a supervisor does so, then run `abidectl status`"));
             }
             Self::NotConfirmed => "use `--yes` to skip the confirmation",
             Self::ConfirmationMismatch

@@ -26,8 +26,7 @@ use crate::failure::Failure;
 async fn main() -> ExitCode {
     let matches = abide_terminal::arguments(cli::help::command());
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    cli.target
-        .use_local_cluster(matches.value_source("address") == Some(ValueSource::DefaultValue));
+    cli.target.use_local_cluster(matches.value_source("address") == Some(ValueSource::DefaultValue));
     match run(&cli).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => output::report(&failure),

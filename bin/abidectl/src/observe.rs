@@ -18,10 +18,7 @@ const PAGE_BYTES_MAX: usize = 64 << 20;
 impl Node {
     /// The status of the cluster with the current load of each node.
     pub(crate) async fn describe_with_load(&self) -> Result<ClusterStatus, Failure> {
-        let answer = self
-            .cluster()
-            .describe(DescribeCluster { with_load: true })
-            .await;
+        let answer = self.cluster().describe(DescribeCluster { with_load: true }).await;
         self.reply(answer)
     }
 
@@ -30,17 +27,11 @@ impl Node {
         let mut client = ObserveClient::new(self.channel());
         let mut pieces = self.reply(client.query(SqlQuery { query }).await)?;
         let mut bytes = Vec::new();
-        while let Some(piece) = pieces
-            .message()
-            .await
-            .map_err(|status| self.failure(&status))?
-        {
+        while let Some(piece) = pieces.message().await.map_err(|status| self.failure(&status))? {
             bytes.extend_from_slice(&piece.json);
             if ROWS_BYTES_MAX < bytes.len() {
-                let detail = format!(
-                    "the result is larger than {} MiB; add a `limit` to the query",
-                    ROWS_BYTES_MAX >> 20
-                );
+                let detail =
+                    format!("the result is larger than {} MiB; add a `limit` to the query", ROWS_BYTES_MAX >> 20);
                 return Err(self.refused(detail));
             }
         }
@@ -49,8 +40,7 @@ impl Node {
 
     /// A page of records, or the status as the node sent it.
     pub(crate) async fn log_page(&self, request: ReadLog) -> Result<LogPage, tonic::Status> {
-        let mut client =
-            ObserveClient::new(self.channel()).max_decoding_message_size(PAGE_BYTES_MAX);
+        let mut client = ObserveClient::new(self.channel()).max_decoding_message_size(PAGE_BYTES_MAX);
         client.log(request).await.map(tonic::Response::into_inner)
     }
 
@@ -58,10 +48,7 @@ impl Node {
         self.reply(ObserveClient::new(self.channel()).compact(request).await)
     }
 
-    pub(crate) async fn log_filter(
-        &self,
-        request: LogFilterRequest,
-    ) -> Result<LogFilterReply, Failure> {
+    pub(crate) async fn log_filter(&self, request: LogFilterRequest) -> Result<LogFilterReply, Failure> {
         self.reply(ObserveClient::new(self.channel()).log_filter(request).await)
     }
 }

@@ -2,9 +2,7 @@
 
 use std::process::ExitCode;
 
-pub(crate) use abide_terminal::{
-    count, duration, json_lines, or_dash, since, size, table, time, use_style,
-};
+pub(crate) use abide_terminal::{count, duration, json_lines, or_dash, since, size, table, time, use_style};
 
 use crate::failure::Failure;
 
@@ -20,9 +18,7 @@ pub(crate) fn piece(text: &str) -> Result<bool, Failure> {
 
 /// Replaces the content of the terminal.
 pub(crate) fn redraw(text: &str) -> Result<(), Failure> {
-    abide_terminal::redraw(text)
-        .map(drop)
-        .map_err(Failure::Output)
+    abide_terminal::redraw(text).map(drop).map_err(Failure::Output)
 }
 
 /// Prints an error and its hint to stderr. Returns the exit code of the program.

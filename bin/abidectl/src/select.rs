@@ -31,10 +31,7 @@ impl FromStr for Partitions {
 
 /// The numbers, sorted and without duplicates. An empty list stands for all partitions.
 pub(crate) fn numbers(selected: &[Partitions]) -> Vec<u32> {
-    let mut numbers: Vec<u32> = selected
-        .iter()
-        .flat_map(|Partitions(range)| range.clone().map(u32::from))
-        .collect();
+    let mut numbers: Vec<u32> = selected.iter().flat_map(|Partitions(range)| range.clone().map(u32::from)).collect();
     numbers.sort_unstable();
     numbers.dedup();
     numbers
@@ -52,10 +49,7 @@ mod tests {
 
     #[test]
     fn partitions_are_numbers_and_ranges() {
-        let parsed: Vec<Partitions> = ["7", "1-3", "2"]
-            .iter()
-            .map(|text| text.parse().unwrap())
-            .collect();
+        let parsed: Vec<Partitions> = ["7", "1-3", "2"].iter().map(|text| text.parse().unwrap()).collect();
         assert_eq!(numbers(&parsed), [1, 2, 3, 7]);
         for wrong in ["", "a", "4-2", "1-", "70000", "-1"] {
             assert!(wrong.parse::<Partitions>().is_err(), "{wrong}");

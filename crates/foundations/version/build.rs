@@ -11,22 +11,13 @@ fn main() {
             println!("cargo::rerun-if-changed={path}");
         }
     }
-    let given = std::env::var("ABIDE_COMMIT")
-        .ok()
-        .filter(|it| !it.is_empty());
+    let given = std::env::var("ABIDE_COMMIT").ok().filter(|it| !it.is_empty());
     let commit = given.or_else(|| git(&["--short=8", "HEAD"]));
-    println!(
-        "cargo::rustc-env=ABIDE_COMMIT={}",
-        commit.as_deref().unwrap_or("unknown")
-    );
+    println!("cargo::rustc-env=ABIDE_COMMIT={}", commit.as_deref().unwrap_or("unknown"));
 }
 
 fn git(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("git")
-        .arg("rev-parse")
-        .args(arguments)
-        .output()
-        .ok()?;
+    let output = Command::new("git").arg("rev-parse").args(arguments).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
     output.status.success().then(|| text.trim().to_owned())
 }

@@ -7,7 +7,5 @@ fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={file}");
     let descriptors = protox::compile([file], ["proto"]).map_err(io::Error::other)?;
     // Payloads and keys are passed on unchanged, so byte fields are slices of the frame.
-    prost_build::Config::new()
-        .bytes(["."])
-        .compile_fds(descriptors)
+    prost_build::Config::new().bytes(["."]).compile_fds(descriptors)
 }

@@ -6,10 +6,7 @@
 //! $ curl localhost:8080/Greeter/greet --json '"Ada"'
 //! ```
 
-#![allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#![allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -54,10 +51,7 @@ impl Greeter {
         let mut done = Vec::new();
         for step in ["reserve", "charge", "ship"] {
             let (ledger, order) = (self.ledger.clone(), order.clone());
-            let receipt = ctx
-                .run(move || async move { Ok(perform(step, &order, ledger)?) })
-                .name(step)
-                .await?;
+            let receipt = ctx.run(move || async move { Ok(perform(step, &order, ledger)?) }).name(step).await?;
             done.push(receipt);
             ctx.sleep(self.pause).await?;
         }
@@ -123,16 +117,7 @@ impl Signup {
 async fn main() {
     tracing_subscriber::fmt::init();
     let arguments = Arguments::parse();
-    let greeter = Greeter {
-        ledger: arguments.ledger,
-        pause: Duration::from_millis(arguments.pause_ms),
-    };
-    let endpoint = Endpoint::builder()
-        .bind(greeter)
-        .bind(Counter)
-        .bind(Signup)
-        .build();
-    HttpServer::new(endpoint)
-        .listen_and_serve(arguments.listen)
-        .await;
+    let greeter = Greeter { ledger: arguments.ledger, pause: Duration::from_millis(arguments.pause_ms) };
+    let endpoint = Endpoint::builder().bind(greeter).bind(Counter).bind(Signup).build();
+    HttpServer::new(endpoint).listen_and_serve(arguments.listen).await;
 }

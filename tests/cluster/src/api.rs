@@ -21,8 +21,7 @@ pub struct Answer {
 impl Answer {
     /// The body as JSON. A body that is not JSON becomes a text that starts with `not JSON`.
     pub fn json(&self) -> Value {
-        serde_json::from_slice(&self.body)
-            .unwrap_or_else(|_| Value::String(format!("not JSON: {}", self.text())))
+        serde_json::from_slice(&self.body).unwrap_or_else(|_| Value::String(format!("not JSON: {}", self.text())))
     }
 
     /// The body as text.
@@ -89,11 +88,7 @@ impl Api {
         let token = format!("Bearer {token}");
         let token = token.parse().expect("a token is valid in a header");
         let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, token)]);
-        Api::build(deadline, |client| {
-            client
-                .tls_certs_only(authorities(pem))
-                .default_headers(headers)
-        })
+        Api::build(deadline, |client| client.tls_certs_only(authorities(pem)).default_headers(headers))
     }
 
     fn build(deadline: Duration, customize: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Api {
@@ -117,20 +112,11 @@ impl Api {
             request = request.header(*name, *value);
         }
         let response = request.send().await?;
-        Ok(Answer {
-            status: response.status(),
-            headers: response.headers().clone(),
-            body: response.bytes().await?,
-        })
+        Ok(Answer { status: response.status(), headers: response.headers().clone(), body: response.bytes().await? })
     }
 
     /// Sends a request with a JSON body, or without a body for `null`.
-    pub async fn json(
-        &self,
-        method: Method,
-        url: &str,
-        body: &Value,
-    ) -> Result<Answer, reqwest::Error> {
+    pub async fn json(&self, method: Method, url: &str, body: &Value) -> Result<Answer, reqwest::Error> {
         let headers = ["accept", "content-type"].map(|name| (name, "application/json"));
         match body {
             Value::Null => self.request(method, url, &headers[..1], "").await,
@@ -157,16 +143,12 @@ impl Api {
 
     /// Posts an empty body. Panics if there is no response.
     pub async fn post_empty(&self, url: &str) -> Answer {
-        self.request(Method::POST, url, &[], Bytes::new())
-            .await
-            .unwrap_or_else(|error| panic!("POST {url}: {error:?}"))
+        self.request(Method::POST, url, &[], Bytes::new()).await.unwrap_or_else(|error| panic!("POST {url}: {error:?}"))
     }
 
     /// Sends a GET request. Panics if there is no response.
     pub async fn get(&self, url: &str) -> Answer {
-        self.request(Method::GET, url, &[], Bytes::new())
-            .await
-            .unwrap_or_else(|error| panic!("GET {url}: {error:?}"))
+        self.request(Method::GET, url, &[], Bytes::new()).await.unwrap_or_else(|error| panic!("GET {url}: {error:?}"))
     }
 
     /// Sends a PATCH request with an empty body, as operations on invocations expect it.

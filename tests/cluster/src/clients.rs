@@ -57,13 +57,7 @@ impl Default for Load {
 impl Load {
     /// The load during rolling restarts.
     pub fn rolling(clients: usize) -> Self {
-        Self {
-            profile: Profile::Rolling,
-            clients,
-            pause: Duration::from_millis(10),
-            progress: 100,
-            ..Self::default()
-        }
+        Self { profile: Profile::Rolling, clients, pause: Duration::from_millis(10), progress: 100, ..Self::default() }
     }
 }
 
@@ -159,11 +153,7 @@ impl Clients {
         });
         let numbers = 0..shared.ingresses.len() * load.clients;
         let tasks = numbers.map(|it| Arc::clone(&shared).run(it)).collect();
-        Clients {
-            shared,
-            ledger,
-            tasks,
-        }
+        Clients { shared, ledger, tasks }
     }
 
     /// Allows errors at the clients of a node that is about to stop.
@@ -253,19 +243,13 @@ impl Clients {
             if kind != Kind::Delayed {
                 results.sort_unstable();
                 let expected = Vec::from_iter((1..=calls).map(Some));
-                assert_eq!(
-                    results, expected,
-                    "{counter}: a call was lost or applied twice"
-                );
+                assert_eq!(results, expected, "{counter}: a call was lost or applied twice");
             }
             let url = format!("{}/DrillCounter/{counter}/get", self.shared.ingresses[0]);
             eventually(&format!("{counter} counts {calls}"), async || {
                 let total = api.post_empty(&url).await.expect_success();
                 let may_follow = kind == Kind::Delayed && total.as_u64() < Some(calls);
-                assert!(
-                    total == calls || may_follow,
-                    "{counter}: {total} of {calls}"
-                );
+                assert!(total == calls || may_follow, "{counter}: {total} of {calls}");
                 require(total == calls, total)
             })
             .await;

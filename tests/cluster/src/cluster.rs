@@ -194,8 +194,8 @@ impl Cluster {
         self.nodes[node].program = Some(program);
     }
 
-    /// Starts a node through a command such as `["prlimit", "--nofile=1024:"]` from its next start. The command receives
-    /// the server and its arguments, and must replace itself with the server.
+    /// Starts a node through a command such as `["prlimit", "--nofile=1024:"]` from its next start. The command
+    /// receives the server and its arguments, and must replace itself with the server.
     pub fn set_wrapper(&mut self, node: usize, command: &[&str]) {
         self.nodes[node].wrapper = command.iter().map(|word| (*word).to_owned()).collect();
     }
@@ -238,11 +238,7 @@ impl Cluster {
 
     /// Base URL of a node's ingress.
     pub fn ingress(&self, node: usize) -> String {
-        format!(
-            "http://{}:{}",
-            self.host(node),
-            self.nodes[node].ingress_port
-        )
+        format!("http://{}:{}", self.host(node), self.nodes[node].ingress_port)
     }
 
     /// Base URLs of all ingresses.
@@ -277,10 +273,7 @@ impl Cluster {
 
     /// Whether a node's process is running.
     pub fn is_running(&mut self, node: usize) -> bool {
-        self.nodes[node]
-            .process
-            .as_mut()
-            .is_some_and(Process::is_running)
+        self.nodes[node].process.as_mut().is_some_and(Process::is_running)
     }
 
     /// `kill -9`.
@@ -327,10 +320,7 @@ impl Cluster {
     /// Starts a node's process on its existing data. Does not wait until it serves.
     pub fn start_node(&mut self, index: usize) {
         let config = self.write_config(index);
-        let log = self
-            .folder
-            .path()
-            .join(format!("{}.log", self.nodes[index].name));
+        let log = self.folder.path().join(format!("{}.log", self.nodes[index].name));
         let program = (self.nodes[index].program.clone()).unwrap_or_else(binaries::server);
         let wrapper = &self.nodes[index].wrapper;
         let mut words: Vec<OsString> = wrapper.iter().map(OsString::from).collect();
@@ -354,9 +344,8 @@ impl Cluster {
 
     fn write_config(&self, index: usize) -> PathBuf {
         let node = &self.nodes[index];
-        let addresses: Vec<String> = (0..self.nodes.len())
-            .map(|node| format!("\"http://{}\"", self.node_address(node)))
-            .collect();
+        let addresses: Vec<String> =
+            (0..self.nodes.len()).map(|node| format!("\"http://{}\"", self.node_address(node))).collect();
         let config = format!(
             "{extra}\n\
              node-name = \"{name}\"\n\
@@ -420,8 +409,7 @@ impl Cluster {
 
     /// Waits until the ingress of one node responds.
     pub async fn wait_until_node_serves(&mut self, index: usize) {
-        self.wait_until_node_serves_within(index, SERVING_WITHIN)
-            .await;
+        self.wait_until_node_serves_within(index, SERVING_WITHIN).await;
     }
 
     /// Like [`Cluster::wait_until_node_serves`], with another timeout.
@@ -447,19 +435,13 @@ impl Cluster {
         for index in 0..self.nodes.len() {
             assert!(self.is_running(index), "node {index} exited");
             let output = self.output(index);
-            assert!(
-                !output.contains("panicked at"),
-                "node {index} panicked:\n{output}"
-            );
+            assert!(!output.contains("panicked at"), "node {index} panicked:\n{output}");
         }
     }
 
     /// The log of a running node.
     pub fn output(&self, node: usize) -> String {
-        self.nodes[node]
-            .process
-            .as_ref()
-            .map_or_else(String::new, Process::output)
+        self.nodes[node].process.as_ref().map_or_else(String::new, Process::output)
     }
 
     /// Registers an endpoint at the first running node. Panics if the registration fails.
@@ -471,22 +453,16 @@ impl Cluster {
 
     /// Serves handlers in this process, and registers them.
     pub async fn register_endpoint(&self, endpoint: Endpoint) {
-        self.register(&serve(endpoint, &self.test_host()).await)
-            .await;
+        self.register(&serve(endpoint, &self.test_host()).await).await;
     }
 
     fn first_running(&self) -> usize {
-        self.nodes
-            .iter()
-            .position(|node| node.process.is_some())
-            .expect("a node is running")
+        self.nodes.iter().position(|node| node.process.is_some()).expect("a node is running")
     }
 
     /// Calls a handler, `Service/handler` or `Service/key/handler`, with a JSON body.
     pub async fn call(&self, node: usize, target: &str, input: &Value) -> Answer {
-        self.api
-            .post(&format!("{}/{target}", self.ingress(node)), input)
-            .await
+        self.api.post(&format!("{}/{target}", self.ingress(node)), input).await
     }
 
     /// Sends a one-way request to a handler and returns the invocation id.
@@ -498,10 +474,7 @@ impl Cluster {
 
     /// Waits for an invocation's result.
     pub async fn attach(&self, node: usize, invocation: &str) -> Answer {
-        let url = format!(
-            "{}/restate/invocation/{invocation}/attach",
-            self.ingress(node)
-        );
+        let url = format!("{}/restate/invocation/{invocation}/attach", self.ingress(node));
         self.api.get(&url).await
     }
 
@@ -536,9 +509,7 @@ impl Cluster {
 
     /// Runs `abidectl --json` against the first running node. Returns one value for each line of output.
     pub async fn operator(&self, arguments: impl CommandLine) -> Vec<Value> {
-        self.try_operator(arguments)
-            .await
-            .unwrap_or_else(|error| panic!("abidectl {arguments:?}: {error}"))
+        self.try_operator(arguments).await.unwrap_or_else(|error| panic!("abidectl {arguments:?}: {error}"))
     }
 
     /// Runs `abidectl` against a node. The node need not have joined.
@@ -600,16 +571,12 @@ impl Cluster {
 
     /// The leader of the metadata plane. Waits until there is one.
     pub async fn metadata_leader(&self) -> usize {
-        within(
-            SERVING_WITHIN,
-            "the metadata plane has a leader",
-            async || {
-                let rows = self.try_operator("nodes list").await?;
-                let leader = rows.iter().find(|row| row["metadata_server"] == "leader");
-                let is_leader = |node: &Node| leader.is_some_and(|row| row["name"] == *node.name);
-                (self.nodes.iter().position(is_leader)).ok_or_else(|| format!("{rows:?}"))
-            },
-        )
+        within(SERVING_WITHIN, "the metadata plane has a leader", async || {
+            let rows = self.try_operator("nodes list").await?;
+            let leader = rows.iter().find(|row| row["metadata_server"] == "leader");
+            let is_leader = |node: &Node| leader.is_some_and(|row| row["name"] == *node.name);
+            (self.nodes.iter().position(is_leader)).ok_or_else(|| format!("{rows:?}"))
+        })
         .await
     }
 
@@ -634,8 +601,5 @@ impl Node {
 }
 
 fn text_of(value: &Value, field: &str) -> String {
-    value[field]
-        .as_str()
-        .unwrap_or_else(|| panic!("no {field} in {value}"))
-        .to_owned()
+    value[field].as_str().unwrap_or_else(|| panic!("no {field} in {value}")).to_owned()
 }

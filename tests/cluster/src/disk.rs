@@ -18,27 +18,21 @@ impl SmallDisk {
         fs::create_dir_all(at).map_err(|error| format!("{}: {error}", at.display()))?;
         let image = at.with_extension("image");
         let file = File::create(&image).map_err(|error| format!("{}: {error}", image.display()))?;
-        file.set_len(bytes)
-            .map_err(|error| format!("{}: {error}", image.display()))?;
+        file.set_len(bytes).map_err(|error| format!("{}: {error}", image.display()))?;
         // Without blocks reserved for root, the free space is the same for all users.
         let made = run("mkfs.ext4", &["-q", "-F", "-m", "0", &text(&image)]);
         made.and_then(|()| run("mount", &["-o", "loop", &text(&image), &text(at)]))
             .inspect_err(|_| drop(fs::remove_file(&image)))?;
         // mkfs creates this folder, but the server rejects a data folder with unknown content.
         let _ = fs::remove_dir(at.join("lost+found"));
-        Ok(SmallDisk {
-            at: at.to_owned(),
-            image,
-        })
+        Ok(SmallDisk { at: at.to_owned(), image })
     }
 
     /// Fills the disk until only `free` bytes are left.
     pub fn fill(&self, free: u64) -> io::Result<()> {
         let ballast = self.ballast();
         let left = self.free()?.saturating_sub(free);
-        let allocated = Command::new("fallocate")
-            .args(["-l", &left.to_string(), &text(&ballast)])
-            .status()?;
+        let allocated = Command::new("fallocate").args(["-l", &left.to_string(), &text(&ballast)]).status()?;
         if allocated.success() {
             return Ok(());
         }
@@ -62,14 +56,9 @@ impl SmallDisk {
 
     /// The free space in bytes.
     pub fn free(&self) -> io::Result<u64> {
-        let output = Command::new("df")
-            .args(["--output=avail", "-B1", &text(&self.at)])
-            .output()?;
+        let output = Command::new("df").args(["--output=avail", "-B1", &text(&self.at)]).output()?;
         let said = String::from_utf8_lossy(&output.stdout);
-        let bytes = said
-            .lines()
-            .nth(1)
-            .and_then(|line| line.trim().parse().ok());
+        let bytes = said.lines().nth(1).and_then(|line| line.trim().parse().ok());
         bytes.ok_or_else(|| io::Error::other(format!("unexpected output of df: {said}")))
     }
 
@@ -102,9 +91,5 @@ fn run(program: &str, arguments: &[&str]) -> Result<(), String> {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    Err(format!(
-        "{program} {}: {}",
-        arguments.join(" "),
-        said.trim()
-    ))
+    Err(format!("{program} {}: {}", arguments.join(" "), said.trim()))
 }

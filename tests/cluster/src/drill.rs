@@ -33,10 +33,7 @@ impl Ledger {
     /// Records that a step of an order ran, and returns a token for this execution.
     fn record(&self, order: &str, step: &str) -> u64 {
         let token = self.next.fetch_add(1, Ordering::Relaxed);
-        lock(&self.tokens)
-            .entry(format!("{order}/{step}"))
-            .or_default()
-            .push(token);
+        lock(&self.tokens).entry(format!("{order}/{step}")).or_default().push(token);
         token
     }
 
@@ -46,23 +43,19 @@ impl Ledger {
         results.insert(token);
     }
 
-    /// Panics if a recorded step ran again and got another result, or if the result of an order has a token that its step
-    /// did not return. Returns how many steps ran again because their first result was not durable.
+    /// Panics if a recorded step ran again and got another result, or if the result of an order has a token that its
+    /// step did not return. Returns how many steps ran again because their first result was not durable.
     pub(crate) fn audit<'a>(&self, orders: impl Iterator<Item = (&'a str, &'a Value)>) -> usize {
         for (step, results) in lock(&self.confirmed).iter() {
             assert_eq!(results.len(), 1, "{step} was recorded as {results:?}");
         }
         let (all_runs, mut repeated) = (lock(&self.tokens), 0);
         for (order, result) in orders {
-            let tokens: [u64; STEPS.len()] =
-                serde_json::from_value(result.clone()).expect("a token for each step");
+            let tokens: [u64; STEPS.len()] = serde_json::from_value(result.clone()).expect("a token for each step");
             for (step, token) in STEPS.iter().zip(tokens) {
                 // Tokens are unique, so this also proves that none was returned twice.
                 let runs = &all_runs[&format!("{order}/{step}")];
-                assert!(
-                    runs.contains(&token),
-                    "{order}/{step}: {token} is not among {runs:?}"
-                );
+                assert!(runs.contains(&token), "{order}/{step}: {token} is not among {runs:?}");
                 repeated += runs.len() - 1;
             }
         }
@@ -79,10 +72,7 @@ struct DrillOrders {
     ledger: Ledger,
 }
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -93,10 +83,7 @@ mod services {
             let mut tokens = Vec::new();
             for step in STEPS {
                 let (ledger, name) = (self.ledger.clone(), order.clone());
-                let token = ctx
-                    .run(move || async move { Ok(ledger.record(&name, step)) })
-                    .name(step)
-                    .await?;
+                let token = ctx.run(move || async move { Ok(ledger.record(&name, step)) }).name(step).await?;
                 self.ledger.confirm(&order, step, token);
                 tokens.push(token);
             }
@@ -125,11 +112,7 @@ mod services {
         #[handler]
         async fn nap(&self, ctx: ObjectContext<'_>) -> HandlerResult<u64> {
             ctx.sleep(NAP).await?;
-            let count = ctx
-                .object_client::<DrillCounterClient>(ctx.key())
-                .add()
-                .call()
-                .await?;
+            let count = ctx.object_client::<DrillCounterClient>(ctx.key()).add().call().await?;
             Ok(count)
         }
     }
@@ -159,14 +142,7 @@ pub async fn add(cluster: &Cluster, node: usize, counter: &str, number: u64) -> 
     let url = format!("{}/DrillCounter/{counter}/add", cluster.ingress(node));
     let key = format!("{counter}-{number}");
     let headers = [("idempotency-key", key.as_str())];
-    let count = eventually(&url, async || {
-        success(
-            cluster
-                .api()
-                .request(Method::POST, &url, &headers, "")
-                .await,
-        )
-    });
+    let count = eventually(&url, async || success(cluster.api().request(Method::POST, &url, &headers, "").await));
     count.await.as_u64().expect("a counter returns a number")
 }
 
@@ -180,8 +156,5 @@ pub async fn count(cluster: &Cluster, node: usize, counter: &str) -> u64 {
 /// Waits until a node knows the handlers.
 pub async fn wait_until_known(cluster: &Cluster, node: usize) {
     let url = format!("{}/DrillCounter/unused/get", cluster.ingress(node));
-    eventually(&url, async || {
-        cluster.api().post_empty(&url).await.success()
-    })
-    .await;
+    eventually(&url, async || cluster.api().post_empty(&url).await.success()).await;
 }

@@ -1,9 +1,9 @@
 //! Starts clusters of real processes for tests.
 //!
-//! Start at [`Cluster`]: `abide-server` processes on free ports, with their data in a temporary folder. Tests kill, pause
-//! and restart the nodes, and send requests with [`Api`]. [`Services`] are endpoints in other processes, written with the
-//! official SDKs. [`scripted`] is an endpoint that sends exactly the bytes of a test. [`Clients`] put a checked load on a
-//! cluster, and [`observe`] waits for its states.
+//! Start at [`Cluster`]: `abide-server` processes on free ports, with their data in a temporary folder. Tests kill,
+//! pause and restart the nodes, and send requests with [`Api`]. [`Services`] are endpoints in other processes, written
+//! with the official SDKs. [`scripted`] is an endpoint that sends exactly the bytes of a test. [`Clients`] put a
+//! checked load on a cluster, and [`observe`] waits for its states.
 //!
 //! Build the workspace before you run these tests: `cargo test` does not build the binaries of other packages.
 //! `ABIDE_TEST_SERVER` and `ABIDE_TEST_CTL` select other builds. A failed test prints the logs of its nodes.

@@ -1,7 +1,7 @@
 //! A virtual network in which every node has its own address, and in which tests drop and delay packets.
 //!
-//! Each node has a network namespace with its own firewall. A bridge in another namespace connects them and the test. The
-//! namespaces have no names, so the kernel removes them when the test ends. Start at [`Network::try_new`].
+//! Each node has a network namespace with its own firewall. A bridge in another namespace connects them and the test.
+//! The namespaces have no names, so the kernel removes them when the test ends. Start at [`Network::try_new`].
 
 use std::io::Read;
 use std::path::Path;
@@ -43,9 +43,7 @@ impl Network {
             interface: format!("abide{subnet}"),
             prefix: prefix_of(subnet),
             slow_links: Mutex::default(),
-            nodes: (0..nodes)
-                .map(|_| Namespace::new())
-                .collect::<Result<_, _>>()?,
+            nodes: (0..nodes).map(|_| Namespace::new()).collect::<Result<_, _>>()?,
             switch: Namespace::new()?,
         };
         network.connect()?;
@@ -56,15 +54,11 @@ impl Network {
         let (interface, switch) = (&self.interface, &self.switch);
         let switch_id = switch.holder.id();
         switch.run("ip link add switch up type bridge")?;
-        run(&format!(
-            "ip link add {interface} up type veth peer name test netns {switch_id}"
-        ))?;
+        run(&format!("ip link add {interface} up type veth peer name test netns {switch_id}"))?;
         run(&format!("ip addr add {}/24 dev {interface}", self.host()))?;
         switch.run("ip link set test master switch up")?;
         for (node, space) in self.nodes.iter().enumerate() {
-            space.run(&format!(
-                "ip link add eth0 up type veth peer name port{node} netns {switch_id}"
-            ))?;
+            space.run(&format!("ip link add eth0 up type veth peer name port{node} netns {switch_id}"))?;
             switch.run(&format!("ip link set port{node} master switch up"))?;
             space.run(&format!("ip addr add {}/24 dev eth0", self.address(node)))?;
             space.run("ip link set lo up")?;
@@ -129,18 +123,14 @@ impl Network {
         for (node, peer) in directions {
             let space = &self.nodes[node];
             space.run(&format!("ip tuntap add slow{peer} mode tap"))?;
-            space.run(&format!(
-                "ip link set slow{peer} address {SLOW_LINK_ADDRESS} arp off up"
-            ))?;
+            space.run(&format!("ip link set slow{peer} address {SLOW_LINK_ADDRESS} arp off up"))?;
         }
         let [first, second] = directions.map(|(node, peer)| {
             let namespace = self.nodes[node].option();
             format!("nsenter {namespace} vde_plug tap://slow{peer}")
         });
         let millis = round_trip.as_millis() / 2;
-        let mut pipe = command_of(&format!(
-            "dpipe {first} = wirefilter --delay {millis} = {second}"
-        ));
+        let mut pipe = command_of(&format!("dpipe {first} = wirefilter --delay {millis} = {second}"));
         let filter = Process::start("wirefilter", &mut pipe, Path::new("/dev/null"))
             .map_err(|error| format!("cannot run dpipe: {error}"))?;
         let deadline = Instant::now() + SLOW_LINK_UP_WITHIN;
@@ -155,14 +145,9 @@ impl Network {
         }
         for (node, peer) in directions {
             let (source, target) = (self.address(node), self.address(peer));
-            self.nodes[node].run(&format!(
-                "ip route add {target} dev slow{peer} src {source}"
-            ))?;
+            self.nodes[node].run(&format!("ip route add {target} dev slow{peer} src {source}"))?;
         }
-        Ok(SlowLink {
-            ends,
-            _filter: filter,
-        })
+        Ok(SlowLink { ends, _filter: filter })
     }
 
     /// Ends all cuts and delays.
@@ -248,8 +233,7 @@ fn command_of(line: &str) -> Command {
 
 /// Returns the output of a command.
 fn run(line: &str) -> Result<String, String> {
-    let output = (command_of(line).stdin(Stdio::null()).output())
-        .map_err(|error| format!("{line}: {error}"))?;
+    let output = (command_of(line).stdin(Stdio::null()).output()).map_err(|error| format!("{line}: {error}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

@@ -24,11 +24,7 @@ pub async fn eventually<T>(what: &str, check: impl AsyncFnMut() -> Result<T, Str
 }
 
 /// Like [`eventually`], with another timeout.
-pub async fn within<T>(
-    timeout: Duration,
-    what: &str,
-    mut check: impl AsyncFnMut() -> Result<T, String>,
-) -> T {
+pub async fn within<T>(timeout: Duration, what: &str, mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
     let (from, mut has_waited) = (Instant::now(), false);
     loop {
         match check().await {
@@ -57,11 +53,7 @@ pub fn require(condition: bool, found: impl std::fmt::Debug) -> Result<(), Strin
 }
 
 /// Repeats a command of `abidectl` until its rows fulfil a condition, and returns them.
-pub async fn rows(
-    cluster: &Cluster,
-    arguments: impl CommandLine,
-    condition: impl Fn(&[Value]) -> bool,
-) -> Vec<Value> {
+pub async fn rows(cluster: &Cluster, arguments: impl CommandLine, condition: impl Fn(&[Value]) -> bool) -> Vec<Value> {
     eventually(&format!("the rows of {arguments:?}"), async || {
         let rows = cluster.try_operator(arguments).await?;
         require(condition(&rows), &rows).map(|()| rows)
@@ -104,7 +96,8 @@ pub async fn invocation(cluster: &Cluster, id: &str, status: &str) -> Value {
     shown(cluster, &path, |it| it["status"] == status).await
 }
 
-/// The lowest trim point among the replicas in a row of `logs describe`. A replica outside the quorum learns of a trim later.
+/// The lowest trim point among the replicas in a row of `logs describe`. A replica outside the quorum learns of a trim
+/// later.
 pub fn trimmed_everywhere(log: &Value) -> Option<u64> {
     let replicas = log["replicas"].as_array()?.iter();
     replicas.map(|replica| replica["trimmed"].as_u64()).min()?
@@ -115,9 +108,7 @@ pub async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
     let url = format!("http://{}/metrics", cluster.node_address(node));
     let text = cluster.api().get(&url).await.text();
     let series = text.lines().filter_map(|line| {
-        let rest = line
-            .strip_prefix(name)
-            .filter(|rest| rest.starts_with(['{', ' ']))?;
+        let rest = line.strip_prefix(name).filter(|rest| rest.starts_with(['{', ' ']))?;
         rest.rsplit(' ').next()?.parse::<f64>().ok()
     });
     let sum = series.reduce(|sum, value| sum + value);

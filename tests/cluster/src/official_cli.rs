@@ -48,13 +48,7 @@ impl<'a> Scenario<'a> {
             names.insert(format!("admin {}", names.len()), node.admin.clone());
             names.insert(format!("ingress {}", names.len()), node.ingress.clone());
         }
-        Self {
-            nodes,
-            api: Api::default(),
-            home,
-            names,
-            turn: 0,
-        }
+        Self { nodes, api: Api::default(), home, names, turn: 0 }
     }
 
     /// Waits until every node can register the endpoint, which requires a leader of the metadata plane.
@@ -241,20 +235,11 @@ fn patterns() -> Vec<(Regex, &'static str)> {
         ("\u{1b}\\[[0-9;]*m", ""),
         // The server may create a key if the client sent none.
         (r"(?m)^ *Idempotency key:.*\n", ""),
-        (
-            r"\b\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d+)? \+00:00",
-            "<time>",
-        ),
-        (
-            r"\b[A-Z][a-z]{2} \d\d? [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d \+00:00",
-            "<time>",
-        ),
+        (r"\b\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d+)? \+00:00", "<time>"),
+        (r"\b[A-Z][a-z]{2} \d\d? [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d \+00:00", "<time>"),
         (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "<time>"),
         (r"Query took [0-9.]+[mµn]?s", "Query took <duration>"),
-        (
-            r"\b\d+ (ms|seconds?|minutes?|hours?|days?)((, | and )\d+ (ms|seconds?|minutes?|hours?))*",
-            "<duration>",
-        ),
+        (r"\b\d+ (ms|seconds?|minutes?|hours?|days?)((, | and )\d+ (ms|seconds?|minutes?|hours?))*", "<duration>"),
         (r"\(now ago\)", "(<duration> ago)"),
         (r"invoked now ago", "invoked <duration> ago"),
         (r"running +\((now|<duration>)\)", "running"),
@@ -266,9 +251,7 @@ fn patterns() -> Vec<(Regex, &'static str)> {
         ("[―─]{4,}", "―――"),
     ];
     let table = table.into_iter();
-    table
-        .map(|(pattern, replacement)| (Regex::new(pattern).expect("a valid pattern"), replacement))
-        .collect()
+    table.map(|(pattern, replacement)| (Regex::new(pattern).expect("a valid pattern"), replacement)).collect()
 }
 
 /// Splits at spaces outside of single quotes.
@@ -279,10 +262,7 @@ fn words(command: &str) -> Vec<String> {
         match character {
             '\'' => quoted = !quoted,
             ' ' if !quoted => words.push(String::new()),
-            character => words
-                .last_mut()
-                .expect("there is at least one word")
-                .push(character),
+            character => words.last_mut().expect("there is at least one word").push(character),
         }
     }
     words

@@ -15,8 +15,8 @@ pub struct OldCopy {
 }
 
 impl OldCopy {
-    /// Nodes record each other's progress once a second, so they recognize only a copy that is older. This leaves a margin
-    /// for a busy machine.
+    /// Nodes record each other's progress once a second, so they recognize only a copy that is older. This leaves a
+    /// margin for a busy machine.
     pub const RECOGNIZED_AFTER: Duration = Duration::from_secs(5);
 
     /// Copies the data while the node is paused.

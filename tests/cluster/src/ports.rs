@@ -26,11 +26,7 @@ pub fn free_port() -> u16 {
 
 /// Returns the first of `count` consecutive free ports.
 pub fn free_ports(count: u16) -> u16 {
-    static CLAIMS: Mutex<Claims> = Mutex::new(Claims {
-        listeners: Vec::new(),
-        next: 0,
-        end: 0,
-    });
+    static CLAIMS: Mutex<Claims> = Mutex::new(Claims { listeners: Vec::new(), next: 0, end: 0 });
     assert!(count < BLOCK_SIZE, "a block has only {BLOCK_SIZE} ports");
     let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
     loop {

@@ -25,12 +25,7 @@ impl Process {
     /// Starts a command. Its output is appended to `log`.
     pub fn start(name: &str, command: &mut Command, log: &Path) -> io::Result<Process> {
         let output = File::options().create(true).append(true).open(log)?;
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output)
-            .process_group(0)
-            .spawn()?;
+        let child = command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output).process_group(0).spawn()?;
         Ok(Process {
             _cleanup: Cleanup::on_death("kill -s KILL -- -$1", child.id().to_string())?,
             name: name.to_owned(),
@@ -53,10 +48,7 @@ impl Process {
     pub fn signal(&self, signal: &str) {
         let group = format!("-{}", self.id());
         // The group may have exited already.
-        let _ = Command::new("kill")
-            .args(["-s", signal, "--", &group])
-            .stderr(Stdio::null())
-            .status();
+        let _ = Command::new("kill").args(["-s", signal, "--", &group]).stderr(Stdio::null()).status();
     }
 
     /// Kills the group and waits for the process.
@@ -87,23 +79,14 @@ impl Process {
                 return found;
             }
             assert!(is_running, "{} exited without {what}", self.name);
-            assert!(
-                Instant::now() < deadline,
-                "{} did not print {what}",
-                self.name
-            );
+            assert!(Instant::now() < deadline, "{} did not print {what}", self.name);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     /// Waits until an endpoint prints `listening on 127.0.0.1:PORT`, and returns the port.
     pub async fn announced_port(&mut self) -> u16 {
-        let port = |line: &str| {
-            line.strip_prefix("listening on 127.0.0.1:")?
-                .trim()
-                .parse()
-                .ok()
-        };
+        let port = |line: &str| line.strip_prefix("listening on 127.0.0.1:")?.trim().parse().ok();
         self.wait_for_line("its port", port).await
     }
 

@@ -10,12 +10,7 @@ use crate::tool::{CommandLine, ToolOutput};
 
 impl Cluster {
     /// Runs `abidectl` against a node and types a line.
-    pub async fn operator_types(
-        &self,
-        node: usize,
-        arguments: impl CommandLine,
-        line: &str,
-    ) -> ToolOutput {
+    pub async fn operator_types(&self, node: usize, arguments: impl CommandLine, line: &str) -> ToolOutput {
         let mut command = self.abidectl(node);
         command.args(arguments.words());
         run(command, line.to_owned()).await

@@ -44,9 +44,7 @@ pub async fn transcript(list: &str, address: &str) -> String {
     let mut waiting: HashMap<String, JoinHandle<String>> = HashMap::new();
     for request in parse(list) {
         if request.join {
-            let answer = waiting
-                .remove(&request.name)
-                .expect("@join follows its request");
+            let answer = waiting.remove(&request.name).expect("@join follows its request");
             let answer = answer.await.expect("the task does not panic");
             let _ = write!(text, "=== (later) {}\n{answer}\n", request.name);
         } else if request.background {
@@ -115,11 +113,7 @@ fn parse(list: &str) -> Vec<Request> {
     requests
 }
 
-async fn send_until(
-    request: &Request,
-    variables: &HashMap<String, String>,
-    address: &str,
-) -> String {
+async fn send_until(request: &Request, variables: &HashMap<String, String>, address: &str) -> String {
     let deadline = Instant::now() + ANSWER_WITHIN;
     loop {
         let answer = send(request, variables, address).await;
@@ -215,11 +209,7 @@ fn show(request: &Request, answer: &str, variables: &HashMap<String, String>) ->
         .map(str::to_owned)
         .collect();
     headers.sort();
-    let body = if body.len() > BODY_SHOWN_BYTES_MAX {
-        format!("({} bytes)", body.len())
-    } else {
-        body.to_owned()
-    };
+    let body = if body.len() > BODY_SHOWN_BYTES_MAX { format!("({} bytes)", body.len()) } else { body.to_owned() };
     let mut text = format!("{status}\n");
     for header in headers {
         let _ = writeln!(text, "{header}");
@@ -243,9 +233,7 @@ fn mask(text: String, exact: bool, variables: &HashMap<String, String>) -> Strin
     let mut rest = text.as_str();
     while !rest.is_empty() {
         if let Some(tail) = rest.strip_prefix("inv_1").filter(|_| !exact) {
-            let end = tail
-                .find(|letter: char| !letter.is_ascii_alphanumeric())
-                .unwrap_or(tail.len());
+            let end = tail.find(|letter: char| !letter.is_ascii_alphanumeric()).unwrap_or(tail.len());
             if end == 33 {
                 masked.push_str("inv_1…");
                 rest = &tail[end..];
@@ -253,13 +241,7 @@ fn mask(text: String, exact: bool, variables: &HashMap<String, String>) -> Strin
             }
         }
         if let Some(length) = time_length(rest) {
-            masked.extend(
-                rest[..length].chars().map(
-                    |letter| {
-                        if letter.is_ascii_digit() { '0' } else { letter }
-                    },
-                ),
-            );
+            masked.extend(rest[..length].chars().map(|letter| if letter.is_ascii_digit() { '0' } else { letter }));
             rest = &rest[length..];
             continue;
         }
@@ -274,13 +256,10 @@ fn mask(text: String, exact: bool, variables: &HashMap<String, String>) -> Strin
 fn time_length(text: &str) -> Option<usize> {
     let shape = "0000-00-00T00:00:00.";
     let begin = text.as_bytes().get(..shape.len())?;
-    let fits = begin
-        .iter()
-        .zip(shape.bytes())
-        .all(|(byte, want)| match want {
-            b'0' => byte.is_ascii_digit(),
-            want => *byte == want,
-        });
+    let fits = begin.iter().zip(shape.bytes()).all(|(byte, want)| match want {
+        b'0' => byte.is_ascii_digit(),
+        want => *byte == want,
+    });
     let rest = &text[fits.then_some(shape.len())?..];
     let digits = rest.find(|letter: char| !letter.is_ascii_digit())?;
     Some(shape.len() + digits)

@@ -46,12 +46,7 @@ pub struct Script {
 impl Script {
     /// Sends these chunks, then ends the stream.
     pub fn send(chunks: impl IntoIterator<Item = Bytes>) -> Script {
-        Script {
-            chunks: chunks.into_iter().collect(),
-            ending: Ending::Close,
-            status: 200,
-            content_type: None,
-        }
+        Script { chunks: chunks.into_iter().collect(), ending: Ending::Close, status: 200, content_type: None }
     }
 
     /// Replaces the ending.
@@ -137,11 +132,7 @@ impl ScriptedEndpoint {
                 tokio::spawn(serve_connection(Arc::clone(&served), socket));
             }
         });
-        Ok(ScriptedEndpoint {
-            address,
-            endpoint,
-            task,
-        })
+        Ok(ScriptedEndpoint { address, endpoint, task })
     }
 
     /// Neither reads nor answers new attempts until the result is dropped.
@@ -193,11 +184,7 @@ async fn serve_connection(endpoint: Arc<Endpoint>, socket: TcpStream) {
     }
 }
 
-async fn serve_request(
-    endpoint: Arc<Endpoint>,
-    request: Request<RecvStream>,
-    respond: SendResponse<Bytes>,
-) {
+async fn serve_request(endpoint: Arc<Endpoint>, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
     // Hostile scripts make the stream fail on purpose.
     let _ = answer(&endpoint, request, respond).await;
 }
@@ -220,11 +207,7 @@ async fn answer(
         respond.send_response(response(404, "text/plain"), true)?;
         return Ok(());
     };
-    let asked = request
-        .headers()
-        .get("content-type")
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or_default();
+    let asked = request.headers().get("content-type").and_then(|value| value.to_str().ok()).unwrap_or_default();
     let content_type = script.content_type.as_deref().unwrap_or(asked);
     let body = respond.send_response(response(script.status, content_type), false)?;
     // Reads the request, so that the flow-control window does not fill up.
@@ -233,11 +216,7 @@ async fn answer(
 }
 
 fn response(status: u16, content_type: &str) -> Response<()> {
-    Response::builder()
-        .status(status)
-        .header("content-type", content_type)
-        .body(())
-        .expect("the parts are valid")
+    Response::builder().status(status).header("content-type", content_type).body(()).expect("the parts are valid")
 }
 
 async fn drain(mut body: RecvStream) {
@@ -252,9 +231,7 @@ async fn play(script: &Script, mut body: SendStream<Bytes>) -> Result<(), h2::Er
     }
     match script.ending {
         Ending::Close => body.send_data(Bytes::new(), true),
-        Ending::Hang => std::future::poll_fn(|context| body.poll_reset(context))
-            .await
-            .map(|_| ()),
+        Ending::Hang => std::future::poll_fn(|context| body.poll_reset(context)).await.map(|_| ()),
         Ending::Reset => {
             body.send_reset(h2::Reason::INTERNAL_ERROR);
             Ok(())

@@ -87,14 +87,9 @@ impl Services {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let log = folder.path().join("services.log");
         let name = format!("the {language:?} services");
-        let mut process =
-            Process::start(&name, &mut language.command(), &log).expect("start the services");
+        let mut process = Process::start(&name, &mut language.command(), &log).expect("start the services");
         let port = process.announced_port().await;
-        Services {
-            process,
-            port,
-            _folder: folder,
-        }
+        Services { process, port, _folder: folder }
     }
 
     /// The URI to register.

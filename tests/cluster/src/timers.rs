@@ -50,10 +50,7 @@ impl Shared {
 
 struct DrillTimer(Arc<Shared>);
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -111,19 +108,13 @@ impl Timers {
         for (key, timer) in timers.iter() {
             let (started, woke) = timer.started.zip(timer.woke).expect("it has fired");
             for (kind, waited) in [("delay", started - timer.sent), ("sleep", woke - started)] {
-                assert!(
-                    WAIT <= waited + CLOCK_BOUND,
-                    "{key}: the {kind} of {WAIT:?} ended after {waited:?}"
-                );
+                assert!(WAIT <= waited + CLOCK_BOUND, "{key}: the {kind} of {WAIT:?} ended after {waited:?}");
                 longest = longest.max(waited);
             }
             assert_eq!(timer.invocations, 1, "{key} fired more than once");
         }
         let late = longest.saturating_sub(WAIT);
-        println!(
-            "audited {} timers; the latest was {late:.1?} late",
-            timers.len() * 2
-        );
+        println!("audited {} timers; the latest was {late:.1?} late", timers.len() * 2);
     }
 }
 
@@ -137,12 +128,7 @@ async fn client(shared: Arc<Shared>, node: usize, ingress: String) {
             if shared.stop.load(Ordering::SeqCst) {
                 return;
             }
-            let timer = Timer {
-                sent: Instant::now(),
-                started: None,
-                woke: None,
-                invocations: 0,
-            };
+            let timer = Timer { sent: Instant::now(), started: None, woke: None, invocations: 0 };
             timers.insert(key.clone(), timer);
         }
         let delay = WAIT.as_secs();

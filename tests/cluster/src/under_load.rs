@@ -45,23 +45,11 @@ impl UnderLoad {
         }
         let url = format!("{}/DrillCounter/marked/add/send", cluster.ingress(0));
         let accepted = cluster.api().post_empty(&url).await.expect_success();
-        let invocation = accepted["invocationId"]
-            .as_str()
-            .expect("an invocation's id");
+        let invocation = accepted["invocationId"].as_str().expect("an invocation's id");
         let partition = cluster.partition_of(invocation).await;
         cluster.wait_until_serving().await;
-        let clients = Clients::start(
-            Api::new(Clients::TIMEOUT),
-            cluster.ingresses(),
-            ledger,
-            load,
-        );
-        let under_load = UnderLoad {
-            cluster,
-            clients,
-            partition,
-            longest: Duration::ZERO,
-        };
+        let clients = Clients::start(Api::new(Clients::TIMEOUT), cluster.ingresses(), ledger, load);
+        let under_load = UnderLoad { cluster, clients, partition, longest: Duration::ZERO };
         under_load.wait_for_progress("at the start").await;
         under_load.clients.take_longest_wait();
         under_load
@@ -97,10 +85,7 @@ impl UnderLoad {
 
     /// Waits until all nodes are alive, and every partition has a leader and up-to-date followers.
     pub async fn wait_until_converged(&self) {
-        eventually("the cluster has converged", async || {
-            self.not_converged().await
-        })
-        .await;
+        eventually("the cluster has converged", async || self.not_converged().await).await;
     }
 
     async fn not_converged(&self) -> Result<(), String> {
@@ -112,9 +97,7 @@ impl UnderLoad {
         if let Some(row) = partitions.iter().find(|row| row["leader"].is_null()) {
             return Err(row.to_string());
         }
-        let replicas = (self.cluster)
-            .try_operator("partitions list --replicas")
-            .await?;
+        let replicas = (self.cluster).try_operator("partitions list --replicas").await?;
         match replicas.iter().find(|row| row["state"] != "active") {
             Some(row) => Err(row.to_string()),
             None => Ok(()),
@@ -137,10 +120,7 @@ impl UnderLoad {
     /// Stops the load and audits the responses. Nodes may have exited.
     pub async fn audit(mut self) -> Cluster {
         self.print_longest_wait("at the end");
-        println!(
-            "longest request at a surviving node, in all rounds: {:?}",
-            self.longest
-        );
+        println!("longest request at a surviving node, in all rounds: {:?}", self.longest);
         self.clients.stop_and_audit().await;
         self.cluster
     }

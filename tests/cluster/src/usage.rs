@@ -36,9 +36,8 @@ impl<const N: usize> Growth<N> {
         let middle = &earlier[earlier.len() - third..];
         let mut violations = Vec::new();
         for (index, (name, noise)) in self.resources.iter().enumerate() {
-            let [before, after] = [middle, last].map(|samples| {
-                samples.iter().map(|sample| sample[index]).sum::<f64>() / third as f64
-            });
+            let [before, after] =
+                [middle, last].map(|samples| samples.iter().map(|sample| sample[index]).sum::<f64>() / third as f64);
             let line = format!("{name}: {before:.1} in the middle third, {after:.1} in the last");
             println!("{line}");
             if before * GROWTH_MAX < after && before + noise < after {

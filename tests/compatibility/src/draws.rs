@@ -20,10 +20,7 @@ impl Draws {
         cluster.register(&format!("http://{address}")).await;
         for service in ["Dice", "Lottery"] {
             let change = Request::new(format!("admin PATCH /services/{service}"));
-            change
-                .body(json!({ "inactivity_timeout": "100ms" }))
-                .check(cluster)
-                .await;
+            change.body(json!({ "inactivity_timeout": "100ms" })).check(cluster).await;
         }
     }
 

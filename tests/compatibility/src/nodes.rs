@@ -41,20 +41,15 @@ impl Nodes {
         let mut nodes = Nodes::prepare(programs, Era::Before, false).await;
         nodes.start().await;
         for (partition, node) in [(0, "node1"), (1, "node2")] {
-            let place = format!(
-                "partitions placement set {partition} --replicas {node} --freeze recording"
-            );
+            let place = format!("partitions placement set {partition} --replicas {node} --freeze recording");
             nodes.programs.operate(&nodes.cluster, &place).await;
         }
         eventually("the partitions have moved", async || {
             let list = "partitions list --replicas";
             let rows = nodes.programs.try_operate(&nodes.cluster, list).await?;
-            let leaders = rows
-                .iter()
-                .map(|row| json!([row["node_name"], row["role"], row["state"]]));
+            let leaders = rows.iter().map(|row| json!([row["node_name"], row["role"], row["state"]]));
             let leaders = json!(leaders.collect::<Vec<_>>());
-            let placed =
-                leaders == json!([["node1", "leader", "active"], ["node2", "leader", "active"]]);
+            let placed = leaders == json!([["node1", "leader", "active"], ["node2", "leader", "active"]]);
             require(placed, leaders)
         })
         .await;
@@ -75,16 +70,9 @@ impl Nodes {
     /// Configures the nodes without starting them. Their snapshots are in the folder `snapshots` of the cluster.
     pub(crate) async fn prepare(programs: Programs, era: Era, unprovisioned: bool) -> Nodes {
         let services = Services::start(era).await;
-        let before = if era == Era::Before {
-            CONFIG_BEFORE
-        } else {
-            ""
-        };
+        let before = if era == Era::Before { CONFIG_BEFORE } else { "" };
         let options = Options {
-            config: format!(
-                "{CONFIG}{before}worker.invoker.http-proxy = \"{}\"",
-                services.proxy
-            ),
+            config: format!("{CONFIG}{before}worker.invoker.http-proxy = \"{}\"", services.proxy),
             unprovisioned,
             ..Options::default()
         };
@@ -96,19 +84,12 @@ impl Nodes {
             r#"["log-server", "worker", "http-ingress"]"#,
         ];
         for (node, roles) in roles.into_iter().enumerate() {
-            let variables = [
-                ("ABIDE_ROLES", roles),
-                ("ABIDE_WORKER__SNAPSHOTS__DESTINATION", &snapshots),
-            ];
+            let variables = [("ABIDE_ROLES", roles), ("ABIDE_WORKER__SNAPSHOTS__DESTINATION", &snapshots)];
             let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
             cluster.set_environment(node, variables.into());
             cluster.set_program(node, programs.path("abide-server"));
         }
-        Nodes {
-            cluster,
-            programs,
-            services,
-        }
+        Nodes { cluster, programs, services }
     }
 
     /// Starts both nodes and waits until all partitions serve.
@@ -138,9 +119,7 @@ impl Nodes {
 
     /// Whether the admin API has this path.
     pub(crate) async fn has_route(&self, path: &str) -> bool {
-        let document = Request::new("admin GET /openapi")
-            .check(&self.cluster)
-            .await;
+        let document = Request::new("admin GET /openapi").check(&self.cluster).await;
         document["paths"].get(path).is_some()
     }
 }

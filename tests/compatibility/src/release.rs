@@ -28,10 +28,7 @@ impl Release {
             .collect();
         assert!(!commits.is_empty(), "no release is recorded");
         commits.sort();
-        commits
-            .into_iter()
-            .map(|commit| Release { commit })
-            .collect()
+        commits.into_iter().map(|commit| Release { commit }).collect()
     }
 
     /// The path of a recorded file.
@@ -43,15 +40,9 @@ impl Release {
     pub fn programs(&self) -> Programs {
         let current = Programs::current();
         let target = current.folder.parent().expect("the target folder");
-        let programs = Programs {
-            folder: target.join("released").join(&self.commit),
-        };
+        let programs = Programs { folder: target.join("released").join(&self.commit) };
         let server = programs.path("abide-server");
-        assert!(
-            server.exists(),
-            "{} is missing; run `scripts/released-programs` first",
-            server.display()
-        );
+        assert!(server.exists(), "{} is missing; run `scripts/released-programs` first", server.display());
         programs
     }
 }
@@ -85,12 +76,7 @@ impl Programs {
     }
 
     /// Runs a program. The tools connect to the first node of `cluster`, and never to their default addresses.
-    pub(crate) async fn run(
-        &self,
-        cluster: Option<&Cluster>,
-        program: &str,
-        arguments: &[&str],
-    ) -> Output {
+    pub(crate) async fn run(&self, cluster: Option<&Cluster>, program: &str, arguments: &[&str]) -> Output {
         let mut command = Command::new(self.path(program));
         let addresses = cluster.map_or_else(
             || [(); 3].map(|()| format!("http://{NOWHERE}")),
@@ -108,11 +94,7 @@ impl Programs {
     }
 
     /// Runs `abidectl` with arguments that are separated by spaces. Returns one value for each line of its output.
-    pub(crate) async fn try_operate(
-        &self,
-        cluster: &Cluster,
-        arguments: &str,
-    ) -> Result<Vec<Value>, String> {
+    pub(crate) async fn try_operate(&self, cluster: &Cluster, arguments: &str) -> Result<Vec<Value>, String> {
         let words: Vec<&str> = arguments.split(' ').chain(["--json", "--yes"]).collect();
         let output = self.run(Some(cluster), "abidectl", &words).await;
         if !output.status.success() {

@@ -12,10 +12,7 @@ pub async fn compare_replicas(cluster: &Cluster, partitions: u16) {
     for partition in (0..partitions).map(PartitionId) {
         let read = |node| -> Result<_, ExportError> {
             let mut files = Exported::open(&cluster.data(node).join("partitions"), partition)?;
-            Ok((
-                files.applied(),
-                BTreeSet::from_iter(files.next_rows(usize::MAX)?),
-            ))
+            Ok((files.applied(), BTreeSet::from_iter(files.next_rows(usize::MAX)?)))
         };
         let replicas = eventually("the replicas have flushed the same records", async || {
             let read: Result<(Vec<_>, Vec<_>), _> = (0..cluster.len()).map(read).collect();
@@ -27,10 +24,7 @@ pub async fn compare_replicas(cluster: &Cluster, partitions: u16) {
         assert!(!replicas[0].is_empty(), "partition {partition} has no rows");
         for (node, rows) in replicas.iter().enumerate() {
             let different: Vec<_> = rows.symmetric_difference(&replicas[0]).take(4).collect();
-            assert!(
-                different.is_empty(),
-                "partition {partition} differs on the nodes 0 and {node}: {different:#?}"
-            );
+            assert!(different.is_empty(), "partition {partition} differs on the nodes 0 and {node}: {different:#?}");
         }
     }
 }

@@ -33,10 +33,7 @@ pub(crate) struct Request {
 
 impl Request {
     pub(crate) fn new(line: impl Into<String>) -> Self {
-        Self {
-            line: line.into(),
-            ..Self::default()
-        }
+        Self { line: line.into(), ..Self::default() }
     }
 
     /// An SQL query that is repeated until it returns these rows.
@@ -45,9 +42,7 @@ impl Request {
     }
 
     pub(crate) fn query(query: &str) -> Self {
-        Self::new("admin POST /query")
-            .header("accept", "application/json")
-            .body(json!({ "query": query }))
+        Self::new("admin POST /query").header("accept", "application/json").body(json!({ "query": query }))
     }
 
     pub(crate) fn header(mut self, name: &str, value: &str) -> Self {
@@ -130,23 +125,14 @@ pub(crate) fn attach(id: &str) -> Request {
 }
 
 pub(crate) fn text(value: &Value) -> String {
-    value
-        .as_str()
-        .unwrap_or_else(|| panic!("{value} is not a text"))
-        .to_owned()
+    value.as_str().unwrap_or_else(|| panic!("{value} is not a text")).to_owned()
 }
 
 fn contains(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
-        (Value::Object(_), Value::Object(fields)) => fields
-            .iter()
-            .all(|(name, part)| contains(&whole[name], part)),
+        (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, part)| contains(&whole[name], part)),
         (Value::Array(all), Value::Array(parts)) => {
-            all.len() == parts.len()
-                && all
-                    .iter()
-                    .zip(parts)
-                    .all(|(whole, part)| contains(whole, part))
+            all.len() == parts.len() && all.iter().zip(parts).all(|(whole, part)| contains(whole, part))
         }
         _ => whole == part,
     }

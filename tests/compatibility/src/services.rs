@@ -1,6 +1,7 @@
 //! The handlers whose invocations are in flight in the recorded data. Start at [`Services::start`].
 //!
-//! Recorded journals are replayed against this code. Add handlers and kinds of [`Wait`], but do not change existing ones.
+//! Recorded journals are replayed against this code. Add handlers and kinds of [`Wait`], but do not change existing
+//! ones.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -66,10 +67,7 @@ pub(crate) struct Services {
 impl Services {
     /// Serves the handlers in this process.
     pub(crate) async fn start(era: Era) -> Services {
-        let ledger = Ledger {
-            era,
-            entries: Arc::default(),
-        };
+        let ledger = Ledger { era, entries: Arc::default() };
         let endpoint = Endpoint::builder()
             .bind(Work(ledger.clone()))
             .bind(Account(ledger.clone()))
@@ -85,11 +83,7 @@ impl Services {
                 tokio::spawn(tunnel(client, address));
             }
         });
-        Services {
-            proxy: format!("http://{proxy}"),
-            address,
-            ledger,
-        }
+        Services { proxy: format!("http://{proxy}"), address, ledger }
     }
 
     /// Each execution of a step as `invocation/step`, sorted.
@@ -139,11 +133,7 @@ struct Entries {
 
 impl Ledger {
     /// The body of a step. Nothing happens unless the SDK awaits it.
-    fn step(
-        &self,
-        name: &str,
-        step: &'static str,
-    ) -> impl Future<Output = HandlerResult<String>> + Send + use<> {
+    fn step(&self, name: &str, step: &'static str) -> impl Future<Output = HandlerResult<String>> + Send + use<> {
         let (ledger, entry) = (self.clone(), format!("{name}/{step}"));
         async move {
             ledger.entries().steps.push(entry);
@@ -184,11 +174,7 @@ impl Work {
         let first = step!(ctx, self.0, &name, "first");
         let waited = match wait {
             Wait::Nothing => String::new(),
-            Wait::Header => ctx
-                .headers()
-                .get("authorization")
-                .cloned()
-                .unwrap_or_default(),
+            Wait::Header => ctx.headers().get("authorization").cloned().unwrap_or_default(),
             Wait::HangingStep => step!(ctx, self.0, &name, "hanging"),
             Wait::FailingStep => step!(ctx, self.0, &name, "failing"),
             Wait::Sleep => ctx.sleep(SLEEP).await.map(|()| "slept".to_owned())?,

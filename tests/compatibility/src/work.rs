@@ -25,17 +25,12 @@ pub(crate) struct Work<'a> {
 impl<'a> Work<'a> {
     /// Registers the services and starts all kinds of work that the cluster supports.
     pub(crate) async fn start(nodes: &'a Nodes) -> Work<'a> {
-        let mut work = Work {
-            nodes,
-            ids: BTreeMap::new(),
-            script: Script::default(),
-        };
+        let mut work = Work { nodes, ids: BTreeMap::new(), script: Script::default() };
         // The first release has no schedules, instances, paused keys or state that expires.
         let has_schedules = nodes.has_route("/schedules").await;
         // A node that knows the services then also knows the rules.
         let rule = json!([{ "pattern": "tenant", "limits": { "concurrency": 1 } }]);
-        work.now(Request::new("admin PUT /limits/rules").body(rule))
-            .await;
+        work.now(Request::new("admin PUT /limits/rules").body(rule)).await;
         if has_schedules {
             work.now(pause_key(true).once_enabled()).await;
         }
@@ -66,10 +61,7 @@ impl<'a> Work<'a> {
             work.backlog().await;
             work.releases().await;
         }
-        if nodes
-            .has_route("/api/v1/state-entries/{service}/{key}")
-            .await
-        {
+        if nodes.has_route("/api/v1/state-entries/{service}/{key}").await {
             work.large_values().await;
             work.sealed_log_file().await;
         }
@@ -78,17 +70,10 @@ impl<'a> Work<'a> {
 
     async fn labels(&mut self) {
         let send = job("ingress POST /Work/run/send", "labelled", Wait::Awakeable);
-        let id = self
-            .send(
-                "labelled",
-                send.header("x-abide-label-order", "A7"),
-                "suspended",
-            )
-            .await;
+        let id = self.send("labelled", send.header("x-abide-label-order", "A7"), "suspended").await;
         for name in ["A7", "labelled"] {
             let search = Request::new(format!("admin GET /api/v1/invocations?q={name}"));
-            self.repeat(search.returns(json!({ "invocations": [{ "id": id }] })))
-                .await;
+            self.repeat(search.returns(json!({ "invocations": [{ "id": id }] }))).await;
         }
         let awakeable = self.nodes.services.awakeable("labelled");
         let resolve = format!("admin POST /api/v1/invocations/{id}/awakeables/{awakeable}/resolve");
@@ -101,34 +86,30 @@ impl<'a> Work<'a> {
         const WORD_BYTES: usize = 1_000_000;
         let append = Request::new("ingress POST /Account/large/append");
         for letter in ["a", "b", "c", "d", "e"] {
-            self.now(append.clone().body(letter.repeat(WORD_BYTES)))
-                .await;
+            self.now(append.clone().body(letter.repeat(WORD_BYTES))).await;
         }
         // The version is a hash of the whole state, so the script does not have to contain the value.
         let state = Request::new("admin GET /api/v1/state/Account/large");
         let version = text(&self.now(state.clone()).await["version"]);
         self.later(state.returns(json!({ "version": version })));
         self.later(append.body("z"));
-        let length = r#"select value_length from state where service_key = 'large' and value_utf8 like '"a%ab%bc%cd%de%ez"'"#;
+        let length =
+            r#"select value_length from state where service_key = 'large' and value_utf8 like '"a%ab%bc%cd%de%ez"'"#;
         // The value is a JSON string: five words, one more letter and two quotes.
-        self.later(Request::rows(
-            length,
-            json!([{ "value_length": 5 * WORD_BYTES + 3 }]),
-        ));
+        self.later(Request::rows(length, json!([{ "value_length": 5 * WORD_BYTES + 3 }])));
     }
 
     /// Fills a file of one log server, which has 32 MiB and is then sealed. The scope keeps the calls in one partition.
     async fn sealed_log_file(&mut self) {
         let padding = "p".repeat(6_000_000);
         for number in 0..6 {
-            let job =
-                json!({ "name": format!("padded{number}"), "wait": "nothing", "padding": padding });
+            let job = json!({ "name": format!("padded{number}"), "wait": "nothing", "padding": padding });
             let call = Request::new("ingress POST /restate/scope/padded/call/Work/run");
             self.now(call.body(job)).await;
         }
-        let results = "select count(*) as calls from sys_invocation where scope = 'padded' and completion_result = 'success'";
-        self.repeat(Request::rows(results, json!([{ "calls": 6 }])))
-            .await;
+        let results =
+            "select count(*) as calls from sys_invocation where scope = 'padded' and completion_result = 'success'";
+        self.repeat(Request::rows(results, json!([{ "calls": 6 }]))).await;
     }
 
     /// More retries than the two leaders keep in memory.
@@ -142,22 +123,15 @@ impl<'a> Work<'a> {
     /// A deployment on standby with a moved invocation, and another one in a ramp.
     async fn releases(&mut self) {
         let id = self.run("moved", Wait::Sleep, "suspended").await;
-        let (standby, candidate) = (
-            self.standby("standby").await,
-            self.standby("candidate").await,
-        );
+        let (standby, candidate) = (self.standby("standby").await, self.standby("candidate").await);
         let moves = Request::new(format!("admin POST /api/v1/deployments/{standby}/moves"));
-        self.now(moves.body(json!({ "invocation_ids": [id] })))
-            .await;
-        let pinned =
-            format!("select pinned_deployment_id as id from sys_invocation where id = '{id}'");
-        self.repeat(Request::rows(&pinned, json!([{ "id": standby }])))
-            .await;
+        self.now(moves.body(json!({ "invocation_ids": [id] }))).await;
+        let pinned = format!("select pinned_deployment_id as id from sys_invocation where id = '{id}'");
+        self.repeat(Request::rows(&pinned, json!([{ "id": standby }]))).await;
         self.ends("moved", "before (slept) after", &["last"]);
 
         let ramp = Request::new(format!("admin PUT /api/v1/deployments/{candidate}/traffic"));
-        self.now(ramp.body(json!({ "steps": [25, 100], "every": "36500d" })))
-            .await;
+        self.now(ramp.body(json!({ "steps": [25, 100], "every": "36500d" }))).await;
         let traffic = Request::new("admin GET /api/v1/traffic");
         let shares = json!({ "deployments": [
             { "state": "current" }, { "state": "standby" }, { "state": "candidate", "ramp": { "percent": 25 } },
@@ -208,24 +182,12 @@ impl<'a> Work<'a> {
         self.run("sleeping", Wait::Sleep, "suspended").await;
         self.ends("sleeping", "before (slept) after", &["last"]);
 
-        let send = job(
-            "ingress POST /Work/run/send?delay=1h",
-            "delayed",
-            Wait::Header,
-        );
+        let send = job("ingress POST /Work/run/send?delay=1h", "delayed", Wait::Header);
         let send = send.header("authorization", "Bearer example");
         self.send("delayed", send, "scheduled").await;
-        self.ends(
-            "delayed",
-            "after (Bearer example) after",
-            &["first", "last"],
-        );
+        self.ends("delayed", "after (Bearer example) after", &["first", "last"]);
 
-        let send = job(
-            "ingress POST /Work/run/send?delay=36500d",
-            "distant",
-            Wait::Nothing,
-        );
+        let send = job("ingress POST /Work/run/send?delay=36500d", "distant", Wait::Nothing);
         let id = self.send("distant", send, "scheduled").await;
         self.later(has_status(&id, "scheduled"));
         self.later(operation(&id, "kill"));
@@ -235,22 +197,16 @@ impl<'a> Work<'a> {
     async fn suspended(&mut self) {
         self.run("caller", Wait::Call, "suspended").await;
         let callee = "select status from sys_invocation where invoked_by = 'service'";
-        self.now(Request::rows(callee, json!([{ "status": "suspended" }])))
-            .await;
+        self.now(Request::rows(callee, json!([{ "status": "suspended" }]))).await;
         self.ends("caller", "before (before (slept) after) after", &["last"]);
         self.script.steps.push("callee/last".to_owned());
 
         let id = self.run("awaiting", Wait::Awakeable, "suspended").await;
-        self.run("attached", Wait::Attach(id.clone()), "suspended")
-            .await;
+        self.run("attached", Wait::Attach(id.clone()), "suspended").await;
         self.later(has_status(&id, "suspended"));
         self.resolve_later("awaiting");
         self.ends("awaiting", "before (resolved) after", &["last"]);
-        self.ends(
-            "attached",
-            "before (before (resolved) after) after",
-            &["last"],
-        );
+        self.ends("attached", "before (before (resolved) after) after", &["last"]);
 
         let id = self.run("signalled", Wait::Signal, "suspended").await;
         self.later(Request::new("ingress POST /Work/signal").body(id));
@@ -261,12 +217,9 @@ impl<'a> Work<'a> {
         let hold = Request::new("ingress POST /Account/held/hold/send");
         self.send("holder", hold, "suspended").await;
         let append = Request::new("ingress POST /Account/held/append/send");
-        let first = self
-            .send("queued", append.clone().body("1"), "pending")
-            .await;
+        let first = self.send("queued", append.clone().body("1"), "pending").await;
         let change = json!({ "object_key": "held", "new_state": { "words": b"\"changed\"" } });
-        self.now(Request::new("admin POST /services/Account/state").body(change))
-            .await;
+        self.now(Request::new("admin POST /services/Account/state").body(change)).await;
         self.send("queued-last", append.body("2"), "pending").await;
         self.later(has_status(&first, "pending"));
         self.resolve_later("holder");
@@ -277,31 +230,20 @@ impl<'a> Work<'a> {
 
     async fn limit(&mut self) {
         let rules = "select concurrency from sys_rules where pattern = 'tenant'";
-        self.repeat(Request::rows(rules, json!([{ "concurrency": 1 }])))
-            .await;
+        self.repeat(Request::rows(rules, json!([{ "concurrency": 1 }]))).await;
         let line = "ingress POST /restate/scope/tenant/send/Work/run";
-        self.send(
-            "admitted",
-            job(line, "admitted", Wait::HangingStep),
-            "running",
-        )
-        .await;
+        self.send("admitted", job(line, "admitted", Wait::HangingStep), "running").await;
         self.wait_for_step("admitted/hanging").await;
-        self.send("limited", job(line, "limited", Wait::Nothing), "pending")
-            .await;
+        self.send("limited", job(line, "limited", Wait::Nothing), "pending").await;
         self.ends("admitted", "before (after) after", &["hanging", "last"]);
         self.ends("limited", "after () after", &["first", "last"]);
 
         let query = Request::query("select vqueue_id from sys_invocation where scope = 'stopped'");
         let line = "ingress POST /restate/scope/stopped/send/Work/run";
-        self.send("opener", job(line, "opener", Wait::Nothing), "completed")
-            .await;
+        self.send("opener", job(line, "opener", Wait::Nothing), "completed").await;
         let queue = text(&self.now(query).await["rows"][0]["vqueue_id"]);
-        self.now(Request::new(format!("admin POST /vqueues/{queue}/pause")))
-            .await;
-        let id = self
-            .send("stopped", job(line, "stopped", Wait::Nothing), "pending")
-            .await;
+        self.now(Request::new(format!("admin POST /vqueues/{queue}/pause"))).await;
+        let id = self.send("stopped", job(line, "stopped", Wait::Nothing), "pending").await;
         self.later(has_status(&id, "pending"));
         self.later(Request::new(format!("admin POST /vqueues/{queue}/resume")));
         self.ends("stopped", "after () after", &["first", "last"]);
@@ -310,8 +252,7 @@ impl<'a> Work<'a> {
 
     async fn workflows(&mut self) {
         let run = |key| Request::new(format!("ingress POST /Order/{key}/run/send"));
-        let resolve =
-            |key, name| Request::new(format!("ingress POST /Order/{key}/resolve")).body(name);
+        let resolve = |key, name| Request::new(format!("ingress POST /Order/{key}/resolve")).body(name);
         // The handler has not asked for this promise yet.
         self.now(resolve("open", "shipped")).await;
         self.send("open", run("open"), "suspended").await;
@@ -327,11 +268,8 @@ impl<'a> Work<'a> {
 
     async fn schedules(&mut self) {
         let retention = json!({ "state_retention": "36500d" });
-        self.now(Request::new("admin PATCH /services/Account").body(retention))
-            .await;
-        let tomorrow = Request::query(
-            "select to_char(now() + interval '1 day', '%Y-%m-%dT%H:%M:%SZ') as time",
-        );
+        self.now(Request::new("admin PATCH /services/Account").body(retention)).await;
+        let tomorrow = Request::query("select to_char(now() + interval '1 day', '%Y-%m-%dT%H:%M:%SZ') as time");
         let tomorrow = self.now(tomorrow).await["rows"][0]["time"].take();
         let words = |key| Request::new(format!("ingress POST /Account/{key}/get"));
         for name in ["due", "halted"] {
@@ -339,19 +277,10 @@ impl<'a> Work<'a> {
                 "service": "Account", "key": name, "handler": "append", "payload": "x",
                 "interval": "1s", "start": tomorrow, "max_runs": 2, "overlap": "allow",
             });
-            self.now(
-                Request::new(format!("admin PUT /schedules/{name}"))
-                    .body(schedule)
-                    .once_enabled(),
-            )
-            .await;
+            self.now(Request::new(format!("admin PUT /schedules/{name}")).body(schedule).once_enabled()).await;
         }
-        self.now(
-            Request::new("admin POST /schedules/halted/pause").body(json!({ "note": "wait" })),
-        )
-        .await;
-        self.now(Request::new("admin POST /schedules/halted/trigger"))
-            .await;
+        self.now(Request::new("admin POST /schedules/halted/pause").body(json!({ "note": "wait" }))).await;
+        self.now(Request::new("admin POST /schedules/halted/trigger")).await;
         self.now(words("halted").until("x")).await;
         self.later(words("due").until("xx"));
         self.later(words("halted").returns("x"));
@@ -372,17 +301,10 @@ impl<'a> Work<'a> {
         let ids = ["a", "b", "c"];
         for id in ids {
             let instance = json!({ "serviceId": "payments", "instanceId": id, "ip": "192.0.2.1", "port": 9080 });
-            self.now(
-                Request::new("ingress POST /api/v1/registry/instances")
-                    .body(instance)
-                    .once_enabled(),
-            )
-            .await;
+            self.now(Request::new("ingress POST /api/v1/registry/instances").body(instance).once_enabled()).await;
         }
         let instances = json!({ "instances": ids.map(|id| json!({ "instanceId": id })) });
-        self.later(
-            Request::new("ingress GET /api/v1/discovery/instances/payments").returns(instances),
-        );
+        self.later(Request::new("ingress GET /api/v1/discovery/instances/payments").returns(instances));
     }
 
     /// Sends `Work/run` and waits until it has this status. Returns its id.
@@ -406,17 +328,13 @@ impl<'a> Work<'a> {
 
     fn resolve_later(&mut self, name: &str) {
         let id = self.nodes.services.awakeable(name);
-        self.later(
-            Request::new(format!("ingress POST /restate/awakeables/{id}/resolve")).body("resolved"),
-        );
+        self.later(Request::new(format!("ingress POST /restate/awakeables/{id}/resolve")).body("resolved"));
     }
 
     /// Expects that an invocation returns this result after these remaining steps.
     fn ends(&mut self, name: &str, result: &str, steps: &[&str]) {
         self.later(attach(&self.ids[name]).returns(result));
-        self.script
-            .steps
-            .extend(steps.iter().map(|step| format!("{name}/{step}")));
+        self.script.steps.extend(steps.iter().map(|step| format!("{name}/{step}")));
     }
 
     async fn now(&self, request: Request) -> Value {

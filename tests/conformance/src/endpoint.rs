@@ -44,9 +44,7 @@ impl Language {
                 let jar = folder.join("target/conformance.jar");
                 require_installed(&jar);
                 let mut command = Command::new("java");
-                command
-                    .args(["-Xmx384m", "-XX:+UseSerialGC", "-jar"])
-                    .arg(jar);
+                command.args(["-Xmx384m", "-XX:+UseSerialGC", "-jar"]).arg(jar);
                 command
             }
             Language::Go => {
@@ -120,9 +118,7 @@ impl Endpoint {
         let log = self.folder.path().join(format!("{starts}.log"));
         let name = format!("the {} services", self.language);
         let mut command = self.language.command();
-        command
-            .env("PORT", self.port.to_string())
-            .env("CONFORMANCE_ENVIRONMENT", "from outside");
+        command.env("PORT", self.port.to_string()).env("CONFORMANCE_ENVIRONMENT", "from outside");
         if let Some(version) = &self.variant.version {
             command.env("CONFORMANCE_VERSION", version);
         }
@@ -154,8 +150,6 @@ impl Endpoint {
 
     /// The output so far.
     pub fn output(&self) -> String {
-        self.process
-            .as_ref()
-            .map_or_else(String::new, Process::output)
+        self.process.as_ref().map_or_else(String::new, Process::output)
     }
 }

@@ -1,8 +1,8 @@
 //! Tests services written with every official SDK, in several settings of the cluster.
 //!
-//! The services in `services/CONTRACT.md` are implemented with the SDKs for TypeScript, Python, Rust, Java, Go and Ruby.
-//! Each implementation runs in its own process, an [`Endpoint`]. The [`cases`] are written once and use the ingress and the
-//! admin API. Start at [`run`], which runs all cases for one language in one [`Setting`].
+//! The services in `services/CONTRACT.md` are implemented with the SDKs for TypeScript, Python, Rust, Java, Go and
+//! Ruby. Each implementation runs in its own process, an [`Endpoint`]. The [`cases`] are written once and use the
+//! ingress and the admin API. Start at [`run`], which runs all cases for one language in one [`Setting`].
 //!
 //! `cargo test` runs a subset (`tests/it/subset.rs`). `scripts/conformance` runs the whole matrix.
 

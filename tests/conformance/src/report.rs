@@ -40,19 +40,12 @@ pub struct Report {
 impl Report {
     /// The rows that failed.
     pub fn failures(&self) -> impl Iterator<Item = &Row> {
-        self.rows
-            .iter()
-            .filter(|row| matches!(row.outcome, Outcome::Failed(_)))
+        self.rows.iter().filter(|row| matches!(row.outcome, Outcome::Failed(_)))
     }
 
     /// Adds a failure for a cluster or an endpoint that did not start.
     pub fn did_not_start(&mut self, language: Language, setting: Setting, problem: String) {
-        self.rows.push(Row {
-            language,
-            setting,
-            case: "cluster: starts",
-            outcome: Outcome::Failed(problem),
-        });
+        self.rows.push(Row { language, setting, case: "cluster: starts", outcome: Outcome::Failed(problem) });
     }
 
     /// Panics with the table if a case failed.
@@ -111,16 +104,10 @@ impl fmt::Display for Report {
         }
         for row in self.failures() {
             if let Outcome::Failed(problem) = &row.outcome {
-                writeln!(
-                    f,
-                    "ERR  {} ({}, {}): {problem}",
-                    row.case, row.language, row.setting
-                )?;
+                writeln!(f, "ERR  {} ({}, {}): {problem}", row.case, row.language, row.setting)?;
             }
         }
-        let count = |wanted: fn(&Outcome) -> bool| {
-            self.rows.iter().filter(|row| wanted(&row.outcome)).count()
-        };
+        let count = |wanted: fn(&Outcome) -> bool| self.rows.iter().filter(|row| wanted(&row.outcome)).count();
         writeln!(
             f,
             "{} passed, {} failed, {} skipped",

@@ -24,20 +24,13 @@ pub struct Selection {
 
 impl Selection {
     fn takes(&self, case: &Case) -> bool {
-        self.names.is_empty()
-            || self
-                .names
-                .iter()
-                .any(|part| case.name.contains(part.as_str()))
+        self.names.is_empty() || self.names.iter().any(|part| case.name.contains(part.as_str()))
     }
 }
 
 /// Starts a cluster and the services of a language, and runs the cases.
 pub async fn run(language: Language, setting: Setting, selection: &Selection) -> Report {
-    let selected: Vec<Case> = cases::all()
-        .into_iter()
-        .filter(|case| selection.takes(case))
-        .collect();
+    let selected: Vec<Case> = cases::all().into_iter().filter(|case| selection.takes(case)).collect();
     let mut report = Report::default();
     let mut add = |case: &Case, outcome: Outcome| {
         let millis = match &outcome {
@@ -46,12 +39,7 @@ pub async fn run(language: Language, setting: Setting, selection: &Selection) ->
             Outcome::Failed(problem) => format!("FAILED: {problem}"),
         };
         println!("{language}, {setting}: {}: {millis}", case.name);
-        report.rows.push(Row {
-            language,
-            setting,
-            case: case.name,
-            outcome,
-        });
+        report.rows.push(Row { language, setting, case: case.name, outcome });
     };
 
     let mut together = Vec::new();

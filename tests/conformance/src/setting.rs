@@ -39,18 +39,13 @@ impl Setting {
     pub fn always_suspends(self) -> bool {
         matches!(
             self,
-            Setting::AlwaysSuspending
-                | Setting::ThreeNodesAlwaysSuspending
-                | Setting::LazyStateAlwaysSuspending
+            Setting::AlwaysSuspending | Setting::ThreeNodesAlwaysSuspending | Setting::LazyStateAlwaysSuspending
         )
     }
 
     /// Whether state is loaded on demand.
     pub fn is_lazy(self) -> bool {
-        matches!(
-            self,
-            Setting::LazyState | Setting::LazyStateAlwaysSuspending
-        )
+        matches!(self, Setting::LazyState | Setting::LazyStateAlwaysSuspending)
     }
 
     pub(crate) fn options(self) -> Options {

@@ -59,9 +59,7 @@ impl World {
     /// Registers an endpoint. Returns the response of the admin API.
     pub async fn register(&self, uri: &str) -> Value {
         let body = json!({ "uri": uri, "force": true });
-        self.admin(Method::POST, "/deployments", Some(&body))
-            .await
-            .expect_success()
+        self.admin(Method::POST, "/deployments", Some(&body)).await.expect_success()
     }
 
     /// Waits until all nodes know a service. They learn about it after the admin API has responded.
@@ -110,12 +108,7 @@ impl World {
     }
 
     /// Calls a handler with JSON and headers.
-    pub async fn call_with(
-        &self,
-        target: &Target,
-        headers: &[(&str, &str)],
-        input: Value,
-    ) -> Answer {
+    pub async fn call_with(&self, target: &Target, headers: &[(&str, &str)], input: Value) -> Answer {
         let url = format!("{}/{target}", self.ingress());
         let mut all = vec![("content-type", "application/json")];
         all.extend_from_slice(headers);
@@ -150,12 +143,7 @@ impl World {
     }
 
     /// Sends a one-way call to a handler and returns the response of the ingress.
-    pub async fn submit(
-        &self,
-        target: &Target,
-        headers: &[(&str, &str)],
-        input: Option<Value>,
-    ) -> Value {
+    pub async fn submit(&self, target: &Target, headers: &[(&str, &str)], input: Option<Value>) -> Value {
         let url = format!("{}/{target}/send", self.ingress());
         let mut all = headers.to_vec();
         if input.is_some() {
@@ -171,14 +159,12 @@ impl World {
 
     /// Waits for an invocation's result.
     pub async fn result(&self, invocation: &str) -> Answer {
-        self.get(&format!("restate/invocation/{invocation}/attach"))
-            .await
+        self.get(&format!("restate/invocation/{invocation}/attach")).await
     }
 
     /// The result of an invocation, if it has completed.
     pub async fn output(&self, invocation: &str) -> Answer {
-        self.get(&format!("restate/invocation/{invocation}/output"))
-            .await
+        self.get(&format!("restate/invocation/{invocation}/output")).await
     }
 
     /// Sends a GET request to the ingress.
@@ -190,19 +176,12 @@ impl World {
     pub async fn admin(&self, method: Method, path: &str, body: Option<&Value>) -> Answer {
         let url = format!("{}{path}", self.admin_url());
         let answer = self.api.json(method, &url, body.unwrap_or(&Value::Null));
-        answer
-            .await
-            .unwrap_or_else(|error| panic!("{url}: {error:?}"))
+        answer.await.unwrap_or_else(|error| panic!("{url}: {error:?}"))
     }
 
     /// Runs an operation such as `cancel` on an invocation.
     pub async fn operate(&self, invocation: &str, operation: &str) -> Answer {
-        self.admin(
-            Method::PATCH,
-            &format!("/invocations/{invocation}/{operation}"),
-            None,
-        )
-        .await
+        self.admin(Method::PATCH, &format!("/invocations/{invocation}/{operation}"), None).await
     }
 
     /// The rows of a query.
@@ -215,16 +194,11 @@ impl World {
     pub async fn status(&self, invocation: &str) -> String {
         let sql = format!("select status from sys_invocation where id = '{invocation}'");
         let rows = self.query(&sql).await;
-        rows.first()
-            .map_or_else(String::new, |row| text(&row["status"]))
+        rows.first().map_or_else(String::new, |row| text(&row["status"]))
     }
 
     /// Waits until a condition is true. Panics on a timeout.
-    pub async fn eventually<F: Future<Output = bool>>(
-        &self,
-        what: &str,
-        mut check: impl FnMut() -> F,
-    ) {
+    pub async fn eventually<F: Future<Output = bool>>(&self, what: &str, mut check: impl FnMut() -> F) {
         let deadline = Instant::now() + EVENTUALLY_WITHIN;
         while !check().await {
             assert!(Instant::now() < deadline, "timed out waiting until {what}");
@@ -254,8 +228,5 @@ impl World {
 /// The text of a JSON string. Panics on anything else.
 #[track_caller]
 pub(crate) fn text(value: &Value) -> String {
-    value
-        .as_str()
-        .unwrap_or_else(|| panic!("not a string: {value}"))
-        .to_owned()
+    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
 }

@@ -1,7 +1,7 @@
 //! Runs the commands in the documentation.
 //!
-//! A [`Page`] is a Markdown file with commands and their expected output in `console` blocks. A [`Session`] runs them in
-//! order, in a folder that looks like the repository and has its own cluster.
+//! A [`Page`] is a Markdown file with commands and their expected output in `console` blocks. A [`Session`] runs them
+//! in order, in a folder that looks like the repository and has its own cluster.
 
 mod output;
 mod page;

@@ -2,8 +2,8 @@
 
 /// Returns the first expected line that was not printed, or `None`. Lines must appear in order.
 ///
-/// Several spaces equal one, because the width of columns varies. `...` matches any text in a line. A line with only `...`
-/// matches any lines.
+/// Several spaces equal one, because the width of columns varies. `...` matches any text in a line. A line with only
+/// `...` matches any lines.
 pub fn differs(expected: &[String], printed: &str) -> Option<String> {
     let mut lines = printed.lines().map(normalized);
     for wanted in expected {
@@ -53,19 +53,10 @@ mod tests {
     #[test]
     fn lines_match_in_order_with_wildcards() {
         let printed = "NODE   NAME   LIVENESS\nN1     node1  alive\nN2     node2  dead\n";
-        assert_eq!(
-            check(&["NODE  NAME  LIVENESS", "N1 ... alive", "N2 ..."], printed),
-            None
-        );
+        assert_eq!(check(&["NODE  NAME  LIVENESS", "N1 ... alive", "N2 ..."], printed), None);
         assert_eq!(check(&["...", "N2 node2 dead"], printed), None);
-        assert_eq!(
-            check(&["N2 ...", "N1 ..."], printed),
-            Some("N1 ...".to_owned())
-        );
-        assert_eq!(
-            check(&["N2 ... alive"], printed),
-            Some("N2 ... alive".to_owned())
-        );
+        assert_eq!(check(&["N2 ...", "N1 ..."], printed), Some("N1 ...".to_owned()));
+        assert_eq!(check(&["N2 ... alive"], printed), Some("N2 ... alive".to_owned()));
         assert_eq!(check(&["N1 node1"], printed), Some("N1 node1".to_owned()));
         assert_eq!(check(&["... node2 dead"], printed), None);
     }

@@ -64,12 +64,8 @@ impl Page {
     /// # Panics
     /// Panics with the line number if the file does not follow the format above.
     pub fn read(root: &Path, name: &str) -> Page {
-        let text =
-            fs::read_to_string(root.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
-        Page {
-            name: name.to_owned(),
-            blocks: parse(name, &text),
-        }
+        let text = fs::read_to_string(root.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
+        Page { name: name.to_owned(), blocks: parse(name, &text) }
     }
 
     /// All commands, run or not.
@@ -95,18 +91,12 @@ fn parse(name: &str, text: &str) -> Vec<Block> {
                     "{at}: write commands as ```console, with `$ ` before each command"
                 );
                 indent = &line[..line.len() - bare.len()];
-                open = Some((language == "console").then(|| Block {
-                    needs: needs.take(),
-                    commands: Vec::new(),
-                }));
+                open = Some((language == "console").then(|| Block { needs: needs.take(), commands: Vec::new() }));
             }
             (None, None) => {
                 if let Some(marker) = bare.strip_prefix("<!-- needs: ") {
                     let marker = marker.trim_end_matches(" -->");
-                    assert!(
-                        NEEDS.contains(&marker),
-                        "{at}: invalid requirement '{marker}': use one of {NEEDS:?}"
-                    );
+                    assert!(NEEDS.contains(&marker), "{at}: invalid requirement '{marker}': use one of {NEEDS:?}");
                     needs = Some(marker.to_owned());
                 } else if !bare.is_empty() {
                     needs = None;
@@ -139,24 +129,15 @@ fn push_line(block: &mut Block, line: usize, text: &str, at: &str) {
         let (typed, exits) = match typed.split_once("# exits ") {
             Some((typed, code)) => {
                 let code = code.trim().parse();
-                (
-                    typed.trim(),
-                    code.unwrap_or_else(|_| panic!("{at}: invalid exit code")),
-                )
+                (typed.trim(), code.unwrap_or_else(|_| panic!("{at}: invalid exit code")))
             }
             None => (typed, 0),
         };
-        block.commands.push(Command {
-            line,
-            text: typed.to_owned(),
-            output: Vec::new(),
-            exits,
-        });
+        block.commands.push(Command { line, text: typed.to_owned(), output: Vec::new(), exits });
         return;
     }
     let command = block.commands.last_mut();
-    let command = command
-        .unwrap_or_else(|| panic!("{at}: output without a command: write `$ ` before a command"));
+    let command = command.unwrap_or_else(|| panic!("{at}: output without a command: write `$ ` before a command"));
     command.output.push(text.to_owned());
 }
 
@@ -185,15 +166,11 @@ $ true
 ```
 ";
         let blocks = parse("page.md", text);
-        let [first, second] = &blocks[..] else {
-            panic!("{blocks:?}")
-        };
+        let [first, second] = &blocks[..] else { panic!("{blocks:?}") };
         assert_eq!(first.needs.as_deref(), Some("docker"));
         assert_eq!(first.commands[0].text, "docker compose up");
         assert_eq!(second.needs, None);
-        let [health, last] = &second.commands[..] else {
-            panic!("{second:?}")
-        };
+        let [health, last] = &second.commands[..] else { panic!("{second:?}") };
         assert_eq!((health.text.as_str(), health.exits), ("abidectl health", 1));
         assert_eq!(health.output, ["error: ..."]);
         assert_eq!((last.text.as_str(), last.line), ("true", 15));
@@ -208,9 +185,6 @@ $ true
     #[test]
     #[should_panic(expected = "invalid requirement 'a miracle'")]
     fn an_unknown_requirement_is_rejected() {
-        parse(
-            "page.md",
-            "<!-- needs: a miracle -->\n```console\n$ true\n```\n",
-        );
+        parse("page.md", "<!-- needs: a miracle -->\n```console\n$ true\n```\n");
     }
 }

@@ -32,9 +32,8 @@ impl Postgres {
         if is_root {
             std::os::unix::fs::chown(&folder, Some(UNPRIVILEGED), Some(UNPRIVILEGED))?;
         }
-        let programs = programs().ok_or_else(|| {
-            io::Error::other("cannot find initdb: run scripts/bootstrap postgres")
-        })?;
+        let programs =
+            programs().ok_or_else(|| io::Error::other("cannot find initdb: run scripts/bootstrap postgres"))?;
         let command = |program: &str| {
             let mut command = Command::new(programs.join(program));
             command.current_dir(&folder).args(["-D", "data"]);
@@ -44,59 +43,30 @@ impl Postgres {
             command
         };
         let created = command("initdb")
-            .args([
-                "--username=test",
-                "--auth=trust",
-                "--no-locale",
-                "--encoding=UTF8",
-                "--no-sync",
-            ])
+            .args(["--username=test", "--auth=trust", "--no-locale", "--encoding=UTF8", "--no-sync"])
             .output()?;
         if !created.status.success() {
             return Err(io::Error::other(format!("{created:?}")));
         }
         let mut server = command("postgres");
-        server
-            .args(["-p", "5432", "-h", "", "-k"])
-            .arg(folder.path());
+        server.args(["-p", "5432", "-h", "", "-k"]).arg(folder.path());
         let mut server = Process::start("PostgreSQL", &mut server, &folder.path().join("log"))?;
-        server
-            .wait_for_line("its readiness", |line| {
-                line.contains("ready to accept").then_some(())
-            })
-            .await;
-        Ok(Self {
-            _server: server,
-            folder,
-        })
+        server.wait_for_line("its readiness", |line| line.contains("ready to accept").then_some(())).await;
+        Ok(Self { _server: server, folder })
     }
 
     /// The environment of its clients.
     pub fn variables(&self) -> [(&'static str, String); 4] {
         let host = self.folder.path().display().to_string();
-        [
-            ("PGHOST", host),
-            ("PGPORT", "5432".into()),
-            ("PGUSER", "test".into()),
-            ("PGDATABASE", "postgres".into()),
-        ]
+        [("PGHOST", host), ("PGPORT", "5432".into()), ("PGUSER", "test".into()), ("PGDATABASE", "postgres".into())]
     }
 }
 
 /// The folder of the server's programs. Debian does not put them on the PATH.
 fn programs() -> Option<PathBuf> {
-    let versions = fs::read_dir("/usr/lib/postgresql")
-        .into_iter()
-        .flatten()
-        .flatten();
+    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let path = env::var_os("PATH").unwrap_or_default();
-    let mut folders = versions
-        .map(|it| it.path().join("bin"))
-        .chain(env::split_paths(&path));
-    let has_programs = |folder: &Path| {
-        ["initdb", "postgres"]
-            .iter()
-            .all(|it| folder.join(it).exists())
-    };
+    let mut folders = versions.map(|it| it.path().join("bin")).chain(env::split_paths(&path));
+    let has_programs = |folder: &Path| ["initdb", "postgres"].iter().all(|it| folder.join(it).exists());
     folders.find(|folder| has_programs(folder))
 }

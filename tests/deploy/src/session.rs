@@ -15,16 +15,7 @@ use crate::output::differs;
 use crate::page::{Command, Page};
 
 /// Files and folders of the repository that the folder links to.
-const LINKED: [&str; 8] = [
-    "cluster.sh",
-    "scripts",
-    "deploy",
-    "docs",
-    "examples",
-    "helm",
-    "k8s",
-    "README.md",
-];
+const LINKED: [&str; 8] = ["cluster.sh", "scripts", "deploy", "docs", "examples", "helm", "k8s", "README.md"];
 /// The number of consecutive ports of one kind, such as the ports of all ingresses.
 const RANGE: u16 = 10;
 /// The first port of each range in the pages: ingress, admin, node, services.
@@ -66,16 +57,9 @@ impl Session {
             symlink(path, binaries.join(program))?;
         }
         // Hides the progress of transfers and limits their time.
-        fs::write(
-            folder.path().join(".curlrc"),
-            "silent\nshow-error\nmax-time = 120\n",
-        )?;
+        fs::write(folder.path().join(".curlrc"), "silent\nshow-error\nmax-time = 120\n")?;
         let ports = DOCUMENTED.map(|_| free_ports(RANGE));
-        Ok(Session {
-            folder,
-            ports,
-            environment: Vec::new(),
-        })
+        Ok(Session { folder, ports, environment: Vec::new() })
     }
 
     /// The folder in which commands run.
@@ -140,10 +124,7 @@ impl Session {
         let mut process = tokio::process::Command::new(program);
         process
             .current_dir(self.folder.path())
-            .env(
-                "PATH",
-                format!("{}/bin:{path}", self.folder.path().display()),
-            )
+            .env("PATH", format!("{}/bin:{path}", self.folder.path().display()))
             .env("ABIDE_BIN", self.folder.path().join("bin"))
             .env("ABIDE_INGRESS_BASE_PORT", ingress.to_string())
             .env("ABIDE_ADMIN_BASE_PORT", admin.to_string())
@@ -214,8 +195,7 @@ impl Session {
 
     /// Replaces the documented ports with those of this session, or the other way round.
     fn with_ports(&self, text: &str, way: Way) -> String {
-        let pattern =
-            Regex::new(r"(localhost|127\.0\.0\.1):([0-9]{4,5})").expect("the pattern is valid");
+        let pattern = Regex::new(r"(localhost|127\.0\.0\.1):([0-9]{4,5})").expect("the pattern is valid");
         let replaced = pattern.replace_all(text, |found: &Captures<'_>| {
             let port = found[2].parse().unwrap_or(0);
             let ranges = iter::zip(DOCUMENTED, self.ports).map(|(documented, here)| match way {
@@ -263,16 +243,12 @@ enum Way {
 
 /// Whether a command is read-only, so that it can be repeated.
 fn is_read_only(text: &str) -> bool {
-    const READ_ONLY: [&str; 11] = [
-        "status", "list", "describe", "get", "health", "locate", "tail", "sql", "show", "stats",
-        "why",
-    ];
+    const READ_ONLY: [&str; 11] =
+        ["status", "list", "describe", "get", "health", "locate", "tail", "sql", "show", "stats", "why"];
     let mut words = text.split_whitespace();
     match words.next() {
         Some("abidectl" | "abide" | "./cluster.sh") => words.any(|word| READ_ONLY.contains(&word)),
-        Some("curl") => !["--json", "--data", "--request", "-X", "-d"]
-            .iter()
-            .any(|flag| text.contains(flag)),
+        Some("curl") => !["--json", "--data", "--request", "-X", "-d"].iter().any(|flag| text.contains(flag)),
         _ => false,
     }
 }
@@ -283,9 +259,7 @@ mod tests {
 
     #[test]
     fn read_only_commands_are_recognized() {
-        assert!(is_read_only(
-            "abidectl --address http://localhost:9091 nodes list"
-        ));
+        assert!(is_read_only("abidectl --address http://localhost:9091 nodes list"));
         assert!(is_read_only("curl localhost:8080/restate/health"));
         assert!(is_read_only("./cluster.sh status"));
         for text in [

@@ -1,16 +1,14 @@
 //! Creates random programs from seeds.
 //!
 //! Ownership makes outcomes deterministic. A handler uses only objects and workflows that it owns. It lends some to the
-//! handlers that it calls until they return, and gives some away with one-way calls. Counters are shared, because additions
-//! commute. Start at [`program`].
+//! handlers that it calls until they return, and gives some away with one-way calls. Counters are shared, because
+//! additions commute. Start at [`program`].
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::program::{
-    Ending, Failure, How, Never, Operator, Part, Program, Root, Step, Target, Wait,
-};
+use crate::program::{Ending, Failure, How, Never, Operator, Part, Program, Root, Step, Target, Wait};
 
 /// The approximate maximum number of steps in a program.
 const STEPS: u32 = 40;
@@ -19,16 +17,9 @@ const COUNTERS: u8 = 3;
 
 /// Creates the program for a seed.
 pub fn program(seed: u64) -> Program {
-    let mut generator = Generator {
-        random: StdRng::seed_from_u64(seed),
-        steps_left: STEPS,
-        next_key: 0,
-        kills: false,
-    };
+    let mut generator = Generator { random: StdRng::seed_from_u64(seed), steps_left: STEPS, next_key: 0, kills: false };
     let roots = generator.random.random_range(1..=3);
-    Program {
-        roots: (0..roots).map(|_| generator.root()).collect(),
-    }
+    Program { roots: (0..roots).map(|_| generator.root()).collect() }
 }
 
 struct Generator {
@@ -57,22 +48,11 @@ impl Generator {
     fn root(&mut self) -> Root {
         let how = match self.random.random_range(0..10) {
             0 | 1 => How::Repeated(self.random.random_range(2..=3)),
-            2 | 3 => How::Send {
-                delay_ms: *self.pick(&[0, 0, 20, 80]),
-            },
-            4 | 5 => How::Interrupted {
-                never: self.never(),
-                by: *self.pick(&[Operator::Cancel, Operator::Kill]),
-            },
+            2 | 3 => How::Send { delay_ms: *self.pick(&[0, 0, 20, 80]) },
+            4 | 5 => How::Interrupted { never: self.never(), by: *self.pick(&[Operator::Cancel, Operator::Kill]) },
             _ => How::Call,
         };
-        self.kills = matches!(
-            how,
-            How::Interrupted {
-                by: Operator::Kill,
-                ..
-            }
-        );
+        self.kills = matches!(how, How::Interrupted { by: Operator::Kill, .. });
         let mut scope = self.scope(Target::Service, Vec::new(), 0);
         let (target, body) = self.callee(&mut scope);
         let how = match (how, target) {
@@ -83,14 +63,7 @@ impl Generator {
     }
 
     fn scope(&mut self, me: Target, objects: Vec<u8>, depth: u32) -> Scope {
-        Scope {
-            objects,
-            me,
-            depth,
-            completed: Vec::new(),
-            has_cleared: false,
-            may_fail: self.chance(30),
-        }
+        Scope { objects, me, depth, completed: Vec::new(), has_cleared: false, may_fail: self.chance(30) }
     }
 
     fn chance(&mut self, percent: u32) -> bool {
@@ -98,9 +71,7 @@ impl Generator {
     }
 
     fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
-        items
-            .choose(&mut self.random)
-            .expect("the list is not empty")
+        items.choose(&mut self.random).expect("the list is not empty")
     }
 
     fn fresh(&mut self) -> u8 {
@@ -120,11 +91,7 @@ impl Generator {
     }
 
     fn ending(&mut self) -> Ending {
-        if self.chance(70) {
-            Ending::Value(self.value())
-        } else {
-            Ending::Failure(self.failure())
-        }
+        if self.chance(70) { Ending::Value(self.value()) } else { Ending::Failure(self.failure()) }
     }
 
     fn never(&mut self) -> Never {
@@ -185,29 +152,17 @@ impl Generator {
             0..=6 => steps.push(self.start(scope)),
             7 => steps.push(Step::Race {
                 part: self.part(scope),
-                never: (0..self.random.random_range(1..=2))
-                    .map(|_| self.never())
-                    .collect(),
+                never: (0..self.random.random_range(1..=2)).map(|_| self.never()).collect(),
             }),
             8 | 9 => {
                 let (target, body) = self.callee(scope);
-                steps.push(Step::Send {
-                    target,
-                    body,
-                    delay_ms: *self.pick(&[0, 0, 15, 60]),
-                    attach: true,
-                });
+                steps.push(Step::Send { target, body, delay_ms: *self.pick(&[0, 0, 15, 60]), attach: true });
             }
             10 if !self.kills => {
                 // A one-way call may run at any time, so it uses only new objects.
                 let mut away = self.scope(Target::Service, Vec::new(), scope.depth);
                 let (target, body) = self.callee(&mut away);
-                steps.push(Step::Send {
-                    target,
-                    body,
-                    delay_ms: *self.pick(&[0, 0, 15, 60]),
-                    attach: false,
-                });
+                steps.push(Step::Send { target, body, delay_ms: *self.pick(&[0, 0, 15, 60]), attach: false });
             }
             10 | 11 => self.queue(scope, steps),
             12 => {
@@ -216,30 +171,18 @@ impl Generator {
             }
             13 | 14 => {
                 let (target, body) = self.callee(scope);
-                steps.push(Step::Interrupt {
-                    target,
-                    body,
-                    never: self.never(),
-                });
+                steps.push(Step::Interrupt { target, body, never: self.never() });
             }
             15 => {
                 let (target, body) = self.callee(scope);
-                steps.push(Step::Signal {
-                    target,
-                    body,
-                    ending: self.ending(),
-                });
+                steps.push(Step::Signal { target, body, ending: self.ending() });
             }
             16 | 17 => {
                 let (target, body) = self.callee(scope);
                 if matches!(target, Target::Workflow(_)) {
                     return self.dance(scope, steps);
                 }
-                steps.push(Step::Repeat {
-                    target,
-                    body,
-                    times: self.random.random_range(2..=3),
-                });
+                steps.push(Step::Repeat { target, body, times: self.random.random_range(2..=3) });
             }
             _ => self.dance(scope, steps),
         }
@@ -253,18 +196,10 @@ impl Generator {
             if self.chance(20) {
                 body.insert(0, Step::Sleep(5));
             }
-            steps.push(Step::Send {
-                target,
-                body,
-                delay_ms: 0,
-                attach: false,
-            });
+            steps.push(Step::Send { target, body, delay_ms: 0, attach: false });
         }
         steps.push(Step::Start {
-            parts: vec![Part::Call {
-                target,
-                body: vec![Step::Get(9)],
-            }],
+            parts: vec![Part::Call { target, body: vec![Step::Get(9)] }],
             meanwhile: Vec::new(),
             wait: Wait::Forwards,
             propagate: false,
@@ -278,20 +213,11 @@ impl Generator {
         let before = self.body(&mut inner);
         let after = self.body(&mut inner);
         scope.objects = inner.objects;
-        steps.push(Step::Dance {
-            workflow,
-            before,
-            promise: 9,
-            ending: self.ending(),
-            after,
-        });
+        steps.push(Step::Dance { workflow, before, promise: 9, ending: self.ending(), after });
         if self.chance(30) {
             // A workflow runs only once.
             steps.push(Step::Start {
-                parts: vec![Part::Call {
-                    target: Target::Workflow(workflow),
-                    body: vec![Step::Set(0, 1)],
-                }],
+                parts: vec![Part::Call { target: Target::Workflow(workflow), body: vec![Step::Set(0, 1)] }],
                 meanwhile: Vec::new(),
                 wait: Wait::Forwards,
                 propagate: false,
@@ -304,9 +230,7 @@ impl Generator {
         let mut back = Vec::new();
         let parts = (0..self.random.random_range(1..=3))
             .map(|_| {
-                let lent = (0..all.len())
-                    .filter(|_| self.random.random_bool(0.4))
-                    .count();
+                let lent = (0..all.len()).filter(|_| self.random.random_bool(0.4)).count();
                 let objects = all.split_off(all.len() - lent);
                 let mut branch = self.scope(Target::Service, objects, scope.depth);
                 let part = self.part(&mut branch);
@@ -335,10 +259,7 @@ impl Generator {
     fn part(&mut self, scope: &mut Scope) -> Part {
         match self.random.random_range(0..10) {
             0 => Part::Sleep(self.random.random_range(0..30)),
-            1..=3 => Part::Awakeable {
-                inside: self.chance(60),
-                ending: self.ending(),
-            },
+            1..=3 => Part::Awakeable { inside: self.chance(60), ending: self.ending() },
             _ => {
                 let (target, body) = self.callee(scope);
                 Part::Call { target, body }
@@ -362,17 +283,9 @@ impl Generator {
                 }
                 9 if writes && self.chance(30) => Step::ClearAll,
                 10 if reads && !scope.has_cleared => Step::Keys,
-                11 | 12 => Step::Run {
-                    value: self.value(),
-                    fails: *self.pick(&[0, 0, 0, 1, 2]),
-                },
-                13 => Step::RunFails {
-                    failure: self.failure(),
-                    propagate: scope.may_fail && self.chance(30),
-                },
-                14 if self.chance(40) => Step::RunGivesUp {
-                    attempts: self.random.random_range(1..=3),
-                },
+                11 | 12 => Step::Run { value: self.value(), fails: *self.pick(&[0, 0, 0, 1, 2]) },
+                13 => Step::RunFails { failure: self.failure(), propagate: scope.may_fail && self.chance(30) },
+                14 if self.chance(40) => Step::RunGivesUp { attempts: self.random.random_range(1..=3) },
                 15 => Step::Sleep(self.random.random_range(0..30)),
                 16 if scope.may_fail && self.chance(50) => Step::Fail(self.failure()),
                 17 if self.chance(40) => Step::Flake(1),

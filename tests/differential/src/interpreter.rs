@@ -31,10 +31,7 @@ struct DiffObject(Ledger);
 struct DiffWorkflow(Ledger);
 struct DiffCounter;
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -49,20 +46,12 @@ mod services {
     #[object]
     impl DiffObject {
         #[handler]
-        async fn run(
-            &self,
-            ctx: ObjectContext<'_>,
-            input: Json<Input>,
-        ) -> HandlerResult<Json<Value>> {
+        async fn run(&self, ctx: ObjectContext<'_>, input: Json<Input>) -> HandlerResult<Json<Value>> {
             interpret(&ctx, &self.0, input.into_inner()).await
         }
 
         #[handler]
-        async fn look(
-            &self,
-            ctx: SharedObjectContext<'_>,
-            input: Json<Input>,
-        ) -> HandlerResult<Json<Value>> {
+        async fn look(&self, ctx: SharedObjectContext<'_>, input: Json<Input>) -> HandlerResult<Json<Value>> {
             interpret(&ctx, &self.0, input.into_inner()).await
         }
 
@@ -75,20 +64,12 @@ mod services {
     #[workflow]
     impl DiffWorkflow {
         #[handler]
-        async fn run(
-            &self,
-            ctx: WorkflowContext<'_>,
-            input: Json<Input>,
-        ) -> HandlerResult<Json<Value>> {
+        async fn run(&self, ctx: WorkflowContext<'_>, input: Json<Input>) -> HandlerResult<Json<Value>> {
             interpret(&ctx, &self.0, input.into_inner()).await
         }
 
         #[handler]
-        async fn look(
-            &self,
-            ctx: SharedWorkflowContext<'_>,
-            input: Json<Input>,
-        ) -> HandlerResult<Json<Value>> {
+        async fn look(&self, ctx: SharedWorkflowContext<'_>, input: Json<Input>) -> HandlerResult<Json<Value>> {
             interpret(&ctx, &self.0, input.into_inner()).await
         }
 
@@ -150,23 +131,13 @@ async fn dump<'a>(ops: &'a impl Ops<'a>) -> HandlerResult<Json<Value>> {
     Ok(Json(Value::Object(state)))
 }
 
-async fn interpret<'a, O: Ops<'a>>(
-    ops: &'a O,
-    ledger: &'a Ledger,
-    input: Input,
-) -> HandlerResult<Json<Value>> {
+async fn interpret<'a, O: Ops<'a>>(ops: &'a O, ledger: &'a Ledger, input: Input) -> HandlerResult<Json<Value>> {
     ledger.invoked(&input.run, &input.label, ops.id());
-    let interpreter = Interpreter {
-        ops,
-        ledger,
-        run: input.run,
-    };
+    let interpreter = Interpreter { ops, ledger, run: input.run };
     let mut out = Vec::new();
     let mut result = interpreter.steps(&input.body, &input.label, &mut out).await;
     if result.is_ok() {
-        result = interpreter
-            .finale(&input.finale, &input.label, &mut out)
-            .await;
+        result = interpreter.finale(&input.finale, &input.label, &mut out).await;
     }
     match result {
         Ok(()) => Ok(Json(Value::Array(out))),
@@ -232,15 +203,12 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 let work = move || -> BoxFuture<'static, _> {
                     Box::pin(async move { Err(HandlerError::from(terminal(&failure))) })
                 };
-                let result = ops
-                    .run(label.to_owned(), quick_retries(), Box::new(work))
-                    .await;
+                let result = ops.run(label.to_owned(), quick_retries(), Box::new(work)).await;
                 settle(result, *propagate)?
             }
             Step::RunGivesUp { attempts } => {
-                let work = move || -> BoxFuture<'static, _> {
-                    Box::pin(async move { Err(HandlerError::from(OnPurpose)) })
-                };
+                let work =
+                    move || -> BoxFuture<'static, _> { Box::pin(async move { Err(HandlerError::from(OnPurpose)) }) };
                 let policy = quick_retries().max_attempts(u32::from(*attempts).max(1));
                 let result = ops.run(label.to_owned(), policy, Box::new(work)).await;
                 settle(result, false)?
@@ -249,12 +217,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 self.sleep(*ms, label).await?;
                 return Ok(());
             }
-            Step::Start {
-                parts,
-                meanwhile,
-                wait,
-                propagate,
-            } => {
+            Step::Start { parts, meanwhile, wait, propagate } => {
                 let parts = self.start_all(parts, label).await?;
                 let inner = format!("{label}m");
                 // Await all started parts even after a failure, so that nothing keeps running.
@@ -283,12 +246,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                     None => Value::Null,
                 }
             }
-            Step::Send {
-                target,
-                body,
-                delay_ms,
-                attach,
-            } => {
+            Step::Send { target, body, delay_ms, attach } => {
                 let input = self.input(body, label, Finale::Answer);
                 let delay = (*delay_ms > 0).then(|| self.duration(*delay_ms));
                 let sent = ops.send(self.target(*target), ops::json(&input), delay);
@@ -300,84 +258,46 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
             }
             Step::CancelScheduled { target, body } => {
                 let input = self.input(body, label, Finale::Answer);
-                let handle = ops
-                    .send(self.target(*target), ops::json(&input), Some(HOUR))
-                    .await?;
+                let handle = ops.send(self.target(*target), ops::json(&input), Some(HOUR)).await?;
                 handle.cancel();
                 settle(ops::attach(&handle).await, false)?
             }
-            Step::Interrupt {
-                target,
-                body,
-                never,
-            } => {
+            Step::Interrupt { target, body, never } => {
                 let (id, told) = ops.awakeable();
                 let input = self.input(body, label, Finale::TellAndWait(id, *never));
-                let (handle, call) = ops
-                    .call_with_handle(self.target(*target), ops::json(&input))
-                    .await?;
-                let ending = self
-                    .when_told(self.watched(told, label), call, || handle.cancel())
-                    .await?;
+                let (handle, call) = ops.call_with_handle(self.target(*target), ops::json(&input)).await?;
+                let ending = self.when_told(self.watched(told, label), call, || handle.cancel()).await?;
                 settle(ending, false)?
             }
-            Step::Signal {
-                target,
-                body,
-                ending,
-            } => {
+            Step::Signal { target, body, ending } => {
                 let (id, told) = ops.awakeable();
                 let input = self.input(body, label, Finale::TellAndListen(id));
-                let (handle, call) = ops
-                    .call_with_handle(self.target(*target), ops::json(&input))
-                    .await?;
+                let (handle, call) = ops.call_with_handle(self.target(*target), ops::json(&input)).await?;
                 let signal = || match ending {
                     Ending::Value(value) => handle.signal(SIGNAL).resolve(Json(json!(value))),
                     Ending::Failure(failure) => handle.signal(SIGNAL).reject(terminal(failure)),
                 };
-                let ending = self
-                    .when_told(self.watched(told, label), call, signal)
-                    .await?;
+                let ending = self.when_told(self.watched(told, label), call, signal).await?;
                 settle(ending, false)?
             }
-            Step::Repeat {
-                target,
-                body,
-                times,
-            } => {
+            Step::Repeat { target, body, times } => {
                 let input = ops::json(&self.input(body, label, Finale::Answer));
                 let key = format!("{}{label}", self.run);
-                let calls = (0..*times)
-                    .map(|_| ops.call(self.target(*target), input.clone(), Some(key.clone())))
-                    .collect();
+                let calls =
+                    (0..*times).map(|_| ops.call(self.target(*target), input.clone(), Some(key.clone()))).collect();
                 let results = wait_for_all(calls, Wait::Forwards).await?;
-                let told: Result<Vec<Value>, _> =
-                    results.into_iter().map(|r| settle(r, false)).collect();
+                let told: Result<Vec<Value>, _> = results.into_iter().map(|r| settle(r, false)).collect();
                 Value::Array(told?)
             }
-            Step::Dance {
-                workflow,
-                before,
-                promise,
-                ending,
-                after,
-            } => {
+            Step::Dance { workflow, before, promise, ending, after } => {
                 let mut body = before.clone();
                 body.push(Step::Promise(*promise));
                 body.extend(after.iter().cloned());
                 let input = self.input(&body, label, Finale::Answer);
-                let run = ops.call(
-                    self.target(Target::Workflow(*workflow)),
-                    ops::json(&input),
-                    None,
-                );
+                let run = ops.call(self.target(Target::Workflow(*workflow)), ops::json(&input), None);
                 let complete = [Step::Complete(*promise, ending.clone())];
                 let input = self.input(&complete, &format!("{label}c"), Finale::Answer);
-                let look = ops.call(
-                    self.target(Target::WorkflowShared(*workflow)),
-                    ops::json(&input),
-                    None,
-                );
+                let look = ops.call(self.target(Target::WorkflowShared(*workflow)), ops::json(&input), None);
                 settle(look.await, false)?;
                 settle(run.await, false)?
             }
@@ -397,11 +317,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 }
                 return Ok(());
             }
-            Step::Add {
-                counter,
-                amount,
-                call,
-            } => {
+            Step::Add { counter, amount, call } => {
                 let target = RequestTarget::object("DiffCounter", key(&self.run, *counter), "add");
                 let amount = json!(amount);
                 if *call {
@@ -418,11 +334,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
     }
 
     async fn run(&self, label: &str, value: i64, fails: u32) -> HandlerResult<Value> {
-        let (ledger, run, place) = (
-            self.ledger.clone(),
-            self.run.clone(),
-            format!("{label} run"),
-        );
+        let (ledger, run, place) = (self.ledger.clone(), self.run.clone(), format!("{label} run"));
         let work = move || -> BoxFuture<'static, HandlerResult<Json<Value>>> {
             Box::pin(async move {
                 if ledger.attempt(&run, &place) <= fails {
@@ -431,10 +343,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 Ok(Json(json!(value)))
             })
         };
-        Ok(self
-            .ops
-            .run(label.to_owned(), quick_retries(), Box::new(work))
-            .await?)
+        Ok(self.ops.run(label.to_owned(), quick_retries(), Box::new(work)).await?)
     }
 
     /// Runs an action once the callee reports that it waits, then awaits the call. A callee that fails earlier reports
@@ -478,10 +387,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 let (id, awakeable) = self.ops.awakeable();
                 if *inside {
                     let input = self.input(&[], label, Finale::Complete(id, ending.clone()));
-                    drop(
-                        self.ops
-                            .send(self.target(Target::Service), ops::json(&input), None),
-                    );
+                    drop(self.ops.send(self.target(Target::Service), ops::json(&input), None));
                 } else {
                     self.note(label, Note::Complete(id, ending.clone())).await?;
                 }
@@ -503,12 +409,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
         }
     }
 
-    async fn finale(
-        &self,
-        finale: &Finale,
-        label: &str,
-        out: &mut Vec<Value>,
-    ) -> HandlerResult<()> {
+    async fn finale(&self, finale: &Finale, label: &str, out: &mut Vec<Value>) -> HandlerResult<()> {
         let told = json!("told");
         match finale {
             Finale::Answer => {}
@@ -553,19 +454,11 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 Ok(Json(Value::Null))
             })
         };
-        self.ops
-            .run(format!("{label} note"), quick_retries(), Box::new(work))
-            .await
-            .map(drop)
+        self.ops.run(format!("{label} note"), quick_retries(), Box::new(work)).await.map(drop)
     }
 
     fn input(&self, body: &[Step], label: &str, finale: Finale) -> Input {
-        Input {
-            run: self.run.clone(),
-            label: label.to_owned(),
-            body: body.to_vec(),
-            finale,
-        }
+        Input { run: self.run.clone(), label: label.to_owned(), body: body.to_vec(), finale }
     }
 
     fn target(&self, target: Target) -> RequestTarget {
@@ -575,9 +468,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
             Target::Object(number) => RequestTarget::object("DiffObject", key(number), "run"),
             Target::Shared(number) => RequestTarget::object("DiffObject", key(number), "look"),
             Target::Workflow(number) => RequestTarget::workflow("DiffWorkflow", key(number), "run"),
-            Target::WorkflowShared(number) => {
-                RequestTarget::workflow("DiffWorkflow", key(number), "look")
-            }
+            Target::WorkflowShared(number) => RequestTarget::workflow("DiffWorkflow", key(number), "look"),
         }
     }
 }
@@ -633,10 +524,7 @@ fn settle(result: Result<Value, TerminalError>, propagate: bool) -> Result<Value
 }
 
 fn failed(error: &TerminalError) -> Value {
-    let failure = Failure {
-        code: error.code(),
-        message: normalized(error.message()),
-    };
+    let failure = Failure { code: error.code(), message: normalized(error.message()) };
     json!({ "failed": failure })
 }
 

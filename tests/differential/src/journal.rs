@@ -1,7 +1,7 @@
 //! Reads the rows of a run with SQL and normalizes them, so that they can be compared between servers.
 //!
-//! Labels replace invocation ids. Commands keep their order, which handlers determine. Notifications are sorted, because
-//! their order depends on timing. Start at [`of_run`].
+//! Labels replace invocation ids. Commands keep their order, which handlers determine. Notifications are sorted,
+//! because their order depends on timing. Start at [`of_run`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -78,10 +78,7 @@ async fn read(world: &World, run: &str) -> (Value, bool) {
             // Whether it is suspended depends on timing.
             row["status"] = json!("not completed");
         }
-        invocations_by_label.insert(
-            label,
-            json!({ "invocation": row, "commands": [], "notifications": [] }),
-        );
+        invocations_by_label.insert(label, json!({ "invocation": row, "commands": [], "notifications": [] }));
     }
     let entries = query(
         world,
@@ -96,16 +93,11 @@ async fn read(world: &World, run: &str) -> (Value, bool) {
             continue;
         };
         let entry_type = row["entry_type"].as_str().unwrap_or_default();
-        let list = if entry_type.starts_with("Notification") {
-            "notifications"
-        } else {
-            "commands"
-        };
+        let list = if entry_type.starts_with("Notification") { "notifications" } else { "commands" };
         let callee = callee(&row).map(|callee| callee.replace(run, "run"));
         let entry = json!([entry_type, row["name"], callee]);
-        if let Some(entries) = invocations_by_label
-            .get_mut(label)
-            .and_then(|invocation| invocation[list].as_array_mut())
+        if let Some(entries) =
+            invocations_by_label.get_mut(label).and_then(|invocation| invocation[list].as_array_mut())
         {
             entries.push(entry);
         }
@@ -133,8 +125,9 @@ async fn read(world: &World, run: &str) -> (Value, bool) {
     (rows, settled)
 }
 
-/// Removes entries that depend on when an interruption arrives. The client learns that a handler waits before the server
-/// has stored all its commands, and a cancelled handler may or may not receive the results of the calls that it cancels.
+/// Removes entries that depend on when an interruption arrives. The client learns that a handler waits before the
+/// server has stored all its commands, and a cancelled handler may or may not receive the results of the calls that it
+/// cancels.
 fn remove_timing_dependent_entries(label: &str, invocation: &mut Value) {
     if invocation["invocation"]["completion_failure"] == "[409] cancelled" {
         invocation["notifications"] = json!([]);

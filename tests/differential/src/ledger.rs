@@ -43,13 +43,10 @@ pub struct History {
 }
 
 impl Ledger {
-    /// A ledger for programs that need an operator. Their sleeps and delays take hours, their failures last until they are
-    /// repaired, and cancelled handlers compensate.
+    /// A ledger for programs that need an operator. Their sleeps and delays take hours, their failures last until they
+    /// are repaired, and cancelled handlers compensate.
     pub fn operated() -> Self {
-        Self {
-            is_operated: true,
-            ..Self::default()
-        }
+        Self { is_operated: true, ..Self::default() }
     }
 
     /// Whether it was created by [`Self::operated`].
@@ -59,12 +56,7 @@ impl Ledger {
 
     /// Reads or changes the history of an invocation.
     pub fn history<T>(&self, invocation: &str, visit: impl FnOnce(&mut History) -> T) -> T {
-        visit(
-            self.lock()
-                .histories
-                .entry(invocation.to_owned())
-                .or_default(),
-        )
+        visit(self.lock().histories.entry(invocation.to_owned()).or_default())
     }
 
     /// Opens a run and returns the messages of its handlers.
@@ -81,9 +73,7 @@ impl Ledger {
         let mut inner = self.lock();
         inner.runs.remove(run);
         inner.invocations.remove(run);
-        inner
-            .attempts
-            .retain(|place, _| !place.starts_with(&prefix));
+        inner.attempts.retain(|place, _| !place.starts_with(&prefix));
     }
 
     /// Sends a message to the client of a run. Has no effect after the run.
@@ -103,20 +93,12 @@ impl Ledger {
 
     /// Stores the invocation id of a label.
     pub fn invoked(&self, run: &str, label: &str, invocation: &str) {
-        self.lock()
-            .invocations
-            .entry(run.to_owned())
-            .or_default()
-            .insert(label.to_owned(), invocation.to_owned());
+        self.lock().invocations.entry(run.to_owned()).or_default().insert(label.to_owned(), invocation.to_owned());
     }
 
     /// The started invocations of a run by label.
     pub fn invocations(&self, run: &str) -> HashMap<String, String> {
-        self.lock()
-            .invocations
-            .get(run)
-            .cloned()
-            .unwrap_or_default()
+        self.lock().invocations.get(run).cloned().unwrap_or_default()
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {

@@ -50,9 +50,7 @@ fn take_out(value: &mut Value, chunk: usize, left: &mut usize) -> bool {
     match value {
         Value::Array(items) => {
             // Pairs such as a key and its value cannot be reduced.
-            let removable = items
-                .iter()
-                .all(|item| item.is_object() || item.is_string());
+            let removable = items.iter().all(|item| item.is_object() || item.is_string());
             if removable && items.len() >= chunk {
                 let places = items.len() - chunk + 1;
                 if *left < places {
@@ -63,9 +61,7 @@ fn take_out(value: &mut Value, chunk: usize, left: &mut usize) -> bool {
             }
             items.iter_mut().any(|item| take_out(item, chunk, left))
         }
-        Value::Object(fields) => fields
-            .values_mut()
-            .any(|field| take_out(field, chunk, left)),
+        Value::Object(fields) => fields.values_mut().any(|field| take_out(field, chunk, left)),
         _ => false,
     }
 }

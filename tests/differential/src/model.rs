@@ -1,7 +1,7 @@
 //! Computes the expected outcome of a program.
 //!
-//! Concurrent steps share only counters, so the model can run them in sequence. It runs a call where it is started. Start
-//! at [`outcome`].
+//! Concurrent steps share only counters, so the model can run them in sequence. It runs a call where it is started.
+//! Start at [`outcome`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,18 +46,13 @@ pub fn outcome(program: &Program) -> Result<Value, Hangs> {
     }
     let (objects, workflows, counters) = places(program);
     let state = |state: Option<&State>| json!(state.cloned().unwrap_or_default());
-    let objects: BTreeMap<String, Value> = objects
-        .iter()
-        .map(|number| (number.to_string(), state(world.objects.get(number))))
-        .collect();
+    let objects: BTreeMap<String, Value> =
+        objects.iter().map(|number| (number.to_string(), state(world.objects.get(number)))).collect();
     let workflows: BTreeMap<String, Value> = workflows
         .iter()
         .map(|number| {
             let workflow = world.workflows.get(number);
-            (
-                number.to_string(),
-                state(workflow.map(|workflow| &workflow.state)),
-            )
+            (number.to_string(), state(workflow.map(|workflow| &workflow.state)))
         })
         .collect();
     let counters: BTreeMap<String, i64> = counters
@@ -88,12 +83,7 @@ fn root_outcome(world: &mut World, root: &Root) -> Result<Value, Hangs> {
                 Operator::Cancel => "cancelled",
                 Operator::Kill => "killed",
             };
-            answer(ended.and_then(|_| {
-                Err(Failure {
-                    code: 409,
-                    message: message.to_owned(),
-                })
-            }))
+            answer(ended.and_then(|_| Err(Failure { code: 409, message: message.to_owned() })))
         }
     })
 }
@@ -113,10 +103,7 @@ fn invoke(world: &mut World, target: Target, body: &[Step]) -> Result<Ended, Han
     if let Target::Workflow(number) = target {
         let workflow = world.workflows.entry(number).or_default();
         if std::mem::replace(&mut workflow.has_run, true) {
-            return Ok(Err(Failure {
-                code: 409,
-                message: "the workflow method was already invoked".to_owned(),
-            }));
+            return Ok(Err(Failure { code: 409, message: "the workflow method was already invoked".to_owned() }));
         }
     }
     let mut out = Vec::new();
@@ -148,12 +135,8 @@ fn state_of(world: &mut World, me: Target) -> Option<(&mut State, bool)> {
         Target::Service => None,
         Target::Object(number) => Some((world.objects.entry(number).or_default(), true)),
         Target::Shared(number) => Some((world.objects.entry(number).or_default(), false)),
-        Target::Workflow(number) => {
-            Some((&mut world.workflows.entry(number).or_default().state, true))
-        }
-        Target::WorkflowShared(number) => {
-            Some((&mut world.workflows.entry(number).or_default().state, false))
-        }
+        Target::Workflow(number) => Some((&mut world.workflows.entry(number).or_default().state, true)),
+        Target::WorkflowShared(number) => Some((&mut world.workflows.entry(number).or_default().state, false)),
     }
 }
 
@@ -172,18 +155,11 @@ fn write(world: &mut World, me: Target, change: impl FnOnce(&mut State)) {
     }
 }
 
-fn one(
-    world: &mut World,
-    me: Target,
-    step: &Step,
-    out: &mut Vec<Value>,
-) -> Result<Option<Value>, Stop> {
+fn one(world: &mut World, me: Target, step: &Step, out: &mut Vec<Value>) -> Result<Option<Value>, Stop> {
     Ok(match step {
-        Step::Get(key) => Some(
-            state_of(world, me)
-                .and_then(|(state, _)| state.get(name(*key)).cloned())
-                .unwrap_or(Value::Null),
-        ),
+        Step::Get(key) => {
+            Some(state_of(world, me).and_then(|(state, _)| state.get(name(*key)).cloned()).unwrap_or(Value::Null))
+        }
         Step::Set(key, value) => {
             write(world, me, |state| {
                 state.insert(name(*key), json!(value));
@@ -191,11 +167,9 @@ fn one(
             None
         }
         Step::Append(key, value) => {
-            write(world, me, |state| {
-                match state.entry(name(*key)).or_insert_with(|| json!([])) {
-                    Value::Array(list) => list.push(json!(value)),
-                    other => *other = json!([value]),
-                }
+            write(world, me, |state| match state.entry(name(*key)).or_insert_with(|| json!([])) {
+                Value::Array(list) => list.push(json!(value)),
+                other => *other = json!([value]),
             });
             None
         }
@@ -215,39 +189,24 @@ fn one(
         }),
         Step::Run { value, .. } => Some(json!(value)),
         Step::RunFails { failure, propagate } => Some(settle(Err(failure.clone()), *propagate)?),
-        Step::RunGivesUp { .. } => Some(settle(
-            Err(Failure {
-                code: 500,
-                message: "fails on purpose".to_owned(),
-            }),
-            false,
-        )?),
+        Step::RunGivesUp { .. } => {
+            Some(settle(Err(Failure { code: 500, message: "fails on purpose".to_owned() }), false)?)
+        }
         Step::Sleep(_) => None,
-        Step::Start {
-            parts,
-            meanwhile,
-            propagate,
-            ..
-        } => {
+        Step::Start { parts, meanwhile, propagate, .. } => {
             let mut ended = Vec::new();
             for part in parts {
                 ended.push(part_outcome(world, part)?);
             }
             steps(world, me, meanwhile, out)?;
-            let told: Result<Vec<Value>, Stop> =
-                ended.into_iter().map(|e| settle(e, *propagate)).collect();
+            let told: Result<Vec<Value>, Stop> = ended.into_iter().map(|e| settle(e, *propagate)).collect();
             Some(Value::Array(told?))
         }
         Step::Race { part, .. } => {
             let ended = part_outcome(world, part)?;
             Some(json!([0, settle(ended, false)?]))
         }
-        Step::Send {
-            target,
-            body,
-            attach,
-            ..
-        } => {
+        Step::Send { target, body, attach, .. } => {
             let ended = invoke(world, *target, body)?;
             match attach {
                 true => Some(settle(ended, false)?),
@@ -256,21 +215,14 @@ fn one(
         }
         // An invocation that is cancelled before its start leaves no result.
         Step::CancelScheduled { .. } => {
-            let forgotten = Failure {
-                code: 404,
-                message: "not found".to_owned(),
-            };
+            let forgotten = Failure { code: 404, message: "not found".to_owned() };
             Some(settle(Err(forgotten), false)?)
         }
         Step::Interrupt { target, body, .. } => {
             let ended = invoke(world, *target, body)?;
             Some(settle(ended.and_then(|_| Err(cancelled())), false)?)
         }
-        Step::Signal {
-            target,
-            body,
-            ending,
-        } => {
+        Step::Signal { target, body, ending } => {
             let ended = match invoke(world, *target, body)? {
                 Ok(Value::Array(mut out)) => {
                     out.push(settle(result(ending), false)?);
@@ -280,28 +232,16 @@ fn one(
             };
             Some(settle(ended, false)?)
         }
-        Step::Repeat {
-            target,
-            body,
-            times,
-        } => {
+        Step::Repeat { target, body, times } => {
             if *times == 0 {
                 return Ok(Some(json!([])));
             }
             let ended = settle(invoke(world, *target, body)?, false)?;
             Some(json!(vec![ended; usize::from(*times)]))
         }
-        Step::Dance {
-            workflow,
-            before,
-            promise,
-            ending,
-            after,
-        } => {
+        Step::Dance { workflow, before, promise, ending, after } => {
             let promises = &mut world.workflows.entry(*workflow).or_default().promises;
-            promises
-                .entry(name(*promise))
-                .or_insert_with(|| ending.clone());
+            promises.entry(name(*promise)).or_insert_with(|| ending.clone());
             let mut body = before.clone();
             body.push(Step::Promise(*promise));
             body.extend(after.iter().cloned());
@@ -331,9 +271,7 @@ fn one(
         }
         Step::Fail(failure) => return Err(Stop::Failed(failure.clone())),
         Step::Flake(_) => None,
-        Step::Add {
-            counter, amount, ..
-        } => {
+        Step::Add { counter, amount, .. } => {
             *world.counters.entry(*counter).or_default() += amount;
             None
         }
@@ -345,13 +283,9 @@ fn part_outcome(world: &mut World, part: &Part) -> Result<Ended, Hangs> {
         Part::Call { target, body } => invoke(world, *target, body),
         Part::Sleep(_) => Ok(Ok(Value::Null)),
         // A rejection over HTTP has only a message. Its code is always the same.
-        Part::Awakeable {
-            inside: false,
-            ending: Ending::Failure(failure),
-        } => Ok(Err(Failure {
-            code: 500,
-            message: failure.message.clone(),
-        })),
+        Part::Awakeable { inside: false, ending: Ending::Failure(failure) } => {
+            Ok(Err(Failure { code: 500, message: failure.message.clone() }))
+        }
         Part::Awakeable { ending, .. } => Ok(result(ending)),
     }
 }
@@ -364,10 +298,7 @@ fn result(ending: &Ending) -> Ended {
 }
 
 fn cancelled() -> Failure {
-    Failure {
-        code: 409,
-        message: "cancelled".to_owned(),
-    }
+    Failure { code: 409, message: "cancelled".to_owned() }
 }
 
 fn settle(ended: Ended, propagate: bool) -> Result<Value, Stop> {
@@ -418,9 +349,7 @@ impl Places {
     fn steps(&mut self, steps: &[Step]) {
         for step in steps {
             match step {
-                Step::Start {
-                    parts, meanwhile, ..
-                } => {
+                Step::Start { parts, meanwhile, .. } => {
                     parts.iter().for_each(|part| self.part(part));
                     self.steps(meanwhile);
                 }
@@ -433,12 +362,7 @@ impl Places {
                     self.target(*target);
                     self.steps(body);
                 }
-                Step::Dance {
-                    workflow,
-                    before,
-                    after,
-                    ..
-                } => {
+                Step::Dance { workflow, before, after, .. } => {
                     self.workflows.insert(*workflow);
                     self.steps(before);
                     self.steps(after);

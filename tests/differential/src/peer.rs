@@ -44,18 +44,10 @@ impl Peer {
         // The peer runs in another folder.
         let program = program.canonicalize().expect("find the peer's program");
         let mut command = Command::new(program);
-        command
-            .args(["--no-logo", "--config-file"])
-            .arg(&file)
-            .current_dir(folder.path())
-            .env("DO_NOT_TRACK", "1");
+        command.args(["--no-logo", "--config-file"]).arg(&file).current_dir(folder.path()).env("DO_NOT_TRACK", "1");
         let log = folder.path().join("peer.log");
         let process = Process::start("the peer", &mut command, &log).expect("start the peer");
-        let peer = Peer {
-            ports,
-            _process: process,
-            _folder: folder,
-        };
+        let peer = Peer { ports, _process: process, _folder: folder };
         observe::responds(&format!("{}/restate/health", peer.ingress()), 200).await;
         observe::responds(&format!("{}/health", peer.admin()), 200).await;
         peer

@@ -1,9 +1,9 @@
 //! The language of the random programs. Start at [`Program`].
 //!
-//! A program is a set of requests, each with the steps of its handler. A step that calls another handler contains the steps
-//! of that handler, so a program is a tree, and any part can be removed. Concurrent steps are in a [`Step::Start`], and the
-//! generator lets them share only counters. A program therefore has only one possible outcome, which [`crate::model`]
-//! computes.
+//! A program is a set of requests, each with the steps of its handler. A step that calls another handler contains the
+//! steps of that handler, so a program is a tree, and any part can be removed. Concurrent steps are in a
+//! [`Step::Start`], and the generator lets them share only counters. A program therefore has only one possible outcome,
+//! which [`crate::model`] computes.
 
 use serde::{Deserialize, Serialize};
 

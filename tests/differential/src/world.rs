@@ -43,14 +43,7 @@ impl World {
         ledger: Ledger,
         request_deadline: Duration,
     ) -> World {
-        World {
-            name: name.to_owned(),
-            ingresses,
-            admins,
-            retries: false,
-            api: Api::new(request_deadline),
-            ledger,
-        }
+        World { name: name.to_owned(), ingresses, admins, retries: false, api: Api::new(request_deadline), ledger }
     }
 
     /// The HTTP client.
@@ -67,19 +60,12 @@ impl World {
     pub async fn register(&self, uri: &str) {
         let url = format!("{}/deployments", self.admins[0]);
         for attempt in 0.. {
-            let answer = self
-                .api
-                .post(&url, &json!({ "uri": uri, "force": true }))
-                .await;
+            let answer = self.api.post(&url, &json!({ "uri": uri, "force": true })).await;
             if answer.status.is_success() {
                 break;
             }
             // A cluster that has just started may not have all its leaders.
-            assert!(
-                attempt < 60 && answer.status.is_server_error(),
-                "{}",
-                answer.text()
-            );
+            assert!(attempt < 60 && answer.status.is_server_error(), "{}", answer.text());
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
         for node in 0..self.ingresses.len() {
@@ -126,25 +112,17 @@ impl World {
         outcome
     }
 
-    /// Reads the state until it is as expected or the time is up, because one-way calls may run longer than the requests.
-    async fn settled_state(
-        &self,
-        run: &str,
-        program: &Program,
-        roots: Vec<Value>,
-        deadline: Instant,
-    ) -> Outcome {
+    /// Reads the state until it is as expected or the time is up, because one-way calls may run longer than the
+    /// requests.
+    async fn settled_state(&self, run: &str, program: &Program, roots: Vec<Value>, deadline: Instant) -> Outcome {
         let expected = model::outcome(program).ok();
-        let enough =
-            deadline.min(Instant::now() + Duration::from_secs(if self.retries { 120 } else { 20 }));
+        let enough = deadline.min(Instant::now() + Duration::from_secs(if self.retries { 120 } else { 20 }));
         let mut pause = Duration::from_millis(10);
         loop {
             let mut outcome = self.state(run, program).await;
             outcome["roots"] = Value::Array(roots.clone());
             let settled = expected.as_ref().is_none_or(|expected| {
-                ["objects", "workflows", "counters"]
-                    .iter()
-                    .all(|part| outcome[part] == expected[part])
+                ["objects", "workflows", "counters"].iter().all(|part| outcome[part] == expected[part])
             });
             if settled || Instant::now() + pause > enough {
                 return outcome;
@@ -184,12 +162,7 @@ impl World {
             How::Interrupted { never, .. } => Finale::AnnounceAndWait(*never),
             _ => Finale::Answer,
         };
-        let input = Input {
-            run: run.to_owned(),
-            label: label.to_owned(),
-            body: root.body.clone(),
-            finale,
-        };
+        let input = Input { run: run.to_owned(), label: label.to_owned(), body: root.body.clone(), finale };
         let input = serde_json::to_value(&input).expect("programs are JSON");
         let path = path(run, root.target);
         let is_run = matches!(root.target, Target::Workflow(_));
@@ -205,11 +178,8 @@ impl World {
             }
             How::Call | How::Repeated(_) => self.submit(&path, &input, None).await,
             How::Send { delay_ms } => {
-                let path = if *delay_ms > 0 {
-                    format!("{path}/send?delay={delay_ms}ms")
-                } else {
-                    format!("{path}/send")
-                };
+                let path =
+                    if *delay_ms > 0 { format!("{path}/send?delay={delay_ms}ms") } else { format!("{path}/send") };
                 let key = (self.retries && !is_run).then_some(&*key);
                 self.send_and_attach(&path, key, &input).await
             }
@@ -228,8 +198,7 @@ impl World {
     }
 
     async fn submit(&self, path: &str, input: &Value, key: Option<&str>) -> Value {
-        self.send_and_attach(&format!("{path}/send"), key, input)
-            .await
+        self.send_and_attach(&format!("{path}/send"), key, input).await
     }
 
     async fn send_and_attach(&self, path: &str, key: Option<&str>, input: &Value) -> Value {
@@ -242,13 +211,7 @@ impl World {
         answered(&self.request(Method::GET, &path, &[], "").await)
     }
 
-    async fn interrupt_when_it_waits(
-        &self,
-        run: &str,
-        label: &str,
-        root: &Root,
-        deadline: Instant,
-    ) {
+    async fn interrupt_when_it_waits(&self, run: &str, label: &str, root: &Root, deadline: Instant) {
         let How::Interrupted { by, .. } = &root.how else {
             return;
         };
@@ -268,10 +231,7 @@ impl World {
             Operator::Kill => "kill",
         };
         for turn in 0.. {
-            let url = format!(
-                "{}/invocations/{id}/{verb}",
-                self.admins[turn % self.admins.len()]
-            );
+            let url = format!("{}/invocations/{id}/{verb}", self.admins[turn % self.admins.len()]);
             let answer = self.api.request(Method::PATCH, &url, &[], "").await;
             if answer.is_ok_and(|answer| answer.status.is_success()) || !self.retries {
                 return;
@@ -288,8 +248,7 @@ impl World {
                     Ending::Failure(failure) => ("reject", "text/plain", failure.message.clone()),
                 };
                 let path = format!("restate/awakeables/{id}/{verb}");
-                self.request(Method::POST, &path, &[("content-type", header)], body)
-                    .await;
+                self.request(Method::POST, &path, &[("content-type", header)], body).await;
             }
             Note::Waits(label, id) => {
                 self.ledger.invoked(run, &format!("{label} waits"), &id);
@@ -310,21 +269,12 @@ impl World {
     }
 
     /// Sends a request. If `retries` is set, tries the nodes in turn until one returns the result of the invocation.
-    async fn request(
-        &self,
-        method: Method,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: impl Into<String>,
-    ) -> Answer {
+    async fn request(&self, method: Method, path: &str, headers: &[(&str, &str)], body: impl Into<String>) -> Answer {
         let body = body.into();
         let first = path.len() % self.ingresses.len();
         for turn in first.. {
             let url = format!("{}/{path}", self.ingresses[turn % self.ingresses.len()]);
-            let answer = self
-                .api
-                .request(method.clone(), &url, headers, body.clone())
-                .await;
+            let answer = self.api.request(method.clone(), &url, headers, body.clone()).await;
             match answer {
                 Ok(answer) if !self.retries || !is_unavailable(&answer) => return answer,
                 Err(error) if !self.retries => {

@@ -78,13 +78,7 @@ impl Broker {
             "cannot format the broker's folder:\n{}",
             String::from_utf8_lossy(&formatted.stderr)
         );
-        let mut broker = Broker {
-            port,
-            secure_port,
-            certificate,
-            process: None,
-            folder,
-        };
+        let mut broker = Broker { port, secure_port, certificate, process: None, folder };
         broker.restart();
         broker.wait_until_ready().await;
         broker
@@ -133,10 +127,7 @@ impl Broker {
     /// Creates a topic.
     pub async fn create_topic(&self, name: &str, partitions: i32) {
         let topic = NewTopic::new(name, partitions, TopicReplication::Fixed(1));
-        let created = self
-            .admin()
-            .create_topics([&topic], &AdminOptions::new())
-            .await;
+        let created = self.admin().create_topics([&topic], &AdminOptions::new()).await;
         for result in created.unwrap() {
             result.unwrap_or_else(|(topic, error)| panic!("{topic}: {error}"));
         }
@@ -154,10 +145,7 @@ impl Broker {
     /// Raises the number of partitions of a topic.
     pub async fn add_partitions(&self, topic: &str, total: usize) {
         let partitions = NewPartitions::new(topic, total);
-        let created = self
-            .admin()
-            .create_partitions([&partitions], &AdminOptions::new())
-            .await;
+        let created = self.admin().create_partitions([&partitions], &AdminOptions::new()).await;
         for result in created.unwrap() {
             result.unwrap_or_else(|(topic, error)| panic!("{topic}: {error}"));
         }
@@ -182,12 +170,8 @@ impl Broker {
     /// Deletes the records of a partition before `offset`.
     pub async fn delete_records(&self, topic: &str, partition: i32, offset: i64) {
         let mut list = TopicPartitionList::new();
-        list.add_partition_offset(topic, partition, Offset::Offset(offset))
-            .unwrap();
-        let deleted = self
-            .admin()
-            .delete_records(&list, &AdminOptions::new())
-            .await;
+        list.add_partition_offset(topic, partition, Offset::Offset(offset)).unwrap();
+        let deleted = self.admin().delete_records(&list, &AdminOptions::new()).await;
         deleted.unwrap();
     }
 

@@ -41,11 +41,7 @@ impl Endpoint {
             .bind(Flow { log: log.clone() })
             .bind(Counter)
             .build();
-        Endpoint {
-            port,
-            log,
-            serving: tokio::spawn(HttpServer::new(services).serve(listener)),
-        }
+        Endpoint { port, log, serving: tokio::spawn(HttpServer::new(services).serve(listener)) }
     }
 
     /// The URI to register.
@@ -56,10 +52,7 @@ impl Endpoint {
     /// The received records with this value.
     pub fn received(&self, body: &str) -> Vec<Received> {
         let log = self.log.lock().unwrap();
-        log.values()
-            .filter(|received| received.body == body)
-            .cloned()
-            .collect()
+        log.values().filter(|received| received.body == body).cloned().collect()
     }
 }
 
@@ -73,9 +66,7 @@ fn record(log: &Log, id: &str, key: Option<&str>, headers: &HeaderMap, body: Vec
     let headers = headers.iter();
     let received = Received {
         key: key.map(str::to_owned),
-        headers: headers
-            .map(|(name, value)| (name.to_string(), value.clone()))
-            .collect(),
+        headers: headers.map(|(name, value)| (name.to_string(), value.clone())).collect(),
         body: String::from_utf8_lossy(&body).into_owned(),
     };
     log.lock().unwrap().insert(id.to_owned(), received);
@@ -131,11 +122,7 @@ impl Counter {
     async fn add(&self, ctx: ObjectContext<'_>, _body: Vec<u8>) -> HandlerResult<()> {
         let count = ctx.get::<u64>("count").await?.unwrap_or_default();
         ctx.set("count", count + 1);
-        let read = |name| {
-            ctx.headers()
-                .get(name)
-                .and_then(|text| text.parse::<u64>().ok())
-        };
+        let read = |name| ctx.headers().get(name).and_then(|text| text.parse::<u64>().ok());
         let position = (read("kafka.partition"), read("kafka.offset"));
         let (Some(partition), Some(offset)) = position else {
             return Err(TerminalError::new("the headers with the position are missing").into());

@@ -31,10 +31,7 @@ impl IdentityProvider {
                 respond(socket).await;
             }
         });
-        IdentityProvider {
-            url,
-            _accepting: accepting,
-        }
+        IdentityProvider { url, _accepting: accepting }
     }
 
     /// The URL to request tokens.

@@ -1,7 +1,8 @@
 //! Tests the Kafka ingress with Apache Kafka.
 //!
-//! A [`Broker`] runs in its own process, which tests can kill and restart. An [`Endpoint`] has the services that receive
-//! the records, and a [`Producer`] writes them. An [`IdentityProvider`] issues tokens. The tests are in `tests/`.
+//! A [`Broker`] runs in its own process, which tests can kill and restart. An [`Endpoint`] has the services that
+//! receive the records, and a [`Producer`] writes them. An [`IdentityProvider`] issues tokens. The tests are in
+//! `tests/`.
 
 #![allow(clippy::unwrap_used, reason = "only tests use this crate")]
 

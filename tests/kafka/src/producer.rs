@@ -44,20 +44,14 @@ impl Producer {
             .set("reconnect.backoff.max.ms", "500")
             .set("message.timeout.ms", "120000");
         config.set_log_level(rdkafka::config::RDKafkaLogLevel::Emerg);
-        Producer {
-            client: config.create().unwrap(),
-        }
+        Producer { client: config.create().unwrap() }
     }
 
     /// Writes a record and returns its partition and offset.
     pub async fn write(&self, record: Record<'_>) -> (i32, i64) {
         let headers = record.headers.iter();
-        let headers = headers.fold(OwnedHeaders::new(), |headers, (key, value)| {
-            headers.insert(Header {
-                key,
-                value: Some(*value),
-            })
-        });
+        let headers = headers
+            .fold(OwnedHeaders::new(), |headers, (key, value)| headers.insert(Header { key, value: Some(*value) }));
         let written = FutureRecord::<[u8], [u8]> {
             topic: record.topic,
             partition: record.partition,
@@ -67,8 +61,7 @@ impl Producer {
             headers: Some(headers),
         };
         let delivered = self.client.send(written, Duration::from_secs(120)).await;
-        let delivery =
-            delivered.unwrap_or_else(|(error, _)| panic!("cannot write a record: {error}"));
+        let delivery = delivered.unwrap_or_else(|(error, _)| panic!("cannot write a record: {error}"));
         (delivery.partition, delivery.offset)
     }
 }

@@ -6,13 +6,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Writes a record with any bytes as header names, and with any timestamp, to partition 0.
-pub async fn write_raw(
-    address: &str,
-    topic: &str,
-    timestamp: i64,
-    value: &str,
-    headers: &[(&[u8], &str)],
-) {
+pub async fn write_raw(address: &str, topic: &str, timestamp: i64, value: &str, headers: &[(&[u8], &str)]) {
     let request = produce(topic, &batch(timestamp, &record(value, headers)));
     let mut error = Vec::new();
     // The partition of a new topic has no leader at first.
@@ -99,7 +93,5 @@ fn varint(number: usize) -> Vec<u8> {
 
 fn crc32c(bytes: &[u8]) -> u32 {
     let step = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82F6_3B78);
-    !bytes
-        .iter()
-        .fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), step))
+    !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), step))
 }

@@ -34,11 +34,7 @@ impl Tables {
     /// Tables of their own with the flushed rows.
     pub(crate) fn copy(&self) -> Self {
         let durable = self.0.lock().durable.clone();
-        Self(Arc::new(Mutex::new(State {
-            rows: Arc::new(durable.clone()),
-            durable,
-            unflushed: Vec::new(),
-        })))
+        Self(Arc::new(Mutex::new(State { rows: Arc::new(durable.clone()), durable, unflushed: Vec::new() })))
     }
 
     /// Loses the last unflushed batches. The database may have flushed some on its own.
@@ -74,11 +70,7 @@ pub(crate) struct Open {
 
 impl Open {
     pub(crate) fn new(tables: Tables, process: Process, sync: Sync) -> Self {
-        Self {
-            tables,
-            process,
-            sync,
-        }
+        Self { tables, process, sync }
     }
 
     fn rows(&self) -> Result<Arc<Rows>, DatabaseError> {
@@ -117,12 +109,7 @@ impl Database for Open {
         })
     }
 
-    fn scan(
-        &self,
-        from: &[u8],
-        until: &[u8],
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), DatabaseError> {
+    fn scan(&self, from: &[u8], until: &[u8], visit: &mut Visitor<'_>) -> Result<(), DatabaseError> {
         let rows = self.rows()?;
         if until <= from {
             return Ok(());
@@ -137,9 +124,7 @@ impl Database for Open {
 
     fn last_until(&self, key: &[u8]) -> Result<Option<Entry>, DatabaseError> {
         let rows = self.rows()?;
-        let last = rows
-            .range::<[u8], _>((Unbounded, Included(key)))
-            .next_back();
+        let last = rows.range::<[u8], _>((Unbounded, Included(key))).next_back();
         Ok(last.map(|(key, value)| (key.clone(), value.clone())))
     }
 

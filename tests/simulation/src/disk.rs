@@ -95,19 +95,12 @@ pub type OnCrash = Arc<dyn Fn() + Send + Sync>;
 impl Disk {
     /// Creates an empty disk. `name` distinguishes the random choices of the disks of a run.
     pub fn new(seed: u64, name: &str) -> Self {
-        Self(Arc::new(Inner {
-            random: Random::new(seed, name),
-            state: Mutex::default(),
-        }))
+        Self(Arc::new(Inner { random: Random::new(seed, name), state: Mutex::default() }))
     }
 
     /// Makes the disk available to a process until the process is killed.
     pub fn mount(&self, process: &Process, on_crash: OnCrash) -> Mounted {
-        Mounted {
-            disk: self.clone(),
-            process: process.clone(),
-            on_crash,
-        }
+        Mounted { disk: self.clone(), process: process.clone(), on_crash }
     }
 
     /// Changes what is wrong with the disk.
@@ -119,10 +112,7 @@ impl Disk {
     pub fn free_bytes(&self) -> u64 {
         match self.0.state.lock().faults {
             Faults { is_full: true, .. } => 0,
-            Faults {
-                is_nearly_full: true,
-                ..
-            } => 1 << 20,
+            Faults { is_nearly_full: true, .. } => 1 << 20,
             _ => 1 << 40,
         }
     }
@@ -130,12 +120,7 @@ impl Disk {
     /// Changes a bit of one sealed file of the log, cuts it short, or deletes it. Returns false if there is none.
     pub fn damage_sealed(&self) -> bool {
         let (random, mut state) = (&self.0.random, self.0.state.lock());
-        let sealed: Vec<PathBuf> = state
-            .files
-            .keys()
-            .filter(|it| is_sealed(it))
-            .cloned()
-            .collect();
+        let sealed: Vec<PathBuf> = state.files.keys().filter(|it| is_sealed(it)).cloned().collect();
         let Some(path) = random.pick(&sealed) else {
             return false;
         };
@@ -158,9 +143,7 @@ impl Disk {
         let databases = state.databases.iter();
         DiskCopy(State {
             files: state.files.clone(),
-            databases: databases
-                .map(|(path, it)| (path.clone(), it.copy()))
-                .collect(),
+            databases: databases.map(|(path, it)| (path.clone(), it.copy())).collect(),
             directories: state.directories.clone(),
             ..State::default()
         })
@@ -335,18 +318,14 @@ impl abide_log_server::Disk for Mounted {
     fn read(&self, file: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
         self.access(|state| {
             let content = &state.file(file)?.content;
-            let end =
-                usize::try_from(bytes_max).map_or(content.len(), |max| max.min(content.len()));
+            let end = usize::try_from(bytes_max).map_or(content.len(), |max| max.min(content.len()));
             Ok(content[..end].to_vec())
         })
     }
 
     fn read_range(&self, file: &Path, bytes: Range<u64>) -> io::Result<Vec<u8>> {
         self.access(|state| {
-            let content = state
-                .file(file)?
-                .content
-                .get(bytes.start as usize..bytes.end as usize);
+            let content = state.file(file)?.content.get(bytes.start as usize..bytes.end as usize);
             let mut content = content.ok_or(io::ErrorKind::UnexpectedEof)?.to_vec();
             if state.faults.garbles_sealed && is_sealed(file) {
                 flip(&mut content, &self.disk.0.random);
@@ -360,27 +339,16 @@ impl abide_log_server::Disk for Mounted {
             if state.faults.is_full {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            let zeros = File {
-                content: vec![0; bytes as usize],
-                is_synced: false,
-            };
+            let zeros = File { content: vec![0; bytes as usize], is_synced: false };
             state.replace(file, Some(zeros));
             Ok(())
         })?;
-        Ok(Box::new(OpenFile {
-            mounted: self.clone(),
-            path: file.to_path_buf(),
-            is_synchronous: false,
-        }))
+        Ok(Box::new(OpenFile { mounted: self.clone(), path: file.to_path_buf(), is_synchronous: false }))
     }
 
     fn open(&self, file: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.access(|state| state.file(file).map(|_| ()))?;
-        Ok(Box::new(OpenFile {
-            mounted: self.clone(),
-            path: file.to_path_buf(),
-            is_synchronous: true,
-        }))
+        Ok(Box::new(OpenFile { mounted: self.clone(), path: file.to_path_buf(), is_synchronous: true }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -410,17 +378,10 @@ impl abide_log_server::Disk for Mounted {
         })
     }
 
-    fn open_database(
-        &self,
-        directory: &Path,
-        _memory_bytes: usize,
-    ) -> Result<Arc<dyn Database>, DatabaseError> {
+    fn open_database(&self, directory: &Path, _memory_bytes: usize) -> Result<Arc<dyn Database>, DatabaseError> {
         let tables = self.access(|state| {
             let databases = &mut state.databases;
-            Ok(databases
-                .entry(directory.to_path_buf())
-                .or_default()
-                .clone())
+            Ok(databases.entry(directory.to_path_buf()).or_default().clone())
         })?;
         let mounted = self.clone();
         let sync = move || -> BoxFuture<'static, io::Result<()>> {
@@ -428,11 +389,7 @@ impl abide_log_server::Disk for Mounted {
             Box::pin(async move { mounted.sync().await })
         };
         let process = self.process.clone();
-        Ok(Arc::new(database::Open::new(
-            tables,
-            process,
-            Box::new(sync),
-        )))
+        Ok(Arc::new(database::Open::new(tables, process, Box::new(sync))))
     }
 }
 

@@ -145,12 +145,7 @@ fn search(arguments: &Arguments, minutes: u64) -> ExitCode {
     exit_code(failures == 0 && missed.is_empty())
 }
 
-fn run_many(
-    arguments: &Arguments,
-    scenario: Scenario,
-    from: u64,
-    seeds: impl Iterator<Item = u64> + Send,
-) -> Summary {
+fn run_many(arguments: &Arguments, scenario: Scenario, from: u64, seeds: impl Iterator<Item = u64> + Send) -> Summary {
     let begun = Instant::now();
     let threads = arguments.threads.unwrap_or_else(default_threads);
     let on_failure = |failure: &Failure| {
@@ -164,13 +159,7 @@ fn run_many(
             }
         }
     };
-    let summary = run_all(
-        (scenario, arguments.flaw),
-        seeds,
-        threads,
-        arguments.max_failures,
-        on_failure,
-    );
+    let summary = run_all((scenario, arguments.flaw), seeds, threads, arguments.max_failures, on_failure);
     let (name, seconds) = (scenario.name(), begun.elapsed().as_secs_f64());
     let (seeds, failures) = (summary.seeds, summary.failures);
     let faults = match summary.coverage.faults {
@@ -189,9 +178,5 @@ fn print_paths(coverage: &Coverage) {
 }
 
 fn exit_code(passed: bool) -> ExitCode {
-    if passed {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

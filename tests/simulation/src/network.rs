@@ -110,20 +110,13 @@ pub struct Port {
 
 impl Network {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(Arc::new(Inner {
-            random: Random::new(seed, "network"),
-            state: Mutex::default(),
-        }))
+        Self(Arc::new(Inner { random: Random::new(seed, "network"), state: Mutex::default() }))
     }
 
     /// Connects a process. It replaces the former process of the same node.
     pub fn attach(&self, process: &Process) -> Port {
         let mut state = self.0.state.lock();
-        let node = Node {
-            process: process.clone(),
-            services: BTreeMap::new(),
-            connections: watch::Sender::default(),
-        };
+        let node = Node { process: process.clone(), services: BTreeMap::new(), connections: watch::Sender::default() };
         state.nodes.insert(process.node(), node);
         // A restart can be faster than a tick, which would have closed the connections of the former process.
         for ((from, to), link) in &mut state.links {
@@ -135,10 +128,7 @@ impl Network {
             state.ticking = true;
             tokio::spawn(self.clone().tick());
         }
-        Port {
-            network: self.clone(),
-            process: process.clone(),
-        }
+        Port { network: self.clone(), process: process.clone() }
     }
 
     /// Forgets all processes, which refer to the network.
@@ -223,12 +213,7 @@ impl Network {
     }
 
     /// Carries the packets of the connection `key` in one direction.
-    async fn carry(
-        self,
-        key: (NodeId, NodeId),
-        direction: (NodeId, NodeId),
-        mut packets: UnboundedReceiver<Packet>,
-    ) {
+    async fn carry(self, key: (NodeId, NodeId), direction: (NodeId, NodeId), mut packets: UnboundedReceiver<Packet>) {
         while let Some(packet) = packets.recv().await {
             sleep_until(packet.at).await;
             loop {
@@ -307,12 +292,7 @@ impl Network {
 
     fn endpoint(&self, node: NodeId, service: Service) -> Option<Arc<dyn Endpoint>> {
         let state = self.0.state.lock();
-        state
-            .nodes
-            .get(&node)?
-            .services
-            .get(&(service as u8))
-            .cloned()
+        state.nodes.get(&node)?.services.get(&(service as u8)).cloned()
     }
 
     fn push(
@@ -330,8 +310,7 @@ impl Network {
             return Err(SendError::Unreachable);
         }
         let bytes = content.bytes();
-        if lane == REQUESTS && 0 < link.queued_bytes && QUEUE_BYTES_MAX < link.queued_bytes + bytes
-        {
+        if lane == REQUESTS && 0 < link.queued_bytes && QUEUE_BYTES_MAX < link.queued_bytes + bytes {
             return Err(SendError::Full);
         }
         link.queued_bytes += bytes;
@@ -343,11 +322,7 @@ impl Network {
         };
         let at = link.last_at[lane].max(now() + delay);
         link.last_at[lane] = at;
-        let packet = Packet {
-            connection,
-            at,
-            content,
-        };
+        let packet = Packet { connection, at, content };
         // The receiver ends with the run.
         let _ = link.lanes[lane].send(packet);
         Ok(())
@@ -366,11 +341,7 @@ impl Content {
 impl Link {
     fn tick(&mut self, dead: bool, silent: bool, last_id: &mut u64, random: &Random) {
         if self.connection.is_some() {
-            self.silent = if silent {
-                self.silent + TICK
-            } else {
-                Duration::ZERO
-            };
+            self.silent = if silent { self.silent + TICK } else { Duration::ZERO };
             if dead || SILENCE < self.silent {
                 self.close();
                 self.redial_in = random.millis(0..200);
@@ -471,9 +442,7 @@ impl Port {
                 let call = state.last_id;
                 let link = state.links.get_mut(&(own, to));
                 let link = link.filter(|link| link.connection.is_some());
-                link.ok_or(CallError::Unreachable)?
-                    .calls
-                    .insert(call, sender);
+                link.ok_or(CallError::Unreachable)?.calls.insert(call, sender);
                 call
             };
             let content = Content::Call(call, service, payload);

@@ -34,10 +34,7 @@ struct State {
 impl Process {
     /// Starts a process on `node`.
     pub fn new(node: NodeId) -> Self {
-        Self(Arc::new(Inner {
-            node,
-            state: Mutex::default(),
-        }))
+        Self(Arc::new(Inner { node, state: Mutex::default() }))
     }
 
     /// The node.
@@ -62,10 +59,7 @@ impl Process {
     }
 
     /// Runs a task that stops with the process and pauses while it is frozen.
-    pub fn spawn<T: Send + 'static>(
-        &self,
-        task: impl Future<Output = T> + Send + 'static,
-    ) -> JoinHandle<T> {
+    pub fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         let process = self.clone();
         let task = tokio::spawn(async move {
             let mut task = Box::pin(task);

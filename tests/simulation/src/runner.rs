@@ -134,12 +134,7 @@ pub fn run_all(
                     summary.coverage.add(coverage::take());
                     if let Err(violation) = outcome {
                         summary.failures += 1;
-                        on_failure(&Failure {
-                            scenario,
-                            seed,
-                            flaw,
-                            violation,
-                        });
+                        on_failure(&Failure { scenario, seed, flaw, violation });
                     }
                 }
             });

@@ -29,8 +29,8 @@ pub(crate) fn begin() {
 
 /// Runs `run` and returns its trace. `filter` selects messages, as in the variable `RUST_LOG`.
 ///
-/// The messages of openraft are left out unless the filter names them, as `debug,openraft=debug` does. They would be most
-/// of the trace, and they contain the real time of day.
+/// The messages of openraft are left out unless the filter names them, as `debug,openraft=debug` does. They would be
+/// most of the trace, and they contain the real time of day.
 ///
 /// # Errors
 /// The filter is invalid.

@@ -1,9 +1,6 @@
 //! The services for `abide-load`, written with the official Rust SDK.
 
-#![allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#![allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -88,10 +85,7 @@ impl Bench {
     async fn results(&self, ctx: Context<'_>, bytes: u32) -> HandlerResult<u64> {
         let mut sum = 0;
         for _ in 0..3 {
-            sum += ctx
-                .run(move || async move { Ok(random_text(&mut rand::rng(), bytes as usize)) })
-                .await?
-                .len();
+            sum += ctx.run(move || async move { Ok(random_text(&mut rand::rng(), bytes as usize)) }).await?.len();
         }
         Ok(sum as u64)
     }
@@ -105,8 +99,7 @@ impl Bench {
     #[handler]
     async fn wake(&self, ctx: Context<'_>, at: u64) -> HandlerResult<u64> {
         let at = UNIX_EPOCH + Duration::from_millis(at);
-        ctx.sleep(at.duration_since(SystemTime::now()).unwrap_or_default())
-            .await?;
+        ctx.sleep(at.duration_since(SystemTime::now()).unwrap_or_default()).await?;
         Ok(FINISHED.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -196,13 +189,6 @@ impl BenchDocument {
 #[tokio::main]
 async fn main() {
     let arguments = Arguments::parse();
-    let endpoint = Endpoint::builder()
-        .bind(Bench)
-        .bind(BenchWorkflow)
-        .bind(BenchCounter)
-        .bind(BenchDocument)
-        .build();
-    HttpServer::new(endpoint)
-        .listen_and_serve(arguments.listen)
-        .await;
+    let endpoint = Endpoint::builder().bind(Bench).bind(BenchWorkflow).bind(BenchCounter).bind(BenchDocument).build();
+    HttpServer::new(endpoint).listen_and_serve(arguments.listen).await;
 }

@@ -1,7 +1,8 @@
 //! Measures the writer of a log server alone, and prints how many cores of calls it can serve.
 //!
-//! One thread keeps a fixed number of appends in flight at a real log server with the logs of a large node. It uses no network
-//! and no partition. The result is the CPU time of the writer's thread, which Linux reports in `/proc`. Start at [`measure`].
+//! One thread keeps a fixed number of appends in flight at a real log server with the logs of a large node. It uses no
+//! network and no partition. The result is the CPU time of the writer's thread, which Linux reports in `/proc`. Start
+//! at [`measure`].
 
 use std::error::Error;
 use std::fs;
@@ -55,33 +56,12 @@ struct Call {
 }
 
 /// Three small steps in a saturated cluster. The size is that after compression.
-const BATCHED: Call = Call {
-    name: "three steps",
-    cpu: 0.47e-3,
-    records: 0.39,
-    record_bytes: 600,
-};
+const BATCHED: Call = Call { name: "three steps", cpu: 0.47e-3, records: 0.39, record_bytes: 600 };
 /// The same call if it shares no record with others.
-const ALONE: Call = Call {
-    name: "the same, unbatched",
-    cpu: 3.5e-3,
-    records: 5.0,
-    record_bytes: 270,
-};
-const LARGE: Call = Call {
-    name: "results of 100 kB",
-    cpu: 8.7e-3,
-    records: 3.0,
-    record_bytes: 100_000,
-};
+const ALONE: Call = Call { name: "the same, unbatched", cpu: 3.5e-3, records: 5.0, record_bytes: 270 };
+const LARGE: Call = Call { name: "results of 100 kB", cpu: 8.7e-3, records: 3.0, record_bytes: 100_000 };
 /// Each with the records in flight. More of them share a sync, as they do when the writer is busy.
-const CASES: [(Call, usize); 5] = [
-    (BATCHED, 8),
-    (BATCHED, 64),
-    (BATCHED, 512),
-    (ALONE, 512),
-    (LARGE, 64),
-];
+const CASES: [(Call, usize); 5] = [(BATCHED, 8), (BATCHED, 64), (BATCHED, 512), (ALONE, 512), (LARGE, 64)];
 
 /// What the writer did while it was measured.
 struct Measurement {
@@ -123,11 +103,7 @@ fn run(arguments: &Arguments) -> Result<(), Box<dyn Error>> {
     );
     println!("| --- |{}", " ---: |".repeat(9));
     for (call, in_flight) in CASES {
-        let Measurement {
-            records,
-            seconds,
-            cpu_seconds,
-        } = measure(arguments, call, in_flight)?;
+        let Measurement { records, seconds, cpu_seconds } = measure(arguments, call, in_flight)?;
         let bytes = records * call.record_bytes as f64;
         // The CPU time that the whole node needs for the calls in these records.
         let node_seconds = records / call.records * call.cpu / REPLICAS;
@@ -151,11 +127,7 @@ fn run(arguments: &Arguments) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn measure(
-    arguments: &Arguments,
-    call: Call,
-    in_flight: usize,
-) -> Result<Measurement, Box<dyn Error>> {
+fn measure(arguments: &Arguments, call: Call, in_flight: usize) -> Result<Measurement, Box<dyn Error>> {
     let directory = tempfile::tempdir_in(&arguments.directory)?;
     let mut leaders = Leaders::start(directory.path(), arguments.logs, call.record_bytes)?;
     for log in (0..arguments.logs).cycle().take(in_flight) {
@@ -176,11 +148,7 @@ impl Leaders {
         let server = LogServer::open(directory, LogServerOptions::default())?;
         server.seal_journal();
         let (sender, replies) = mpsc::channel();
-        let empty = Log {
-            next: Lsn::FIRST,
-            committed: Lsn::FIRST,
-            trimmed: Lsn::ZERO,
-        };
+        let empty = Log { next: Lsn::FIRST, committed: Lsn::FIRST, trimmed: Lsn::ZERO };
         Ok(Self {
             server,
             payload: (0..record_bytes).map(|_| rand::random()).collect(),
@@ -205,9 +173,7 @@ impl Leaders {
             let now = Instant::now();
             if self.next_trim <= now {
                 self.next_trim = now + TRIM_INTERVAL;
-                self.logs
-                    .iter_mut()
-                    .for_each(|log| log.trimmed = log.committed);
+                self.logs.iter_mut().for_each(|log| log.trimmed = log.committed);
             }
             if end <= now {
                 return Ok(stored);

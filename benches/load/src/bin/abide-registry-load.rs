@@ -1,7 +1,7 @@
 //! Measures the instance registry: many instances with heartbeats, and many subscribers.
 //!
-//! Prints one line of JSON with the CPU time and the memory of the server, and with the delay from a registration to the
-//! last subscriber that learns about it. Start at [`measure`].
+//! Prints one line of JSON with the CPU time and the memory of the server, and with the delay from a registration to
+//! the last subscriber that learns about it. Start at [`measure`].
 
 use std::io;
 use std::process::ExitCode;
@@ -99,10 +99,7 @@ async fn measure(arguments: &Arguments) -> Result<serde_json::Value, io::Error> 
     let begun = Instant::now();
     let ids = (0..arguments.instances).map(|number| format!("i{number}"));
     let registering = ids.map(|id| registry.register(id));
-    stream::iter(registering)
-        .buffer_unordered(CONCURRENCY)
-        .collect::<Vec<()>>()
-        .await;
+    stream::iter(registering).buffer_unordered(CONCURRENCY).collect::<Vec<()>>().await;
     let registered_in = begun.elapsed();
     let heartbeats = tokio::spawn(send_heartbeats(
         Arc::clone(&registry),
@@ -110,9 +107,7 @@ async fn measure(arguments: &Arguments) -> Result<serde_json::Value, io::Error> 
         Duration::from_secs(arguments.heartbeat),
     ));
     // The subscribers still receive the instances.
-    registry
-        .delay(usize::MAX, arguments.subscribers, &mut arrivals)
-        .await;
+    registry.delay(usize::MAX, arguments.subscribers, &mut arrivals).await;
 
     let (begun, before) = (Instant::now(), process::usage(&arguments.pids));
     let mut delays = Vec::new();
@@ -121,10 +116,7 @@ async fn measure(arguments: &Arguments) -> Result<serde_json::Value, io::Error> 
         let delay = registry.delay(second, arguments.subscribers, &mut arrivals);
         delays.push(delay.await.as_secs_f64() * 1e3);
     }
-    let (took, after) = (
-        begun.elapsed().as_secs_f64(),
-        process::usage(&arguments.pids),
-    );
+    let (took, after) = (begun.elapsed().as_secs_f64(), process::usage(&arguments.pids));
     heartbeats.abort();
     delays.sort_by(f64::total_cmp);
     Ok(json!({
@@ -165,8 +157,7 @@ impl Registry {
     }
 
     async fn register(&self, id: String) {
-        let body =
-            json!({ "serviceId": SERVICE, "instanceId": id, "ip": "10.0.0.7", "port": 9080 });
+        let body = json!({ "serviceId": SERVICE, "instanceId": id, "ip": "10.0.0.7", "port": 9080 });
         let status = self.request(Method::POST, INSTANCES, body.to_string());
         self.expect(StatusCode::CREATED, status.await);
     }
@@ -192,10 +183,8 @@ impl Registry {
     async fn request(&self, method: Method, path: &str, body: String) -> Option<StatusCode> {
         let next = self.next.fetch_add(1, Ordering::Relaxed);
         let address = &self.addresses[next % self.addresses.len()];
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("http://{address}{path}"))
-            .body(Full::new(Bytes::from(body)));
+        let request =
+            Request::builder().method(method).uri(format!("http://{address}{path}")).body(Full::new(Bytes::from(body)));
         let response = self.client.request(request.ok()?).await.ok()?;
         let status = response.status();
         response.into_body().collect().await.ok()?;
@@ -211,9 +200,7 @@ async fn send_heartbeats(registry: Arc<Registry>, instances: usize, interval: Du
         tokio::time::sleep_until(due.into()).await;
         let registry = Arc::clone(&registry);
         tokio::spawn(async move {
-            registry
-                .renew(format!("i{}", number as usize % instances))
-                .await;
+            registry.renew(format!("i{}", number as usize % instances)).await;
         });
     }
 }
@@ -228,10 +215,7 @@ async fn subscribe(address: &str) -> Result<WebSocketStream<TcpStream>, SocketEr
 }
 
 /// Reports when a subscriber learns about each probe.
-async fn report_probes(
-    mut socket: WebSocketStream<TcpStream>,
-    seen: mpsc::UnboundedSender<(usize, Instant)>,
-) {
+async fn report_probes(mut socket: WebSocketStream<TcpStream>, seen: mpsc::UnboundedSender<(usize, Instant)>) {
     let label = format!("\"instanceId\":\"{PROBE}");
     while let Some(Ok(message)) = socket.next().await {
         let Message::Text(text) = message else {

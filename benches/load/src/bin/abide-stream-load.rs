@@ -1,7 +1,7 @@
 //! Measures any server of the Durable Streams protocol, and prints one line of JSON. `benches/compare` runs it.
 //!
-//! Each writer and reader has a connection of its own. They take the servers in turns, and stay with the one to which they are
-//! redirected. Start at [`main`].
+//! Each writer and reader has a connection of its own. They take the servers in turns, and stay with the one to which
+//! they are redirected. Start at [`main`].
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -70,17 +70,11 @@ async fn main() -> Result<()> {
     let until = from + Duration::from_secs(options.seconds);
     let line = match options.load {
         Load::Appends { writers, streams } => {
-            let counts =
-                try_join_all((0..writers).map(|it| write(url(it, it % streams), from, until)))
-                    .await?;
-            let (accepted, refused) = counts
-                .iter()
-                .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+            let counts = try_join_all((0..writers).map(|it| write(url(it, it % streams), from, until))).await?;
+            let (accepted, refused) = counts.iter().fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
             json!({ "rate": accepted / options.seconds, "refused": refused })
         }
-        Load::Delay { readers } => {
-            measure_delay(|client| url(client, 0), readers, from, until).await?
-        }
+        Load::Delay { readers } => measure_delay(|client| url(client, 0), readers, from, until).await?,
     };
     println!("{line}");
     Ok(())
@@ -105,12 +99,7 @@ async fn write(url: String, from: Instant, until: Instant) -> Result<(u64, u64)>
     Ok(counts)
 }
 
-async fn measure_delay(
-    url: impl Fn(usize) -> String,
-    readers: usize,
-    from: Instant,
-    until: Instant,
-) -> Result<Value> {
+async fn measure_delay(url: impl Fn(usize) -> String, readers: usize, from: Instant, until: Instant) -> Result<Value> {
     let (begun, mut writer) = (Instant::now(), Connection::create(&url(0)).await?);
     let mut connections = Vec::new();
     for number in 0..readers {
@@ -128,32 +117,17 @@ async fn measure_delay(
             appends += 1;
             counted += u64::from(from <= sent);
             let token = format!("<{}>", (sent - begun).as_micros());
-            writer
-                .request("POST", "", "", &format!("{token:APPEND_BYTES$}"))
-                .await?;
+            writer.request("POST", "", "", &format!("{token:APPEND_BYTES$}")).await?;
         }
-        writer
-            .request("POST", "", "stream-closed: true\r\n", "")
-            .await?;
+        writer.request("POST", "", "stream-closed: true\r\n", "").await?;
         Result::Ok((appends, counted))
     };
-    let reads = try_join_all(
-        connections
-            .into_iter()
-            .map(|it| it.read_delays(begun, from)),
-    );
+    let reads = try_join_all(connections.into_iter().map(|it| it.read_delays(begun, from)));
     let ((appends, tokens), delays) = tokio::try_join!(write, reads)?;
     let mut all = Histogram::<u64>::new(3)?;
-    delays
-        .concat()
-        .into_iter()
-        .try_for_each(|delay| all.record(delay))?;
+    delays.concat().into_iter().try_for_each(|delay| all.record(delay))?;
     if all.len() != tokens * readers as u64 {
-        return Err(format!(
-            "{readers} readers have received {} of {tokens} tokens",
-            all.len()
-        )
-        .into());
+        return Err(format!("{readers} readers have received {} of {tokens} tokens", all.len()).into());
     }
     let millis = |quantile| all.value_at_quantile(quantile) as f64 / 1000.0;
     Ok(json!({ "appends": appends, "p50_ms": millis(0.5), "p99_ms": millis(0.99) }))
@@ -162,14 +136,9 @@ async fn measure_delay(
 impl Connection {
     async fn open(url: &str) -> Result<Self> {
         let uri: Uri = url.parse()?;
-        let socket =
-            TcpStream::connect(uri.authority().ok_or("a URL needs a host")?.as_str()).await?;
+        let socket = TcpStream::connect(uri.authority().ok_or("a URL needs a host")?.as_str()).await?;
         socket.set_nodelay(true)?;
-        Ok(Self {
-            uri,
-            socket,
-            received: Vec::new(),
-        })
+        Ok(Self { uri, socket, received: Vec::new() })
     }
 
     async fn create(url: &str) -> Result<Self> {
@@ -184,18 +153,9 @@ impl Connection {
     }
 
     /// Returns the status. Each line of `headers` ends with `\r\n`.
-    async fn request(
-        &mut self,
-        method: &str,
-        query: &str,
-        headers: &str,
-        body: &str,
-    ) -> Result<u16> {
+    async fn request(&mut self, method: &str, query: &str, headers: &str, body: &str) -> Result<u16> {
         loop {
-            let (host, path) = (
-                self.uri.authority().ok_or("a URL needs a host")?,
-                self.uri.path(),
-            );
+            let (host, path) = (self.uri.authority().ok_or("a URL needs a host")?, self.uri.path());
             let request = format!(
                 "{method} {path}{query} HTTP/1.1\r\nhost: {host}\r\ncontent-type: text/plain\r\ncontent-length: {}\r\n{headers}\r\n{body}",
                 body.len()
@@ -215,10 +175,7 @@ impl Connection {
             let mut response = httparse::Response::new(&mut headers);
             if let httparse::Status::Complete(head) = response.parse(&self.received)? {
                 let header = |name| {
-                    let found = response
-                        .headers
-                        .iter()
-                        .find(|it| it.name.eq_ignore_ascii_case(name));
+                    let found = response.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name));
                     found.map(|it| String::from_utf8_lossy(it.value).into_owned())
                 };
                 let length = head + header("content-length").map_or(Ok(0), |it| it.parse())?;
@@ -240,14 +197,12 @@ impl Connection {
         }
     }
 
-    /// The delays of the tokens that were sent after `from`, in microseconds. A token is the time since `begun` in angle brackets.
+    /// The delays of the tokens that were sent after `from`, in microseconds. A token is the time since `begun` in
+    /// angle brackets.
     async fn read_delays(mut self, begun: Instant, from: Instant) -> Result<Vec<u64>> {
         let mut delays = Vec::new();
         loop {
-            let (now, text) = (
-                begun.elapsed().as_micros(),
-                std::str::from_utf8(&self.received)?,
-            );
+            let (now, text) = (begun.elapsed().as_micros(), std::str::from_utf8(&self.received)?);
             for (token, _) in text.split('<').skip(1).filter_map(|it| it.split_once('>')) {
                 let sent: u128 = token.parse()?;
                 delays.extend(((from - begun).as_micros() <= sent).then(|| (now - sent) as u64));

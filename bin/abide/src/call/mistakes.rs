@@ -18,8 +18,8 @@ pub(super) async fn explain(server: &Server, parts: &[&str], failure: Failure) -
         return failure;
     };
     if rejection.from_handler {
-        rejection.hint = (rejection.invocation.as_ref())
-            .map(|id| format!("run `abide invocations show {id}` to see what happened"));
+        rejection.hint =
+            (rejection.invocation.as_ref()).map(|id| format!("run `abide invocations show {id}` to see what happened"));
     } else if matches!(rejection.status, 400 | 404) {
         let listed = tokio::time::timeout(TIMEOUT, services::all(server)).await;
         if let Ok(Ok(listed)) = listed
@@ -81,10 +81,7 @@ mod tests {
 
     #[test]
     fn a_wrong_target_is_corrected() {
-        let handler = |name: &str| HandlerMetadata {
-            name: name.to_owned(),
-            ..HandlerMetadata::default()
-        };
+        let handler = |name: &str| HandlerMetadata { name: name.to_owned(), ..HandlerMetadata::default() };
         let service = |name: &str, ty, handlers: &str| ServiceMetadata {
             name: name.to_owned(),
             ty,
@@ -95,7 +92,8 @@ mod tests {
             service("Acct", ServiceType::VirtualObject, "get deposit"),
             service("Greeter", ServiceType::Service, "greet"),
         ];
-        let targets = "Acct/get Acct/ada Greeter/ada/greet acct/ada/get Shop/buy Acct/ada/Deposit Acct/ada/x Acct/ada/get";
+        let targets =
+            "Acct/get Acct/ada Greeter/ada/greet acct/ada/get Shop/buy Acct/ada/Deposit Acct/ada/x Acct/ada/get";
         let lines = targets.split(' ').map(|target| {
             let parts: Vec<&str> = target.split('/').collect();
             let found = mistake(&services, &parts).map(|(message, hint)| message + "; " + &hint);

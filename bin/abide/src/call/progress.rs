@@ -65,10 +65,7 @@ async fn look_up(server: &Server, parts: &[&str], identity: &Identity) -> Result
     };
     let request = server.request("/restate/lookup").json(&target);
     let found: Value = decode(server.call(request).await?).await?;
-    Ok(found["invocationId"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned())
+    Ok(found["invocationId"].as_str().unwrap_or_default().to_owned())
 }
 
 /// What needs a repair, in a form that is the same for each retry.
@@ -77,12 +74,7 @@ fn problem(chain: &Chain) -> Option<(String, Option<String>)> {
     let is_stuck = chain.end == "deadlock" || matches!(&*last.waits_for, "retry" | "paused");
     // Messages can contain a time or a counter.
     let without_digits = |text: &String| text.replace(|it: char| it.is_ascii_digit(), "");
-    is_stuck.then(|| {
-        (
-            last.waits_for.clone(),
-            last.failure.as_ref().map(without_digits),
-        )
-    })
+    is_stuck.then(|| (last.waits_for.clone(), last.failure.as_ref().map(without_digits)))
 }
 
 fn print(id: &str, chain: &Result<Chain, String>) {
@@ -93,9 +85,7 @@ fn print(id: &str, chain: &Result<Chain, String>) {
         }
         Err(error) => {
             note!("waiting for {id}; cannot find out why: {error}");
-            Some(format!(
-                "set `--admin` or {ADMIN_VARIABLE} to the admin API of the same server"
-            ))
+            Some(format!("set `--admin` or {ADMIN_VARIABLE} to the admin API of the same server"))
         }
     };
     if let Some(hint) = hint {

@@ -10,7 +10,8 @@ use clap::{Args, ValueEnum};
 /// A server on this machine and the services to register.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// URLs or ports of services to register [default: start those of abide-test.toml, or else the variable PORT, or 9080]
+    /// URLs or ports of services to register [default: start those of abide-test.toml, or else the variable PORT, or
+    /// 9080]
     #[arg(value_name = "SERVICE")]
     pub(crate) services: Vec<String>,
     /// Keep the data of the server in this folder [default: a temporary folder]

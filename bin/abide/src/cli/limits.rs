@@ -45,7 +45,8 @@ pub(crate) enum LimitsCommand {
 /// The settings of a rule.
 #[derive(Debug, Args)]
 pub(crate) struct SetLimit {
-    /// Subject: a scope, `key:Service/key`, `service:Service`, `service:Service/handler`, `deployment:ID` or `client:Name`
+    /// Subject: a scope, `key:Service/key`, `service:Service`, `service:Service/handler`, `deployment:ID` or
+    /// `client:Name`
     pub(crate) subject: String,
     /// Limit how many attempts run at the same time; `none` removes the limit
     #[arg(long, value_name = "COUNT")]
@@ -67,6 +68,5 @@ pub(crate) struct SetLimit {
 fn seconds(text: &str) -> Result<u32, String> {
     let length = duration::or_count_of(Duration::from_secs, text)?;
     let seconds = u32::try_from(length.as_secs()).ok();
-    (seconds.filter(|_| length.subsec_nanos() == 0))
-        .ok_or_else(|| "use whole seconds, such as 30 or 5m".to_owned())
+    (seconds.filter(|_| length.subsec_nanos() == 0)).ok_or_else(|| "use whole seconds, such as 30 or 5m".to_owned())
 }

@@ -77,12 +77,7 @@ pub(crate) struct SetSchedule {
     #[arg(long, value_name = "NAME")]
     pub(crate) time_zone: Option<String>,
     /// Run at intervals, such as `15m`
-    #[arg(
-        long,
-        alias = "every",
-        value_name = "DURATION",
-        conflicts_with = "cron"
-    )]
+    #[arg(long, alias = "every", value_name = "DURATION", conflicts_with = "cron")]
     pub(crate) interval: Option<String>,
     /// Delay all runs of an interval
     #[arg(long, value_name = "DURATION")]
@@ -99,7 +94,8 @@ pub(crate) struct SetSchedule {
     /// Delay each run by a random duration up to this one
     #[arg(long, value_name = "DURATION")]
     pub(crate) jitter: Option<String>,
-    /// Set what happens if the previous run has not ended: `skip`, `queue-one`, `cancel-previous` or `allow` [default: skip]
+    /// Set what happens if the previous run has not ended: `skip`, `queue-one`, `cancel-previous` or `allow` [default:
+    /// skip]
     #[arg(long, value_name = "POLICY")]
     pub(crate) overlap: Option<String>,
     /// Skip runs that are later than this after an outage [default: 1h]

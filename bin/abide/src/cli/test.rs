@@ -8,7 +8,8 @@ use clap::Args;
 /// Tests, and the services that they call.
 #[derive(Debug, Args)]
 pub(crate) struct Test {
-    /// Start a service with this shell command, or use the one at this port or URL [default: `services` in abide-test.toml]
+    /// Start a service with this shell command, or use the one at this port or URL [default: `services` in
+    /// abide-test.toml]
     #[arg(long = "service", value_name = "COMMAND")]
     pub(crate) services: Vec<String>,
     /// Replay handlers at each wait, to find those that are not deterministic

@@ -60,10 +60,7 @@ impl Source {
         let Ok(id) = name.trim().parse::<DeploymentId>().map(|id| id.to_string()) else {
             return Err(unknown);
         };
-        let filter = Filter {
-            on: Some(id.clone()),
-            ..Filter::default()
-        };
+        let filter = Filter { on: Some(id.clone()), ..Filter::default() };
         match Pages::count(server, filter).await?.count {
             0 => Err(unknown),
             _ => Ok(Self { id, address: None }),
@@ -71,22 +68,11 @@ impl Source {
     }
 }
 
-pub(super) async fn check(
-    server: &Server,
-    traffic: &Shares,
-    options: &Check,
-    json: bool,
-) -> Result<String, Failure> {
+pub(super) async fn check(server: &Server, traffic: &Shares, options: &Check, json: bool) -> Result<String, Failure> {
     let candidate = traffic.find(&options.deployment)?;
-    let status = [
-        (options.completed_only, "completed"),
-        (options.unfinished_only, "unfinished"),
-    ];
+    let status = [(options.completed_only, "completed"), (options.unfinished_only, "unfinished")];
     let filter = Filter {
-        status: status
-            .iter()
-            .find(|(is_set, _)| *is_set)
-            .map(|(_, it)| (*it).to_owned()),
+        status: status.iter().find(|(is_set, _)| *is_set).map(|(_, it)| (*it).to_owned()),
         on: match &options.from {
             Some(from) => Some(Source::find(server, traffic, from).await?.id),
             None => None,
@@ -96,35 +82,19 @@ pub(super) async fn check(
     let mut all = Vec::new();
     for service in &candidate.services {
         let service = Some(service.name.clone());
-        all.push(
-            Pages::count(
-                server,
-                Filter {
-                    service,
-                    ..filter.clone()
-                },
-            )
-            .await?,
-        );
+        all.push(Pages::count(server, Filter { service, ..filter.clone() }).await?);
     }
     let path = route(&["api", "v1", "deployments", &candidate.id, "replays"]);
-    let Counts {
-        passed,
-        other_results,
-        incompatible,
-        others,
-        ..
-    } = replay(server, &path, json!({}), all, json).await?;
+    let Counts { passed, other_results, incompatible, others, .. } =
+        replay(server, &path, json!({}), all, json).await?;
     let mut summary = format!("{passed} compatible, {incompatible} incompatible, {others} unknown");
     if 0 < other_results {
         summary += &format!("; {other_results} completed with a result that would differ now");
     }
     if 0 < incompatible + others {
-        let hint = "to debug one, run `abide invocations export ID > FILE` and `abide invocations replay FILE --at URL`";
-        return Err(Failure::Negative {
-            message: summary,
-            hint: Some(hint.to_owned()),
-        });
+        let hint =
+            "to debug one, run `abide invocations export ID > FILE` and `abide invocations replay FILE --at URL`";
+        return Err(Failure::Negative { message: summary, hint: Some(hint.to_owned()) });
     }
     if passed + other_results == 0 {
         note!("nothing was checked: these services have no stored journals");
@@ -132,50 +102,27 @@ pub(super) async fn check(
     Ok(if json { String::new() } else { summary + "\n" })
 }
 
-pub(super) async fn move_all(
-    server: &Server,
-    traffic: &Shares,
-    options: &Move,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(super) async fn move_all(server: &Server, traffic: &Shares, options: &Move, cli: &Cli) -> Result<String, Failure> {
     let from = Source::find(server, traffic, &options.from).await?;
     let to = traffic.find(&options.to)?;
-    let filter = Filter {
-        status: Some("unfinished".to_owned()),
-        on: Some(from.id.clone()),
-        ..Filter::default()
-    };
+    let filter = Filter { status: Some("unfinished".to_owned()), on: Some(from.id.clone()), ..Filter::default() };
     let pages = Pages::count(server, filter).await?;
     let invocations = count(pages.count as usize, "unfinished invocation");
-    note!(
-        "checking {invocations} of {} against {}",
-        from.address.as_ref().unwrap_or(&from.id),
-        to.address
-    );
-    let plan = "invocations that wait for an awakeable will move too, although the check cannot detect inserted awakeables";
+    note!("checking {invocations} of {} against {}", from.address.as_ref().unwrap_or(&from.id), to.address);
+    let plan =
+        "invocations that wait for an awakeable will move too, although the check cannot detect inserted awakeables";
     if options.force && !options.dry_run {
         confirm(&[plan.to_owned()], cli.yes)?;
     }
     let path = route(&["api", "v1", "deployments", &to.id, "moves"]);
     let body = json!({"dry_run": options.dry_run, "force": options.force, "resume": options.resume, "interrupt": options.interrupt});
-    let Counts {
-        passed,
-        incompatible,
-        others,
-        awaiting,
-        ..
-    } = replay(server, &path, body, vec![pages], cli.json).await?;
-    let verb = if options.dry_run {
-        "would move"
-    } else {
-        "moved"
-    };
+    let Counts { passed, incompatible, others, awaiting, .. } =
+        replay(server, &path, body, vec![pages], cli.json).await?;
+    let verb = if options.dry_run { "would move" } else { "moved" };
     let summary = format!("{passed} of {} {verb}", passed + incompatible + others);
     if 0 < incompatible + others {
         return Err(Failure::Negative {
-            message: format!(
-                "{summary}; {incompatible} incompatible, {others} with another reason"
-            ),
+            message: format!("{summary}; {incompatible} incompatible, {others} with another reason"),
             hint: Some(match from.address {
                 _ if 0 < awaiting => force_hint(&from.id, &to.id, options, cli),
                 Some(address) => format!("keep {address} running until the others have moved or completed"),
@@ -183,39 +130,21 @@ pub(super) async fn move_all(
             }),
         });
     }
-    Ok(if cli.json {
-        String::new()
-    } else {
-        summary + "\n"
-    })
+    Ok(if cli.json { String::new() } else { summary + "\n" })
 }
 
 /// Says how to move the invocations that wait for an awakeable.
 fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
     let (command, target) = (move_command(from, to), target_options(&cli.target));
-    let flags = [
-        (options.interrupt, " --interrupt"),
-        (options.resume, " --resume"),
-        (options.dry_run, " --dry-run"),
-    ];
-    let flags = String::from_iter(
-        flags
-            .into_iter()
-            .filter_map(|(is_set, flag)| is_set.then_some(flag)),
-    );
+    let flags = [(options.interrupt, " --interrupt"), (options.resume, " --resume"), (options.dry_run, " --dry-run")];
+    let flags = String::from_iter(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)));
     format!(
         "keep their deployment running; if both versions create the same awakeables in the same order, run `{command} --force{flags}{target}`"
     )
 }
 
 /// Prints all results as JSON, or the causes of those that have not passed as text.
-async fn replay(
-    server: &Server,
-    path: &str,
-    mut body: Value,
-    all: Vec<Pages>,
-    json: bool,
-) -> Result<Counts, Failure> {
+async fn replay(server: &Server, path: &str, mut body: Value, all: Vec<Pages>, json: bool) -> Result<Counts, Failure> {
     let mut progress = Progress::of(all.iter().map(|pages| pages.count).sum());
     let (mut counts, mut causes) = (Counts::default(), Causes::default());
     let replayed = async {
@@ -224,10 +153,8 @@ async fn replay(
                 for batch in page.chunks(BATCH) {
                     // Completed invocations can have outlived their journals.
                     let matches = batch.iter().filter(|it| 0 < it.journal_size);
-                    body["invocation_ids"] =
-                        matches.clone().map(|it| it.invocation.id.clone()).collect();
-                    let ReplayResults { results } =
-                        server.persistently(Method::POST, path, Some(&body)).await?;
+                    body["invocation_ids"] = matches.clone().map(|it| it.invocation.id.clone()).collect();
+                    let ReplayResults { results } = server.persistently(Method::POST, path, Some(&body)).await?;
                     let results = matches.zip(&results).filter(|(_, it)| it.target.is_some());
                     for (found, result) in results.clone() {
                         if let Some(verdict) = counts.add(result) {
@@ -253,10 +180,7 @@ impl Causes {
     fn add(&mut self, found: &SummarizedInvocation, verdict: &str, result: &ReplayResult) {
         let handler = format!("{}/{}", found.service, found.handler);
         let reason = first_line(result.reason.as_deref().unwrap_or_default());
-        let line = format!(
-            "of {handler} {verdict}: {reason} (for example {})",
-            found.id
-        );
+        let line = format!("of {handler} {verdict}: {reason} (for example {})", found.id);
         let cause = result.cause.as_deref().unwrap_or(reason);
         let key = [handler, verdict.to_owned(), cause.to_owned()];
         self.0.entry(key).or_insert((0, line)).0 += 1;
@@ -297,11 +221,7 @@ impl Counts {
             }
             (verdict, _) => verdict,
         };
-        *(if verdict == "incompatible" {
-            &mut self.incompatible
-        } else {
-            &mut self.others
-        }) += 1;
+        *(if verdict == "incompatible" { &mut self.incompatible } else { &mut self.others }) += 1;
         Some(verdict)
     }
 }

@@ -1,8 +1,6 @@
 //! The deployments with their shares of new invocations. Start at [`Shares::load`].
 
-use abide_admin_types::traffic::{
-    DeploymentTraffic, RampStatus, Release, ServiceTraffic, Traffic, TrafficState,
-};
+use abide_admin_types::traffic::{DeploymentTraffic, RampStatus, Release, ServiceTraffic, Traffic, TrafficState};
 use abide_input::address;
 use abide_terminal::{json_lines, note, table};
 use reqwest::Method;
@@ -16,12 +14,8 @@ pub(super) struct Shares(WithJson<Traffic>);
 
 impl Shares {
     pub(super) async fn load(server: &Server) -> Result<Self, Failure> {
-        let traffic = server
-            .persistently(Method::GET, "/api/v1/traffic", None)
-            .await;
-        traffic
-            .map(Self)
-            .map_err(|failure| failure.advise(404, "upgrade the server"))
+        let traffic = server.persistently(Method::GET, "/api/v1/traffic", None).await;
+        traffic.map(Self).map_err(|failure| failure.advise(404, "upgrade the server"))
     }
 
     fn all(&self) -> &[DeploymentTraffic] {
@@ -31,39 +25,29 @@ impl Shares {
     /// The deployment with an id or an address.
     pub(super) fn find(&self, name: &str) -> Result<&DeploymentTraffic, Failure> {
         let url = address::url(name).map_or_else(|_| name.to_owned(), |url| url.to_string());
-        let is_named = |it: &&DeploymentTraffic| {
-            it.id == name.trim() || it.address == name || address::is_same(&it.address, &url)
-        };
+        let is_named =
+            |it: &&DeploymentTraffic| it.id == name.trim() || it.address == name || address::is_same(&it.address, &url);
         let found: Vec<_> = self.all().iter().filter(is_named).collect();
         only(&found, &format!("deployment '{name}'"))
     }
 
     /// The deployment that a rollback of a deployment, of a service, or without a name is about.
     pub(super) fn to_roll_back(&self, name: Option<&str>) -> Result<&DeploymentTraffic, Failure> {
-        let has =
-            |share: &DeploymentTraffic, name: &str| share.services.iter().any(|it| it.name == name);
+        let has = |share: &DeploymentTraffic, name: &str| share.services.iter().any(|it| it.name == name);
         if let Some(name) = name.filter(|name| !self.all().iter().any(|it| has(it, name))) {
             return self.find(name);
         }
         let has_earlier = |service: &ServiceTraffic| {
-            (self.all().iter())
-                .any(|it| it.state == TrafficState::Previous && has(it, &service.name))
+            (self.all().iter()).any(|it| it.state == TrafficState::Previous && has(it, &service.name))
         };
-        let wanted = self
-            .all()
-            .iter()
-            .filter(|it| name.is_none_or(|name| has(it, name)));
+        let wanted = self.all().iter().filter(|it| name.is_none_or(|name| has(it, name)));
         let mut found: Vec<_> = wanted.clone().filter(|it| it.ramp.is_some()).collect();
         if found.is_empty() {
-            let is_current = |service: &&ServiceTraffic| {
-                0 < service.percent && name.is_none_or(|name| name == service.name)
-            };
-            found.extend(wanted.filter(|it| {
-                it.services
-                    .iter()
-                    .filter(is_current)
-                    .any(|it| name.is_some() || has_earlier(it))
-            }));
+            let is_current =
+                |service: &&ServiceTraffic| 0 < service.percent && name.is_none_or(|name| name == service.name);
+            found.extend(
+                wanted.filter(|it| it.services.iter().filter(is_current).any(|it| name.is_some() || has_earlier(it))),
+            );
         }
         only(&found, "a deployment that can be rolled back")
     }
@@ -94,9 +78,7 @@ impl Shares {
 
     pub(super) fn show(&self, json: bool) -> String {
         if json {
-            let lines = items(&self.0.json, "deployments")
-                .into_iter()
-                .zip(self.all());
+            let lines = items(&self.0.json, "deployments").into_iter().zip(self.all());
             return json_lines(lines.map(|(mut line, share)| {
                 line["evidence"] = self.evidence_of(&share.id).into();
                 with_short_times(line, &["/created_at", "/ramp/next_at"])
@@ -107,10 +89,7 @@ impl Shares {
             return String::new();
         }
         let rows = self.all().iter().map(|share| {
-            let services = share
-                .services
-                .iter()
-                .map(|it| format!("{} {}%", it.name, it.percent));
+            let services = share.services.iter().map(|it| format!("{} {}%", it.name, it.percent));
 
             vec![
                 share.id.clone(),
@@ -121,18 +100,12 @@ impl Shares {
             ]
         });
         let mut text = table(&["ID", "ADDRESS", "STATE", "AGE", "NEW INVOCATIONS"], rows);
-        for DeploymentTraffic {
-            id, ramp, state, ..
-        } in self.all()
-        {
+        for DeploymentTraffic { id, ramp, state, .. } in self.all() {
             match (ramp, self.reason_of(id)) {
                 (Some(ramp), _) => text += &format!("\n{id}: {}\n", progress(ramp)),
                 (None, Some(reason)) => text += &format!("\n{id} was rolled back: {reason}\n"),
                 (None, None) => {
-                    if let Some(evidence) = self
-                        .evidence_of(id)
-                        .filter(|_| *state == TrafficState::Current)
-                    {
+                    if let Some(evidence) = self.evidence_of(id).filter(|_| *state == TrafficState::Current) {
                         text += &format!("\n{id} was promoted by its ramp: {evidence}\n");
                     }
                 }
@@ -150,10 +123,7 @@ fn only<'a>(found: &[&'a DeploymentTraffic], what: &str) -> Result<&'a Deploymen
             hint: "run `abide deployments` to see all deployments".to_owned(),
         }),
         _ => {
-            let named: Vec<_> = found
-                .iter()
-                .map(|it| format!("{} ({})", it.id, it.address))
-                .collect();
+            let named: Vec<_> = found.iter().map(|it| format!("{} ({})", it.id, it.address)).collect();
             Err(Failure::Usage {
                 message: "several deployments match".to_owned(),
                 hint: format!("name one by its id: {}", named.join(", ")),

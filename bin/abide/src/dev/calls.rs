@@ -39,10 +39,7 @@ pub(crate) async fn watch(server: Server, events: Sender<Event>) {
     }
 }
 
-async fn look(
-    server: &Server,
-    calls: &Calls,
-) -> Result<Vec<SummarizedInvocation>, crate::failure::Failure> {
+async fn look(server: &Server, calls: &Calls) -> Result<Vec<SummarizedInvocation>, crate::failure::Failure> {
     let (mut rows, _) = latest(server, &Filter::default(), WINDOW).await?;
     let older = calls.open_without(&rows);
     rows.extend(by_ids(server, &older).await?);
@@ -58,10 +55,8 @@ struct Calls {
 impl Calls {
     /// Known invocations that have not ended and are not among these rows.
     fn open_without(&self, rows: &[SummarizedInvocation]) -> Vec<&str> {
-        let open = self
-            .known
-            .values()
-            .filter(|call| call.status != "completed" && !rows.iter().any(|row| row.id == call.id));
+        let open =
+            self.known.values().filter(|call| call.status != "completed" && !rows.iter().any(|row| row.id == call.id));
         open.map(|call| call.id.as_str()).take(MAX_OLDER).collect()
     }
 
@@ -71,15 +66,10 @@ impl Calls {
         let mut changes = Vec::new();
         for row in &rows {
             if let Some(change) = change(self.known.get(&row.id), row) {
-                changes.push(CallEvent {
-                    id: row.id.clone(),
-                    target: row.target.clone(),
-                    change,
-                });
+                changes.push(CallEvent { id: row.id.clone(), target: row.target.clone(), change });
             }
         }
-        self.known
-            .retain(|id, call| call.status != "completed" || rows.iter().any(|row| row.id == *id));
+        self.known.retain(|id, call| call.status != "completed" || rows.iter().any(|row| row.id == *id));
         let rows = rows.into_iter().map(|row| (row.id.clone(), row));
         self.known.extend(rows);
         changes
@@ -97,10 +87,7 @@ fn change(before: Option<&SummarizedInvocation>, now: &SummarizedInvocation) -> 
         "completed" => {
             let duration_ms = millis_between(now.created_at.0, now.modified_at.0);
             Some(match &now.completion_failure {
-                Some(failure) => Change::Failed {
-                    duration_ms,
-                    failure: first_line(failure).to_owned(),
-                },
+                Some(failure) => Change::Failed { duration_ms, failure: first_line(failure).to_owned() },
                 None => Change::Succeeded { duration_ms },
             })
         }
@@ -113,16 +100,13 @@ fn change(before: Option<&SummarizedInvocation>, now: &SummarizedInvocation) -> 
                 && now.next_retry_at.is_some()
                 && before.is_none_or(|it| it.next_retry_at != now.next_retry_at);
             match failure() {
-                Some(failure) if now.retry_count > attempts || is_uncounted => {
-                    Some(Change::Retrying {
-                        attempts: now.retry_count.max(1).into(),
-                        is_new: before.is_none_or(|before| before.last_failure != now.last_failure),
-                        is_unreachable: now.last_failure_error_code.as_deref()
-                            == Some(ErrorCode::Rt0010.as_str()),
-                        failure,
-                        next_at: now.next_retry_at.map(|at| at.0),
-                    })
-                }
+                Some(failure) if now.retry_count > attempts || is_uncounted => Some(Change::Retrying {
+                    attempts: now.retry_count.max(1).into(),
+                    is_new: before.is_none_or(|before| before.last_failure != now.last_failure),
+                    is_unreachable: now.last_failure_error_code.as_deref() == Some(ErrorCode::Rt0010.as_str()),
+                    failure,
+                    next_at: now.next_retry_at.map(|at| at.0),
+                }),
                 _ if before.is_none() => Some(Change::Started),
                 _ => None,
             }
@@ -177,14 +161,11 @@ mod tests {
 
     #[test]
     fn the_hint_for_a_failure_depends_on_its_code() {
-        for (code, hint) in [
-            ("RT0010", "hint: check that the service runs"),
-            ("RT0007", "hint: only terminal errors end a call"),
-        ] {
-            let failing = SummarizedInvocation {
-                last_failure_error_code: Some(code.to_owned()),
-                ..row("a", "backing-off", 1)
-            };
+        for (code, hint) in
+            [("RT0010", "hint: check that the service runs"), ("RT0007", "hint: only terminal errors end a call")]
+        {
+            let failing =
+                SummarizedInvocation { last_failure_error_code: Some(code.to_owned()), ..row("a", "backing-off", 1) };
             let event = Calls::default().update(vec![failing]).remove(0);
             let line = Event::Call(event).line(false);
             assert!(line.contains(hint), "{line}");

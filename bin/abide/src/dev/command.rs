@@ -1,7 +1,9 @@
-//! Keeps a command of the user running, so that calls continue while its service is edited. Start at [`UserCommand::keep_running`].
+//! Keeps a command of the user running, so that calls continue while its service is edited. Start at
+//! [`UserCommand::keep_running`].
 //!
-//! The command starts again when it exits, when a source file changes, and when its service stops listening. The last case needs a
-//! rule of its own, because a watcher such as `node --watch` outlives a killed service and then waits for a change.
+//! The command starts again when it exits, when a source file changes, and when its service stops listening. The last
+//! case needs a rule of its own, because a watcher such as `node --watch` outlives a killed service and then waits for
+//! a change.
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -62,12 +64,7 @@ enum End {
 }
 
 impl UserCommand {
-    pub(super) fn new(
-        words: Vec<OsString>,
-        text: String,
-        service: Endpoint,
-        options: &Dev,
-    ) -> Self {
+    pub(super) fn new(words: Vec<OsString>, text: String, service: Endpoint, options: &Dev) -> Self {
         Self {
             words,
             text,
@@ -82,7 +79,8 @@ impl UserCommand {
         }
     }
 
-    /// Fails only if the command fails before its service has ever listened. Tells `returned` each time that the service listens.
+    /// Fails only if the command fails before its service has ever listened. Tells `returned` each time that the
+    /// service listens.
     pub(super) async fn keep_running(
         &mut self,
         events: Sender<Event>,
@@ -103,27 +101,15 @@ impl UserCommand {
                             "`{command}` exited with code {code} before it listened at {}",
                             self.service.base()
                         ),
-                        hint: Some(
-                            "fix the error in its output above, and run this again".to_owned(),
-                        ),
+                        hint: Some("fix the error in its output above, and run this again".to_owned()),
                     });
                 }
                 End::Exited(code) => {
                     let restart_ms = u64::try_from(pause.as_millis()).ok();
-                    let _ = events
-                        .send(Event::CommandExited {
-                            command,
-                            code,
-                            restart_ms,
-                        })
-                        .await;
+                    let _ = events.send(Event::CommandExited { command, code, restart_ms }).await;
                     self.stop().await;
                     let is_saved = timeout(pause, changed(&mut self.sources)).await.is_ok();
-                    pause = if is_saved {
-                        PAUSE_MIN
-                    } else {
-                        PAUSE_MAX.min(pause * 2)
-                    };
+                    pause = if is_saved { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
                     continue;
                 }
                 End::Changed(file) => Some(file),
@@ -142,23 +128,13 @@ impl UserCommand {
         }
     }
 
-    async fn run_once(
-        &mut self,
-        events: &Sender<Event>,
-        returned: &Notify,
-    ) -> Result<End, Failure> {
-        let Self {
-            service, sources, ..
-        } = self;
+    async fn run_once(&mut self, events: &Sender<Event>, returned: &Notify) -> Result<End, Failure> {
+        let Self { service, sources, .. } = self;
         // This run has all changes so far.
         sources.as_mut().map(Sources::compare);
         let mut command = command(&self.words);
         command.envs(self.variables.clone());
-        command.envs(
-            service
-                .local_port()
-                .map(|port| (PORT_VARIABLE, port.to_string())),
-        );
+        command.envs(service.local_port().map(|port| (PORT_VARIABLE, port.to_string())));
         let process = self.process.insert(Process::service(&mut command, None)?);
         let (mut looks_elsewhere, mut has_exited) = (0, false);
         let mut connection = None;
@@ -169,9 +145,7 @@ impl UserCommand {
                     self.has_listened = true;
                     returned.notify_one();
                 }
-            } else if seen_at
-                .is_some_and(|at| GONE_AFTER < at.elapsed() && (sources.is_some() || has_exited))
-            {
+            } else if seen_at.is_some_and(|at| GONE_AFTER < at.elapsed() && (sources.is_some() || has_exited)) {
                 return Ok(End::Gone);
             } else if let (None, Some(expected)) = (seen_at, service.local_port())
                 && let Some(ports) = process.ports_other_than(expected)
@@ -182,11 +156,7 @@ impl UserCommand {
                 }
             }
             let is_started = seen_at.is_some() || has_exited || UNDISTURBED_FOR < start.elapsed();
-            if let Some(file) = sources
-                .as_mut()
-                .filter(|_| is_started)
-                .and_then(Sources::poll)
-            {
+            if let Some(file) = sources.as_mut().filter(|_| is_started).and_then(Sources::poll) {
                 return Ok(End::Changed(file));
             }
             if has_exited {
@@ -199,13 +169,7 @@ impl UserCommand {
                 // It may have started the service in the background.
                 has_exited = true;
                 let command = self.text.clone();
-                let _ = events
-                    .send(Event::CommandExited {
-                        command,
-                        code,
-                        restart_ms: None,
-                    })
-                    .await;
+                let _ = events.send(Event::CommandExited { command, code, restart_ms: None }).await;
             }
         }
     }

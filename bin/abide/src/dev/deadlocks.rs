@@ -36,10 +36,7 @@ pub(crate) async fn watch(server: Server, events: Sender<Event>) {
 pub(crate) async fn chains(server: &Server, statuses: &[&str], limit: usize) -> Vec<Chain> {
     let mut chains = Vec::new();
     for status in statuses {
-        let filter = Filter {
-            status: Some(status),
-            ..Filter::default()
-        };
+        let filter = Filter { status: Some(status), ..Filter::default() };
         let (rows, _) = latest(server, &filter, limit).await.unwrap_or_default();
         for row in rows {
             chains.extend(explain(server, &row.id).await);

@@ -29,33 +29,20 @@ pub(crate) const DEADLOCK_HINT: &str = "a handler that holds a key cannot wait f
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(crate) enum Event {
     /// The server accepts requests.
-    Ready {
-        ingress: String,
-        admin: String,
-        log: PathBuf,
-    },
+    Ready { ingress: String, admin: String, log: PathBuf },
     /// A service does not accept connections.
     ServiceDown { url: String },
     /// A service accepts connections again, with the same handlers.
     ServiceUp { url: String },
     /// The services at a URL are new or have changed.
-    Registered {
-        url: String,
-        services: Vec<Registered>,
-    },
+    Registered { url: String, services: Vec<Registered> },
     /// The server did not accept the services at a URL.
     NotRegistered { url: String, error: String },
     /// The command of the user has exited, and is started again after this time.
-    CommandExited {
-        command: String,
-        code: u8,
-        restart_ms: Option<u64>,
-    },
-    /// The command of the user is started again, because this file has changed or, without one, because its service has stopped.
-    Restarting {
-        command: String,
-        file: Option<PathBuf>,
-    },
+    CommandExited { command: String, code: u8, restart_ms: Option<u64> },
+    /// The command of the user is started again, because this file has changed or, without one, because its service has
+    /// stopped.
+    Restarting { command: String, file: Option<PathBuf> },
     /// The command of the user listens on other ports than that of its service.
     OtherPort { expected: u16, ports: String },
     /// The first completed call is replayed.
@@ -173,18 +160,14 @@ impl CallEvent {
         let run = |command: &str| format!("run `abide invocations {command} {}`", self.id);
         Some(match &self.change {
             Change::Retrying { is_new: false, .. } => return None,
-            Change::Retrying { failure, .. } if is_concurrent_use(failure) => {
-                CONTEXT_HINT.to_owned()
-            }
+            Change::Retrying { failure, .. } if is_concurrent_use(failure) => CONTEXT_HINT.to_owned(),
             Change::OpenSteps { .. } => OPEN_STEP_HINT.to_owned(),
-            Change::Retrying { failure, .. } if is_mismatch(failure) => format!(
-                "{DETERMINISM_HINT}; if you have changed the code since the call began, {}",
-                run("kill")
-            ),
-            Change::Retrying {
-                is_unreachable: true,
-                ..
-            } => "check that the service runs; the call continues when it answers".to_owned(),
+            Change::Retrying { failure, .. } if is_mismatch(failure) => {
+                format!("{DETERMINISM_HINT}; if you have changed the code since the call began, {}", run("kill"))
+            }
+            Change::Retrying { is_unreachable: true, .. } => {
+                "check that the service runs; the call continues when it answers".to_owned()
+            }
             Change::Retrying { .. } => retry_hint(&self.id),
             Change::Paused { .. } => format!("{} to continue it", run("resume")),
             Change::Deadlock { .. } => format!("{DEADLOCK_HINT}; {} to end it", run("kill")),
@@ -196,9 +179,7 @@ impl CallEvent {
 
 /// What to do about a call that keeps failing.
 pub(crate) fn retry_hint(id: &str) -> String {
-    format!(
-        "only terminal errors end a call; fix the cause and it continues, or run `abide invocations kill {id}`"
-    )
+    format!("only terminal errors end a call; fix the cause and it continues, or run `abide invocations kill {id}`")
 }
 
 /// Whether a failure such as `[570] …` is a journal mismatch.
@@ -214,11 +195,7 @@ pub(crate) fn is_concurrent_use(failure: &str) -> bool {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Ready {
-                ingress,
-                admin,
-                log,
-            } => write!(
+            Self::Ready { ingress, admin, log } => write!(
                 f,
                 "Abide is ready. Press Ctrl-C to stop it.\n  \
                    ingress  {ingress}\n  \
@@ -231,45 +208,26 @@ impl fmt::Display for Event {
             Self::ServiceUp { url } => write!(f, "connected to the service at {url} again"),
             Self::Registered { url, services } => {
                 write!(f, "registered the services at {url}")?;
-                services.iter().try_for_each(|service| {
-                    write!(f, "\n            {}: {}", service.name, service.handlers)
-                })
+                services
+                    .iter()
+                    .try_for_each(|service| write!(f, "\n            {}: {}", service.name, service.handlers))
             }
             Self::NotRegistered { url, error } => {
                 write!(f, "cannot register the services at {url}: {error}")
             }
-            Self::CommandExited {
-                command,
-                code,
-                restart_ms,
-            } => {
+            Self::CommandExited { command, code, restart_ms } => {
                 write!(f, "`{command}` exited with code {code}")?;
-                restart_ms.map_or(Ok(()), |pause| {
-                    write!(f, "; starting it again in {}", duration(pause))
-                })
+                restart_ms.map_or(Ok(()), |pause| write!(f, "; starting it again in {}", duration(pause)))
             }
-            Self::Restarting {
-                command,
-                file: Some(file),
-            } => {
-                write!(
-                    f,
-                    "{} has changed; restarting `{command}`",
-                    inline(&file.to_string_lossy())
-                )
+            Self::Restarting { command, file: Some(file) } => {
+                write!(f, "{} has changed; restarting `{command}`", inline(&file.to_string_lossy()))
             }
-            Self::Restarting {
-                command,
-                file: None,
-            } => write!(f, "the service has stopped; restarting `{command}`"),
+            Self::Restarting { command, file: None } => write!(f, "the service has stopped; restarting `{command}`"),
             Self::OtherPort { expected, ports } => {
                 write!(f, "the command listens on port {ports}, not on {expected}")
             }
             Self::Replaying { target } => {
-                write!(
-                    f,
-                    "replaying {target} and later calls to check that they are deterministic"
-                )
+                write!(f, "replaying {target} and later calls to check that they are deterministic")
             }
             Self::Call(call) => {
                 let CallEvent { id, target, change } = call;
@@ -283,46 +241,28 @@ impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Started => f.write_str("started"),
-            Self::Retrying {
-                attempts,
-                failure,
-                next_at,
-                ..
-            } => {
+            Self::Retrying { attempts, failure, next_at, .. } => {
                 write!(f, "failed at attempt {attempts}: {failure}")?;
-                let left = next_at.map_or(0, |at| {
-                    at.as_millisecond() - Timestamp::now().as_millisecond()
-                });
+                let left = next_at.map_or(0, |at| at.as_millisecond() - Timestamp::now().as_millisecond());
                 match u64::try_from(left) {
                     Ok(left @ 1000..) => write!(f, " (next attempt in {})", duration(left)),
                     _ => Ok(()),
                 }
             }
             Self::Paused { failure: None } => f.write_str("paused"),
-            Self::Paused {
-                failure: Some(failure),
-            } => write!(f, "paused after the failure: {failure}"),
+            Self::Paused { failure: Some(failure) } => write!(f, "paused after the failure: {failure}"),
             Self::Deadlock { reason, .. } => write!(f, "is stuck: {reason}"),
             Self::Nondeterministic { reason } => write!(f, "is not deterministic: {reason}"),
             Self::OpenSteps { steps } => {
                 let steps: Vec<_> = steps.iter().map(|it| format!("'{}'", inline(it))).collect();
-                write!(
-                    f,
-                    "has ended without waiting for the step {}",
-                    steps.join(", ")
-                )
+                write!(f, "has ended without waiting for the step {}", steps.join(", "))
             }
             Self::Succeeded { duration_ms } => {
                 write!(f, "succeeded in {}", short_duration(*duration_ms))
             }
-            Self::Failed {
-                duration_ms,
-                failure,
-            } => write!(
-                f,
-                "failed after {}: {failure}",
-                short_duration(*duration_ms)
-            ),
+            Self::Failed { duration_ms, failure } => {
+                write!(f, "failed after {}: {failure}", short_duration(*duration_ms))
+            }
         }
     }
 }
@@ -342,10 +282,6 @@ mod tests {
             event.line(true),
             "{\"event\":\"call\",\"id\":\"inv_1\",\"target\":\"Greeter/greet\",\"status\":\"succeeded\",\"duration_ms\":12}\n"
         );
-        assert!(
-            event
-                .line(false)
-                .ends_with("  Greeter/greet succeeded in 12 ms  inv_1\n")
-        );
+        assert!(event.line(false).ends_with("  Greeter/greet succeeded in 12 ms  inv_1\n"));
     }
 }

@@ -1,6 +1,7 @@
 //! Finds steps that a handler has begun but not awaited. Start at [`find`].
 //!
-//! A step without `await` is in the journal, but it may never run. The call still succeeds, so nothing else reveals the mistake.
+//! A step without `await` is in the journal, but it may never run. The call still succeeds, so nothing else reveals the
+//! mistake.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,9 +41,7 @@ pub(super) async fn check(server: Server, mut ids: Receiver<String>, events: Sen
 
 /// The successful calls with open steps, one for each mistake. Examines the call with this `id`, or else all.
 pub(crate) async fn find(server: &Server, id: Option<&str>) -> Vec<CallEvent> {
-    let only = id
-        .map(|id| format!("id = {} and ", quote(id)))
-        .unwrap_or_default();
+    let only = id.map(|id| format!("id = {} and ", quote(id))).unwrap_or_default();
     let query = format!(
         "select id from sys_journal where {only}entry_type in ('Command: Run', 'Notification: Run') group by id \
          having sum(case when entry_type = 'Command: Run' then 1 else -1 end) > 0 limit {CALLS_MAX}"
@@ -53,14 +52,8 @@ pub(crate) async fn find(server: &Server, id: Option<&str>) -> Vec<CallEvent> {
     let mut found = BTreeMap::new();
     for call in by_ids(server, &ids).await.unwrap_or_default() {
         if call.status == "completed" && call.completion_failure.is_none() {
-            let change = Change::OpenSteps {
-                steps: open_steps(server, &call.id).await,
-            };
-            let call = CallEvent {
-                id: call.id,
-                target: call.target,
-                change,
-            };
+            let change = Change::OpenSteps { steps: open_steps(server, &call.id).await };
+            let call = CallEvent { id: call.id, target: call.target, change };
             found.entry(signature(&call)).or_insert(call);
         }
     }
@@ -69,10 +62,7 @@ pub(crate) async fn find(server: &Server, id: Option<&str>) -> Vec<CallEvent> {
 
 /// What the calls with the same mistake have in common: the service, the handler and the steps, but not the key.
 fn signature(call: &CallEvent) -> String {
-    let (service, handler) = (
-        call.target.split('/').next(),
-        call.target.rsplit('/').next(),
-    );
+    let (service, handler) = (call.target.split('/').next(), call.target.rsplit('/').next());
     format!("{service:?} {handler:?} {}", call.change)
 }
 
@@ -85,10 +75,7 @@ async fn open_steps(server: &Server, id: &str) -> Vec<String> {
     let mut open = BTreeMap::new();
     for entry in server.rows::<Entry>(&query).await.unwrap_or_default() {
         let entry: Value = serde_json::from_str(&entry.entry_json).unwrap_or_default();
-        let (step, result) = (
-            &entry["Command"]["Run"],
-            &entry["Notification"]["Completion"]["Run"],
-        );
+        let (step, result) = (&entry["Command"]["Run"], &entry["Notification"]["Completion"]["Run"]);
         match step["name"].as_str() {
             Some(name) => open.insert(step["completion_id"].as_u64(), name.to_owned()),
             None => open.remove(&result["completion_id"].as_u64()),

@@ -25,16 +25,10 @@ pub(super) struct Plan {
 impl Plan {
     /// Follows the command line, or else the list of the project. Fails if a port is in use.
     pub(super) async fn of(options: &Dev) -> Result<Self, Failure> {
-        let port = std::env::var(PORT_VARIABLE)
-            .ok()
-            .and_then(|port| port.parse().ok());
+        let port = std::env::var(PORT_VARIABLE).ok().and_then(|port| port.parse().ok());
         let port = port.unwrap_or(DEFAULT_PORT);
         let first = Endpoint::parse(options.services.first().unwrap_or(&port.to_string()))?;
-        ports::check(
-            options,
-            Some(&first).filter(|_| !options.command.is_empty()),
-        )
-        .await?;
+        ports::check(options, Some(&first).filter(|_| !options.command.is_empty())).await?;
         if options.services.is_empty() && options.command.is_empty() {
             let listed = listed_services()?;
             if !listed.is_empty() {
@@ -48,17 +42,8 @@ impl Plan {
         }
         let mut plan = Self::default();
         if !options.command.is_empty() {
-            let words: Vec<_> = options
-                .command
-                .iter()
-                .map(|it| it.to_string_lossy())
-                .collect();
-            plan.commands.push(UserCommand::new(
-                options.command.clone(),
-                words.join(" "),
-                first.clone(),
-                options,
-            ));
+            let words: Vec<_> = options.command.iter().map(|it| it.to_string_lossy()).collect();
+            plan.commands.push(UserCommand::new(options.command.clone(), words.join(" "), first.clone(), options));
         }
         plan.services.push(first);
         for other in options.services.iter().skip(1) {
@@ -75,14 +60,9 @@ impl Plan {
         };
         let of_nodes = [options.ingress_port, options.admin_port, options.node_port]
             .map(|port| port..port.saturating_add(options.nodes));
-        let reserved: Vec<u16> = listed
-            .iter()
-            .filter_map(of_running)
-            .chain(of_nodes.into_iter().flatten())
-            .collect();
-        let mut free = (first_port..u16::MAX).filter(|port| {
-            !reserved.contains(port) && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()
-        });
+        let reserved: Vec<u16> = listed.iter().filter_map(of_running).chain(of_nodes.into_iter().flatten()).collect();
+        let mut free = (first_port..u16::MAX)
+            .filter(|port| !reserved.contains(port) && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok());
         let mut plan = Self::default();
         for source in listed {
             plan.services.push(match source {
@@ -90,8 +70,7 @@ impl Plan {
                 Source::Command(text) => {
                     let endpoint = Endpoint::parse(&free.next().unwrap_or(first_port).to_string())?;
                     let words = ["sh", "-c", &text].map(Into::into).into();
-                    plan.commands
-                        .push(UserCommand::new(words, text, endpoint.clone(), options));
+                    plan.commands.push(UserCommand::new(words, text, endpoint.clone(), options));
                     endpoint
                 }
             });

@@ -14,9 +14,7 @@ pub(super) async fn check(options: &Dev, service: Option<&Endpoint>) -> Result<(
     named.extend(service.and_then(Endpoint::local_port));
     let mut next_free = |port: u16| {
         let is_free = |first: &u16| {
-            named
-                .iter()
-                .all(|other| options.nodes <= other.abs_diff(*first))
+            named.iter().all(|other| options.nodes <= other.abs_diff(*first))
                 && in_use(options.bind_ip, *first, options.nodes).is_empty()
         };
         let free = (port..u16::MAX).find(is_free);
@@ -58,9 +56,8 @@ pub(super) async fn check(options: &Dev, service: Option<&Endpoint>) -> Result<(
 
 /// The ports in use among `count` consecutive ones.
 fn in_use(ip: IpAddr, first: u16, count: u16) -> Vec<u16> {
-    let is_used = |port: &u16| {
-        TcpListener::bind((ip, *port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
-    };
+    let is_used =
+        |port: &u16| TcpListener::bind((ip, *port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
     let ports = (0..count).map(|index| first.saturating_add(index));
     ports.filter(is_used).collect()
 }

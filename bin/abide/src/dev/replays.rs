@@ -1,7 +1,7 @@
 //! Replays completed calls, to find handlers that are not deterministic before a failure does. Start at [`check`].
 //!
-//! The service gets the whole journal, as after a crash just before the end of the call. The replays of the admin API add a
-//! barrier, at which SDKs log an error even for a correct handler.
+//! The service gets the whole journal, as after a crash just before the end of the call. The replays of the admin API
+//! add a barrier, at which SDKs log an error even for a correct handler.
 
 use std::time::Duration;
 

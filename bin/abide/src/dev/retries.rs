@@ -1,7 +1,7 @@
 //! Retries failing calls as soon as their service is back. Start at [`hurry`].
 //!
-//! After a few failures, a call waits up to a minute for its next attempt. That suits production, but not a developer who has just
-//! fixed the handler.
+//! After a few failures, a call waits up to a minute for its next attempt. That suits production, but not a developer
+//! who has just fixed the handler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,22 +33,13 @@ pub(super) async fn hurry(server: Server, returned: Arc<Notify>) {
 
 /// Resumes the calls that back off, or only those whose last attempt has failed with `code`.
 async fn resume(server: &Server, code: Option<ErrorCode>) {
-    let filter = Filter {
-        status: Some("backing-off"),
-        ..Filter::default()
-    };
+    let filter = Filter { status: Some("backing-off"), ..Filter::default() };
     let (calls, _) = latest(server, &filter, CALLS_MAX).await.unwrap_or_default();
     // The oldest first, as they were called.
     for call in calls.iter().rev() {
         if code.is_none_or(|code| call.last_failure_error_code.as_deref() == Some(code.as_str())) {
             // If this fails, the call still continues after its back-off.
-            let _ = server
-                .admin(
-                    Method::PATCH,
-                    &route(&["invocations", &call.id, "resume"]),
-                    None,
-                )
-                .await;
+            let _ = server.admin(Method::PATCH, &route(&["invocations", &call.id, "resume"]), None).await;
         }
     }
 }

@@ -22,13 +22,7 @@ const COMPARE: Duration = Duration::from_secs(10);
 
 /// Watches a service until the receiver is closed.
 pub(super) async fn watch(server: Server, endpoint: Endpoint, events: Sender<Event>) {
-    let mut service = Service {
-        server,
-        endpoint,
-        events,
-        registered: None,
-        reported: None,
-    };
+    let mut service = Service { server, endpoint, events, registered: None, reported: None };
     while service.follow().await.is_ok() {}
 }
 
@@ -49,28 +43,19 @@ impl Service {
     /// Registers the service if it has changed, and waits until it can have changed again.
     async fn follow(&mut self) -> Result<(), Closed> {
         let Some(mut connection) = self.endpoint.connect().await else {
-            self.problem(Event::ServiceDown {
-                url: self.shown_url(),
-            })
-            .await?;
+            self.problem(Event::ServiceDown { url: self.shown_url() }).await?;
             tokio::time::sleep(RETRY).await;
             return Ok(());
         };
         loop {
             if let Err(failure) = self.register().await? {
-                self.problem(Event::NotRegistered {
-                    url: self.shown_url(),
-                    error: failure.to_string(),
-                })
-                .await?;
+                self.problem(Event::NotRegistered { url: self.shown_url(), error: failure.to_string() }).await?;
                 tokio::time::sleep(RETRY).await;
                 return Ok(());
             }
-            if tokio::time::timeout(COMPARE, closed(&mut connection))
-                .await
-                .is_ok()
-            {
-                // A dying process can close this connection before its port. A discovery would then wait for its successor.
+            if tokio::time::timeout(COMPARE, closed(&mut connection)).await.is_ok() {
+                // A dying process can close this connection before its port. A discovery would then wait for its
+                // successor.
                 tokio::time::sleep(RETRY).await;
                 return Ok(());
             }
@@ -87,20 +72,13 @@ impl Service {
             if let Err(failure) = self.endpoint.register(&self.server).await {
                 return Ok(Err(failure));
             }
-            let services = found.iter().map(|service| Registered {
-                name: service.name.clone(),
-                handlers: handler_names(service),
-            });
-            let event = Event::Registered {
-                url: self.shown_url(),
-                services: services.collect(),
-            };
+            let services =
+                found.iter().map(|service| Registered { name: service.name.clone(), handlers: handler_names(service) });
+            let event = Event::Registered { url: self.shown_url(), services: services.collect() };
             self.events.send(event).await.map_err(|_| Closed)?;
             self.registered = Some(found);
         } else if self.reported.is_some() {
-            let event = Event::ServiceUp {
-                url: self.shown_url(),
-            };
+            let event = Event::ServiceUp { url: self.shown_url() };
             self.events.send(event).await.map_err(|_| Closed)?;
         }
         self.reported = None;

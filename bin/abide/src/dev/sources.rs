@@ -1,7 +1,7 @@
 //! Notices when a source file of the project is saved. Start at [`Sources::poll`].
 //!
-//! It compares the files several times a second, which also works in containers and on network drives. Only another content is a
-//! change, so a build that generates the same code again causes no endless restarts.
+//! It compares the files several times a second, which also works in containers and on network drives. Only another
+//! content is a change, so a build that generates the same code again causes no endless restarts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, DirEntry};
@@ -16,28 +16,11 @@ const ENTRIES_MAX: usize = 50_000;
 
 /// Other files, such as logs and JSON, can be data that the service writes itself.
 const EXTENSIONS: [&str; 17] = [
-    "cjs", "cts", "go", "gradle", "java", "js", "jsx", "kt", "kts", "mjs", "mts", "py", "rs", "sh",
-    "toml", "ts", "tsx",
+    "cjs", "cts", "go", "gradle", "java", "js", "jsx", "kt", "kts", "mjs", "mts", "py", "rs", "sh", "toml", "ts", "tsx",
 ];
-const NAMES: [&str; 6] = [
-    ".env",
-    "go.mod",
-    "package.json",
-    "pom.xml",
-    "requirements.txt",
-    "tsconfig.json",
-];
+const NAMES: [&str; 6] = [".env", "go.mod", "package.json", "pom.xml", "requirements.txt", "tsconfig.json"];
 /// Folders with packages and the results of builds. Hidden folders and virtual environments of Python are also skipped.
-const SKIPPED: [&str; 8] = [
-    "__pycache__",
-    "build",
-    "dist",
-    "node_modules",
-    "out",
-    "target",
-    "vendor",
-    "venv",
-];
+const SKIPPED: [&str; 8] = ["__pycache__", "build", "dist", "node_modules", "out", "target", "vendor", "venv"];
 
 /// The source files below a folder, as they were last seen.
 pub(super) struct Sources {
@@ -55,54 +38,35 @@ struct Version {
 
 impl Sources {
     pub(super) fn new(folder: &Path) -> Self {
-        let mut sources = Self {
-            folder: folder.to_owned(),
-            files: BTreeMap::new(),
-            due: Instant::now(),
-        };
+        let mut sources = Self { folder: folder.to_owned(), files: BTreeMap::new(), due: Instant::now() };
         sources.compare();
         sources
     }
 
     /// Like [`Self::compare`], unless the last comparison is too recent.
     pub(super) fn poll(&mut self) -> Option<PathBuf> {
-        if Instant::now() < self.due {
-            None
-        } else {
-            self.compare()
-        }
+        if Instant::now() < self.due { None } else { self.compare() }
     }
 
     /// Remembers the current files, and returns one that was created, changed or deleted.
     pub(super) fn compare(&mut self) -> Option<PathBuf> {
         let start = Instant::now();
-        let files: BTreeMap<_, _> = list(&self.folder)
-            .iter()
-            .filter_map(|file| Some((file.clone(), self.version(file)?)))
-            .collect();
+        let files: BTreeMap<_, _> =
+            list(&self.folder).iter().filter_map(|file| Some((file.clone(), self.version(file)?))).collect();
         let before = std::mem::replace(&mut self.files, files);
         self.due = start + start.elapsed() * CORE_ONE_OF;
-        let content =
-            |files: &BTreeMap<PathBuf, Version>, file: &Path| files.get(file).map(|it| it.content);
-        let changed = self
-            .files
-            .keys()
-            .chain(before.keys())
-            .find(|file| content(&before, file) != content(&self.files, file))?;
+        let content = |files: &BTreeMap<PathBuf, Version>, file: &Path| files.get(file).map(|it| it.content);
+        let changed =
+            self.files.keys().chain(before.keys()).find(|file| content(&before, file) != content(&self.files, file))?;
         changed.strip_prefix(&self.folder).ok().map(Path::to_owned)
     }
 
     fn version(&self, file: &Path) -> Option<Version> {
         let metadata = fs::metadata(file).ok().filter(fs::Metadata::is_file)?;
         let modified = (metadata.modified().ok()?, metadata.len());
-        let known = self
-            .files
-            .get(file)
-            .filter(|it| it.modified == modified)
-            .copied();
+        let known = self.files.get(file).filter(|it| it.modified == modified).copied();
         known.or_else(|| {
-            let content =
-                BuildHasherDefault::<DefaultHasher>::default().hash_one(fs::read(file).ok()?);
+            let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(fs::read(file).ok()?);
             Some(Version { modified, content })
         })
     }
@@ -110,8 +74,7 @@ impl Sources {
 
 /// The source files below `folder`. The nearest ones come first, in case there are too many.
 fn list(folder: &Path) -> Vec<PathBuf> {
-    let (mut folders, mut files, mut entries) =
-        (VecDeque::from([folder.to_owned()]), Vec::new(), 0);
+    let (mut folders, mut files, mut entries) = (VecDeque::from([folder.to_owned()]), Vec::new(), 0);
     while let Some(folder) = folders.pop_front().filter(|_| entries < ENTRIES_MAX) {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             entries += 1;
@@ -138,13 +101,8 @@ fn is_source_folder(entry: &DirEntry) -> bool {
 fn is_source_file(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     let name = name.to_string_lossy();
-    let is_code = name
-        .rsplit_once('.')
-        .is_some_and(|(_, extension)| EXTENSIONS.contains(&extension));
-    let is_test = name.starts_with("test_")
-        || [".test.", ".spec.", "_test."]
-            .iter()
-            .any(|it| name.contains(it));
+    let is_code = name.rsplit_once('.').is_some_and(|(_, extension)| EXTENSIONS.contains(&extension));
+    let is_test = name.starts_with("test_") || [".test.", ".spec.", "_test."].iter().any(|it| name.contains(it));
     NAMES.contains(&&*name) || is_code && !name.starts_with('.') && !is_test
 }
 
@@ -160,9 +118,7 @@ mod tests {
         let mut save = |name: &str, content: Option<&str>| {
             let path = folder.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
-            content
-                .map_or_else(|| fs::remove_file(&path), |it| fs::write(&path, it))
-                .unwrap();
+            content.map_or_else(|| fs::remove_file(&path), |it| fs::write(&path, it)).unwrap();
             sources.compare() == Some(PathBuf::from(name))
         };
         assert!(save("src/shop.ts", Some("a")));

@@ -90,23 +90,17 @@ impl Action<'_> {
 
     fn advise(self, id: &str, failure: Failure) -> Failure {
         let failure = match self {
-            Self::Purge => failure.advise(
-                409,
-                format!("run `abide invocations cancel {id}` first, and wait until it has ended"),
-            ),
-            Self::Pause | Self::Resume(_) | Self::Restart(_) => failure.advise(
-                409,
-                format!("run `abide invocations why {id}` to see what it does"),
-            ),
-            Self::Cancel | Self::Kill => failure.advise(
-                409,
-                format!("run `abide invocations restart {id}` to run it again"),
-            ),
+            Self::Purge => {
+                failure.advise(409, format!("run `abide invocations cancel {id}` first, and wait until it has ended"))
+            }
+            Self::Pause | Self::Resume(_) | Self::Restart(_) => {
+                failure.advise(409, format!("run `abide invocations why {id}` to see what it does"))
+            }
+            Self::Cancel | Self::Kill => {
+                failure.advise(409, format!("run `abide invocations restart {id}` to run it again"))
+            }
         };
-        let failure = failure.advise(
-            425,
-            format!("run `abide invocations why {id}` to see what it waits for"),
-        );
+        let failure = failure.advise(425, format!("run `abide invocations why {id}` to see what it waits for"));
         match failure.has_status(404) {
             true => missing(id),
             false => failure,
@@ -157,10 +151,7 @@ pub(super) async fn change_matches(
         return Ok(String::new());
     }
     let matches = count(pages.count as usize, "invocation");
-    let mut plan = vec![format!(
-        "{matches} with the status {status} will be {}",
-        action.done(true)
-    )];
+    let mut plan = vec![format!("{matches} with the status {status} will be {}", action.done(true))];
     plan.extend(action.caveat().map(str::to_owned));
     confirm(&plan, cli.yes)?;
     let selected = select(server, pages, action).await?;
@@ -169,29 +160,20 @@ pub(super) async fn change_matches(
     for ids in selected.chunks(BATCH) {
         let batch = send_batch(server, ids, action).await?;
         spared.extend(batch.spared);
-        refused.extend(
-            batch
-                .failed
-                .into_iter()
-                .map(|it| (it.invocation_id, it.error)),
-        );
+        refused.extend(batch.failed.into_iter().map(|it| (it.invocation_id, it.error)));
         let lines = batch.succeeded.iter().filter(|_| cli.json);
         let lines = lines.map(|done| match done {
             Succeeded::Id(id) => json!({ "id": id, "action": action.name() }),
-            Succeeded::Restarted {
-                old_invocation_id: id,
-                new_invocation_id: new,
-            } => json!({ "id": id, "action": action.name(), "new_invocation_id": new }),
+            Succeeded::Restarted { old_invocation_id: id, new_invocation_id: new } => {
+                json!({ "id": id, "action": action.name(), "new_invocation_id": new })
+            }
         });
         progress.add(ids.len(), &json_lines(lines))?;
     }
     let changed = progress.done as usize - refused.len() - spared.len();
     if let Some(example) = spared.first() {
         let spared = count(spared.len(), "invocation");
-        note!(
-            "skipped {spared} in compensations; {}",
-            how_to_interrupt(example)
-        );
+        note!("skipped {spared} in compensations; {}", how_to_interrupt(example));
     }
     let failed = report_refusals(server, filter, refused).await?;
     let done = match cli.json {
@@ -201,8 +183,8 @@ pub(super) async fn change_matches(
     outcome(done, failed, changed + failed)
 }
 
-/// The ids of the matches. A restart leaves out those that were restarted before, so that a repeated command does not run
-/// their steps a third time.
+/// The ids of the matches. A restart leaves out those that were restarted before, so that a repeated command does not
+/// run their steps a third time.
 async fn select(server: &Server, pages: Pages, action: Action<'_>) -> Result<Vec<String>, Failure> {
     let mut restarted = 0;
     let ids = pages.callers_first(server, |found| {
@@ -218,11 +200,7 @@ async fn select(server: &Server, pages: Pages, action: Action<'_>) -> Result<Vec
     Ok(ids)
 }
 
-async fn send_batch(
-    server: &Server,
-    ids: &[String],
-    action: Action<'_>,
-) -> Result<BatchOperationResult, Failure> {
+async fn send_batch(server: &Server, ids: &[String], action: Action<'_>) -> Result<BatchOperationResult, Failure> {
     let path = route(&["internal", "invocations_batch_operations", action.name()]);
     let mut body = json!({ "invocation_ids": ids });
     if let Action::Resume(deployment) | Action::Restart(deployment) = action {
@@ -246,10 +224,7 @@ async fn report_refusals(
     while !refused.is_empty()
         && let Some(page) = pages.next(server).await?
     {
-        for error in page
-            .iter()
-            .filter_map(|it| refused.remove(&it.invocation.id))
-        {
+        for error in page.iter().filter_map(|it| refused.remove(&it.invocation.id)) {
             failed += 1;
             if failed <= ERRORS_MAX {
                 report(&error, None);
@@ -278,10 +253,7 @@ async fn change_each(
         }
         // See `Pages::callers_first`.
         named.sort_by_key(|it| it.invoked_by_id.as_ref().map(|_| it.created_at));
-        let plan: Vec<_> = named
-            .iter()
-            .map(|it| format!("{} ({}) {effect}", inline(&it.target), it.id))
-            .collect();
+        let plan: Vec<_> = named.iter().map(|it| format!("{} ({}) {effect}", inline(&it.target), it.id)).collect();
         ids = named.into_iter().map(|it| it.id).collect();
         confirm(&plan, cli.yes)?;
     }
@@ -289,16 +261,13 @@ async fn change_each(
     let mut failed = 0;
     for id in &ids {
         let changed = match action {
-            Action::Cancel if !names.iter().any(|name| is_same_id(name, id)) => {
-                cancel_by_name(server, id).await
-            }
+            Action::Cancel if !names.iter().any(|name| is_same_id(name, id)) => cancel_by_name(server, id).await,
             _ => one(server, id, action).await,
         };
         match changed {
             Ok(complete) => {
                 let line = match cli.json {
-                    true => json!({ "id": id, "action": action.name(), "complete": complete })
-                        .to_string(),
+                    true => json!({ "id": id, "action": action.name(), "complete": complete }).to_string(),
                     false => format!("{id} {}", action.done(complete)),
                 };
                 done.push_str(&line);
@@ -317,12 +286,7 @@ async fn change_each(
 fn outcome(done: String, failed: usize, total: usize) -> Result<String, Failure> {
     match failed {
         0 => Ok(done),
-        _ => Err(Failure::Partial {
-            done,
-            what: "invocations",
-            failed,
-            total,
-        }),
+        _ => Err(Failure::Partial { done, what: "invocations", failed, total }),
     }
 }
 
@@ -330,16 +294,14 @@ fn is_same_id(name: &str, id: &str) -> bool {
     (name.parse::<InvocationId>()).is_ok_and(|name| name.to_string() == id)
 }
 
-/// Cancels like a filter, because a repeated command can find the compensation that the first one has caused. Returns whether
-/// the invocation has ended.
+/// Cancels like a filter, because a repeated command can find the compensation that the first one has caused. Returns
+/// whether the invocation has ended.
 async fn cancel_by_name(server: &Server, id: &str) -> Result<bool, Failure> {
     let batch = send_batch(server, &[id.to_owned()], Action::Cancel).await?;
     if let Some(failed) = batch.failed.into_iter().next() {
         return Err(Failure::Negative {
             message: failed.error,
-            hint: Some(format!(
-                "run `abide invocations show {id}` to see its status"
-            )),
+            hint: Some(format!("run `abide invocations show {id}` to see its status")),
         });
     }
     if !batch.spared.is_empty() {

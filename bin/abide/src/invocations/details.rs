@@ -33,13 +33,11 @@ const COLUMNS: &str = "id, target, status, created_at, completed_at, retry_count
 impl Invocation {
     /// Looks up an invocation. `None` if it does not exist, or is no longer stored.
     pub(super) async fn find(server: &Server, id: &str) -> Result<Option<Self>, Failure> {
-        let query = format!(
-            "select {COLUMNS} from sys_invocation where id = {}",
-            quote(id)
-        );
-        let found = server.rows(&query).await.map_err(|failure| {
-            failure.advise(400, "copy the complete id, which starts with inv_")
-        })?;
+        let query = format!("select {COLUMNS} from sys_invocation where id = {}", quote(id));
+        let found = server
+            .rows(&query)
+            .await
+            .map_err(|failure| failure.advise(400, "copy the complete id, which starts with inv_"))?;
         Ok(found.into_iter().next())
     }
 

@@ -83,19 +83,14 @@ struct Content {
 /// Reads the whole journal, and the contents of its small entries.
 pub(super) async fn load(server: &Server, id: &str) -> Result<Journal, Failure> {
     let rows = format!("sys_journal where id = {}", quote(id));
-    let query = format!(
-        "select index, entry_type, name, invoked_target, appended_at, entry_lite_json, raw_length from {rows}"
-    );
+    let query =
+        format!("select index, entry_type, name, invoked_target, appended_at, entry_lite_json, raw_length from {rows}");
     let mut entries: Vec<Entry> = server.rows(&query).await?;
     // The server would need memory for all entries to sort them.
     entries.sort_by_key(|entry| entry.index);
     // The server reads no value above the limit of the first condition.
-    let ends = entries
-        .iter()
-        .filter(|entry| ENDS.contains(&entry.entry_type.as_str()));
-    let ends = ends
-        .map(|entry| entry.raw_length)
-        .filter(|it| *it <= END_BYTES_MAX);
+    let ends = entries.iter().filter(|entry| ENDS.contains(&entry.entry_type.as_str()));
+    let ends = ends.map(|entry| entry.raw_length).filter(|it| *it <= END_BYTES_MAX);
     let bytes_max = ends.fold(ENTRY_BYTES_MAX, u64::max);
     let query = format!(
         "select index, raw from {rows} and raw_length <= {bytes_max} and (raw_length <= {SMALL_BYTES_MAX} \
@@ -149,11 +144,7 @@ fn combine(entries: &[Entry]) -> Journal {
             });
         }
     }
-    Journal {
-        steps,
-        signals,
-        bytes: entries.iter().map(|entry| entry.raw_length).sum(),
-    }
+    Journal { steps, signals, bytes: entries.iter().map(|entry| entry.raw_length).sum() }
 }
 
 /// The kind and the name of a signal. Awakeables are numbered from 1 in the order of their creation.
@@ -213,16 +204,8 @@ mod tests {
 
     #[test]
     fn a_result_completes_the_step_that_waits_for_it() {
-        let run = entry(
-            1,
-            "Command: Run",
-            r#"{"Command":{"Run":{"completion_id":3}}}"#,
-        );
-        let result = entry(
-            2,
-            "Notification: Run",
-            r#"{"Notification":{"id":{"CompletionId":3},"result":"Failure"}}"#,
-        );
+        let run = entry(1, "Command: Run", r#"{"Command":{"Run":{"completion_id":3}}}"#);
+        let result = entry(2, "Notification: Run", r#"{"Notification":{"id":{"CompletionId":3},"result":"Failure"}}"#);
         let open = combine(std::slice::from_ref(&run)).steps;
         assert_eq!(open[0].outcome, Outcome::Open);
         let done = combine(&[run, result]).steps;

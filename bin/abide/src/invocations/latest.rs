@@ -15,7 +15,8 @@ pub(crate) struct Filter<'a> {
     pub(crate) status: Option<&'a str>,
 }
 
-/// Up to `limit` invocations, the newest first, and the number of all. That is `None` unless all leaders have counted theirs.
+/// Up to `limit` invocations, the newest first, and the number of all. That is `None` unless all leaders have counted
+/// theirs.
 pub(crate) async fn latest(
     server: &Server,
     filter: &Filter<'_>,
@@ -36,23 +37,14 @@ pub(crate) async fn latest(
         found.extend(page.latest);
         next = page.next;
         if found.len() >= limit || next.is_none() {
-            let counts = page
-                .counts
-                .iter()
-                .filter(|it| filter.status.is_none_or(|status| status == it.status));
-            return Ok((
-                found,
-                page.complete.then(|| counts.map(|it| it.count).sum()),
-            ));
+            let counts = page.counts.iter().filter(|it| filter.status.is_none_or(|status| status == it.status));
+            return Ok((found, page.complete.then(|| counts.map(|it| it.count).sum())));
         }
     }
 }
 
 /// The invocations with these ids.
-pub(crate) async fn by_ids(
-    server: &Server,
-    ids: &[&str],
-) -> Result<Vec<SummarizedInvocation>, Failure> {
+pub(crate) async fn by_ids(server: &Server, ids: &[&str]) -> Result<Vec<SummarizedInvocation>, Failure> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
@@ -67,18 +59,12 @@ pub(crate) async fn by_ids(
 }
 
 /// The status, or the result of a completed invocation.
-pub(super) fn shown_status<'a>(
-    status: &'a str,
-    result: Option<&str>,
-    failure: Option<&str>,
-) -> &'a str {
+pub(super) fn shown_status<'a>(status: &'a str, result: Option<&str>, failure: Option<&str>) -> &'a str {
     match (status, result, failure.unwrap_or_default()) {
         ("completed", Some("success"), _) => "succeeded",
         ("completed", Some(_), failure) => {
             // A handler can choose the same status, but hardly with the same message.
-            let message = failure
-                .split_once("] ")
-                .map_or(failure, |(_, message)| message);
+            let message = failure.split_once("] ").map_or(failure, |(_, message)| message);
             match message.to_lowercase().as_str() {
                 "killed" => "killed",
                 "cancelled" | "canceled" => "cancelled",
@@ -99,10 +85,7 @@ mod tests {
         assert_eq!(shown("[409] killed"), "killed");
         assert_eq!(shown("[409] cancelled"), "cancelled");
         assert_eq!(shown("[500] boom"), "failed");
-        assert_eq!(
-            shown_status("completed", Some("success"), None),
-            "succeeded"
-        );
+        assert_eq!(shown_status("completed", Some("success"), None), "succeeded");
         assert_eq!(shown_status("running", None, None), "running");
     }
 }

@@ -16,14 +16,7 @@ use crate::server::Server;
 
 const LIMIT: usize = 50;
 /// The statuses for which the leaders remember the latest invocations. Others need a search.
-const COUNTED: [&str; 6] = [
-    "scheduled",
-    "running",
-    "backing-off",
-    "suspended",
-    "paused",
-    "completed",
-];
+const COUNTED: [&str; 6] = ["scheduled", "running", "backing-off", "suspended", "paused", "completed"];
 
 /// The latest invocations as a table or as JSON lines.
 pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<String, Failure> {
@@ -52,23 +45,13 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
         return Ok(String::new());
     }
     let rows = found.iter().map(|row| {
-        vec![
-            row.id.clone(),
-            row.target.clone(),
-            status(row).to_owned(),
-            ago(row.created_at.0),
-            details(row),
-        ]
+        vec![row.id.clone(), row.target.clone(), status(row).to_owned(), ago(row.created_at.0), details(row)]
     });
     Ok(table(&["ID", "TARGET", "STATUS", "AGE", "FAILURE"], rows))
 }
 
 /// Notes if there are more than `limit`.
-async fn find(
-    server: &Server,
-    filter: &cli::Filter,
-    limit: usize,
-) -> Result<Vec<SummarizedInvocation>, Failure> {
+async fn find(server: &Server, filter: &cli::Filter, limit: usize) -> Result<Vec<SummarizedInvocation>, Failure> {
     let (found, count) = match remembered(server, filter, limit).await? {
         Some(found) => found,
         None => search::newest(server, filter, limit).await?,
@@ -93,28 +76,18 @@ async fn remembered(
     limit: usize,
 ) -> Result<Option<(Vec<SummarizedInvocation>, Option<u64>)>, Failure> {
     let (service, status) = (filter.service.as_deref(), filter.status.as_deref());
-    let conditions = [
-        &filter.search,
-        &filter.handler,
-        &filter.on,
-        &filter.incident,
-    ];
+    let conditions = [&filter.search, &filter.handler, &filter.on, &filter.incident];
     if conditions.iter().any(|it| it.is_some()) || status.is_some_and(|it| !COUNTED.contains(&it)) {
         return Ok(None);
     }
     let (found, count) = latest(server, &Filter { service, status }, limit).await?;
     // Running invocations end between their count and their list all the time.
-    let is_short =
-        found.len() < limit && Some(found.len() as u64) < count && status != Some("running");
+    let is_short = found.len() < limit && Some(found.len() as u64) < count && status != Some("running");
     Ok((!is_short).then_some((found, count)))
 }
 
 fn status(row: &SummarizedInvocation) -> &str {
-    shown_status(
-        &row.status,
-        row.completion_result.as_ref().map(|it| it.as_str()),
-        row.completion_failure.as_deref(),
-    )
+    shown_status(&row.status, row.completion_result.as_ref().map(|it| it.as_str()), row.completion_failure.as_deref())
 }
 
 fn details(row: &SummarizedInvocation) -> String {

@@ -51,7 +51,8 @@ struct Choice {
     shared: Option<BTreeSet<Reading>>,
 }
 
-/// Targets come first, then unfinished invocations: the oldest, because the others may wait for it. Otherwise the newest.
+/// Targets come first, then unfinished invocations: the oldest, because the others may wait for it. Otherwise the
+/// newest.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     is_target: bool,
@@ -60,11 +61,7 @@ struct Rank {
 }
 
 /// The id for an id or a name.
-pub(super) async fn resolve(
-    server: &Server,
-    name: &str,
-    purpose: Purpose,
-) -> Result<String, Failure> {
+pub(super) async fn resolve(server: &Server, name: &str, purpose: Purpose) -> Result<String, Failure> {
     // A well-formed id has no other meaning, even if its invocation is gone.
     if name.parse::<InvocationId>().is_ok() {
         return Ok(name.to_owned());
@@ -72,22 +69,19 @@ pub(super) async fn resolve(
     let only_targets = purpose == Purpose::Change && begins_with_service(server, name).await?;
     let mut choice = Choice::among(server, name, Some("unfinished"), only_targets).await?;
     // A busy key can have millions of completed invocations. They are read only if they can change the result.
-    let is_settled =
-        choice
-            .best
-            .as_ref()
-            .is_some_and(|(rank, _)| match name.matches('/').count() {
-                0 => purpose == Purpose::Read,
-                1 => rank.is_target,
-                _ => false,
-            });
+    let is_settled = choice.best.as_ref().is_some_and(|(rank, _)| match name.matches('/').count() {
+        0 => purpose == Purpose::Read,
+        1 => rank.is_target,
+        _ => false,
+    });
     if !is_settled {
         choice = Choice::among(server, name, None, only_targets).await?;
     }
     let Some((_, id)) = choice.best else {
         return Err(Failure::NotFound {
             what: format!("an invocation with the name '{name}'"),
-            hint: "use a complete id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`".to_owned(),
+            hint: "use a complete id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`"
+                .to_owned(),
         });
     };
     if choice.equals > 1 || choice.shared.is_some_and(|shared| shared.is_empty()) {
@@ -97,9 +91,7 @@ pub(super) async fn resolve(
                 hint: "run `abide invocations list NAME` to find the id, or use `--search NAME` for all".to_owned(),
             });
         }
-        note!(
-            "showing {id}, one of several with this name; run `abide invocations list NAME` to see all"
-        );
+        note!("showing {id}, one of several with this name; run `abide invocations list NAME` to see all");
     }
     Ok(id)
 }
@@ -111,10 +103,7 @@ async fn begins_with_service(server: &Server, name: &str) -> Result<bool, Failur
         return Ok(false);
     };
     let path = route(&["services", service]);
-    match server
-        .persistently::<ServiceMetadata>(Method::GET, &path, None)
-        .await
-    {
+    match server.persistently::<ServiceMetadata>(Method::GET, &path, None).await {
         Ok(service) => Ok(service.ty != ServiceType::Service),
         Err(failure) if failure.has_status(404) => Ok(false),
         // The client may not know whether it exists.
@@ -124,28 +113,17 @@ async fn begins_with_service(server: &Server, name: &str) -> Result<bool, Failur
 }
 
 fn readings(text: &str, found: &FoundInvocation) -> BTreeSet<Reading> {
-    let SummarizedInvocation {
-        id,
-        service,
-        key,
-        handler,
-        ..
-    } = &found.invocation;
+    let SummarizedInvocation { id, service, key, handler, .. } = &found.invocation;
     let mut readings = BTreeSet::new();
     if let Some(key) = key {
         if text == key {
-            readings.insert(Reading::Key {
-                service: service.clone(),
-            });
-        } else if text == format!("{service}/{key}") || text == format!("{service}/{key}/{handler}")
-        {
+            readings.insert(Reading::Key { service: service.clone() });
+        } else if text == format!("{service}/{key}") || text == format!("{service}/{key}/{handler}") {
             readings.insert(Reading::Target { key: key.clone() });
         }
     }
     if found.idempotency_key.as_deref() == Some(text) {
-        readings.insert(Reading::IdempotencyKey {
-            invocation: id.clone(),
-        });
+        readings.insert(Reading::IdempotencyKey { invocation: id.clone() });
     }
     for (name, value) in &found.labels {
         let is_pair = |pair: (&str, &str)| pair.0.eq_ignore_ascii_case(name) && pair.1 == value;
@@ -157,12 +135,7 @@ fn readings(text: &str, found: &FoundInvocation) -> BTreeSet<Reading> {
 }
 
 impl Choice {
-    async fn among(
-        server: &Server,
-        name: &str,
-        status: Option<&str>,
-        only_targets: bool,
-    ) -> Result<Self, Failure> {
+    async fn among(server: &Server, name: &str, status: Option<&str>, only_targets: bool) -> Result<Self, Failure> {
         let mut pages = Pages::all(Filter {
             search: Some(name.to_owned()),
             status: status.map(str::to_owned),
@@ -174,12 +147,7 @@ impl Choice {
                 let mut readings = readings(name, &found);
                 let is_target = matches!(readings.first(), Some(Reading::Target { .. }));
                 if is_target || !only_targets {
-                    readings.retain(|it| {
-                        choice
-                            .shared
-                            .as_ref()
-                            .is_none_or(|shared| shared.contains(it))
-                    });
+                    readings.retain(|it| choice.shared.as_ref().is_none_or(|shared| shared.contains(it)));
                     choice.shared = Some(readings);
                     choice.add(found.invocation, is_target);
                 }
@@ -189,25 +157,14 @@ impl Choice {
     }
 
     fn add(&mut self, found: SummarizedInvocation, is_target: bool) {
-        let (is_unfinished, created) = (
-            found.status != "completed",
-            found.created_at.0.as_millisecond(),
-        );
+        let (is_unfinished, created) = (found.status != "completed", found.created_at.0.as_millisecond());
         let class = (is_target, is_unfinished);
-        match self
-            .best
-            .as_ref()
-            .map(|(best, _)| (best.is_target, best.is_unfinished))
-        {
+        match self.best.as_ref().map(|(best, _)| (best.is_target, best.is_unfinished)) {
             Some(best) if class < best => return,
             Some(best) if class == best => self.equals += 1,
             _ => self.equals = 1,
         }
-        let rank = Rank {
-            is_target,
-            is_unfinished,
-            by_age: if is_unfinished { -created } else { created },
-        };
+        let rank = Rank { is_target, is_unfinished, by_age: if is_unfinished { -created } else { created } };
         self.best = self.best.take().max(Some((rank, found.id)));
     }
 }

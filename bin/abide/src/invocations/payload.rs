@@ -1,8 +1,6 @@
 //! The value or the failure in a journal entry. Start at [`Payload::read`].
 
-use abide_service_protocol::{
-    Command, MessageType, Notification, NotificationResult, Outcome, RawEntry,
-};
+use abide_service_protocol::{Command, MessageType, Notification, NotificationResult, Outcome, RawEntry};
 use abide_terminal::size;
 
 /// What an entry contains.
@@ -17,7 +15,8 @@ pub(super) enum Payload {
 }
 
 impl Payload {
-    /// Reads the columns `entry_type`, `raw` and `raw_length` of `sys_journal`. `None` if the entry has nothing to show.
+    /// Reads the columns `entry_type`, `raw` and `raw_length` of `sys_journal`. `None` if the entry has nothing to
+    /// show.
     pub(super) fn read(entry_type: &str, raw: Option<&str>, length: u64) -> Option<Self> {
         let ty = match entry_type.split_once(": ")? {
             ("Command", "Input") => MessageType::Input,
@@ -35,13 +34,10 @@ impl Payload {
         };
         let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
         let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?;
-        let entry = RawEntry {
-            ty: ty.code(),
-            payload: bytes.into(),
-        };
+        let entry = RawEntry { ty: ty.code(), payload: bytes.into() };
         let result = Notification::decode(&entry).map(|it| it.result);
-        if let (Ok(NotificationResult::Failure(failure)), _)
-        | (_, Ok(Command::Output(Outcome::Failure(failure)))) = (result, Command::decode(&entry))
+        if let (Ok(NotificationResult::Failure(failure)), _) | (_, Ok(Command::Output(Outcome::Failure(failure)))) =
+            (result, Command::decode(&entry))
         {
             return Some(Self::Text(failure.to_string()));
         }
@@ -90,9 +86,7 @@ mod tests {
 
     #[test]
     fn values_and_failures_fit_on_a_line() {
-        let input = |value: &'static [u8]| {
-            line("Command: Input", &RawEntry::input(Vec::new(), value.into()))
-        };
+        let input = |value: &'static [u8]| line("Command: Input", &RawEntry::input(Vec::new(), value.into()));
         assert_eq!(input(b"{\n  \"a\": 1\n}").unwrap(), r#"{ "a": 1 }"#);
         assert_eq!(input(b"0123456789abc").unwrap(), "0123456789ab… (13 B)");
         assert_eq!(input(b"\xff\xfe").unwrap(), "(2 B, not a text)");

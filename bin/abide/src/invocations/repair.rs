@@ -20,11 +20,7 @@ pub(super) async fn wake(server: &Server, name: &str, json: bool) -> Result<Stri
     Ok(done(&id, "wake", "woken", json))
 }
 
-pub(super) async fn complete(
-    server: &Server,
-    options: &Complete,
-    json: bool,
-) -> Result<String, Failure> {
+pub(super) async fn complete(server: &Server, options: &Complete, json: bool) -> Result<String, Failure> {
     let (action, past, body) = match (&options.reject, &options.value) {
         (Some(reason), _) => ("reject", "rejected", reason.clone()),
         (None, Some(value)) => {
@@ -38,15 +34,7 @@ pub(super) async fn complete(
         Ok(awakeable) => (awakeable.invocation.to_string(), options.id.clone()),
         Err(_) => only_awakeable(server, &options.id).await?,
     };
-    let path = route(&[
-        "api",
-        "v1",
-        "invocations",
-        &id,
-        "awakeables",
-        &awakeable,
-        action,
-    ]);
+    let path = route(&["api", "v1", "invocations", &id, "awakeables", &awakeable, action]);
     let completed = server.send_bytes(Method::POST, &path, body).await;
     completed.map_err(|failure| failure.advise(409, why(&id)))?;
     Ok(done(&awakeable, action, past, json))
@@ -60,15 +48,9 @@ async fn only_awakeable(server: &Server, name: &str) -> Result<(String, String),
     let message = match awakeables {
         [only] => return Ok((id, only.clone())),
         [] => format!("cannot find an awakeable that {id} waits for"),
-        _ => format!(
-            "{id} waits for several awakeables: {}",
-            awakeables.join(", ")
-        ),
+        _ => format!("{id} waits for several awakeables: {}", awakeables.join(", ")),
     };
-    Err(Failure::Negative {
-        message,
-        hint: Some(why(&id)),
-    })
+    Err(Failure::Negative { message, hint: Some(why(&id)) })
 }
 
 fn why(id: &str) -> String {

@@ -15,27 +15,19 @@ use crate::server::{Server, base, bytes, route};
 pub(super) async fn export(server: &Server, id: &str) -> Result<String, Failure> {
     let path = route(&["api", "v1", "invocations", id, "export"]);
     let response = server.admin(Method::GET, &path, None).await?;
-    Ok(format!(
-        "{}\n",
-        String::from_utf8_lossy(&bytes(response).await?)
-    ))
+    Ok(format!("{}\n", String::from_utf8_lossy(&bytes(response).await?)))
 }
 
 /// Has no timeout, because the service may stand at a breakpoint.
 pub(super) async fn replay(options: &Replay, json: bool) -> Result<String, Failure> {
-    let unreadable = |source| Failure::Io {
-        what: format!("read the export {}", options.file.display()),
-        source,
-    };
+    let unreadable = |source| Failure::Io { what: format!("read the export {}", options.file.display()), source };
     let content = std::fs::read(&options.file).and_then(|bytes| text::decode(&bytes));
     let recording = Recording::from_export(&content.map_err(unreadable)?);
     let recording = recording.map_err(|error| unreadable(io::Error::other(error)))?;
     let base = base(&options.at, 9080)?;
     let mut verdict = Verdict::Compatible;
     for probe in recording.probes() {
-        verdict = send(&base, &recording, probe)
-            .await
-            .unwrap_or_else(|error| Verdict::Unknown(root_cause(&error)));
+        verdict = send(&base, &recording, probe).await.unwrap_or_else(|error| Verdict::Unknown(root_cause(&error)));
         if verdict != Verdict::Compatible {
             break;
         }
@@ -66,10 +58,7 @@ pub(crate) fn request(client: &Client, base: &str, recording: &Recording) -> Req
 
 /// A client for HTTP/2 if the service has it. A harmless request finds that out, so that the handler runs only once.
 async fn connect(base: &str) -> reqwest::Result<Client> {
-    let client = Client::builder()
-        .no_proxy()
-        .http2_prior_knowledge()
-        .build()?;
+    let client = Client::builder().no_proxy().http2_prior_knowledge().build()?;
     match client.get(format!("{base}/health")).send().await {
         Ok(_) => Ok(client),
         Err(_) => Client::builder().no_proxy().http1_only().build(),
@@ -78,33 +67,19 @@ async fn connect(base: &str) -> reqwest::Result<Client> {
 
 fn report(recording: &Recording, verdict: Verdict, json: bool) -> Result<String, Failure> {
     let (name, step, reason, hint) = match verdict {
-        Verdict::Compatible if recording.probes().is_empty() => (
-            "compatible",
-            None,
-            "the journal has no step, so nothing was sent".to_owned(),
-            None,
-        ),
-        Verdict::Compatible => (
-            "compatible",
-            None,
-            "the handler has repeated all recorded steps".to_owned(),
-            None,
-        ),
+        Verdict::Compatible if recording.probes().is_empty() => {
+            ("compatible", None, "the journal has no step, so nothing was sent".to_owned(), None)
+        }
+        Verdict::Compatible => ("compatible", None, "the handler has repeated all recorded steps".to_owned(), None),
         Verdict::OtherResult(it) => ("compatible", Some(it.step), it.to_string(), None),
         Verdict::FailsAfterwards(code, message) => ("unknown", None, failed(code, &message), None),
-        Verdict::Incompatible(it) => (
-            "incompatible",
-            Some(it.step),
-            it.to_string(),
-            Some(it.message).filter(|it| !it.is_empty()),
-        ),
+        Verdict::Incompatible(it) => {
+            ("incompatible", Some(it.step), it.to_string(), Some(it.message).filter(|it| !it.is_empty()))
+        }
         Verdict::Unknown(reason) => ("unknown", None, reason, None),
-        Verdict::Escaped(message) => (
-            "unknown",
-            None,
-            format!("the SDK sent {message}, so it may have executed a step"),
-            None,
-        ),
+        Verdict::Escaped(message) => {
+            ("unknown", None, format!("the SDK sent {message}, so it may have executed a step"), None)
+        }
     };
     let line = match json {
         true => json_lines([

@@ -14,11 +14,7 @@ use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
 
 /// Starts the new invocation and returns its id. With conditions, it restarts all matches.
-pub(super) async fn restart(
-    server: &Server,
-    options: &Restart,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Result<String, Failure> {
     let deployment = chosen(server, options.deployment.deployment.as_deref()).await?;
     let Some(name) = &options.id else {
         let action = Action::Restart(deployment.as_deref());
@@ -48,10 +44,7 @@ pub(super) async fn restart(
     let response = server.admin(Method::PATCH, &path, None).await;
     let response = response.map_err(|failure| {
         failure
-            .advise(
-                409,
-                format!("run `abide invocations cancel {id}` first, or wait until it has ended"),
-            )
+            .advise(409, format!("run `abide invocations cancel {id}` first, or wait until it has ended"))
             .advise(410, "call the handler again with `abide call`")
             .advise(422, "start the workflow with another key")
     })?;
@@ -65,10 +58,7 @@ pub(super) async fn restart(
 /// The index of the last entry that the new invocation keeps, so that it repeats the wanted step.
 fn last_kept(id: &str, steps: &[Step], wanted: &str) -> Result<u32, Failure> {
     let number = wanted.parse::<u32>().ok();
-    let found: Vec<&Step> = steps
-        .iter()
-        .filter(|step| step.name == wanted || Some(step.index) == number)
-        .collect();
+    let found: Vec<&Step> = steps.iter().filter(|step| step.name == wanted || Some(step.index) == number).collect();
     match found[..] {
         // The first entry is the input, which every invocation needs.
         [step] => Ok(step.index.saturating_sub(1)),

@@ -13,11 +13,7 @@ use crate::server::{Server, parameters};
 /// The most invocations in one response.
 const PAGE: usize = 1000;
 
-async fn get(
-    server: &Server,
-    filter: &Filter,
-    more: &[(&str, Option<&str>)],
-) -> Result<InvocationSearch, Failure> {
+async fn get(server: &Server, filter: &Filter, more: &[(&str, Option<&str>)]) -> Result<InvocationSearch, Failure> {
     let conditions = [
         ("q", filter.search.as_deref()),
         ("service", filter.service.as_deref()),
@@ -28,10 +24,7 @@ async fn get(
         // Servers of version 0.2 read only some invocations of a name without it.
         ("exact", Some("true")),
     ];
-    let path = format!(
-        "/api/v1/invocations{}",
-        parameters(&[&conditions, more].concat())
-    );
+    let path = format!("/api/v1/invocations{}", parameters(&[&conditions, more].concat()));
     let found: InvocationSearch = server.persistently(Method::GET, &path, None).await?;
     // Otherwise a change would reach all invocations.
     let first = found.invocations.first();
@@ -58,9 +51,7 @@ pub(super) async fn newest(
         let mut pages = Pages::all(filter.clone());
         while let Some(page) = pages.next(server).await? {
             found.invocations.extend(page);
-            found
-                .invocations
-                .sort_by_key(|it| Reverse(it.invocation.created_at));
+            found.invocations.sort_by_key(|it| Reverse(it.invocation.created_at));
             found.invocations.truncate(limit);
         }
     }
@@ -81,12 +72,7 @@ pub(crate) struct Pages {
 impl Pages {
     /// Does not count them first.
     pub(super) fn all(filter: Filter) -> Self {
-        Self {
-            filter,
-            count: 0,
-            newest: Some(Timestamp::MAX),
-            after: None,
-        }
+        Self { filter, count: 0, newest: Some(Timestamp::MAX), after: None }
     }
 
     pub(crate) async fn count(server: &Server, filter: Filter) -> Result<Self, Failure> {
@@ -94,16 +80,13 @@ impl Pages {
         Ok(Self {
             filter,
             count: found.count.unwrap_or_default(),
-            newest: found
-                .invocations
-                .first()
-                .map(|it| it.invocation.created_at.0),
+            newest: found.invocations.first().map(|it| it.invocation.created_at.0),
             after: None,
         })
     }
 
-    /// The ids of the wanted matches, with callers before their callees. A callee that is cancelled first makes its caller
-    /// compensate, and the caller would then be spared.
+    /// The ids of the wanted matches, with callers before their callees. A callee that is cancelled first makes its
+    /// caller compensate, and the caller would then be spared.
     pub(super) async fn callers_first(
         mut self,
         server: &Server,
@@ -111,12 +94,7 @@ impl Pages {
     ) -> Result<Vec<String>, Failure> {
         let mut all = Vec::new();
         while let Some(page) = self.next(server).await? {
-            for FoundInvocation {
-                invoked_by_id,
-                invocation,
-                ..
-            } in page.into_iter().filter(&mut is_wanted)
-            {
+            for FoundInvocation { invoked_by_id, invocation, .. } in page.into_iter().filter(&mut is_wanted) {
                 all.push((invoked_by_id.map(|_| invocation.created_at), invocation.id));
             }
         }
@@ -124,25 +102,16 @@ impl Pages {
         Ok(all.into_iter().map(|(_, id)| id).collect())
     }
 
-    pub(crate) async fn next(
-        &mut self,
-        server: &Server,
-    ) -> Result<Option<Vec<FoundInvocation>>, Failure> {
+    pub(crate) async fn next(&mut self, server: &Server) -> Result<Option<Vec<FoundInvocation>>, Failure> {
         let Some(newest) = self.newest else {
             return Ok(None);
         };
         let limit = PAGE.to_string();
-        let more = [
-            ("order", Some("id")),
-            ("limit", Some(&*limit)),
-            ("after", self.after.as_deref()),
-        ];
+        let more = [("order", Some("id")), ("limit", Some(&*limit)), ("after", self.after.as_deref())];
         let mut found = get(server, &self.filter, &more).await?;
         self.newest = found.next.as_ref().and(self.newest);
         self.after = found.next;
-        found
-            .invocations
-            .retain(|it| it.invocation.created_at.0 <= newest);
+        found.invocations.retain(|it| it.invocation.created_at.0 <= newest);
         Ok(Some(found.invocations))
     }
 }

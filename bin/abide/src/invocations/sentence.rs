@@ -23,11 +23,7 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
         if let Some(timeout) = link.timeout_at {
             let timeout = format!("or times out {}", when(Some(timeout.0), now));
             // The sentence continues with the next invocation.
-            text.push_str(&if link.next.is_some() {
-                format!(" ({timeout})")
-            } else {
-                format!(", {timeout}")
-            });
+            text.push_str(&if link.next.is_some() { format!(" ({timeout})") } else { format!(", {timeout}") });
         }
     }
     let failure = chain.links.last().and_then(|link| link.failure.as_ref());
@@ -36,9 +32,7 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
         ("cut", _) => text + ", which waits for further invocations.",
         // The message of a failure ends as its author wrote it.
         (_, Some(failure)) => format!("{text}. Last failure: {failure}"),
-        (_, None) if chain.complete == Some(false) => {
-            text + ". It awaits too many invocations to examine all of them."
-        }
+        (_, None) if chain.complete == Some(false) => text + ". It awaits too many invocations to examine all of them.",
         (_, None) => text + ".",
     }
 }
@@ -53,8 +47,7 @@ fn named(chain: &Chain, id: &str) -> String {
 
 /// The part of the sentence after its subject. The name of the next invocation follows.
 fn clause(link: &Link, now: Timestamp) -> String {
-    let [key, name] =
-        [&link.key, &link.name].map(|text| inline(text.as_deref().unwrap_or_default()));
+    let [key, name] = [&link.key, &link.name].map(|text| inline(text.as_deref().unwrap_or_default()));
     let when = when(link.until.map(|at| at.0), now);
     match &*link.waits_for {
         "key" => format!("waits for the key '{key}', held by "),
@@ -114,10 +107,7 @@ fn when(until: Option<Timestamp>, now: Timestamp) -> String {
 pub(crate) fn advice(chain: &Chain) -> Option<String> {
     let link = chain.links.last()?;
     let run = |command: &str| format!("run `abide invocations {command} {}`", link.id);
-    let on_latest = format!(
-        "run `abide invocations resume {} --deployment latest`",
-        link.id
-    );
+    let on_latest = format!("run `abide invocations resume {} --deployment latest`", link.id);
     Some(match &chain.advice {
         Some(end @ (Advice::Cancel | Advice::Kill)) => format!("{} to end it", run(end.as_str())),
         Some(Advice::Resume) => format!("{} to continue it", run("resume")),
@@ -130,20 +120,14 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
             "if the code is at fault, register a fix or run `abide deployments rollback`, and then {on_latest}; otherwise remove the cause and {}",
             run("resume")
         ),
-        Some(Advice::StartService) => format!(
-            "check that its deployment runs, then {} to try again now",
-            run("resume")
-        ),
+        Some(Advice::StartService) => {
+            format!("check that its deployment runs, then {} to try again now", run("resume"))
+        }
         Some(Advice::Wake) => format!("{} to continue it now", run("wake")),
         Some(Advice::CompleteAwakeable) => {
-            format!(
-                "run `abide invocations complete {} VALUE` to resolve it",
-                link.awakeables.first()?
-            )
+            format!("run `abide invocations complete {} VALUE` to resolve it", link.awakeables.first()?)
         }
-        Some(Advice::ChangeRule) => {
-            "run `abide limits` to see all rules and what waits for them".to_owned()
-        }
+        Some(Advice::ChangeRule) => "run `abide limits` to see all rules and what waits for them".to_owned(),
         _ if link.blocked_by.as_deref() == Some("cluster-paused") => {
             "run `abidectl backup resume` to let the cluster call services".to_owned()
         }
@@ -167,14 +151,9 @@ mod tests {
             link["id"] = format!("inv_{index}").into();
             link["target"] = format!("Service{index}/run").into();
         }
-        let chain =
-            serde_json::from_value(json!({"links": links, "end": end, "advice": advised})).unwrap();
+        let chain = serde_json::from_value(json!({"links": links, "end": end, "advice": advised})).unwrap();
         let now = Timestamp::from_second(100).unwrap();
-        expected.assert_eq(&format!(
-            "{}\n{}\n",
-            sentence(&chain, now),
-            advice(&chain).unwrap()
-        ));
+        expected.assert_eq(&format!("{}\n{}\n", sentence(&chain, now), advice(&chain).unwrap()));
     }
 
     #[test]

@@ -47,11 +47,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
     let mut text = summary(&invocation, &journal);
     let mut steps: Vec<&Step> = journal.steps.iter().chain(&journal.signals).collect();
     steps.sort_by_key(|step| step.index);
-    let open = (awaited.iter()).map(|id| {
-        ["-", "Awakeable", id, "-", "open", "-"]
-            .map(str::to_owned)
-            .into()
-    });
+    let open = (awaited.iter()).map(|id| ["-", "Awakeable", id, "-", "open", "-"].map(str::to_owned).into());
     if !steps.is_empty() {
         text.push('\n');
         text.push_str(&table(
@@ -68,12 +64,7 @@ async fn awaited(server: &Server, invocation: &Invocation) -> Result<Vec<String>
         return Ok(Vec::new());
     }
     match explain(server, &invocation.id).await {
-        Ok(chain) => Ok(chain
-            .links
-            .into_iter()
-            .take(1)
-            .flat_map(|it| it.awakeables)
-            .collect()),
+        Ok(chain) => Ok(chain.links.into_iter().take(1).flat_map(|it| it.awakeables).collect()),
         // It has ended, or the server is too old.
         Err(Failure::NotFound { .. }) => Ok(Vec::new()),
         Err(failure) => Err(failure),
@@ -92,32 +83,21 @@ fn summary(invocation: &Invocation, journal: &Journal) -> String {
         ("target", Some(inline(&invocation.target))),
         ("status", Some(status(invocation).to_owned())),
         ("age", Some(ago(invocation.created_at))),
-        (
-            "duration",
-            (invocation.completed_at).map(|end| took(invocation.created_at, end)),
-        ),
+        ("duration", (invocation.completed_at).map(|end| took(invocation.created_at, end))),
         ("deployment", invocation.deployment().map(str::to_owned)),
         (
             "labels",
             invocation.labels.is_some().then(|| {
-                let labels = labels(invocation)
-                    .into_iter()
-                    .map(|(name, value)| inline(&format!("{name}={value}")));
+                let labels = labels(invocation).into_iter().map(|(name, value)| inline(&format!("{name}={value}")));
                 labels.collect::<Vec<_>>().join(", ")
             }),
         ),
         ("called by", invocation.invoked_by_id.clone()),
         ("restarted from", invocation.restarted_from.clone()),
-        (
-            "attempts",
-            invocation.retry_count.map(|count| count.to_string()),
-        ),
+        ("attempts", invocation.retry_count.map(|count| count.to_string())),
         ("journal", (0 < journal.bytes).then(|| size(journal.bytes))),
         ("input", value("Input")),
-        (
-            "result",
-            value("Output").filter(|_| failure(invocation).is_none()),
-        ),
+        ("result", value("Output").filter(|_| failure(invocation).is_none())),
         ("failure", failure(invocation).map(str::to_owned)),
     ])
 }
@@ -128,11 +108,7 @@ fn labels(invocation: &Invocation) -> BTreeMap<String, String> {
 }
 
 fn status(invocation: &Invocation) -> &str {
-    shown_status(
-        &invocation.status,
-        invocation.completion_result.as_deref(),
-        invocation.completion_failure.as_deref(),
-    )
+    shown_status(&invocation.status, invocation.completion_result.as_deref(), invocation.completion_failure.as_deref())
 }
 
 fn failure(invocation: &Invocation) -> Option<&str> {

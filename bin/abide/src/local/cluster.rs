@@ -65,8 +65,8 @@ impl Cluster {
                 (folder.clone(), None)
             }
             None => {
-                let folder = TempDir::with_prefix("abide-dev-")
-                    .map_err(cannot("create a folder in", &env::temp_dir()))?;
+                let folder =
+                    TempDir::with_prefix("abide-dev-").map_err(cannot("create a folder in", &env::temp_dir()))?;
                 (folder.path().to_owned(), Some(folder))
             }
         };
@@ -113,9 +113,7 @@ impl Cluster {
         if self.temporary.is_none() {
             // Ctrl-C in a terminal has reached them, too. A second signal would make them exit at once.
             if !(cause == Some(Signal::INT) && io::stdin().is_terminal()) {
-                self.nodes
-                    .iter()
-                    .for_each(|node| send(&node.child, Signal::TERM));
+                self.nodes.iter().for_each(|node| send(&node.child, Signal::TERM));
             }
             for node in &mut self.nodes {
                 let _ = tokio::time::timeout(STOP_WITHIN, node.child.wait()).await;
@@ -142,10 +140,7 @@ impl ServerProcess {
             .spawn()
             .map_err(|source| match source.kind() {
                 io::ErrorKind::NotFound => Failure::NoServer,
-                _ => Failure::Io {
-                    what: format!("start {PROGRAM}"),
-                    source,
-                },
+                _ => Failure::Io { what: format!("start {PROGRAM}"), source },
             })?;
         Ok(Self { child, log })
     }
@@ -160,10 +155,7 @@ impl ServerProcess {
         let log = String::from_utf8_lossy(&log).into_owned();
         let lines: Vec<&str> = log.lines().collect();
         let last = lines.len().saturating_sub(SHOWN_LINES);
-        Failure::ServerExited {
-            status,
-            log: lines[last..].join("\n"),
-        }
+        Failure::ServerExited { status, log: lines[last..].join("\n") }
     }
 }
 
@@ -183,8 +175,7 @@ fn command(options: &Layout, folder: &Path, index: u16) -> Command {
     if options.nodes > 1 {
         let ip = Some(options.bind_ip).filter(|ip| !ip.is_unspecified());
         let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
-        let address =
-            |index| SocketAddr::new(ip, options.node_port.saturating_add(index)).to_string();
+        let address = |index| SocketAddr::new(ip, options.node_port.saturating_add(index)).to_string();
         let addresses: Vec<String> = (0..options.nodes).map(address).collect();
         if env::var_os(SHARE_VARIABLE).is_none() {
             command.env(SHARE_VARIABLE, options.nodes.to_string());
@@ -192,10 +183,7 @@ fn command(options: &Layout, folder: &Path, index: u16) -> Command {
         command
             .args(["--advertised-address", &address(index)])
             .args(["--metadata-addresses", &addresses.join(",")])
-            .args([
-                "--default-replication",
-                &options.nodes.div_ceil(2).to_string(),
-            ]);
+            .args(["--default-replication", &options.nodes.div_ceil(2).to_string()]);
     }
     command
         .args(["--node-name", &name("dev", index), "--cluster-name", "dev"])

@@ -24,13 +24,9 @@ impl Endpoint {
         let url = url.and_then(|url| Url::parse(&url.to_string()).ok());
         let url = url.ok_or_else(|| Failure::Usage {
             message: format!("invalid service '{text}'"),
-            hint: "use a URL such as http://localhost:9080, or a port; write a command after `--`"
-                .to_owned(),
+            hint: "use a URL such as http://localhost:9080, or a port; write a command after `--`".to_owned(),
         })?;
-        Ok(Self {
-            url,
-            uses_http_11: false,
-        })
+        Ok(Self { url, uses_http_11: false })
     }
 
     /// The URL without a slash at its end.
@@ -61,10 +57,7 @@ impl Endpoint {
     }
 
     /// Its services, without the fields that differ in each registration. Registers nothing.
-    pub(crate) async fn discover(
-        &mut self,
-        server: &Server,
-    ) -> Result<Vec<ServiceMetadata>, Failure> {
+    pub(crate) async fn discover(&mut self, server: &Server) -> Result<Vec<ServiceMetadata>, Failure> {
         self.uses_http_11 = false;
         let mut found = self.post(server, true).await;
         if found.as_ref().is_err_and(Failure::lacks_http_2) {
@@ -83,11 +76,7 @@ impl Endpoint {
         self.post(server, false).await.map(drop)
     }
 
-    async fn post(
-        &self,
-        server: &Server,
-        dry_run: bool,
-    ) -> Result<RegisterDeploymentResponse, Failure> {
+    async fn post(&self, server: &Server, dry_run: bool) -> Result<RegisterDeploymentResponse, Failure> {
         let body = json!({
             "uri": self.url.as_str(),
             "use_http_11": self.uses_http_11,

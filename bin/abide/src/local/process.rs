@@ -28,10 +28,7 @@ pub(crate) struct Process {
 impl Process {
     /// Starts a service. Its output goes to `log`, or else to stderr, because stdout has the output of this program.
     pub(crate) fn service(command: &mut Command, log: Option<&File>) -> Result<Self, Failure> {
-        let copy = |log: &File| {
-            log.try_clone()
-                .map_err(Failure::cannot("keep the output of a service"))
-        };
+        let copy = |log: &File| log.try_clone().map_err(Failure::cannot("keep the output of a service"));
         match log {
             Some(log) => command.stdout(copy(log)?).stderr(copy(log)?),
             None => command.stdout(io::stderr()),
@@ -54,10 +51,7 @@ impl Process {
             Ok(child) => Ok(Self { child, group: None }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Failure::Negative {
                 message: format!("cannot find the program '{program}'"),
-                hint: Some(
-                    "check that it is installed, and write the command after `--` without quotes"
-                        .to_owned(),
-                ),
+                hint: Some("check that it is installed, and write the command after `--` without quotes".to_owned()),
             }),
             Err(error) => Err(Failure::cannot(&format!("start {program}"))(error)),
         }

@@ -42,10 +42,7 @@ impl Source {
     /// Reads a port, a URL or a command.
     pub(crate) fn parse(text: String) -> Result<Self, Failure> {
         let is_word = !text.contains(char::is_whitespace);
-        let has_port = text
-            .rsplit(':')
-            .next()
-            .is_some_and(|it| it.parse::<u16>().is_ok());
+        let has_port = text.rsplit(':').next().is_some_and(|it| it.parse::<u16>().is_ok());
         if is_word && (has_port || text.contains("://")) {
             return Endpoint::parse(&text).map(Self::Running);
         }
@@ -61,21 +58,10 @@ mod tests {
     fn a_service_is_a_command_unless_it_is_an_address() {
         let parse = |text: &str| Source::parse(text.to_owned());
         for address in ["9080", "localhost:9080", "http://shop/api"] {
-            assert!(
-                matches!(parse(address), Ok(Source::Running(_))),
-                "{address}"
-            );
+            assert!(matches!(parse(address), Ok(Source::Running(_))), "{address}");
         }
-        for command in [
-            "npm start",
-            "./serve",
-            "serve",
-            "hypercorn app -b localhost:9080",
-        ] {
-            assert!(
-                matches!(parse(command), Ok(Source::Command(_))),
-                "{command}"
-            );
+        for command in ["npm start", "./serve", "serve", "hypercorn app -b localhost:9080"] {
+            assert!(matches!(parse(command), Ok(Source::Command(_))), "{command}");
         }
     }
 }

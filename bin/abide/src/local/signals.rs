@@ -17,10 +17,7 @@ impl Signals {
     pub(crate) fn new(signals: &[Signal]) -> Result<Self, Failure> {
         let listen = |signal: &Signal| {
             let stream = unix::signal(SignalKind::from_raw(signal.as_raw()));
-            Ok((
-                *signal,
-                stream.map_err(Failure::cannot("listen for signals"))?,
-            ))
+            Ok((*signal, stream.map_err(Failure::cannot("listen for signals"))?))
         };
         let streams: Result<_, Failure> = signals.iter().map(listen).collect();
         streams.map(Self)
@@ -29,9 +26,7 @@ impl Signals {
     pub(crate) async fn next(&mut self) -> Signal {
         std::future::poll_fn(|context| {
             let mut streams = self.0.iter_mut();
-            let received = streams.find_map(|(signal, stream)| {
-                stream.poll_recv(context).is_ready().then_some(*signal)
-            });
+            let received = streams.find_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
             received.map_or(Poll::Pending, Poll::Ready)
         })
         .await

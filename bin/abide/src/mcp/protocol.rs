@@ -64,11 +64,7 @@ struct ProtocolError {
 
 impl ProtocolError {
     fn new(code: i32, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            data: None,
-        }
+        Self { code, message: message.into(), data: None }
     }
 }
 
@@ -76,11 +72,7 @@ impl From<&Reply> for Value {
     fn from(reply: &Reply) -> Value {
         match &reply.result {
             Ok(result) => json!({ "jsonrpc": "2.0", "id": reply.id, "result": result }),
-            Err(ProtocolError {
-                code,
-                message,
-                data,
-            }) => {
+            Err(ProtocolError { code, message, data }) => {
                 let mut error = json!({ "code": code, "message": message });
                 if let Some(data) = data {
                     error["data"] = data.clone();
@@ -100,19 +92,15 @@ pub(super) fn parse(line: &str) -> Result<Message, Reply> {
         #[serde(default)]
         params: Value,
     }
-    let fail = |code, message: String| Reply {
-        id: Value::Null,
-        result: Err(ProtocolError::new(code, message)),
-    };
-    let value: Value =
-        serde_json::from_str(line).map_err(|error| fail(PARSE_ERROR, error.to_string()))?;
+    let fail = |code, message: String| Reply { id: Value::Null, result: Err(ProtocolError::new(code, message)) };
+    let value: Value = serde_json::from_str(line).map_err(|error| fail(PARSE_ERROR, error.to_string()))?;
     let Raw { id, method, params } =
         serde_json::from_value(value).map_err(|error| fail(INVALID_REQUEST, error.to_string()))?;
     Ok(match (id, method) {
         (Some(id), Some(method)) => Message::Request(Request { id, method, params }),
-        (None, Some(method)) if method == "notifications/cancelled" => Message::Cancelled {
-            id: params["requestId"].clone(),
-        },
+        (None, Some(method)) if method == "notifications/cancelled" => {
+            Message::Cancelled { id: params["requestId"].clone() }
+        }
         _ => Message::Other,
     })
 }
@@ -132,12 +120,7 @@ pub(super) async fn answer(request: Request, toolbox: &Toolbox) -> Reply {
     Reply { id, result }
 }
 
-async fn result(
-    method: &str,
-    params: &Value,
-    toolbox: &Toolbox,
-    modern: bool,
-) -> Result<Value, ProtocolError> {
+async fn result(method: &str, params: &Value, toolbox: &Toolbox, modern: bool) -> Result<Value, ProtocolError> {
     match method {
         "initialize" => Ok(initialize(params)),
         "server/discover" => Ok(cacheable(json!({
@@ -152,8 +135,7 @@ async fn result(
         }
         "tools/call" => {
             let name = params["name"].as_str().unwrap_or_default();
-            let (called, notes) =
-                abide_terminal::with_notes(toolbox.call(name, &params["arguments"])).await;
+            let (called, notes) = abide_terminal::with_notes(toolbox.call(name, &params["arguments"])).await;
             let (text, is_error) = match called {
                 Some(Ok(text)) => (text, false),
                 Some(Err(text)) => (text, true),
@@ -164,15 +146,10 @@ async fn result(
             };
             // An assistant does not see stderr, where commands say that a result is incomplete.
             let texts = std::iter::once(text).chain(notes);
-            let content: Vec<_> = texts
-                .map(|text| json!({ "type": "text", "text": text }))
-                .collect();
+            let content: Vec<_> = texts.map(|text| json!({ "type": "text", "text": text })).collect();
             Ok(json!({ "content": content, "isError": is_error }))
         }
-        _ => Err(ProtocolError::new(
-            METHOD_NOT_FOUND,
-            format!("unknown method '{method}'"),
-        )),
+        _ => Err(ProtocolError::new(METHOD_NOT_FOUND, format!("unknown method '{method}'"))),
     }
 }
 
@@ -219,16 +196,8 @@ mod tests {
     async fn reply(method: &str, params: Value) -> Value {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let url = "http://127.0.0.1:1".to_owned();
-        let target = Target {
-            admin: url.clone(),
-            ingress: url,
-            token: None,
-            cacert: None,
-        };
-        let toolbox = Toolbox {
-            server: Server::new(&target).unwrap(),
-            allow_changes: false,
-        };
+        let target = Target { admin: url.clone(), ingress: url, token: None, cacert: None };
+        let toolbox = Toolbox { server: Server::new(&target).unwrap(), allow_changes: false };
         let line = json!({ "id": 1, "method": method, "params": params }).to_string();
         let Message::Request(request) = parse(&line).unwrap() else {
             panic!("not a request: {line}");
@@ -246,11 +215,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_handshake_selects_a_version_with_a_handshake() {
-        for (requested, selected) in [
-            ("2025-03-26", "2025-03-26"),
-            (MODERN, LEGACY[0]),
-            ("", LEGACY[0]),
-        ] {
+        for (requested, selected) in [("2025-03-26", "2025-03-26"), (MODERN, LEGACY[0]), ("", LEGACY[0])] {
             let reply = reply("initialize", json!({ "protocolVersion": requested })).await;
             assert_eq!(reply["result"]["protocolVersion"], selected);
             assert_eq!(reply["result"].get("resultType"), None);

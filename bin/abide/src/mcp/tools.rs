@@ -54,21 +54,11 @@ enum Kind {
 }
 
 const fn required(name: &'static str, description: &'static str) -> Parameter {
-    Parameter {
-        name,
-        description,
-        kind: Kind::Argument,
-        is_required: true,
-    }
+    Parameter { name, description, kind: Kind::Argument, is_required: true }
 }
 
 const fn optional(name: &'static str, description: &'static str, kind: Kind) -> Parameter {
-    Parameter {
-        name,
-        description,
-        kind,
-        is_required: false,
-    }
+    Parameter { name, description, kind, is_required: false }
 }
 
 const ID: Parameter = required("id", "Id of the invocation, which starts with inv_");
@@ -101,11 +91,7 @@ const TOOLS: [Tool; 15] = [
         description: "Groups stuck and failed invocations by handler and cause, with the command that repairs each group.",
         command: &["incidents"],
         effect: Effect::Read,
-        parameters: &[optional(
-            "service",
-            "Name of a service",
-            Kind::Option("--service"),
-        )],
+        parameters: &[optional("service", "Name of a service", Kind::Option("--service"))],
     },
     Tool {
         name: "show_invocation",
@@ -173,12 +159,7 @@ const TOOLS: [Tool; 15] = [
             required("service", "Name of the service"),
             required("key", "Key of the object"),
             required("name", "Name of the entry"),
-            Parameter {
-                name: "value",
-                description: "New value, any JSON value",
-                kind: Kind::Json,
-                is_required: true,
-            },
+            Parameter { name: "value", description: "New value, any JSON value", kind: Kind::Json, is_required: true },
         ],
     },
     Tool {
@@ -200,14 +181,7 @@ const TOOLS: [Tool; 15] = [
         description: "Starts a completed invocation again, from the beginning or from a step.",
         command: &["invocations", "restart"],
         effect: Effect::Change,
-        parameters: &[
-            ID,
-            optional(
-                "from",
-                "Number or name of the first step to repeat",
-                Kind::Option("--from"),
-            ),
-        ],
+        parameters: &[ID, optional("from", "Number or name of the first step to repeat", Kind::Option("--from"))],
     },
     Tool {
         name: "cancel_invocation",
@@ -237,18 +211,12 @@ pub(super) struct Toolbox {
 impl Toolbox {
     /// The definitions of all tools that are allowed.
     pub(super) fn list(&self) -> Vec<Value> {
-        let allowed = TOOLS
-            .iter()
-            .filter(|tool| self.allow_changes || tool.effect == Effect::Read);
+        let allowed = TOOLS.iter().filter(|tool| self.allow_changes || tool.effect == Effect::Read);
         allowed.map(Tool::definition).collect()
     }
 
     /// Runs a tool. The result is text, also in case of an error. `None` if there is no such tool.
-    pub(super) async fn call(
-        &self,
-        name: &str,
-        arguments: &Value,
-    ) -> Option<Result<String, String>> {
+    pub(super) async fn call(&self, name: &str, arguments: &Value) -> Option<Result<String, String>> {
         let tool = TOOLS.iter().find(|tool| tool.name == name)?;
         Some(self.run(tool, arguments).await)
     }
@@ -292,10 +260,7 @@ impl Tool {
             }
             (parameter.name.to_owned(), schema)
         });
-        let required = self
-            .parameters
-            .iter()
-            .filter(|parameter| parameter.is_required);
+        let required = self.parameters.iter().filter(|parameter| parameter.is_required);
         let required: Vec<&str> = required.map(|parameter| parameter.name).collect();
         json!({
             "name": self.name,
@@ -359,9 +324,7 @@ impl Tool {
 
 fn cut(mut text: String) -> String {
     if text.len() > MAX_RESULT {
-        let end = (0..=MAX_RESULT)
-            .rev()
-            .find(|end| text.is_char_boundary(*end));
+        let end = (0..=MAX_RESULT).rev().find(|end| text.is_char_boundary(*end));
         text.truncate(end.unwrap_or(0));
         text.push_str("\n… the rest was cut off; ask for less");
     }
@@ -399,15 +362,7 @@ mod tests {
     fn arguments_cannot_become_options() {
         let given = json!({ "handler": "--admin=x", "input": "-", "send": false });
         let line = tool("call_handler").command_line(&given).unwrap();
-        let expected = [
-            "abide",
-            "--json",
-            "--yes",
-            "call",
-            "--",
-            "--admin=x",
-            "\"-\"",
-        ];
+        let expected = ["abide", "--json", "--yes", "call", "--", "--admin=x", "\"-\""];
         assert_eq!(line, expected);
     }
 

@@ -74,10 +74,7 @@ pub(super) async fn keep_registered(server: &Server, registration: &Registration
 /// Says how the service receives invocations, unless a deployment runs on its instances.
 async fn advise(server: &Server, service: &str) {
     let uri = format!("registry://{service}");
-    let listed = timeout(
-        HEARTBEAT,
-        server.get::<ListDeploymentsResponse>("/deployments"),
-    );
+    let listed = timeout(HEARTBEAT, server.get::<ListDeploymentsResponse>("/deployments"));
     // Without access to the admin API, the user cannot register deployments.
     let Ok(Ok(listed)) = listed.await else {
         return;

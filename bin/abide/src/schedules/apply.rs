@@ -18,16 +18,9 @@ const READ_FIELDS: [&str; 4] = ["interval", "start", "end", "max_runs"];
 /// What happens to a schedule.
 #[derive(Debug)]
 enum Change {
-    Create {
-        request: Request,
-    },
-    Update {
-        request: Request,
-        differences: Vec<Difference>,
-    },
-    Delete {
-        version: u64,
-    },
+    Create { request: Request },
+    Update { request: Request, differences: Vec<Difference> },
+    Delete { version: u64 },
 }
 
 /// A field and its values.
@@ -64,9 +57,7 @@ pub(super) async fn apply(server: &Server, options: &Apply, cli: &Cli) -> Result
     if !options.dry_run {
         return carry_out(server, &changes, cli).await;
     }
-    let texts = changes
-        .iter()
-        .map(|(name, change)| text(name, change, false, cli.json));
+    let texts = changes.iter().map(|(name, change)| text(name, change, false, cli.json));
     Ok(texts.collect())
 }
 
@@ -107,11 +98,7 @@ async fn find(server: &Server, name: &str) -> Result<Option<Schedule>, Failure> 
 }
 
 /// What to do so that the schedule has this definition. `None` if it has.
-async fn compare(
-    server: &Server,
-    name: &str,
-    definition: &Value,
-) -> Result<Option<Change>, Failure> {
+async fn compare(server: &Server, name: &str, definition: &Value) -> Result<Option<Change>, Failure> {
     let existing = find(server, name).await?;
     let mut request = Request::from(definition.clone());
     request.fields["dry_run"] = true.into();
@@ -130,20 +117,14 @@ async fn compare(
     }
     // An end without a time of day is the beginning of that day, and excludes its runs.
     if let Some(last) = wanted.state.final_run_at {
-        note!(
-            "{name}: the final run is on {}",
-            local(last.0, &zone(&wanted.fields))
-        );
+        note!("{name}: the final run is on {}", local(last.0, &zone(&wanted.fields)));
     }
     let Some((existing, differences)) = existing.zip(differences) else {
         request.fields["expected_version"] = 0.into();
         return Ok(Some(Change::Create { request }));
     };
     request.fields["expected_version"] = existing.fields["version"].clone();
-    Ok(Some(Change::Update {
-        request,
-        differences,
-    }))
+    Ok(Some(Change::Update { request, differences }))
 }
 
 fn differences<S>(existing: &Schedule<S>, wanted: &Schedule<S>) -> Vec<Difference> {
@@ -155,25 +136,13 @@ fn differences<S>(existing: &Schedule<S>, wanted: &Schedule<S>) -> Vec<Differenc
         ("payload", Some(json)) => serde_json::from_str(json.get()).unwrap_or_default(),
         _ => schedule.fields[field].clone(),
     };
-    let difference = |field| Difference {
-        field,
-        from: value(existing, field),
-        to: value(wanted, field),
-    };
+    let difference = |field| Difference { field, from: value(existing, field), to: value(wanted, field) };
     fields.map(difference).collect()
 }
 
-async fn carry_out(
-    server: &Server,
-    changes: &[(String, Change)],
-    cli: &Cli,
-) -> Result<String, Failure> {
-    let deletions = changes
-        .iter()
-        .filter(|(_, change)| matches!(change, Change::Delete { .. }));
-    let plan: Vec<String> = deletions
-        .map(|(name, _)| format!("the schedule '{name}' will be deleted"))
-        .collect();
+async fn carry_out(server: &Server, changes: &[(String, Change)], cli: &Cli) -> Result<String, Failure> {
+    let deletions = changes.iter().filter(|(_, change)| matches!(change, Change::Delete { .. }));
+    let plan: Vec<String> = deletions.map(|(name, _)| format!("the schedule '{name}' will be deleted")).collect();
     if !plan.is_empty() {
         confirm(&plan, cli.yes)?;
     }
@@ -181,9 +150,7 @@ async fn carry_out(
     let mut failed = 0;
     for (name, change) in changes {
         let result = match change {
-            Change::Create { request } | Change::Update { request, .. } => {
-                put(server, name, request).await.map(drop)
-            }
+            Change::Create { request } | Change::Update { request, .. } => put(server, name, request).await.map(drop),
             Change::Delete { version } => {
                 let version = version.to_string();
                 let query = parameters(&[("expected_version", Some(&version))]);
@@ -200,12 +167,7 @@ async fn carry_out(
     }
     match failed {
         0 => Ok(done),
-        _ => Err(Failure::Partial {
-            done,
-            what: "schedules",
-            failed,
-            total: changes.len(),
-        }),
+        _ => Err(Failure::Partial { done, what: "schedules", failed, total: changes.len() }),
     }
 }
 
@@ -249,8 +211,7 @@ mod tests {
 
     #[test]
     fn a_replacement_warns_about_the_values_that_it_omits() {
-        let existing =
-            json!({"interval": "1h", "time_zone": "Asia/Tokyo", "jitter": "5s", "payload": 1});
+        let existing = json!({"interval": "1h", "time_zone": "Asia/Tokyo", "jitter": "5s", "payload": 1});
         let stored = json!({"cron": ["0 9 * * *"], "time_zone": "UTC", "jitter": "9s"});
         let request = json!({"cron": ["0 9 * * *"], "jitter": "9s"});
         let differences = differences(&existing.into(), &stored.into());
@@ -264,10 +225,8 @@ mod tests {
     fn a_change_names_the_fields_that_differ() {
         let existing = json!({"service": "Greeter", "interval": "1h", "jitter": "5s", "runs": 7});
         let wanted = json!({"service": "Greeter", "interval": "30m", "payload": 1, "runs": 0});
-        let change = Change::Update {
-            request: Request::default(),
-            differences: differences(&existing.into(), &wanted.into()),
-        };
+        let change =
+            Change::Update { request: Request::default(), differences: differences(&existing.into(), &wanted.into()) };
         expect![[r#"
             updated x
               payload: none → 1

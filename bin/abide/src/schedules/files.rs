@@ -46,8 +46,9 @@ pub(super) fn declared(files: &[String]) -> Result<BTreeMap<String, Declared>, F
     for file in files {
         let text: Arc<str> = Arc::from(match file.as_str() {
             "-" => text_or_stdin("-")?,
-            path => (fs::read(path).and_then(|bytes| decode(&bytes)))
-                .map_err(Failure::cannot(&format!("read {path}")))?,
+            path => {
+                (fs::read(path).and_then(|bytes| decode(&bytes))).map_err(Failure::cannot(&format!("read {path}")))?
+            }
         });
         let invalid = |detail: String| Failure::Usage {
             message: format!("invalid file '{file}': {detail}"),
@@ -60,15 +61,9 @@ pub(super) fn declared(files: &[String]) -> Result<BTreeMap<String, Declared>, F
         for (name, definition) in parsed {
             let line = line_of(&text, [&*name]).unwrap_or(1);
             if !definition.is_table() {
-                return Err(invalid(format!(
-                    "'{name}' in line {line} is outside of a table"
-                )));
+                return Err(invalid(format!("'{name}' in line {line} is outside of a table")));
             }
-            let schedule = Declared {
-                definition: json_of(definition),
-                file: file.clone(),
-                text: text.clone(),
-            };
+            let schedule = Declared { definition: json_of(definition), file: file.clone(), text: text.clone() };
             if declared.insert(name.clone(), schedule).is_some() {
                 return Err(invalid(format!("another file contains '{name}' too")));
             }

@@ -43,11 +43,7 @@ impl From<Value> for Request {
     fn from(mut fields: Value) -> Self {
         let payload = fields.as_object_mut().and_then(|it| it.remove("payload"));
         let payload = payload.and_then(|it| serde_json::value::to_raw_value(&it).ok());
-        Self {
-            fields,
-            payload,
-            state: (),
-        }
+        Self { fields, payload, state: () }
     }
 }
 
@@ -106,10 +102,7 @@ fn advise(mut failure: Failure, name: &str) -> Failure {
     }
     failure
         .advise(404, "run `abide schedules` to see all schedules")
-        .advise(
-            422,
-            "the options of `abide schedules set --help` are the fields of a schedule",
-        )
+        .advise(422, "the options of `abide schedules set --help` are the fields of a schedule")
         .advise(409, "another change is in progress; try again")
 }
 

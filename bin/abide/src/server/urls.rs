@@ -20,10 +20,7 @@ impl Urls {
     /// Reads URLs that are separated by commas.
     pub(super) fn parse(list: &str, usual_port: u16) -> Result<Self, Failure> {
         let all = list.split(',').map(|url| base(url, usual_port));
-        Ok(Self {
-            all: all.collect::<Result<_, _>>()?,
-            current: AtomicUsize::new(0),
-        })
+        Ok(Self { all: all.collect::<Result<_, _>>()?, current: AtomicUsize::new(0) })
     }
 
     /// The URL with which requests are built.

@@ -33,8 +33,7 @@ pub(super) async fn entry(
         Some(value) => server.send_bytes(Method::PUT, &path, value).await,
         None => server.admin(Method::DELETE, &path, None).await,
     };
-    let changed: StateEntryChange =
-        decode(response.map_err(|failure| advise(failure, object))?).await?;
+    let changed: StateEntryChange = decode(response.map_err(|failure| advise(failure, object))?).await?;
     let is_done = changed.status == "applied"
         || changed.version == version
         || next_version(server, object, Some(name), version).await? == changed.version;
@@ -42,11 +41,7 @@ pub(super) async fn entry(
 }
 
 /// Deletes all entries of a state that has `version`.
-pub(super) async fn clear(
-    server: &Server,
-    object: Object<'_>,
-    version: &str,
-) -> Result<(), Failure> {
+pub(super) async fn clear(server: &Server, object: Object<'_>, version: &str) -> Result<(), Failure> {
     let body = json!({ "object_key": object.key, "version": version, "new_state": {} });
     let path = route(&["services", object.service, "state"]);
     let response = server.admin(Method::POST, &path, Some(&body)).await;
@@ -67,15 +62,9 @@ fn advise(failure: Failure, object: Object<'_>) -> Failure {
     }
     failure
         .advise(404, "run `abide services` to see all services")
-        .advise(
-            400,
-            "only objects and workflows have state; `abide services` shows the types",
-        )
+        .advise(400, "only objects and workflows have state; `abide services` shows the types")
         .advise(405, values::OLDER_NODE)
-        .advise(
-            413,
-            "split the value, or raise `networking.message-size-limit`",
-        )
+        .advise(413, "split the value, or raise `networking.message-size-limit`")
 }
 
 /// Waits until the entry `name`, or else the whole state, no longer has `version`. Returns the new one.

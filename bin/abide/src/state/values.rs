@@ -33,8 +33,7 @@ impl Object<'_> {
         if name.is_empty() || [self.key, name].iter().any(|it| [".", ".."].contains(it)) {
             return Err(Failure::Usage {
                 message: format!("cannot address the entry '{}' of {self}", inline(name)),
-                hint: "use a name that is not empty, and a key and a name other than `.` and `..`"
-                    .to_owned(),
+                hint: "use a name that is not empty, and a key and a name other than `.` and `..`".to_owned(),
             });
         }
         Ok(route(&["api", "v1", "state", self.service, self.key, name]))
@@ -96,33 +95,21 @@ pub(super) async fn summary(server: &Server, object: Object<'_>) -> Result<State
 }
 
 /// The version of the entry `name`, or else of the whole state.
-pub(super) async fn version(
-    server: &Server,
-    object: Object<'_>,
-    name: Option<&str>,
-) -> Result<String, Failure> {
+pub(super) async fn version(server: &Server, object: Object<'_>, name: Option<&str>) -> Result<String, Failure> {
     let Some(name) = name else {
         return Ok(summary(server, object).await?.version);
     };
     let response = request(server, Method::HEAD, &object.path(name)?).await?;
     let tag = response.as_ref().map(|response| {
-        let tag = response
-            .headers()
-            .get(ETAG)
-            .and_then(|tag| tag.to_str().ok());
+        let tag = response.headers().get(ETAG).and_then(|tag| tag.to_str().ok());
         // A proxy can mark it as weak.
-        tag.and_then(|tag| tag.split('"').nth(1))
-            .unwrap_or_default()
+        tag.and_then(|tag| tag.split('"').nth(1)).unwrap_or_default()
     });
     Ok(tag.unwrap_or(ABSENT).to_owned())
 }
 
 /// One value. `None` if there is none.
-pub(super) async fn value(
-    server: &Server,
-    object: Object<'_>,
-    name: &str,
-) -> Result<Option<Vec<u8>>, Failure> {
+pub(super) async fn value(server: &Server, object: Object<'_>, name: &str) -> Result<Option<Vec<u8>>, Failure> {
     let Some(response) = request(server, Method::GET, &object.path(name)?).await? else {
         return Ok(None);
     };
@@ -154,10 +141,7 @@ mod tests {
     fn binary_values_are_shown_in_hexadecimal() {
         assert_eq!(shown(b"\"x\""), "\"x\"");
         assert_eq!(shown(&[0xff, 0x01]), "0xff01");
-        let entry = StatePageEntry {
-            value_base64: Some("/wE=".to_owned()),
-            ..StatePageEntry::default()
-        };
+        let entry = StatePageEntry { value_base64: Some("/wE=".to_owned()), ..StatePageEntry::default() };
         assert_eq!(text(&entry), "0xff01");
     }
 }

@@ -1,4 +1,5 @@
-//! Reports the faults of handlers that a test may not notice, or that would make it wait forever. Start at [`Findings`].
+//! Reports the faults of handlers that a test may not notice, or that would make it wait forever. Start at
+//! [`Findings`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,8 +9,7 @@ use reqwest::Method;
 use tokio::sync::mpsc;
 
 use crate::dev::event::{
-    CONTEXT_HINT, CallEvent, Change, DEADLOCK_HINT, DETERMINISM_HINT, Event, is_concurrent_use,
-    is_mismatch,
+    CONTEXT_HINT, CallEvent, Change, DEADLOCK_HINT, DETERMINISM_HINT, Event, is_concurrent_use, is_mismatch,
 };
 use crate::dev::{MAX_EVENTS, calls, deadlocks};
 use crate::server::{Server, route};
@@ -35,11 +35,7 @@ impl Findings {
                 }
             }
         };
-        tokio::join!(
-            calls::watch(server.clone(), events.clone()),
-            deadlocks::watch(server.clone(), events),
-            handle,
-        );
+        tokio::join!(calls::watch(server.clone(), events.clone()), deadlocks::watch(server.clone(), events), handle,);
     }
 
     /// Records that a replay has differed from the journal.
@@ -58,21 +54,14 @@ impl Findings {
         for (message, hint) in faults.values() {
             abide_terminal::report(message, Some(hint));
         }
-        if code == 0 && !faults.is_empty() {
-            1
-        } else {
-            code
-        }
+        if code == 0 && !faults.is_empty() { 1 } else { code }
     }
 
     async fn handle(&self, server: &Server, call: CallEvent) {
         let CallEvent { id, target, change } = call;
         match &change {
             Change::Retrying { failure, .. } if failure.contains(LOST_RESULT) => {}
-            Change::Deadlock {
-                reason,
-                has_timeout: false,
-            } => {
+            Change::Deadlock { reason, has_timeout: false } => {
                 self.add(&target, reason.clone(), DEADLOCK_HINT);
                 let path = route(&["invocations", &id, "kill"]);
                 if let Err(failure) = server.admin(Method::PATCH, &path, None).await {
@@ -80,18 +69,14 @@ impl Findings {
                 }
             }
             Change::Retrying { failure, .. } if is_concurrent_use(failure) => {
-                self.add(
-                    &target,
-                    format!("{} fails: {failure}", inline(&target)),
-                    CONTEXT_HINT,
-                );
+                self.add(&target, format!("{} fails: {failure}", inline(&target)), CONTEXT_HINT);
             }
             Change::Retrying { failure, .. } if is_mismatch(failure) => {
                 self.add_mismatch(&target, failure);
             }
-            Change::Retrying { is_new: true, .. }
-            | Change::Paused { .. }
-            | Change::Deadlock { .. } => note!("abide: {} {change}  {id}", inline(&target)),
+            Change::Retrying { is_new: true, .. } | Change::Paused { .. } | Change::Deadlock { .. } => {
+                note!("abide: {} {change}  {id}", inline(&target))
+            }
             _ => {}
         }
     }

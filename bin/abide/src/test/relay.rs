@@ -1,7 +1,7 @@
 //! Passes the attempts of the node on to a service, and changes how they end. Start at [`Relay::listen`].
 //!
-//! The relay is registered with HTTP/1.1. A request therefore ends after the journal, and the handler suspends at each wait,
-//! whatever its own timeouts are. [`Attempt`] reads the frames of the response.
+//! The relay is registered with HTTP/1.1. A request therefore ends after the journal, and the handler suspends at each
+//! wait, whatever its own timeouts are. [`Attempt`] reads the frames of the response.
 
 use std::collections::HashSet;
 use std::io;
@@ -52,11 +52,7 @@ struct Attempt {
 }
 
 impl Relay {
-    pub(super) fn new(
-        service: &Endpoint,
-        repeats_steps: bool,
-        findings: Findings,
-    ) -> Result<Self, Failure> {
+    pub(super) fn new(service: &Endpoint, repeats_steps: bool, findings: Findings) -> Result<Self, Failure> {
         Ok(Self {
             client: service.client()?,
             service: service.base().to_owned(),
@@ -73,16 +69,11 @@ impl Relay {
         let (address, listener) = listener.map_err(Failure::cannot("find a free port"))?;
         // Frames are small, and the node waits for each.
         let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
-        let router = axum::Router::new()
-            .fallback(pass_on)
-            .layer(DefaultBodyLimit::disable())
-            .with_state(Arc::new(self));
+        let router =
+            axum::Router::new().fallback(pass_on).layer(DefaultBodyLimit::disable()).with_state(Arc::new(self));
         // It never returns.
         tasks.spawn(async move { drop(axum::serve(listener, router).await) });
-        Ok(Endpoint {
-            uses_http_11: true,
-            ..Endpoint::parse(&address.to_string())?
-        })
+        Ok(Endpoint { uses_http_11: true, ..Endpoint::parse(&address.to_string())? })
     }
 }
 
@@ -103,9 +94,7 @@ async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Bytes) -
             let invocation = String::from_utf8_lossy(invocation.as_bytes());
             let mut attempt = Attempt::new(relay, &invocation, target);
             let pieces = response.bytes_stream();
-            Body::from_stream(
-                pieces.map(move |piece| attempt.read(piece.map_err(io::Error::other)?)),
-            )
+            Body::from_stream(pieces.map(move |piece| attempt.read(piece.map_err(io::Error::other)?)))
         }
         _ => Body::from_stream(response.bytes_stream()),
     };
@@ -154,9 +143,7 @@ impl Attempt {
             && let Ok(mut error) = decode_control::<proto::Error>(frame)
             && error.code == u32::from(JOURNAL_MISMATCH)
         {
-            self.relay
-                .findings
-                .add_mismatch(&self.target, &difference(&error));
+            self.relay.findings.add_mismatch(&self.target, &difference(&error));
             // A retry could succeed by chance.
             error.set_behavior(proto::ErrorBehavior::Fail);
             return Some(error);
@@ -165,15 +152,10 @@ impl Attempt {
             let proposal: proto::ProposeRunCompletion = decode_control(frame).ok()?;
             let step = (self.invocation.clone(), proposal.result_completion_id);
             let repeated = self.relay.repeated.lock();
-            self.is_broken |= repeated
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(step);
+            self.is_broken |= repeated.unwrap_or_else(PoisonError::into_inner).insert(step);
         }
         // Only at the end, so that concurrent steps lose their results together, and none overlaps with its repetition.
-        let is_last = matches!(
-            ty,
-            MessageType::Suspension | MessageType::End | MessageType::Error
-        );
+        let is_last = matches!(ty, MessageType::Suspension | MessageType::End | MessageType::Error);
         (self.is_broken && is_last).then(|| proto::Error {
             code: INTERNAL.into(),
             message: LOST_RESULT.to_owned(),
@@ -194,11 +176,7 @@ fn difference(error: &proto::Error) -> String {
 
 fn put_frame(frame: &Frame, out: &mut BytesMut) -> io::Result<()> {
     out.put_u16(frame.ty);
-    out.put_u16(if frame.requested_ack {
-        REQUESTED_ACK
-    } else {
-        0
-    });
+    out.put_u16(if frame.requested_ack { REQUESTED_ACK } else { 0 });
     out.put_u32(frame.payload.len().try_into().map_err(io::Error::other)?);
     out.put_slice(&frame.payload);
     Ok(())

@@ -41,11 +41,7 @@ pub(super) struct Service {
 pub(super) fn sources(options: &Test) -> Result<Vec<Source>, Failure> {
     let sources = match &options.services[..] {
         [] => listed_services()?,
-        services => services
-            .iter()
-            .cloned()
-            .map(Source::parse)
-            .collect::<Result<_, _>>()?,
+        services => services.iter().cloned().map(Source::parse).collect::<Result<_, _>>()?,
     };
     if sources.is_empty() {
         let hint = format!("name its command, as in `--service 'npm start'`, or in {FILE}");
@@ -87,10 +83,7 @@ impl Service {
             failure = self.exited() => return Err(failure),
         };
         found.map_err(|failure| Failure::Negative {
-            message: format!(
-                "cannot register the services at {}: {failure}",
-                endpoint.base()
-            ),
+            message: format!("cannot register the services at {}: {failure}", endpoint.base()),
             hint: Some("check that the endpoint of an SDK listens there".to_owned()),
         })?;
         Ok(endpoint)
@@ -103,9 +96,7 @@ impl Service {
     }
 
     async fn until_listening(&mut self) -> Result<(), Failure> {
-        let (Some((command, process)), Some(port)) =
-            (&mut self.started, self.endpoint.local_port())
-        else {
+        let (Some((command, process)), Some(port)) = (&mut self.started, self.endpoint.local_port()) else {
             return Ok(());
         };
         let (start, mut looks, mut looks_elsewhere) = (Instant::now(), 0, 0);
@@ -127,12 +118,8 @@ impl Service {
             looks_elsewhere += 1;
             if looks_elsewhere == LOOKS_ELSEWHERE_MAX {
                 return Err(Failure::Negative {
-                    message: format!(
-                        "`{command}` has not begun to listen on port {port} within ten minutes"
-                    ),
-                    hint: Some(format!(
-                        "listen on the port in the variable {PORT_VARIABLE}"
-                    )),
+                    message: format!("`{command}` has not begun to listen on port {port} within ten minutes"),
+                    hint: Some(format!("listen on the port in the variable {PORT_VARIABLE}")),
                 });
             } else if looks_elsewhere == LOOKS_ELSEWHERE {
                 // That can be the port of a build tool, such as the daemon of Gradle.

@@ -23,11 +23,7 @@ pub(super) async fn skip(server: Server, after: Duration) {
         let chains = chains(&server, &["scheduled", "suspended", "running"], WINDOW).await;
         for chain in chains.into_iter().filter(is_next_to_wake) {
             let link = &chain.links[0];
-            let what = (
-                link.next.clone(),
-                link.name.clone(),
-                link.awakeables.clone(),
-            );
+            let what = (link.next.clone(), link.name.clone(), link.awakeables.clone());
             let wait = (link.id.clone(), link.until, what);
             let since = before.get(&wait).copied().unwrap_or_else(Instant::now);
             if since.elapsed() < after {
@@ -41,11 +37,12 @@ pub(super) async fn skip(server: Server, after: Duration) {
     }
 }
 
-/// Whether only the timer of the first invocation can end the wait. A timeout must not overtake the work that it guards.
+/// Whether only the timer of the first invocation can end the wait. A timeout must not overtake the work that it
+/// guards.
 fn is_next_to_wake(chain: &Chain) -> bool {
     let mut timers = (chain.links.iter()).map(|link| link.actions.contains(&Action::Wake));
-    let is_working = (chain.links.last())
-        .is_some_and(|last| matches!(&*last.waits_for, "run" | "running" | "ready" | "retry"));
+    let is_working =
+        (chain.links.last()).is_some_and(|last| matches!(&*last.waits_for, "run" | "running" | "ready" | "retry"));
     timers.next() == Some(true) && !is_working && (chain.end == "deadlock" || !timers.any(|it| it))
 }
 
@@ -71,13 +68,7 @@ mod tests {
         for waits in ["sleep+", "schedule+", "promise+", "call+ signal"] {
             assert!(wakes(waits), "{waits}");
         }
-        for waits in [
-            "promise",
-            "run+",
-            "call+ running",
-            "call+ retry",
-            "call+ sleep+",
-        ] {
+        for waits in ["promise", "run+", "call+ running", "call+ retry", "call+ sleep+"] {
             assert!(!wakes(waits), "{waits}");
         }
     }

@@ -23,13 +23,7 @@ pub(crate) enum Token {
         name: String,
         /// What its owner may do, separated by commas: `<role> [on <service>[/<handler>]] [in <scope>]`.
         /// The roles are caller, viewer, developer, operator and admin.
-        #[arg(
-            long = "grant",
-            alias = "role",
-            value_name = "GRANTS",
-            value_delimiter = ',',
-            required = true
-        )]
+        #[arg(long = "grant", alias = "role", value_name = "GRANTS", value_delimiter = ',', required = true)]
         grants: Vec<Grant>,
         /// Number of days until the token expires [default: never]
         #[arg(long, value_name = "DAYS", value_parser = super::arguments::days)]
@@ -69,12 +63,7 @@ pub(crate) enum Ca {
         /// Name of the node
         node: String,
         /// Host names and IP addresses of the node for clients, separated by commas
-        #[arg(
-            long,
-            value_name = "HOSTS",
-            value_delimiter = ',',
-            default_value = "localhost"
-        )]
+        #[arg(long, value_name = "HOSTS", value_delimiter = ',', default_value = "localhost")]
         host: Vec<String>,
         /// Number of days until the certificate expires
         #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = super::arguments::days)]

@@ -33,20 +33,10 @@ impl Wait {
 #[derive(Debug, Args)]
 pub(crate) struct NodeNames {
     /// Node ids or names, such as `N1`, `1` or `node1`
-    #[arg(
-        value_name = "NODE",
-        value_delimiter = ',',
-        required_unless_present = "nodes_flag"
-    )]
+    #[arg(value_name = "NODE", value_delimiter = ',', required_unless_present = "nodes_flag")]
     nodes: Vec<String>,
     /// Same as the argument
-    #[arg(
-        long = "nodes",
-        value_name = "NODE",
-        value_delimiter = ',',
-        conflicts_with = "nodes",
-        hide = true
-    )]
+    #[arg(long = "nodes", value_name = "NODE", value_delimiter = ',', conflicts_with = "nodes", hide = true)]
     nodes_flag: Vec<String>,
 }
 

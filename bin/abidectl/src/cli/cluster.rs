@@ -30,7 +30,8 @@ pub(crate) struct Provision {
     /// Set the number of partitions, which cannot be changed later [default: `default-num-partitions` of the node]
     #[arg(long, short_alias = 'n', value_name = "COUNT", value_parser = number::positive::<u16>)]
     pub(crate) num_partitions: Option<u16>,
-    /// Set the write quorum or a spread, such as `2` or `{zone: 2, node: 3}` [default: `default-replication` of the node]
+    /// Set the write quorum or a spread, such as `2` or `{zone: 2, node: 3}` [default: `default-replication` of the
+    /// node]
     #[arg(short = 'r', long, value_name = "REPLICATION", aliases = ["log-replication", "partition-replication"])]
     pub(crate) replication: Option<ReplicationSpec>,
     /// Succeed without changes if the cluster already exists

@@ -9,22 +9,9 @@ use super::{Cli, Command};
 /// The headings of the list of commands.
 pub(super) const GROUPS: [(&str, &[&str]); 5] = [
     ("Monitoring", &["status", "top", "sql", "health"]),
-    (
-        "Cluster management",
-        &[
-            "provision",
-            "nodes",
-            "partitions",
-            "config",
-            "log-filter",
-            "access",
-        ],
-    ),
+    ("Cluster management", &["provision", "nodes", "partitions", "config", "log-filter", "access"]),
     ("Data protection", &["snapshots", "backup", "recover"]),
-    (
-        "Internals",
-        &["logs", "metadata", "metadata-server", "storage"],
-    ),
+    ("Internals", &["logs", "metadata", "metadata-server", "storage"]),
     ("Other commands", &["completions", "help"]),
 ];
 
@@ -55,10 +42,7 @@ fn template() -> String {
             let _ = writeln!(text, "  {literal}{name:width$}{literal:#}  {about}");
         }
     }
-    let _ = write!(
-        text,
-        "\n{header}Global options:{header:#}\n{{options}}{{after-help}}"
-    );
+    let _ = write!(text, "\n{header}Global options:{header:#}\n{{options}}{{after-help}}");
     text
 }
 
@@ -128,11 +112,7 @@ mod tests {
         let command = command();
         let mut declared: Vec<&str> = visible(&command).map(clap::Command::get_name).collect();
         declared.push("help");
-        let listed: Vec<&str> = GROUPS
-            .iter()
-            .flat_map(|(_, names)| *names)
-            .copied()
-            .collect();
+        let listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
         assert_eq!(listed, declared);
     }
 
@@ -151,27 +131,19 @@ mod tests {
     /// Adds the commands in backticks in the sources below `path`, except those in comments.
     fn advised(path: &Path, found: &mut Vec<String>) {
         if path.is_dir() && !path.ends_with("node_modules") {
-            path.read_dir()
-                .unwrap()
-                .for_each(|entry| advised(&entry.unwrap().path(), found));
+            path.read_dir().unwrap().for_each(|entry| advised(&entry.unwrap().path(), found));
         } else if path.extension().is_some_and(|it| it == "rs" || it == "ts") {
             let text = std::fs::read_to_string(path).unwrap();
-            let lines = text
-                .lines()
-                .filter(|line| !line.trim().starts_with(['/', '*']));
+            let lines = text.lines().filter(|line| !line.trim().starts_with(['/', '*']));
             let quoted = lines.flat_map(|line| line.split('`').skip(1));
-            let commands =
-                quoted.filter(|it| it.starts_with("abidectl ") && !it.contains(" help "));
+            let commands = quoted.filter(|it| it.starts_with("abidectl ") && !it.contains(" help "));
             found.extend(commands.map(|it| it.replace('\\', "")));
         }
     }
 
     #[test]
     fn messages_advise_only_valid_commands() {
-        let (root, mut found) = (
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."),
-            Vec::new(),
-        );
+        let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), Vec::new());
         advised(&root.join("bin"), &mut found);
         advised(&root.join("crates"), &mut found);
         assert!(found.len() > 30, "{found:?}");
@@ -183,13 +155,10 @@ mod tests {
                     (true, false) => "1".to_owned(),
                     (false, _) => word,
                 };
-                is_store =
-                    line.contains(" backup ") && ["--to", "--at", "--from"].contains(&&*filled);
+                is_store = line.contains(" backup ") && ["--to", "--at", "--from"].contains(&&*filled);
                 filled
             };
-            command()
-                .try_get_matches_from(words(line).into_iter().map(fill))
-                .is_err()
+            command().try_get_matches_from(words(line).into_iter().map(fill)).is_err()
         });
         assert_eq!(found, [""; 0]);
     }

@@ -42,13 +42,7 @@ pub(crate) enum Logs {
         #[arg(long, alias = "nodeset", value_name = "NODES", value_delimiter = ',')]
         replicas: Vec<String>,
         /// Node id or name of the new leader [default: the current leader]
-        #[arg(
-            long,
-            alias = "sequencer",
-            value_name = "NODE",
-            default_value = "",
-            hide_default_value = true
-        )]
+        #[arg(long, alias = "sequencer", value_name = "NODE", default_value = "", hide_default_value = true)]
         leader: String,
     },
     /// Close the open segment; the leader continues in a new one

@@ -10,13 +10,7 @@ pub(crate) enum Metadata {
         /// Key, such as `nodes`, `partition-table`, `log/0` or `schema`
         key: Option<String>,
         /// Same as the argument
-        #[arg(
-            short = 'k',
-            long = "key",
-            value_name = "KEY",
-            conflicts_with = "key",
-            hide = true
-        )]
+        #[arg(short = 'k', long = "key", value_name = "KEY", conflicts_with = "key", hide = true)]
         key_flag: Option<String>,
         /// Read from the leader of the metadata servers instead of the cache of the node
         #[arg(long)]

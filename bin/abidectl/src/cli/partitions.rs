@@ -95,9 +95,7 @@ pub(crate) enum Placement {
         which: AnyPartitions,
     },
     /// Move replicas to other nodes
-    #[command(
-        after_help = "Balancing and failures can move the replicas again. To prevent this, use `--freeze`."
-    )]
+    #[command(after_help = "Balancing and failures can move the replicas again. To prevent this, use `--freeze`.")]
     Set {
         #[command(flatten)]
         which: SomePartitions,
@@ -105,12 +103,7 @@ pub(crate) enum Placement {
         #[arg(long, value_name = "NODES", value_delimiter = ',', required = true)]
         replicas: Vec<String>,
         /// Freeze the new placement for this reason
-        #[arg(
-            long,
-            value_name = "REASON",
-            default_value = "",
-            hide_default_value = true
-        )]
+        #[arg(long, value_name = "REASON", default_value = "", hide_default_value = true)]
         freeze: String,
     },
     /// Keep the current replicas, even if their nodes fail

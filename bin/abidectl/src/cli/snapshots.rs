@@ -69,7 +69,8 @@ pub(crate) enum Backup {
         /// Set the write quorum or a spread, such as `2` or `{zone: 2, node: 3}` [default: as in the backup]
         #[arg(short = 'r', long, value_name = "REPLICATION")]
         replication: Option<ReplicationSpec>,
-        /// Restore the latest backup before this time, such as `2h`, `2027-01-31T09:00:00Z` or the local time `2027-01-31 09:00`
+        /// Restore the latest backup before this time, such as `2h`, `2027-01-31T09:00:00Z` or the local time
+        /// `2027-01-31 09:00`
         #[arg(long, value_name = "TIME", conflicts_with = "id", value_parser = |text: &str| time::on_this_machine(text, Direction::Past))]
         before: Option<jiff::Timestamp>,
         /// Call no service until `abidectl backup resume`

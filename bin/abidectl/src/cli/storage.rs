@@ -42,13 +42,7 @@ pub(crate) struct Compact {
     #[arg(long, short_alias = 'n', value_name = "NODES", value_delimiter = ',', value_parser = node_id)]
     pub(crate) node: Vec<u32>,
     /// Databases, separated by commas [default: all]
-    #[arg(
-        long,
-        short_alias = 'd',
-        value_enum,
-        value_name = "DATABASES",
-        value_delimiter = ','
-    )]
+    #[arg(long, short_alias = 'd', value_enum, value_name = "DATABASES", value_delimiter = ',')]
     pub(crate) database: Vec<Database>,
     /// Wait for at most this time; the nodes continue afterwards
     #[arg(long, value_name = "SECONDS", default_value = "1800", value_parser = super::arguments::seconds)]

@@ -12,8 +12,8 @@ use abide_tls::{Role, name_of, own_name_of};
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    date_time_ymd,
 };
 
 use crate::cli::Ca;
@@ -28,36 +28,19 @@ const CLUSTER: &str = "cluster: ";
 
 pub(crate) fn run(command: &Ca) -> Result<String, Failure> {
     match command {
-        Ca::Init {
-            cluster_name,
-            nodes,
-            if_needed,
-            nodes_dir,
-            folder,
-        } => {
+        Ca::Init { cluster_name, nodes, if_needed, nodes_dir, folder } => {
             let text = init_with_nodes(cluster_name, nodes, *if_needed, &folder.path)?;
             if let Some(to) = nodes_dir {
                 copy_for_nodes(nodes, &folder.path, to)?;
             }
             Ok(text)
         }
-        Ca::Issue {
-            node,
-            host,
-            days,
-            shared,
-            folder,
-        } => issue(node, *shared, host, *days, &folder.path),
+        Ca::Issue { node, host, days, shared, folder } => issue(node, *shared, host, *days, &folder.path),
     }
 }
 
 /// Creates the authority unless it exists and `keeps` is set, and the certificates of `nodes`.
-fn init_with_nodes(
-    cluster: &str,
-    nodes: &[String],
-    keeps: bool,
-    folder: &Path,
-) -> Result<String, Failure> {
+fn init_with_nodes(cluster: &str, nodes: &[String], keeps: bool, folder: &Path) -> Result<String, Failure> {
     let text = match keeps && folder.join("ca.pem").exists() {
         true => String::new(),
         false => init(cluster, folder)?,
@@ -82,22 +65,14 @@ fn copy_for_nodes(nodes: &[String], from: &Path, to: &Path) -> Result<(), Failur
 
 fn read(folder: &Path, name: &str) -> Result<String, Failure> {
     let path = folder.join(name);
-    fs::read_to_string(&path).map_err(|source| Failure::File {
-        action: "read",
-        path,
-        source,
-    })
+    fs::read_to_string(&path).map_err(|source| Failure::File { action: "read", path, source })
 }
 
 fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {
     fs::create_dir_all(folder).map_err(cannot_write(folder))?;
     let path = folder.join("ca.key");
     if path.exists() {
-        return Err(Failure::File {
-            action: "replace",
-            path,
-            source: io::ErrorKind::AlreadyExists.into(),
-        });
+        return Err(Failure::File { action: "replace", path, source: io::ErrorKind::AlreadyExists.into() });
     }
     let key = KeyPair::generate().map_err(invalid)?;
     let params = authority(cluster)?;
@@ -116,13 +91,7 @@ fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {
     ))
 }
 
-fn issue(
-    node: &str,
-    is_shared: bool,
-    hosts: &[String],
-    days: u16,
-    folder: &Path,
-) -> Result<String, Failure> {
+fn issue(node: &str, is_shared: bool, hosts: &[String], days: u16, folder: &Path) -> Result<String, Failure> {
     let certificate = read(folder, "ca.pem")?;
     let cluster = certificate.lines().next();
     let cluster = cluster.and_then(|line| line.strip_prefix(CLUSTER));
@@ -175,10 +144,7 @@ fn create(
     params.use_authority_key_identifier_extension = true;
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![
-        ExtendedKeyUsagePurpose::ServerAuth,
-        ExtendedKeyUsagePurpose::ClientAuth,
-    ];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let key = KeyPair::generate().map_err(invalid)?;
     let certificate = params.signed_by(&key, issuer).map_err(invalid)?;
     write(&folder.join(format!("{name}.key")), &key.serialize_pem())?;
@@ -201,11 +167,7 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
 
 fn cannot_write(path: &Path) -> impl FnOnce(io::Error) -> Failure {
     let path = path.to_owned();
-    move |source| Failure::File {
-        action: "write",
-        path,
-        source,
-    }
+    move |source| Failure::File { action: "write", path, source }
 }
 
 fn invalid(error: rcgen::Error) -> Failure {
@@ -252,26 +214,10 @@ mod tests {
             init_with_nodes("prod", &nodes, true, &path).unwrap();
             copy_for_nodes(&nodes, &path, &copy).unwrap();
         }
-        let mut names = Vec::from_iter(
-            fs::read_dir(&copy)
-                .unwrap()
-                .map(|it| it.unwrap().file_name()),
-        );
+        let mut names = Vec::from_iter(fs::read_dir(&copy).unwrap().map(|it| it.unwrap().file_name()));
         names.sort();
-        assert_eq!(
-            names,
-            [
-                "ca.pem",
-                "node1.key",
-                "node1.pem",
-                "operator.key",
-                "operator.pem"
-            ]
-        );
-        assert_eq!(
-            read(&copy, "node1.pem").unwrap(),
-            read(&path, "node1.pem").unwrap()
-        );
+        assert_eq!(names, ["ca.pem", "node1.key", "node1.pem", "operator.key", "operator.pem"]);
+        assert_eq!(read(&copy, "node1.pem").unwrap(), read(&path, "node1.pem").unwrap());
         fs::remove_dir_all(&path).unwrap();
     }
 
@@ -283,8 +229,7 @@ mod tests {
             issue("node1", is_shared, &[], 30, &path).unwrap();
             let mut openssl = std::process::Command::new("openssl");
             let openssl = openssl.args(["x509", "-noout", "-text", "-in", "node1.pem"]);
-            let text =
-                String::from_utf8(openssl.current_dir(&path).output().unwrap().stdout).unwrap();
+            let text = String::from_utf8(openssl.current_dir(&path).output().unwrap().stdout).unwrap();
             assert!(text.contains("DNS:node.prod.abide"), "{text}");
             assert_eq!(text.contains("DNS:node1.node.prod.abide"), !is_shared);
         }
@@ -297,14 +242,7 @@ mod tests {
         init_with_nodes("prod", &["node1".to_owned()], false, &path).unwrap();
         for purpose in ["sslserver", "sslclient"] {
             let output = std::process::Command::new("openssl")
-                .args([
-                    "verify",
-                    "-x509_strict",
-                    "-purpose",
-                    purpose,
-                    "-CAfile",
-                    "ca.pem",
-                ])
+                .args(["verify", "-x509_strict", "-purpose", purpose, "-CAfile", "ca.pem"])
                 .args(["node1.pem", "operator.pem"])
                 .current_dir(&path)
                 .output()

@@ -2,8 +2,8 @@
 
 use abide_input::text::shell_word;
 use abide_rpc::proto::snapshots::{
-    Backup, BackupProgress, CreateBackupRequest, DeleteBackupRequest, ListBackupsRequest,
-    VerifyBackupRequest, backup_progress::Step,
+    Backup, BackupProgress, CreateBackupRequest, DeleteBackupRequest, ListBackupsRequest, VerifyBackupRequest,
+    backup_progress::Step,
 };
 use abide_terminal::note;
 use serde_json::{Value, json};
@@ -34,11 +34,7 @@ pub(crate) async fn create(node: &Node, to: &str, json: bool) -> Result<String, 
 
 /// Deletes a backup after the user has typed its id.
 pub(crate) async fn delete(node: &Node, at: &str, id: &str, cli: &Cli) -> Result<String, Failure> {
-    let mut request = DeleteBackupRequest {
-        url: at.to_owned(),
-        id: id.to_owned(),
-        dry_run: true,
-    };
+    let mut request = DeleteBackupRequest { url: at.to_owned(), id: id.to_owned(), dry_run: true };
     let (backup, _) = send_delete(node, request.clone()).await?;
     let details = match backup.problem.as_str() {
         "" => format!(
@@ -50,8 +46,7 @@ pub(crate) async fn delete(node: &Node, at: &str, id: &str, cli: &Cli) -> Result
         ),
         problem => format!("({problem})"),
     };
-    let plan =
-        format!("Backup {id} {details} will be deleted. Files that other backups need are kept.");
+    let plan = format!("Backup {id} {details} will be deleted. Files that other backups need are kept.");
     confirm(&[plan], &Answer::Word(id.to_owned()), cli.yes)?;
     request.dry_run = false;
     send_delete(node, request).await?;
@@ -61,19 +56,13 @@ pub(crate) async fn delete(node: &Node, at: &str, id: &str, cli: &Cli) -> Result
     Ok(format!("deleted backup {id}\n"))
 }
 
-async fn send_delete(
-    node: &Node,
-    request: DeleteBackupRequest,
-) -> Result<(Backup, Option<u64>), Failure> {
+async fn send_delete(node: &Node, request: DeleteBackupRequest) -> Result<(Backup, Option<u64>), Failure> {
     let steps = node.reply(node.snapshots().delete_backup(request).await)?;
     follow(node, steps, "deleted", &mut None).await
 }
 
 pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Failure> {
-    let request = ListBackupsRequest {
-        url: at.to_owned(),
-        manifests_only: false,
-    };
+    let request = ListBackupsRequest { url: at.to_owned(), manifests_only: false };
     let answer = node.snapshots().list_backups(request).await;
     let found = node.reply(answer)?.backups;
     if json {
@@ -84,15 +73,7 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
             object
         })));
     }
-    let header = [
-        "BACKUP",
-        "CREATED",
-        "CLUSTER",
-        "FINGERPRINT",
-        "PARTITIONS",
-        "SIZE",
-        "PROBLEM",
-    ];
+    let header = ["BACKUP", "CREATED", "CLUSTER", "FINGERPRINT", "PARTITIONS", "SIZE", "PROBLEM"];
     Ok(table(
         &header,
         found.into_iter().map(|backup| {
@@ -114,12 +95,7 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
     ))
 }
 
-pub(crate) async fn verify(
-    node: &Node,
-    at: &str,
-    id: Option<&str>,
-    json: bool,
-) -> Result<String, Failure> {
+pub(crate) async fn verify(node: &Node, at: &str, id: Option<&str>, json: bool) -> Result<String, Failure> {
     let backup = verified(node, at, id.unwrap_or_default(), None).await?;
     if json {
         return Ok(json_lines([object(&backup)]));
@@ -140,26 +116,18 @@ pub(super) async fn verified(
     id: &str,
     restore_options: Option<&str>,
 ) -> Result<Backup, Failure> {
-    let request = VerifyBackupRequest {
-        url: at.to_owned(),
-        id: id.to_owned(),
-    };
+    let request = VerifyBackupRequest { url: at.to_owned(), id: id.to_owned() };
     let steps = node.reply(node.snapshots().verify_backup(request).await)?;
     let mut intact = None;
     match (follow(node, steps, "verified", &mut intact).await, intact) {
         (Err(Failure::Refused { detail, .. }), Some(intact)) => {
             let (id, cluster, created_at) = (intact.id, intact.cluster, time(intact.created_at));
-            let mut hint =
-                format!("use the intact backup {id} of cluster {cluster}, created at {created_at}");
+            let mut hint = format!("use the intact backup {id} of cluster {cluster}, created at {created_at}");
             if let Some(options) = restore_options {
                 let from = shell_word(at);
                 hint += &format!(": run `abidectl backup restore {id} --from {from}{options}`");
             }
-            Err(Failure::Operation {
-                detail,
-                hint,
-                misused: false,
-            })
+            Err(Failure::Operation { detail, hint, misused: false })
         }
         (outcome, _) => outcome.map(|(backup, _)| backup),
     }
@@ -175,11 +143,7 @@ async fn follow(
 ) -> Result<(Backup, Option<u64>), Failure> {
     let mut held = None;
     let mut partitions = 0;
-    while let Some(step) = steps
-        .message()
-        .await
-        .map_err(|status| node.failure(&status))?
-    {
+    while let Some(step) = steps.message().await.map_err(|status| node.failure(&status))? {
         match step.step {
             Some(Step::Doing(what)) => note!("{what}"),
             Some(Step::HeldMicros(micros)) => {

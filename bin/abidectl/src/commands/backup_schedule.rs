@@ -15,11 +15,7 @@ use crate::output::{count, json_lines};
 /// The number of backups that the first schedule of a cluster keeps, unless the operator names one.
 const DEFAULT_KEEP: u32 = 48;
 
-pub(crate) async fn run(
-    node: &Node,
-    wanted: &cli::BackupSchedule,
-    json: bool,
-) -> Result<String, Failure> {
+pub(crate) async fn run(node: &Node, wanted: &cli::BackupSchedule, json: bool) -> Result<String, Failure> {
     let mut change = None;
     if wanted.off || wanted.to.is_some() {
         change = Some(set(node, wanted).await?);
@@ -67,10 +63,7 @@ fn deletions(SetBackupScheduleReply { existing, surplus }: SetBackupScheduleRepl
 
 fn object(schedule: &BackupSchedule) -> serde_json::Value {
     let has_last = !schedule.last_id.is_empty();
-    let damaged = schedule
-        .damaged
-        .iter()
-        .map(|it| json!({ "id": it.id, "problem": it.problem }));
+    let damaged = schedule.damaged.iter().map(|it| json!({ "id": it.id, "problem": it.problem }));
     json!({
         "to": schedule.url,
         "every_ms": schedule.every_ms,
@@ -84,13 +77,7 @@ fn object(schedule: &BackupSchedule) -> serde_json::Value {
 }
 
 fn text(schedule: &BackupSchedule) -> String {
-    let BackupSchedule {
-        url,
-        keep,
-        last_id,
-        failure,
-        ..
-    } = schedule;
+    let BackupSchedule { url, keep, last_id, failure, .. } = schedule;
     let every = duration::format(Duration::from_millis(schedule.every_ms));
     let age = duration::format(Duration::from_secs(schedule.age_ms / 1000));
     let mut text = format!("a backup every {every} to {url}, keeping {keep}\n");
@@ -102,14 +89,9 @@ fn text(schedule: &BackupSchedule) -> String {
         text += &format!("the last run has failed: {failure}\n");
     }
     for damaged in &schedule.damaged {
-        text += &format!(
-            "backup {} cannot be restored: {}\n",
-            damaged.id, damaged.problem
-        );
+        text += &format!("backup {} cannot be restored: {}\n", damaged.id, damaged.problem);
     }
-    let more = schedule
-        .damaged_count
-        .saturating_sub(schedule.damaged.len() as u64);
+    let more = schedule.damaged_count.saturating_sub(schedule.damaged.len() as u64);
     if 0 < more {
         text += &format!("and {more} more\n");
     }

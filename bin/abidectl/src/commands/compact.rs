@@ -17,11 +17,7 @@ use crate::output::{count, duration, json_lines, node, or_dash, size, table, unl
 /// Time between two progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(crate) async fn run(
-    asked: &Node,
-    wanted: &cli::Compact,
-    json: bool,
-) -> Result<String, Failure> {
+pub(crate) async fn run(asked: &Node, wanted: &cli::Compact, json: bool) -> Result<String, Failure> {
     let deadline = Instant::now() + wanted.timeout;
     let mut reply = asked.compact(request(wanted, true)).await?;
     let mut reported = None;
@@ -56,13 +52,7 @@ fn request(wanted: &cli::Compact, start: bool) -> CompactRequest {
         let value = database.to_possible_value()?;
         Some(value.get_name().to_owned())
     });
-    CompactRequest {
-        nodes: wanted.node.clone(),
-        compact: Some(Compact {
-            databases: names.collect(),
-            start,
-        }),
-    }
+    CompactRequest { nodes: wanted.node.clone(), compact: Some(Compact { databases: names.collect(), start }) }
 }
 
 /// A row for each database, and one for each node without a response.
@@ -78,9 +68,7 @@ fn show(reply: &CompactReply, json: bool) -> String {
     if json {
         return json_lines(rows(reply).map(|(node, state)| object(node, state)));
     }
-    let header = [
-        "NODE", "NAME", "DATABASE", "BEFORE", "AFTER", "TOOK", "PROBLEM",
-    ];
+    let header = ["NODE", "NAME", "DATABASE", "BEFORE", "AFTER", "TOOK", "PROBLEM"];
     table(&header, rows(reply).map(|(node, state)| row(node, state)))
 }
 
@@ -133,9 +121,7 @@ mod tests {
                 NodeCompaction {
                     node: 1,
                     name: "node1".to_owned(),
-                    state: Some(CompactState {
-                        databases: vec![log],
-                    }),
+                    state: Some(CompactState { databases: vec![log] }),
                     problem: String::new(),
                 },
                 NodeCompaction {
@@ -150,6 +136,7 @@ mod tests {
             NODE  NAME   DATABASE  BEFORE   AFTER    TOOK   PROBLEM
             N1    node1  log       3.0 GiB  1.0 GiB  1m 5s  not enough disk space: 2 MiB of 3 MiB available
             N3    node3  -         -        -        -      the node is not connected
-        "#]].assert_eq(&show(&reply, false));
+        "#]]
+        .assert_eq(&show(&reply, false));
     }
 }

@@ -23,22 +23,12 @@ pub(crate) async fn get(node: &Node, json: bool) -> Result<String, Failure> {
     Ok(show(&fetch(node).await?, json))
 }
 
-pub(crate) async fn set(
-    node: &Node,
-    wanted: &cli::SetConfig,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn set(node: &Node, wanted: &cli::SetConfig, cli: &Cli) -> Result<String, Failure> {
     let now = fetch(node).await?;
-    let before = now
-        .replication
-        .map(replication::from_wire)
-        .unwrap_or_default();
+    let before = now.replication.map(replication::from_wire).unwrap_or_default();
     let after = change(before, wanted)?;
-    let mut request = SetConfig {
-        replication: Some(replication::to_wire(after)),
-        expected_version: now.version,
-        dry_run: true,
-    };
+    let mut request =
+        SetConfig { replication: Some(replication::to_wire(after)), expected_version: now.version, dry_run: true };
     let checked = send(node, request).await?;
     if before == after {
         note!("already up to date");
@@ -48,9 +38,7 @@ pub(crate) async fn set(
             for line in plan {
                 note!("{line}");
             }
-            return Ok(checked
-                .after
-                .map_or_else(String::new, |config| show(&config, cli.json)));
+            return Ok(checked.after.map_or_else(String::new, |config| show(&config, cli.json)));
         }
         confirm(&plan, &Answer::Yes, cli.yes)?;
         request.dry_run = false;
@@ -88,10 +76,7 @@ async fn follow(node: &Node, limit: Duration) -> Result<ClusterConfig, Failure> 
             });
         }
         if reported != Some(left) {
-            note!(
-                "{left} of {} partitions do not match the configuration",
-                config.partitions
-            );
+            note!("{left} of {} partitions do not match the configuration", config.partitions);
             reported = Some(left);
         }
         sleep(POLL_INTERVAL).await;
@@ -100,16 +85,9 @@ async fn follow(node: &Node, limit: Duration) -> Result<ClusterConfig, Failure> 
 
 /// Applies the options to the current replication.
 fn change(before: ReplicationSpec, wanted: &cli::SetConfig) -> Result<ReplicationSpec, Failure> {
-    let parts = [
-        wanted.replicas,
-        wanted.write_quorum,
-        wanted.zones,
-        wanted.regions,
-    ];
+    let parts = [wanted.replicas, wanted.write_quorum, wanted.zones, wanted.regions];
     if wanted.replication.is_none() && parts.iter().all(Option::is_none) {
-        return Err(Failure::NoChange {
-            hint: "use --replication, --replicas, --write-quorum, --zones or --regions",
-        });
+        return Err(Failure::NoChange { hint: "use --replication, --replicas, --write-quorum, --zones or --regions" });
     }
     let mut after = wanted.replication.unwrap_or(before);
     let [replicas, write_quorum, zones, regions] = parts;
@@ -126,11 +104,7 @@ fn change(before: ReplicationSpec, wanted: &cli::SetConfig) -> Result<Replicatio
     Ok(after)
 }
 
-fn difference(
-    before: ReplicationSpec,
-    after: ReplicationSpec,
-    checked: &SetConfigReply,
-) -> Vec<String> {
+fn difference(before: ReplicationSpec, after: ReplicationSpec, checked: &SetConfigReply) -> Vec<String> {
     let mut lines = vec![
         format!("- replication: {}", replication::in_words(before)),
         format!("+ replication: {}", replication::in_words(after)),
@@ -142,10 +116,7 @@ fn difference(
 }
 
 fn show(config: &ClusterConfig, json: bool) -> String {
-    let replication = config
-        .replication
-        .map(replication::from_wire)
-        .unwrap_or_default();
+    let replication = config.replication.map(replication::from_wire).unwrap_or_default();
     if json {
         return json_lines([object(config, replication)]);
     }
@@ -216,20 +187,11 @@ mod tests {
     #[test]
     fn other_settings_stay_the_same() {
         assert_eq!(changed("2", &wanted()), "no changes specified");
-        let zones = cli::SetConfig {
-            zones: Some(2),
-            ..wanted()
-        };
+        let zones = cli::SetConfig { zones: Some(2), ..wanted() };
         assert_eq!(changed("2", &zones), "{zone: 2, quorum: 2, node: 3}");
-        let replicas = cli::SetConfig {
-            replicas: Some(5),
-            ..wanted()
-        };
+        let replicas = cli::SetConfig { replicas: Some(5), ..wanted() };
         assert_eq!(changed("2", &replicas), "{node: 5}");
-        let number = cli::SetConfig {
-            replication: "3".parse().ok(),
-            ..wanted()
-        };
+        let number = cli::SetConfig { replication: "3".parse().ok(), ..wanted() };
         assert_eq!(changed("{zone: 2, node: 3}", &number), "3");
     }
 

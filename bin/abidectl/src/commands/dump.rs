@@ -31,11 +31,7 @@ pub(crate) async fn dump(node: &Node, wanted: &Dump, json: bool) -> Result<Strin
         request.records_max = u32::try_from(left.min(MAX_PAGE_RECORDS)).unwrap_or(u32::MAX);
         let page = node.log_page(request).await;
         let page = page.map_err(|status| refused(node, &status))?;
-        let text: String = page
-            .records
-            .iter()
-            .map(|record| show(wanted.partition, record, json))
-            .collect();
+        let text: String = page.records.iter().map(|record| show(wanted.partition, record, json)).collect();
         if !output::piece(&text)? {
             return Ok(String::new());
         }
@@ -57,17 +53,13 @@ fn refused(node: &Node, status: &tonic::Status) -> Failure {
         Code::NotFound => "run `abidectl partitions list` to see all partitions",
         _ => return node.failure(status),
     };
-    Failure::Operation {
-        detail: status.message().to_owned(),
-        hint: hint.to_owned(),
-        misused: false,
-    }
+    Failure::Operation { detail: status.message().to_owned(), hint: hint.to_owned(), misused: false }
 }
 
 fn show(log: u16, record: &LogRecord, json: bool) -> String {
     // Show an invalid response as it is.
-    let commands: Value = serde_json::from_str(&record.commands)
-        .unwrap_or_else(|_| Value::String(record.commands.clone()));
+    let commands: Value =
+        serde_json::from_str(&record.commands).unwrap_or_else(|_| Value::String(record.commands.clone()));
     let problem = output::unless_empty(&record.problem);
     let at = (record.at > 0).then(|| output::time(record.at));
     if json {
@@ -81,19 +73,12 @@ fn show(log: u16, record: &LogRecord, json: bool) -> String {
             "problem": problem,
         })]);
     }
-    let head = format!(
-        "{}  {}  {}",
-        record.lsn,
-        record.epoch,
-        output::or_dash(at.as_ref())
-    );
+    let head = format!("{}  {}  {}", record.lsn, record.epoch, output::or_dash(at.as_ref()));
     if let Some(problem) = problem {
         return format!("{head}  cannot decode {} bytes: {problem}\n", record.bytes);
     }
     let lines = commands.as_array().into_iter().flatten();
-    lines
-        .map(|command| format!("{head}  {}\n", line(command)))
-        .collect()
+    lines.map(|command| format!("{head}  {}\n", line(command))).collect()
 }
 
 /// A command without its null fields, such as `invoke input_bytes=4 invocation=inv_1... target=Counter/k/add`.
@@ -143,12 +128,8 @@ mod tests {
 
     #[test]
     fn a_record_that_cannot_be_decoded_has_a_line() {
-        let record = LogRecord {
-            at: 0,
-            commands: "[]".to_owned(),
-            problem: "unknown version 9".to_owned(),
-            ..record()
-        };
+        let record =
+            LogRecord { at: 0, commands: "[]".to_owned(), problem: "unknown version 9".to_owned(), ..record() };
         expect![[r#"
             17  3  -  cannot decode 90 bytes: unknown version 9
         "#]]

@@ -24,16 +24,9 @@ pub(crate) async fn check(node: &Node, json: bool) -> Result<String, Failure> {
             "" => format!("its status is {}", text(&report, "status")),
             reason => reason.to_owned(),
         };
-        return Err(Failure::NotReady {
-            address: node.address().to_owned(),
-            reason,
-        });
+        return Err(Failure::NotReady { address: node.address().to_owned(), reason });
     }
-    Ok(if json {
-        json_lines([report])
-    } else {
-        describe(&report)
-    })
+    Ok(if json { json_lines([report]) } else { describe(&report) })
 }
 
 /// Older nodes do not report `ready`. They are ready when they are alive.
@@ -43,11 +36,7 @@ fn is_ready(report: &Value) -> bool {
 }
 
 fn describe(report: &Value) -> String {
-    let mut line = format!(
-        "{} is {}",
-        text(report, "node_name"),
-        text(report, "status")
-    );
+    let mut line = format!("{} is {}", text(report, "node_name"), text(report, "status"));
     for (key, part) in PARTS {
         let status = text(report, key);
         if !status.is_empty() {

@@ -9,28 +9,13 @@ use crate::client::Node;
 use crate::failure::Failure;
 use crate::output::{json_lines, known_node, or_dash, table, unless_empty};
 
-pub(crate) async fn run(
-    asked: &Node,
-    options: &cli::LogFilter,
-    json: bool,
-) -> Result<String, Failure> {
+pub(crate) async fn run(asked: &Node, options: &cli::LogFilter, json: bool) -> Result<String, Failure> {
     let change = match &options.command {
         None | Some(cli::LogFilterCommand::Show) => LogFilterChange::default(),
-        Some(cli::LogFilterCommand::Set { filter }) => LogFilterChange {
-            filter: Some(filter.clone()),
-            reset: false,
-        },
-        Some(cli::LogFilterCommand::Reset) => LogFilterChange {
-            filter: None,
-            reset: true,
-        },
+        Some(cli::LogFilterCommand::Set { filter }) => LogFilterChange { filter: Some(filter.clone()), reset: false },
+        Some(cli::LogFilterCommand::Reset) => LogFilterChange { filter: None, reset: true },
     };
-    let reply = asked
-        .log_filter(LogFilterRequest {
-            nodes: options.node.clone(),
-            change: Some(change),
-        })
-        .await?;
+    let reply = asked.log_filter(LogFilterRequest { nodes: options.node.clone(), change: Some(change) }).await?;
     let text = show(&reply, json);
     match reply.nodes.iter().all(|node| node.problem.is_empty()) {
         true => Ok(text),

@@ -13,25 +13,11 @@ pub(crate) fn list(logs: &[LogEntry], json: bool) -> String {
     if json {
         return json_lines(logs.iter().map(object));
     }
-    let header = [
-        "LOG",
-        "SEGMENTS",
-        "EPOCH",
-        "BASE",
-        "TAIL",
-        "COMMITTED",
-        "TRIMMED",
-        "QUORUM",
-        "REPLICAS",
-    ];
+    let header = ["LOG", "SEGMENTS", "EPOCH", "BASE", "TAIL", "COMMITTED", "TRIMMED", "QUORUM", "REPLICAS"];
     table(&header, logs.iter().map(row))
 }
 
-pub(crate) async fn describe(
-    node: &Node,
-    partitions: &[u32],
-    json: bool,
-) -> Result<String, Failure> {
+pub(crate) async fn describe(node: &Node, partitions: &[u32], json: bool) -> Result<String, Failure> {
     let logs = fetch(node, partitions).await?;
     if json {
         return Ok(json_lines(logs.iter().map(object)));
@@ -51,10 +37,9 @@ async fn fetch(node: &Node, partitions: &[u32]) -> Result<Vec<LogEntry>, Failure
     let exists = |partition: &u32| logs.iter().any(|log| log.partition == *partition);
     match partitions.iter().find(|partition| !exists(partition)) {
         None => Ok(logs),
-        Some(missing) => Err(Failure::NoPartition {
-            partition: *missing,
-            count: node.describe().await?.partitions_count,
-        }),
+        Some(missing) => {
+            Err(Failure::NoPartition { partition: *missing, count: node.describe().await?.partitions_count })
+        }
     }
 }
 
@@ -111,15 +96,7 @@ fn description(log: &LogEntry) -> String {
     let header = ["EPOCH", "BASE", "END", "QUORUM", "REPLICAS"];
     text.push_str(&table(&header, log.segments.iter().map(segment_row)));
     text.push('\n');
-    let header = [
-        "NODE",
-        "PROMISED",
-        "TRIMMED",
-        "EPOCH",
-        "BASE",
-        "TAIL",
-        "COMMITTED",
-    ];
+    let header = ["NODE", "PROMISED", "TRIMMED", "EPOCH", "BASE", "TAIL", "COMMITTED"];
     text.push_str(&table(&header, log.replicas.iter().flat_map(replica_rows)));
     text
 }
@@ -128,9 +105,7 @@ fn segment_row(segment: &ChainSegment) -> Vec<String> {
     vec![
         segment.epoch.to_string(),
         segment.base.to_string(),
-        segment
-            .end
-            .map_or_else(|| "open".to_owned(), |end| end.to_string()),
+        segment.end.map_or_else(|| "open".to_owned(), |end| end.to_string()),
         segment.write_quorum.to_string(),
         nodes(&segment.replicas),
     ]
@@ -138,11 +113,7 @@ fn segment_row(segment: &ChainSegment) -> Vec<String> {
 
 fn replica_rows(replica: &LogReplica) -> Vec<Vec<String>> {
     let Some(status) = &replica.status else {
-        let why = if replica.unreachable.is_empty() {
-            "empty"
-        } else {
-            "unreachable"
-        };
+        let why = if replica.unreachable.is_empty() { "empty" } else { "unreachable" };
         return vec![vec![node(replica.node), why.to_owned()]];
     };
     let row = |segment: Option<&SegmentStatus>| {
@@ -159,11 +130,7 @@ fn replica_rows(replica: &LogReplica) -> Vec<Vec<String>> {
     if status.segments.is_empty() {
         return vec![row(None)];
     }
-    status
-        .segments
-        .iter()
-        .map(|segment| row(Some(segment)))
-        .collect()
+    status.segments.iter().map(|segment| row(Some(segment))).collect()
 }
 
 fn object(log: &LogEntry) -> Value {
@@ -220,10 +187,7 @@ fn replica_object(replica: &LogReplica) -> Value {
 }
 
 fn highest(log: &LogEntry, value: impl Fn(&SegmentStatus) -> u64) -> Option<u64> {
-    let held = log
-        .replicas
-        .iter()
-        .filter_map(|replica| replica.status.as_ref());
+    let held = log.replicas.iter().filter_map(|replica| replica.status.as_ref());
     held.flat_map(|status| &status.segments).map(value).max()
 }
 
@@ -237,10 +201,7 @@ fn committed(log: &LogEntry) -> Option<u64> {
 }
 
 fn trimmed(log: &LogEntry) -> Option<u64> {
-    let held = log
-        .replicas
-        .iter()
-        .filter_map(|replica| replica.status.as_ref());
+    let held = log.replicas.iter().filter_map(|replica| replica.status.as_ref());
     held.map(|status| status.trimmed).max()
 }
 

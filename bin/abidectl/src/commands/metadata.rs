@@ -14,52 +14,31 @@ use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
 use crate::output::json_lines;
 
-pub(crate) async fn get(
-    node: &Node,
-    key: Option<&String>,
-    linearizable: bool,
-    json: bool,
-) -> Result<String, Failure> {
+pub(crate) async fn get(node: &Node, key: Option<&String>, linearizable: bool, json: bool) -> Result<String, Failure> {
     let Some(key) = key else {
         let keys = node.document(String::new(), false).await?.keys;
         return Ok(list(&keys, json));
     };
     let reply = node.document(key.clone(), linearizable).await?;
-    let document = reply
-        .document
-        .ok_or_else(|| Failure::NoDocument { key: key.clone() })?;
+    let document = reply.document.ok_or_else(|| Failure::NoDocument { key: key.clone() })?;
     Ok(show(&document, json))
 }
 
 /// Replaces a document.
-pub(crate) async fn put(
-    node: &Node,
-    target: &cli::Document,
-    value: &str,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn put(node: &Node, target: &cli::Document, value: &str, cli: &Cli) -> Result<String, Failure> {
     let new = parse("value", &given(value)?)?;
     let before = node.document(target.key.clone(), true).await?.document;
     write(node, target, before, &new, cli).await
 }
 
 /// Changes a document.
-pub(crate) async fn patch(
-    node: &Node,
-    target: &cli::Document,
-    patch: &str,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn patch(node: &Node, target: &cli::Document, patch: &str, cli: &Cli) -> Result<String, Failure> {
     let text = given(patch)?;
-    let patch: Patch = serde_json::from_str(&text).map_err(|error| Failure::NotJson {
-        what: "patch",
-        detail: error.to_string(),
-    })?;
+    let patch: Patch =
+        serde_json::from_str(&text).map_err(|error| Failure::NotJson { what: "patch", detail: error.to_string() })?;
     let key = target.key.clone();
     let before = node.document(key.clone(), true).await?.document;
-    let stored = before
-        .as_ref()
-        .ok_or_else(|| Failure::NoDocument { key: key.clone() })?;
+    let stored = before.as_ref().ok_or_else(|| Failure::NoDocument { key: key.clone() })?;
     let mut new = parse("document", &String::from_utf8_lossy(&stored.value))?;
     json_patch::patch(&mut new, &patch).map_err(|source| Failure::Patch { key, source })?;
     write(node, target, before, &new, cli).await
@@ -81,9 +60,7 @@ async fn write(
         dry_run: true,
     };
     send(node, request.clone()).await?;
-    let old = before.map_or(Value::Null, |document| {
-        serde_json::from_slice(&document.value).unwrap_or(Value::Null)
-    });
+    let old = before.map_or(Value::Null, |document| serde_json::from_slice(&document.value).unwrap_or(Value::Null));
     let mut plan = vec![format!("{} (version {seen}) will change:", target.key)];
     plan.extend(difference(&old, new));
     plan.push("All nodes apply this immediately. It is not checked further.".to_owned());
@@ -117,41 +94,24 @@ fn given(argument: &str) -> Result<String, Failure> {
         return Ok(argument.to_owned());
     }
     let mut text = String::new();
-    std::io::stdin()
-        .read_to_string(&mut text)
-        .map_err(Failure::Input)?;
+    std::io::stdin().read_to_string(&mut text).map_err(Failure::Input)?;
     Ok(text)
 }
 
 fn parse(what: &'static str, text: &str) -> Result<Value, Failure> {
-    serde_json::from_str(text).map_err(|error| Failure::NotJson {
-        what,
-        detail: error.to_string(),
-    })
+    serde_json::from_str(text).map_err(|error| Failure::NotJson { what, detail: error.to_string() })
 }
 
 /// The added and removed lines.
 fn difference(old: &Value, new: &Value) -> Vec<String> {
-    let lines = |value: &Value| -> Vec<String> {
-        format!("{value:#}").lines().map(str::to_owned).collect()
-    };
+    let lines = |value: &Value| -> Vec<String> { format!("{value:#}").lines().map(str::to_owned).collect() };
     let (old, new) = (lines(old), lines(new));
-    let start = old
-        .iter()
-        .zip(&new)
-        .take_while(|(old, new)| old == new)
-        .count();
+    let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
     let room = old.len().min(new.len()) - start;
-    let end = (old.iter().rev().zip(new.iter().rev()))
-        .take(room)
-        .take_while(|(old, new)| old == new)
-        .count();
+    let end = (old.iter().rev().zip(new.iter().rev())).take(room).take_while(|(old, new)| old == new).count();
     let marked = |mark: char, lines: &[String]| -> Vec<String> {
         let changed = &lines[start..lines.len() - end];
-        changed
-            .iter()
-            .map(|line| format!("{mark} {line}"))
-            .collect()
+        changed.iter().map(|line| format!("{mark} {line}")).collect()
     };
     let mut changes = marked('-', &old);
     changes.extend(marked('+', &new));
@@ -195,11 +155,7 @@ mod tests {
 
     #[test]
     fn a_document_is_indented_or_one_line_of_json() {
-        let document = StoredDocument {
-            key: "log/0".to_owned(),
-            version: 9,
-            value: br#"{"a":[1]}"#.as_slice().into(),
-        };
+        let document = StoredDocument { key: "log/0".to_owned(), version: 9, value: br#"{"a":[1]}"#.as_slice().into() };
         expect![[r#"
             {
               "a": [

@@ -30,25 +30,16 @@ pub(crate) fn list(cluster: &ClusterStatus, json: bool) -> String {
             })
         }));
     }
-    let header = [
-        "NODE", "NAME", "STATE", "VOTES", "LEADER", "TERM", "LAST-LOG", "APPLIED", "SNAPSHOT",
-        "VOTERS", "LEARNERS",
-    ];
+    let header =
+        ["NODE", "NAME", "STATE", "VOTES", "LEADER", "TERM", "LAST-LOG", "APPLIED", "SNAPSHOT", "VOTERS", "LEARNERS"];
     table(
         &header,
         servers.iter().map(|(entry, status)| {
             vec![
                 node(entry.node),
                 entry.name.clone(),
-                status
-                    .map_or("unreachable", |status| &status.state)
-                    .to_owned(),
-                if voters.contains(&entry.node) {
-                    "yes"
-                } else {
-                    "no"
-                }
-                .to_owned(),
+                status.map_or("unreachable", |status| &status.state).to_owned(),
+                if voters.contains(&entry.node) { "yes" } else { "no" }.to_owned(),
                 or_dash(status.and_then(leader)),
                 or_dash(status.map(|status| status.term)),
                 or_dash(status.map(|status| status.last_log)),

@@ -89,19 +89,12 @@ async fn nodes(node: &Node, command: &cli::Nodes, cli: &Cli) -> Result<String, F
             return Ok(nodes::list(&node.describe().await?, *extra, cli.json));
         }
         cli::Nodes::Drain { nodes, force, wait } => {
-            let request = Request {
-                change: Change::Drain,
-                force: *force,
-                wait: wait.limit(),
-            };
+            let request = Request { change: Change::Drain, force: *force, wait: wait.limit() };
             (nodes, request)
         }
         cli::Nodes::Undrain { nodes } => (nodes, Request::of(Change::Activate)),
         cli::Nodes::Remove { nodes, force } => {
-            let request = Request {
-                force: *force,
-                ..Request::of(Change::Remove)
-            };
+            let request = Request { force: *force, ..Request::of(Change::Remove) };
             (nodes, request)
         }
     };
@@ -135,11 +128,7 @@ async fn logs(node: &Node, command: &cli::Logs, cli: &Cli) -> Result<String, Fai
         L::List => Ok(logs::list(&node.logs(&[]).await?, cli.json)),
         L::Describe { which } => logs::describe(node, &which.numbers(), cli.json).await,
         L::Tail { which } => logs::tail(node, &which.numbers(), cli.json).await,
-        L::Reconfigure {
-            which,
-            replicas,
-            leader,
-        } => {
+        L::Reconfigure { which, replicas, leader } => {
             let request = Reassign {
                 partitions: which.numbers(),
                 leader: leader.clone(),
@@ -149,15 +138,10 @@ async fn logs(node: &Node, command: &cli::Logs, cli: &Cli) -> Result<String, Fai
             placement::reconfigure(node, request, cli).await
         }
         L::Seal { which } => {
-            let request = Reassign {
-                partitions: which.numbers(),
-                ..Reassign::default()
-            };
+            let request = Reassign { partitions: which.numbers(), ..Reassign::default() };
             placement::reconfigure(node, request, cli).await
         }
-        L::Trim { which, to, force } => {
-            trim::trim(node, &which.numbers(), to.unwrap_or(0), *force, cli).await
-        }
+        L::Trim { which, to, force } => trim::trim(node, &which.numbers(), to.unwrap_or(0), *force, cli).await,
         L::Dump(wanted) => dump::dump(node, wanted, cli.json).await,
     }
 }
@@ -165,11 +149,7 @@ async fn logs(node: &Node, command: &cli::Logs, cli: &Cli) -> Result<String, Fai
 async fn metadata(node: &Node, command: &cli::Metadata, cli: &Cli) -> Result<String, Failure> {
     use cli::Metadata as M;
     match command {
-        M::Get {
-            key,
-            key_flag,
-            linearizable,
-        } => {
+        M::Get { key, key_flag, linearizable } => {
             let key = key.as_ref().or(key_flag.as_ref());
             metadata::get(node, key, *linearizable, cli.json).await
         }
@@ -178,21 +158,13 @@ async fn metadata(node: &Node, command: &cli::Metadata, cli: &Cli) -> Result<Str
     }
 }
 
-async fn metadata_server(
-    node: &Node,
-    command: &cli::MetadataServer,
-    cli: &Cli,
-) -> Result<String, Failure> {
+async fn metadata_server(node: &Node, command: &cli::MetadataServer, cli: &Cli) -> Result<String, Failure> {
     use cli::MetadataServer as M;
     use node_changes::Request;
     match command {
         M::List => Ok(metadata_server::list(&node.describe().await?, cli.json)),
-        M::AddNode { nodes } => {
-            node_changes::run(node, nodes, Request::of(Change::GiveVote), cli).await
-        }
-        M::RemoveNode { nodes } => {
-            node_changes::run(node, nodes, Request::of(Change::TakeVote), cli).await
-        }
+        M::AddNode { nodes } => node_changes::run(node, nodes, Request::of(Change::GiveVote), cli).await,
+        M::RemoveNode { nodes } => node_changes::run(node, nodes, Request::of(Change::TakeVote), cli).await,
     }
 }
 
@@ -200,11 +172,9 @@ async fn snapshots(node: &Node, command: &cli::Snapshots, cli: &Cli) -> Result<S
     use cli::Snapshots as S;
     match command {
         S::List { which } => snapshots::list(node, &which.numbers(), cli.json).await,
-        S::Create {
-            which,
-            min_lsn,
-            trim_log,
-        } => snapshots::create(node, &which.numbers(), *min_lsn, *trim_log, cli.json).await,
+        S::Create { which, min_lsn, trim_log } => {
+            snapshots::create(node, &which.numbers(), *min_lsn, *trim_log, cli.json).await
+        }
     }
 }
 
@@ -217,14 +187,7 @@ async fn backup(node: &Node, command: &cli::Backup, cli: &Cli) -> Result<String,
         B::List { at } => backup::list(node, at, cli.json).await,
         B::Verify { id, at } => backup::verify(node, at, id.as_deref(), cli.json).await,
         B::Delete { id, at } => backup::delete(node, at, id, cli).await,
-        B::Restore {
-            id,
-            from,
-            replication,
-            before,
-            paused,
-            no_verify,
-        } => {
+        B::Restore { id, from, replication, before, paused, no_verify } => {
             let restored = restore::Restored {
                 url: from,
                 id: id.as_deref(),

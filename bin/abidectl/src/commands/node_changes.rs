@@ -5,9 +5,7 @@
 use std::time::Duration;
 
 use abide_rpc::proto::operations::change_node::Change;
-use abide_rpc::proto::operations::{
-    ChangeNode, ChangeNodeReply, GetHoldings, Holdings, NodePlan, Obstacle,
-};
+use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, GetHoldings, Holdings, NodePlan, Obstacle};
 use abide_terminal::note;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -36,25 +34,16 @@ pub(crate) struct Request {
 
 impl Request {
     pub(crate) fn of(change: Change) -> Self {
-        Self {
-            change,
-            force: false,
-            wait: None,
-        }
+        Self { change, force: false, wait: None }
     }
 }
 
 /// Shows the plan for all nodes, asks for confirmation and makes the change.
-pub(crate) async fn run(
-    node: &Node,
-    names: &cli::NodeNames,
-    request: Request,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn run(node: &Node, names: &cli::NodeNames, request: Request, cli: &Cli) -> Result<String, Failure> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let (parts, effects) = ask(node, &names, request, true).await?;
-    let (unchanged, due): (Vec<_>, Vec<_>) = (parts.into_iter())
-        .partition(|part| part.plan.as_ref().is_some_and(|plan| plan.nothing_to_do));
+    let (unchanged, due): (Vec<_>, Vec<_>) =
+        (parts.into_iter()).partition(|part| part.plan.as_ref().is_some_and(|plan| plan.nothing_to_do));
     let lines = |part: &NodePlan| part.plan.clone().unwrap_or_default().lines;
     for line in unchanged.iter().flat_map(lines) {
         note!("{line}");
@@ -91,13 +80,11 @@ pub(crate) async fn run(
     if cli.json {
         return Ok(json_lines(outcomes.iter().map(object)));
     }
-    Ok(outcomes
-        .iter()
-        .map(|held| format!("{}{}\n", sentence(held), waits(held)))
-        .collect())
+    Ok(outcomes.iter().map(|held| format!("{}{}\n", sentence(held), waits(held))).collect())
 }
 
-/// Plans or makes the change of all nodes in one request. Returns the part of each node, and the effects of the whole change.
+/// Plans or makes the change of all nodes in one request. Returns the part of each node, and the effects of the whole
+/// change.
 ///
 /// A server of version 0.3 or earlier handles only the first node of a request, so it gets one request for each node.
 async fn ask(
@@ -120,20 +107,14 @@ async fn ask(
             parts.extend(reply.nodes);
             return Ok((parts, reply.effects));
         }
-        parts.push(NodePlan {
-            node: reply.node,
-            name: reply.name,
-            plan: reply.plan,
-        });
+        parts.push(NodePlan { node: reply.node, name: reply.name, plan: reply.plan });
         names = further;
     }
     Ok((parts, Vec::new()))
 }
 
 async fn holdings(node: &Node, name: &str) -> Result<Holdings, Failure> {
-    let message = GetHoldings {
-        node: name.to_owned(),
-    };
+    let message = GetHoldings { node: name.to_owned() };
     node.reply(node.operations().node_holdings(message).await)
 }
 
@@ -148,14 +129,11 @@ async fn follow(asked: &Node, name: &str, limit: Duration) -> Result<Holdings, F
         }
         let (now, sentence) = (Instant::now(), sentence(&held));
         if deadline <= now {
-            return Err(Failure::TimedOut {
-                seconds: limit.as_secs(),
-                left: sentence + &waits(&held),
-            });
+            return Err(Failure::TimedOut { seconds: limit.as_secs(), left: sentence + &waits(&held) });
         }
-        let is_news = reported.as_ref().is_none_or(|(before, at)| {
-            *before != sentence || REPORT_INTERVAL <= now.duration_since(*at)
-        });
+        let is_news = reported
+            .as_ref()
+            .is_none_or(|(before, at)| *before != sentence || REPORT_INTERVAL <= now.duration_since(*at));
         if is_news {
             note!("{sentence}{}", waits(&held));
             reported = Some((sentence, now));
@@ -176,15 +154,12 @@ fn sentence(held: &Holdings) -> String {
     if is_empty(held) {
         return format!("{who} is drained");
     }
-    let mut left: Vec<String> = [
-        (held.leads.len(), "leader"),
-        (held.replicas.len(), "replica"),
-        (held.logs.len(), "log"),
-    ]
-    .into_iter()
-    .filter(|(number, _)| *number > 0)
-    .map(|(number, what)| count(number, what))
-    .collect();
+    let mut left: Vec<String> =
+        [(held.leads.len(), "leader"), (held.replicas.len(), "replica"), (held.logs.len(), "log")]
+            .into_iter()
+            .filter(|(number, _)| *number > 0)
+            .map(|(number, what)| count(number, what))
+            .collect();
     if held.votes {
         left.push("a metadata vote".to_owned());
     }
@@ -234,13 +209,11 @@ fn object(held: &Holdings) -> Value {
 
 fn removed<'a>(nodes: impl Iterator<Item = &'a NodePlan>, json: bool) -> String {
     if json {
-        return json_lines(nodes.map(
-            |reply| json!({ "node": node(reply.node), "name": reply.name, "state": "removed" }),
-        ));
+        return json_lines(
+            nodes.map(|reply| json!({ "node": node(reply.node), "name": reply.name, "state": "removed" })),
+        );
     }
-    nodes
-        .map(|reply| format!("removed {} ({})\n", node(reply.node), reply.name))
-        .collect()
+    nodes.map(|reply| format!("removed {} ({})\n", node(reply.node), reply.name)).collect()
 }
 
 #[cfg(test)]
@@ -265,20 +238,12 @@ mod tests {
                 what: "its placement is frozen: audit".to_owned(),
             }],
         };
-        assert_eq!(
-            waits(&held),
-            "\n  partition 1: its placement is frozen: audit"
-        );
+        assert_eq!(waits(&held), "\n  partition 1: its placement is frozen: audit");
         assert_eq!(
             sentence(&held),
             "N3 (node3) is draining, remaining: 1 leader, 2 replicas, 3 logs, a metadata vote (1 frozen partition)"
         );
-        held = Holdings {
-            node: 3,
-            name: "node3".to_owned(),
-            state: "draining".to_owned(),
-            ..Holdings::default()
-        };
+        held = Holdings { node: 3, name: "node3".to_owned(), state: "draining".to_owned(), ..Holdings::default() };
         assert_eq!(sentence(&held), "N3 (node3) is drained");
         held.state = "active".to_owned();
         assert_eq!(sentence(&held), "N3 (node3) is active");

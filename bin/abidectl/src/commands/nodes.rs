@@ -26,10 +26,7 @@ pub(crate) fn list(cluster: &ClusterStatus, extra: bool, json: bool) -> String {
         ];
         return table(&header, cluster.nodes.iter().map(extra_row));
     }
-    let header = [
-        "NODE", "NAME", "GEN", "LIVENESS", "UPTIME", "METADATA", "LEADS", "FOLLOWS", "ADDRESS",
-        "ROLES",
-    ];
+    let header = ["NODE", "NAME", "GEN", "LIVENESS", "UPTIME", "METADATA", "LEADS", "FOLLOWS", "ADDRESS", "ROLES"];
     table(&header, cluster.nodes.iter().map(row))
 }
 
@@ -40,11 +37,8 @@ pub(crate) fn objects(cluster: &ClusterStatus) -> Vec<serde_json::Value> {
 
 fn row(entry: &NodeEntry) -> Vec<String> {
     let status = entry.status.as_ref();
-    let liveness = if entry.state == "active" {
-        entry.liveness.clone()
-    } else {
-        format!("{}, {}", entry.liveness, entry.state)
-    };
+    let liveness =
+        if entry.state == "active" { entry.liveness.clone() } else { format!("{}, {}", entry.liveness, entry.state) };
     vec![
         node(entry.node),
         entry.name.clone(),
@@ -109,11 +103,7 @@ fn metadata_state(status: Option<&NodeStatus>) -> Option<String> {
 }
 
 fn count(status: &NodeStatus, role: &str) -> usize {
-    status
-        .replicas
-        .iter()
-        .filter(|replica| replica.role == role)
-        .count()
+    status.replicas.iter().filter(|replica| replica.role == role).count()
 }
 
 #[cfg(test)]

@@ -62,35 +62,16 @@ pub(crate) fn replicas(cluster: &ClusterStatus, sort: Sort, json: bool) -> Strin
     }
     let rows = rows.into_iter();
     if json {
-        return json_lines(rows.map(|(partition, id, status)| {
-            replica_object(partition, id, name(cluster, id), status)
-        }));
+        return json_lines(
+            rows.map(|(partition, id, status)| replica_object(partition, id, name(cluster, id), status)),
+        );
     }
-    let header = [
-        "PARTITION",
-        "NODE",
-        "NAME",
-        "ROLE",
-        "EPOCH",
-        "APPLIED",
-        "DURABLE",
-        "SNAPSHOT",
-        "LAG",
-        "STATE",
-        "PROBLEM",
-    ];
-    table(
-        &header,
-        rows.map(|(partition, id, status)| replica_row(partition, id, name(cluster, id), status)),
-    )
+    let header =
+        ["PARTITION", "NODE", "NAME", "ROLE", "EPOCH", "APPLIED", "DURABLE", "SNAPSHOT", "LAG", "STATE", "PROBLEM"];
+    table(&header, rows.map(|(partition, id, status)| replica_row(partition, id, name(cluster, id), status)))
 }
 
-fn replica_object(
-    partition: u32,
-    id: u32,
-    name: Option<String>,
-    status: Option<&ReplicaStatus>,
-) -> Value {
+fn replica_object(partition: u32, id: u32, name: Option<String>, status: Option<&ReplicaStatus>) -> Value {
     json!({
         "partition": partition,
         "node": node(id),
@@ -108,12 +89,7 @@ fn replica_object(
     })
 }
 
-fn replica_row(
-    partition: u32,
-    id: u32,
-    name: Option<String>,
-    status: Option<&ReplicaStatus>,
-) -> Vec<String> {
+fn replica_row(partition: u32, id: u32, name: Option<String>, status: Option<&ReplicaStatus>) -> Vec<String> {
     let state = status.map_or("unreachable", |status| status.state.as_str());
     vec![
         partition.to_string(),
@@ -135,9 +111,7 @@ pub(crate) fn key_of(text: &str) -> Result<PartitionKey, Failure> {
     if !text.starts_with("inv_") {
         return Ok(PartitionKey::of_key(text));
     }
-    let id: InvocationId = text.parse().map_err(|_| Failure::InvocationId {
-        text: text.to_owned(),
-    })?;
+    let id: InvocationId = text.parse().map_err(|_| Failure::InvocationId { text: text.to_owned() })?;
     Ok(id.partition_key())
 }
 
@@ -165,10 +139,7 @@ pub(crate) fn locate(cluster: &ClusterStatus, key: PartitionKey, json: bool) -> 
 
 /// The number of partitions whose leader serves requests.
 pub(crate) fn active(cluster: &ClusterStatus) -> usize {
-    all(cluster)
-        .iter()
-        .filter(|entry| state(cluster, entry) == "active")
-        .count()
+    all(cluster).iter().filter(|entry| state(cluster, entry) == "active").count()
 }
 
 fn row(cluster: &ClusterStatus, entry: &PartitionEntry) -> Vec<String> {
@@ -224,33 +195,22 @@ fn complete_copies(cluster: &ClusterStatus, status: &ReplicaStatus) -> Option<St
     let copies = &status.log_copies;
     let is_damaged = |id: u32| {
         let nodes = cluster.nodes.iter().filter(|entry| entry.node == id);
-        let mut logs = nodes
-            .flat_map(|entry| &entry.status)
-            .flat_map(|it| &it.logs);
+        let mut logs = nodes.flat_map(|entry| &entry.status).flat_map(|it| &it.logs);
         logs.any(|log| log.partition == status.partition && 0 < log.damaged_records)
     };
-    let is_complete =
-        |copy: &&LogCopy| copy.behind_ms <= IN_FLIGHT_MS_MAX && !is_damaged(copy.node);
+    let is_complete = |copy: &&LogCopy| copy.behind_ms <= IN_FLIGHT_MS_MAX && !is_damaged(copy.node);
     let complete = copies.iter().filter(is_complete).count();
     (!copies.is_empty()).then(|| format!("{complete}/{}", copies.len()))
 }
 
 /// Every partition, those that were never placed included.
 fn all(cluster: &ClusterStatus) -> Vec<PartitionEntry> {
-    (0..cluster.partitions_count)
-        .map(|partition| entry(cluster, partition))
-        .collect()
+    (0..cluster.partitions_count).map(|partition| entry(cluster, partition)).collect()
 }
 
 fn entry(cluster: &ClusterStatus, partition: u32) -> PartitionEntry {
-    let known = cluster
-        .partitions
-        .iter()
-        .find(|entry| entry.partition == partition);
-    known.cloned().unwrap_or(PartitionEntry {
-        partition,
-        ..PartitionEntry::default()
-    })
+    let known = cluster.partitions.iter().find(|entry| entry.partition == partition);
+    known.cloned().unwrap_or(PartitionEntry { partition, ..PartitionEntry::default() })
 }
 
 fn leader(entry: &PartitionEntry) -> Option<u32> {
@@ -270,10 +230,7 @@ fn name(cluster: &ClusterStatus, id: u32) -> Option<String> {
 fn replica(cluster: &ClusterStatus, id: u32, partition: u32) -> Option<&ReplicaStatus> {
     let entry = cluster.nodes.iter().find(|entry| entry.node == id)?;
     let status = entry.status.as_ref()?;
-    status
-        .replicas
-        .iter()
-        .find(|replica| replica.partition == partition)
+    status.replicas.iter().find(|replica| replica.partition == partition)
 }
 
 /// The state that the leader reports, or why there is none.
@@ -319,10 +276,7 @@ mod tests {
     #[test]
     fn a_damaged_log_is_not_a_complete_copy() {
         let mut cluster = samples::cluster();
-        cluster.nodes[1].status.as_mut().unwrap().logs = vec![LogStatus {
-            damaged_records: 1,
-            ..LogStatus::default()
-        }];
+        cluster.nodes[1].status.as_mut().unwrap().logs = vec![LogStatus { damaged_records: 1, ..LogStatus::default() }];
         assert!(list(&cluster, Sort::Partition, false).contains(" 1/3 "));
     }
 

@@ -13,11 +13,7 @@ use crate::failure::Failure;
 use crate::output::{json_lines, known_node, node_names, nodes, or_dash, table, unless_empty};
 use crate::select::selects;
 
-pub(crate) async fn leadership(
-    asked: &Node,
-    command: &cli::Leadership,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn leadership(asked: &Node, command: &cli::Leadership, cli: &Cli) -> Result<String, Failure> {
     use cli::Leadership as L;
     let (which, change) = match command {
         L::Show { which } => {
@@ -31,16 +27,8 @@ pub(crate) async fn leadership(
         }
         L::Unpin { which } => (which, Change::Unpin(Unset {})),
         L::Freeze { which, reason } => {
-            let what =
-                "Leaders move only after failures, not for balancing or new nodes.".to_owned();
-            confirm_for_all(
-                asked,
-                &which.numbers(),
-                "will keep their leaders",
-                what,
-                cli,
-            )
-            .await?;
+            let what = "Leaders move only after failures, not for balancing or new nodes.".to_owned();
+            confirm_for_all(asked, &which.numbers(), "will keep their leaders", what, cli).await?;
             (which, Change::FreezeLeadership(reason.clone()))
         }
         L::Unfreeze { which } => (which, Change::UnfreezeLeadership(Unset {})),
@@ -51,19 +39,11 @@ pub(crate) async fn leadership(
     Ok(show_leadership(&rows, cli.json))
 }
 
-pub(crate) async fn placement(
-    asked: &Node,
-    command: &cli::Placement,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn placement(asked: &Node, command: &cli::Placement, cli: &Cli) -> Result<String, Failure> {
     use cli::Placement as P;
     let wanted = match command {
         P::Show { which } => which.numbers(),
-        P::Set {
-            which,
-            replicas,
-            freeze,
-        } => {
+        P::Set { which, replicas, freeze } => {
             let request = Reassign {
                 partitions: which.numbers(),
                 leader: String::new(),
@@ -98,31 +78,15 @@ pub(crate) async fn placement(
 }
 
 /// Transfers leadership to another replica.
-pub(crate) async fn move_leader(
-    asked: &Node,
-    partitions: Vec<u32>,
-    to: &str,
-    cli: &Cli,
-) -> Result<String, Failure> {
-    let request = Reassign {
-        partitions,
-        leader: to.to_owned(),
-        ..Reassign::default()
-    };
+pub(crate) async fn move_leader(asked: &Node, partitions: Vec<u32>, to: &str, cli: &Cli) -> Result<String, Failure> {
+    let request = Reassign { partitions, leader: to.to_owned(), ..Reassign::default() };
     let done = reassign(asked, request).await?;
     Ok(show_reassigned(&done, cli.json))
 }
 
 /// Starts new segments of logs.
-pub(crate) async fn reconfigure(
-    asked: &Node,
-    request: Reassign,
-    cli: &Cli,
-) -> Result<String, Failure> {
-    let mut plan = format!(
-        "The open segments of {} will be closed, and new ones started",
-        named(&request.partitions)
-    );
+pub(crate) async fn reconfigure(asked: &Node, request: Reassign, cli: &Cli) -> Result<String, Failure> {
+    let mut plan = format!("The open segments of {} will be closed, and new ones started", named(&request.partitions));
     if !request.replicas.is_empty() {
         plan.push_str(&format!(" on {}", request.replicas.join(" ")));
     }
@@ -136,12 +100,7 @@ pub(crate) async fn reconfigure(
 }
 
 /// Shows `plan` with the warnings of the server, and asks for confirmation.
-async fn confirm_reassignment(
-    asked: &Node,
-    request: &Reassign,
-    plan: String,
-    cli: &Cli,
-) -> Result<(), Failure> {
+async fn confirm_reassignment(asked: &Node, request: &Reassign, plan: String, cli: &Cli) -> Result<(), Failure> {
     let warnings = match asked.operations().plan_reassignment(request.clone()).await {
         // A server of version 0.3 or earlier checks the request only when it makes the change.
         Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
@@ -173,18 +132,12 @@ async fn confirm_for_all(
     if count < 2 || !(0..count).all(|partition| wanted.contains(&partition)) {
         return Ok(());
     }
-    let plan = [
-        format!("All {count} partitions of the cluster {effect}."),
-        consequence,
-    ];
+    let plan = [format!("All {count} partitions of the cluster {effect}."), consequence];
     confirm(&plan, &Answer::Yes, cli.yes)
 }
 
 async fn change_rules(asked: &Node, partitions: &[u32], change: Change) -> Result<(), Failure> {
-    let request = ChangeRules {
-        partitions: partitions.to_vec(),
-        change: Some(change),
-    };
+    let request = ChangeRules { partitions: partitions.to_vec(), change: Some(change) };
     let answer = asked.reply(asked.operations().set_rules(request).await)?;
     if answer.changed.is_empty() {
         note!("already up to date");
@@ -208,14 +161,8 @@ async fn rows(asked: &Node, wanted: &[u32]) -> Result<Vec<Row>, Failure> {
     let cluster = asked.describe().await?;
     let answer = asked.operations().rules(GetRules {}).await;
     let rules = asked.reply(answer)?.rules;
-    if let Some(missing) = wanted
-        .iter()
-        .find(|partition| **partition >= cluster.partitions_count)
-    {
-        return Err(Failure::NoPartition {
-            partition: *missing,
-            count: cluster.partitions_count,
-        });
+    if let Some(missing) = wanted.iter().find(|partition| **partition >= cluster.partitions_count) {
+        return Err(Failure::NoPartition { partition: *missing, count: cluster.partitions_count });
     }
     Ok(combine(&cluster, &rules, wanted))
 }
@@ -231,10 +178,7 @@ fn combine(cluster: &ClusterStatus, rules: &[Rule], wanted: &[u32]) -> Vec<Row> 
         }
     };
     let entries = cluster.partitions.iter();
-    entries
-        .filter(|entry| selects(wanted, entry.partition))
-        .map(row)
-        .collect()
+    entries.filter(|entry| selects(wanted, entry.partition)).map(row).collect()
 }
 
 fn show_leadership(rows: &[Row], json: bool) -> String {
@@ -333,12 +277,8 @@ mod tests {
     use expect_test::expect;
 
     fn rows() -> Vec<Row> {
-        let rule = Rule {
-            partition: 1,
-            pinned: 2,
-            leadership_frozen: String::new(),
-            placement_frozen: "audit".to_owned(),
-        };
+        let rule =
+            Rule { partition: 1, pinned: 2, leadership_frozen: String::new(), placement_frozen: "audit".to_owned() };
         combine(&samples::cluster(), &[rule], &[])
     }
 

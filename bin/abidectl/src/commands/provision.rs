@@ -47,12 +47,8 @@ fn created(what: &str, fingerprint: u64, json: bool) -> String {
 
 fn plan(address: &str, settings: &cli::Provision) -> Vec<String> {
     let own = "as configured on the node";
-    let partitions = settings
-        .num_partitions
-        .map_or_else(|| own.to_owned(), |count| count.to_string());
-    let replication = settings
-        .replication
-        .map_or_else(|| own.to_owned(), replication::in_words);
+    let partitions = settings.num_partitions.map_or_else(|| own.to_owned(), |count| count.to_string());
+    let replication = settings.replication.map_or_else(|| own.to_owned(), replication::in_words);
     vec![
         format!("The node at {address} will create a cluster:"),
         format!("  partitions:  {partitions} (cannot be changed later)"),

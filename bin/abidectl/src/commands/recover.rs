@@ -1,7 +1,7 @@
 //! `abidectl recover metadata` and `abidectl recover logs`: recover after losing a quorum.
 //!
-//! Both show the remaining data on stdout, and the possible loss on stderr. `--yes` has no effect: the user must type what
-//! to give up. The node checks all conditions again before it starts the recovery.
+//! Both show the remaining data on stdout, and the possible loss on stderr. `--yes` has no effect: the user must type
+//! what to give up. The node checks all conditions again before it starts the recovery.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -31,23 +31,14 @@ pub(crate) async fn metadata(asked: &Node, json: bool) -> Result<String, Failure
     let survey = asked.survey_metadata().await?;
     output::print(&metadata_survey(&survey, json))?;
     if survey.quorum {
-        return Err(Failure::NothingToRecover {
-            what: "a majority of the metadata servers is available".to_owned(),
-        });
+        return Err(Failure::NothingToRecover { what: "a majority of the metadata servers is available".to_owned() });
     }
-    let best =
-        (survey.servers.iter()).find(|server| server.node != 0 && server.node == survey.best);
+    let best = (survey.servers.iter()).find(|server| server.node != 0 && server.node == survey.best);
     let Some(best) = best else {
-        return Err(Failure::Unrecoverable {
-            what: "no available metadata server has data of a cluster".to_owned(),
-        });
+        return Err(Failure::Unrecoverable { what: "no available metadata server has data of a cluster".to_owned() });
     };
     confirm_loss(&metadata_plan(best, &survey), best.name.clone())?;
-    let order = RecoverMetadata {
-        node: best.node,
-        fingerprint: best.fingerprint,
-        last: best.last,
-    };
+    let order = RecoverMetadata { node: best.node, fingerprint: best.fingerprint, last: best.last };
     let fingerprint = asked.recover_metadata(order).await?;
     note!("{} stops now; waiting for its restart", best.name);
     wait_for_metadata(asked, best, fingerprint).await?;
@@ -57,10 +48,7 @@ pub(crate) async fn metadata(asked: &Node, json: bool) -> Result<String, Failure
             "fingerprint": format!("{fingerprint:016x}"),
         })]));
     }
-    Ok(format!(
-        "{} is the only voter of cluster {fingerprint:016x}\n",
-        best.name
-    ))
+    Ok(format!("{} is the only voter of cluster {fingerprint:016x}\n", best.name))
 }
 
 /// Requires the user to type a word, even with `--yes`.
@@ -68,11 +56,7 @@ fn confirm_loss(plan: &[String], word: String) -> Result<(), Failure> {
     confirm(plan, &Answer::Word(word), false).map_err(|_| Failure::ConfirmationMismatch)
 }
 
-async fn wait_for_metadata(
-    asked: &Node,
-    best: &MetadataHolding,
-    fingerprint: u64,
-) -> Result<(), Failure> {
+async fn wait_for_metadata(asked: &Node, best: &MetadataHolding, fingerprint: u64) -> Result<(), Failure> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         // The connected node may be the recovered server, and the other nodes stop when they notice the recovery.
@@ -81,16 +65,11 @@ async fn wait_for_metadata(
             Ok(survivor) => survivor.survey_metadata().await,
             Err(_) => asked.survey_metadata().await,
         };
-        if let Some(outcome) = surveyed
-            .ok()
-            .and_then(|survey| metadata_outcome(&survey, best, fingerprint))
-        {
+        if let Some(outcome) = surveyed.ok().and_then(|survey| metadata_outcome(&survey, best, fingerprint)) {
             return outcome;
         }
         if deadline < Instant::now() {
-            return Err(Failure::RecoveryPending {
-                what: format!("{} has not restarted", best.name),
-            });
+            return Err(Failure::RecoveryPending { what: format!("{} has not restarted", best.name) });
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -111,28 +90,14 @@ fn metadata_outcome(
     let (then, now) = (confirmed.last?, server.last?);
     let committed = server.committed.max(server.applied);
     let skipped = then.index < committed || (then.term < now.term && now.index <= committed);
-    skipped.then(|| {
-        Err(Failure::RecoverySkipped {
-            name: confirmed.name.clone(),
-        })
-    })
+    skipped.then(|| Err(Failure::RecoverySkipped { name: confirmed.name.clone() }))
 }
 
 fn metadata_survey(survey: &MetadataSurvey, json: bool) -> String {
     if json {
         return json_lines(survey.servers.iter().map(metadata_object));
     }
-    let header = [
-        "NODE",
-        "NAME",
-        "ADDRESS",
-        "TERM",
-        "LAST",
-        "COMMITTED",
-        "APPLIED",
-        "VOTERS",
-        "STATE",
-    ];
+    let header = ["NODE", "NAME", "ADDRESS", "TERM", "LAST", "COMMITTED", "APPLIED", "VOTERS", "STATE"];
     table(&header, survey.servers.iter().map(metadata_row))
 }
 
@@ -163,11 +128,8 @@ fn position(last: &LogPosition) -> String {
 
 fn metadata_object(server: &MetadataHolding) -> Value {
     let member = server.node != 0;
-    let documents: serde_json::Map<String, Value> = server
-        .documents
-        .iter()
-        .map(|document| (document.key.clone(), document.version.into()))
-        .collect();
+    let documents: serde_json::Map<String, Value> =
+        server.documents.iter().map(|document| (document.key.clone(), document.version.into())).collect();
     json!({
         "node": member.then(|| node(server.node)),
         "name": server.name,
@@ -233,21 +195,13 @@ fn metadata_plan(best: &MetadataHolding, survey: &MetadataSurvey) -> Vec<String>
 pub(crate) async fn logs(asked: &Node, partitions: &[u32], json: bool) -> Result<String, Failure> {
     let survey = asked.survey_logs(partitions).await?;
     let stuck: Vec<&LogSurvey> = survey.iter().filter(|log| log.stuck).collect();
-    let shown = if partitions.is_empty() {
-        stuck.clone()
-    } else {
-        survey.iter().collect()
-    };
+    let shown = if partitions.is_empty() { stuck.clone() } else { survey.iter().collect() };
     output::print(&logs_survey(&shown, json))?;
     if stuck.is_empty() {
-        return Err(Failure::NothingToRecover {
-            what: "all logs have enough available replicas".to_owned(),
-        });
+        return Err(Failure::NothingToRecover { what: "all logs have enough available replicas".to_owned() });
     }
     if let Some(log) = stuck.iter().find(|log| !log.obstacle.is_empty()) {
-        return Err(Failure::RecoveryPending {
-            what: format!("log {}: {}", log.partition, log.obstacle),
-        });
+        return Err(Failure::RecoveryPending { what: format!("log {}: {}", log.partition, log.obstacle) });
     }
     confirm_loss(&logs_plan(&stuck), word(&stuck))?;
     let mut ordered = Vec::new();
@@ -256,9 +210,9 @@ pub(crate) async fn logs(asked: &Node, partitions: &[u32], json: bool) -> Result
     }
     wait_for_logs(asked, &ordered).await?;
     if json {
-        return Ok(json_lines(ordered.iter().map(
-            |(partition, epoch)| json!({ "partition": partition, "epoch": epoch }),
-        )));
+        return Ok(json_lines(
+            ordered.iter().map(|(partition, epoch)| json!({ "partition": partition, "epoch": epoch })),
+        ));
     }
     let mut text = String::new();
     for (partition, epoch) in ordered {
@@ -268,25 +222,19 @@ pub(crate) async fn logs(asked: &Node, partitions: &[u32], json: bool) -> Result
     Ok(text)
 }
 
-/// Starts the recovery of one log. Unrelated changes of the partition table can make the request fail. It is repeated as
-/// long as the recovery loses only the records that the user has confirmed.
+/// Starts the recovery of one log. Unrelated changes of the partition table can make the request fail. It is repeated
+/// as long as the recovery loses only the records that the user has confirmed.
 async fn order(asked: &Node, log: &LogSurvey) -> Result<u64, Failure> {
     let deadline = Instant::now() + TIMEOUT;
     let mut version = log.version;
     loop {
-        let request = RecoverLog {
-            partition: log.partition,
-            version,
-            kept: log.kept,
-        };
+        let request = RecoverLog { partition: log.partition, version, kept: log.kept };
         let failure = match asked.recover_log(request).await {
             Ok(epoch) => return Ok(epoch),
             Err(failure) => failure,
         };
         let now = asked.survey_logs(&[log.partition]).await?;
-        let same = now
-            .iter()
-            .find(|now| now.stuck && now.kept == log.kept && now.epoch == log.epoch);
+        let same = now.iter().find(|now| now.stuck && now.kept == log.kept && now.epoch == log.epoch);
         match same {
             Some(same) if Instant::now() < deadline => version = same.version,
             _ => return Err(failure),
@@ -300,22 +248,15 @@ async fn wait_for_logs(asked: &Node, ordered: &[(u32, u64)]) -> Result<(), Failu
     loop {
         let survey = asked.survey_logs(&[]).await.unwrap_or_default();
         let done = |(partition, epoch): &(u32, u64)| {
-            survey
-                .iter()
-                .any(|log| log.partition == *partition && *epoch <= log.epoch)
+            survey.iter().any(|log| log.partition == *partition && *epoch <= log.epoch)
         };
-        let waiting: Vec<String> = ordered
-            .iter()
-            .filter(|order| !done(order))
-            .map(|(partition, _)| partition.to_string())
-            .collect();
+        let waiting: Vec<String> =
+            ordered.iter().filter(|order| !done(order)).map(|(partition, _)| partition.to_string()).collect();
         if waiting.is_empty() {
             return Ok(());
         }
         if deadline < Instant::now() {
-            return Err(Failure::RecoveryPending {
-                what: format!("logs without a leader: {}", waiting.join(" ")),
-            });
+            return Err(Failure::RecoveryPending { what: format!("logs without a leader: {}", waiting.join(" ")) });
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -334,19 +275,14 @@ fn logs_survey(logs: &[&LogSurvey], json: bool) -> String {
     if json {
         return json_lines(logs.iter().map(|log| log_object(log)));
     }
-    let header = [
-        "LOG", "EPOCH", "BASE", "NEEDED", "REPLICAS", "STORES", "KEPT", "KNOWN", "STATE",
-    ];
+    let header = ["LOG", "EPOCH", "BASE", "NEEDED", "REPLICAS", "STORES", "KEPT", "KNOWN", "STATE"];
     table(&header, logs.iter().map(|log| log_row(log)))
 }
 
 fn log_row(log: &LogSurvey) -> Vec<String> {
     let voters: Vec<String> = log.voters.iter().map(voter).collect();
-    let stores: Vec<String> = log
-        .stores
-        .iter()
-        .map(|store| format!("{}:{}", node(store.node), store.applied))
-        .collect();
+    let stores: Vec<String> =
+        log.stores.iter().map(|store| format!("{}:{}", node(store.node), store.applied)).collect();
     let state = match (log.stuck, log.ordered) {
         (false, _) => "quorum",
         (true, false) => "no quorum",
@@ -419,10 +355,7 @@ fn log_object(log: &LogSurvey) -> Value {
 fn logs_plan(stuck: &[&LogSurvey]) -> Vec<String> {
     let mut plan = Vec::new();
     for log in stuck {
-        let present = log
-            .voters
-            .iter()
-            .filter(|voter| voter.state() == State::Present);
+        let present = log.voters.iter().filter(|voter| voter.state() == State::Present);
         let (there, voters) = (present.count(), log.voters.len());
         let mut line = format!(
             "log {}: {there} of {voters} replicas are available, {} are required. Records below {} are kept. ",
@@ -430,17 +363,9 @@ fn logs_plan(stuck: &[&LogSurvey]) -> Vec<String> {
         );
         // Writing to a string does not fail.
         let _ = if log.kept < log.known {
-            write!(
-                line,
-                "Records {} to {} and all later ones are lost.",
-                log.kept,
-                log.known - 1
-            )
+            write!(line, "Records {} to {} and all later ones are lost.", log.kept, log.known - 1)
         } else {
-            write!(
-                line,
-                "Later records are lost, if the lost replicas had any."
-            )
+            write!(line, "Later records are lost, if the lost replicas had any.")
         };
         if log.restarts_from_store {
             line.push_str(
@@ -471,19 +396,12 @@ mod tests {
             address: "10.0.0.3:5122".into(),
             fingerprint: 0xabc,
             term: 4,
-            last: Some(LogPosition {
-                term: 4,
-                node: 1,
-                index: 118,
-            }),
+            last: Some(LogPosition { term: 4, node: 1, index: 118 }),
             committed: 117,
             applied: 117,
             voters: vec![1, 2, 3],
             quorum: 2,
-            documents: vec![DocumentVersion {
-                key: "nodes".into(),
-                version: 9,
-            }],
+            documents: vec![DocumentVersion { key: "nodes".into(), version: 9 }],
             ..MetadataHolding::default()
         }
     }
@@ -497,14 +415,8 @@ mod tests {
     }
 
     fn log() -> LogSurvey {
-        let voter = |node, state, tail| LogVoter {
-            node,
-            storage: 7,
-            state,
-            tail,
-            committed: tail,
-            unreachable: String::new(),
-        };
+        let voter =
+            |node, state, tail| LogVoter { node, storage: 7, state, tail, committed: tail, unreachable: String::new() };
         LogSurvey {
             partition: 5,
             version: 12,
@@ -516,11 +428,7 @@ mod tests {
                 voter(3, State::Present as i32, 184),
             ],
             needed: 2,
-            stores: vec![PartitionStore {
-                node: 3,
-                applied: 180,
-                state: "active".into(),
-            }],
+            stores: vec![PartitionStore { node: 3, applied: 180, state: "active".into() }],
             stuck: true,
             kept: 184,
             known: 184,
@@ -542,7 +450,8 @@ mod tests {
             N3    node3  10.0.0.3:5122  4     118@4  117        117      N1 N2 N3  available
             -     -      10.0.0.1:5122  -     -      -          -        -         unreachable: connection refused
             -     -      10.0.0.2:5122  -     -      -          -        -         unreachable: connection refused
-        "#]].assert_eq(&metadata_survey(&survey, false));
+        "#]]
+        .assert_eq(&metadata_survey(&survey, false));
         expect![[r#"
             node3 (N3) will become the only voting metadata server. It has 1 document and log entries up to 118.
             Later entries of the lost servers cannot be recovered, such as registrations and configuration changes. Nothing is lost if node3 was up to date.
@@ -560,19 +469,12 @@ mod tests {
         let outcome = |fingerprint, term, index, committed| {
             let server = MetadataHolding {
                 fingerprint,
-                last: Some(LogPosition {
-                    term,
-                    node: 1,
-                    index,
-                }),
+                last: Some(LogPosition { term, node: 1, index }),
                 committed,
                 applied: 100,
                 ..survivor()
             };
-            let survey = MetadataSurvey {
-                servers: vec![gone("10.0.0.1:5122"), server],
-                ..MetadataSurvey::default()
-            };
+            let survey = MetadataSurvey { servers: vec![gone("10.0.0.1:5122"), server], ..MetadataSurvey::default() };
             let outcome = metadata_outcome(&survey, &survivor(), 0xdef);
             outcome.map(|outcome| outcome.map_err(|failure| failure.to_string()))
         };
@@ -591,16 +493,12 @@ mod tests {
         expect![[r#"
             LOG  EPOCH  BASE  NEEDED  REPLICAS                             STORES  KEPT  KNOWN  STATE
             5    7      150   2/3     N1:unreachable N2:other-disk N3:184  N3:180  <184  <184   no quorum
-        "#]].assert_eq(&logs_survey(&[&log()], false));
+        "#]]
+        .assert_eq(&logs_survey(&[&log()], false));
         expect![[r#"
             log 5: 1 of 3 replicas are available, 2 are required. Records below 184 are kept. Later records are lost, if the lost replicas had any.
             Lost records can include calls, results and steps that were acknowledged. If the disk of a missing replica still exists, start its node instead: nothing is lost then."#]].assert_eq(&logs_plan(&[&log()]).join("\n"));
-        let behind = LogSurvey {
-            kept: 190,
-            known: 200,
-            restarts_from_store: true,
-            ..log()
-        };
+        let behind = LogSurvey { kept: 190, known: 200, restarts_from_store: true, ..log() };
         expect![[r#"
             log 5: 1 of 3 replicas are available, 2 are required. Records below 190 are kept. Records 190 to 199 and all later ones are lost. The log restarts from the most recent partition store, because no log server has all records that this store has applied.
             Lost records can include calls, results and steps that were acknowledged. If the disk of a missing replica still exists, start its node instead: nothing is lost then."#]].assert_eq(&logs_plan(&[&behind]).join("\n"));

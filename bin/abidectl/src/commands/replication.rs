@@ -7,12 +7,7 @@ use crate::output::count;
 
 /// A description such as `3 replicas in at least 2 zones, write quorum: 2`.
 pub(crate) fn in_words(replication: ReplicationSpec) -> String {
-    let ReplicationSpec {
-        replicas,
-        write_quorum,
-        zones,
-        regions,
-    } = replication;
+    let ReplicationSpec { replicas, write_quorum, zones, regions } = replication;
     let mut text = match replicas {
         0 => "3 replicas with three or more nodes, otherwise 1".to_owned(),
         replicas => count(replicas.into(), "replica"),
@@ -65,9 +60,6 @@ mod tests {
             words("{region: 1, zone: 2, node: 3}"),
             "3 replicas in at least 1 region and 2 zones, write quorum: majority"
         );
-        assert_eq!(
-            words("0"),
-            "3 replicas with three or more nodes, otherwise 1, write quorum: majority"
-        );
+        assert_eq!(words("0"), "3 replicas with three or more nodes, otherwise 1, write quorum: majority");
     }
 }

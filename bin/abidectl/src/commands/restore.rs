@@ -5,9 +5,7 @@ mod lineage;
 use abide_input::text::shell_word;
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
 use abide_rpc::proto::operations::Replication;
-use abide_rpc::proto::snapshots::{
-    Backup, ListBackupsRequest, PlanRestoreReply, PlanRestoreRequest, ResumeRequest,
-};
+use abide_rpc::proto::snapshots::{Backup, ListBackupsRequest, PlanRestoreReply, PlanRestoreRequest, ResumeRequest};
 use abide_terminal::note;
 use abide_types::ReplicationSpec;
 use serde_json::json;
@@ -40,20 +38,13 @@ pub(crate) struct Restored<'a> {
 impl Restored<'_> {
     /// The options that also apply to another backup, as a user types them.
     fn options(&self) -> String {
-        let replication = self
-            .replication
-            .map(|it| format!(" --replication {}", shell_word(&it.to_string())));
+        let replication = self.replication.map(|it| format!(" --replication {}", shell_word(&it.to_string())));
         replication.unwrap_or_default() + if self.is_paused { " --paused" } else { "" }
     }
 }
 
 /// Creates a cluster from a backup.
-pub(crate) async fn restore(
-    node: &Node,
-    from: &Restored<'_>,
-    yes: bool,
-    json: bool,
-) -> Result<String, Failure> {
+pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: bool) -> Result<String, Failure> {
     let plan = plan(node, from).await?;
     let secrets = secrets(&plan);
     let backup = plan.backup.unwrap_or_default();
@@ -68,30 +59,16 @@ pub(crate) async fn restore(
     );
     let steps = vec![
         format!("The node at {} will create a cluster:", node.address()),
-        format!(
-            "  backup:      {} of cluster {}, created at {}",
-            backup.id,
-            backup.cluster,
-            time(backup.created_at)
-        ),
-        format!(
-            "  partitions:  {} (cannot be changed later)",
-            backup.partitions
-        ),
-        format!(
-            "  replication: {}",
-            replication::in_words(replication::from_wire(replication))
-        ),
+        format!("  backup:      {} of cluster {}, created at {}", backup.id, backup.cluster, time(backup.created_at)),
+        format!("  partitions:  {} (cannot be changed later)", backup.partitions),
+        format!("  replication: {}", replication::in_words(replication::from_wire(replication))),
         format!("  tokens and secret headers: {secrets}"),
-        "Everything that the old cluster has accepted since then is missing in the new one."
-            .to_owned(),
+        "Everything that the old cluster has accepted since then is missing in the new one.".to_owned(),
         "Stop the old cluster first. Otherwise both clusters run the same invocations.".to_owned(),
     ];
     confirm(&steps, &Answer::Yes, yes)?;
-    let document = |document: abide_rpc::proto::snapshots::Document| FirstDocument {
-        key: document.key,
-        value: document.value,
-    };
+    let document =
+        |document: abide_rpc::proto::snapshots::Document| FirstDocument { key: document.key, value: document.value };
     let spec = ProvisionSpec {
         cluster_name: String::new(),
         partitions: backup.partitions,
@@ -116,11 +93,7 @@ pub(crate) async fn restore(
          Partitions are available after they have downloaded their state. \
          Run `abidectl partitions list --replicas` to see the progress.\n{}",
         backup.id,
-        if from.is_paused {
-            "No service is called until `abidectl backup resume`.\n"
-        } else {
-            ""
-        }
+        if from.is_paused { "No service is called until `abidectl backup resume`.\n" } else { "" }
     ))
 }
 
@@ -137,9 +110,7 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
     if from.verifies {
         // A cluster that was created from a damaged backup has to be wiped before the next attempt.
         let options = from.options();
-        request.id = backup::verified(node, from.url, &request.id, Some(&options))
-            .await?
-            .id;
+        request.id = backup::verified(node, from.url, &request.id, Some(&options)).await?.id;
     }
     let plan = node.reply(node.snapshots().plan_restore(request).await)?;
     match from.is_paused && !has_document(&plan, PAUSED) {
@@ -150,21 +121,13 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
 
 /// The id of the latest backup, before `from.before` if that is set. It is empty if there is no backup at all.
 async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
-    let request = ListBackupsRequest {
-        url: from.url.to_owned(),
-        manifests_only: true,
-    };
-    let mut backups = node
-        .reply(node.snapshots().list_backups(request).await)?
-        .backups;
+    let request = ListBackupsRequest { url: from.url.to_owned(), manifests_only: true };
+    let mut backups = node.reply(node.snapshots().list_backups(request).await)?.backups;
     if let Some(before) = from.before {
         note!("looking for the latest backup before {before:.0}");
         backups.retain(|backup| i128::from(backup.created_at) < before.as_millisecond().into());
         if backups.is_empty() {
-            return Err(node.refused(format!(
-                "{} has no backup from before {before:.0}",
-                from.url
-            )));
+            return Err(node.refused(format!("{} has no backup from before {before:.0}", from.url)));
         }
     }
     // A backup with an unreadable manifest has no cluster. It is still chosen, so that its damage is reported.
@@ -174,10 +137,7 @@ async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
             return Err(forked(from, [readable].into_iter().chain(forks)));
         }
         for other in strangers {
-            note!(
-                "warning: another cluster has backups here as well; its latest is {}",
-                described(other)
-            );
+            note!("warning: another cluster has backups here as well; its latest is {}", described(other));
         }
         if let Some(origin) = &readable.restored_from {
             note!(
@@ -207,14 +167,9 @@ fn forked<'a>(from: &Restored<'_>, candidates: impl Iterator<Item = &'a Backup>)
 }
 
 fn described(backup: &Backup) -> String {
-    let Backup {
-        id,
-        cluster,
-        fingerprint,
-        ..
-    } = backup;
-    let origin = (backup.restored_from.as_ref())
-        .map(|it| format!("; that cluster was restored from backup {}", it.backup));
+    let Backup { id, cluster, fingerprint, .. } = backup;
+    let origin =
+        (backup.restored_from.as_ref()).map(|it| format!("; that cluster was restored from backup {}", it.backup));
     let (created_at, origin) = (time(backup.created_at), origin.unwrap_or_default());
     format!("{id} of cluster {cluster} ({fingerprint}), created at {created_at}{origin}")
 }
@@ -233,17 +188,10 @@ fn has_document(plan: &PlanRestoreReply, key: &str) -> bool {
 /// Whether the new cluster gets the tokens and the secret headers, in words.
 fn secrets(plan: &PlanRestoreReply) -> &'static str {
     let is_restored = SECRETS.iter().any(|key| has_document(plan, key));
-    match (
-        is_restored,
-        plan.backup.as_ref().is_some_and(|it| it.has_secrets),
-    ) {
+    match (is_restored, plan.backup.as_ref().is_some_and(|it| it.has_secrets)) {
         (true, _) => "restored",
-        (false, true) => {
-            "lost, unless this node gets the `worker.snapshots.backup-key-file` of the backup"
-        }
-        (false, false) => {
-            "lost, because the backup was created without `worker.snapshots.backup-key-file`"
-        }
+        (false, true) => "lost, unless this node gets the `worker.snapshots.backup-key-file` of the backup",
+        (false, false) => "lost, because the backup was created without `worker.snapshots.backup-key-file`",
     }
 }
 
@@ -252,11 +200,7 @@ pub(crate) async fn resume(node: &Node, json: bool) -> Result<String, Failure> {
     let reply = node.snapshots().resume(ResumeRequest {}).await;
     let was_paused = node.reply(reply)?.was_paused;
     // The cluster has resumed, even if its status is unavailable.
-    let restored = node
-        .describe()
-        .await
-        .ok()
-        .and_then(|cluster| cluster.restored);
+    let restored = node.describe().await.ok().and_then(|cluster| cluster.restored);
     if let Some(restored) = restored.filter(|it| it.lacks_schedule) {
         remind_of_schedule(&restored.url);
     }

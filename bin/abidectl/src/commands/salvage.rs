@@ -28,8 +28,7 @@ pub(crate) async fn run(node: &Node, wanted: &Salvage, cli: &Cli) -> Result<Stri
     }
     if cli.json {
         let losses = reply.losses.iter();
-        let losses = losses
-            .map(|it| json!({ "kind": it.kind, "name": it.name, "consequence": it.consequence }));
+        let losses = losses.map(|it| json!({ "kind": it.kind, "name": it.name, "consequence": it.consequence }));
         return Ok(json_lines([json!({
             "partition": partition,
             "node": output::node(reply.node),
@@ -53,14 +52,11 @@ async fn send(node: &Node, partition: u16, dry_run: bool) -> Result<SalvageReply
     let request = SalvageRequest { partition, dry_run };
     let mut replies = node.reply(node.snapshots().salvage(request).await)?;
     let reply = replies.message().await.map_err(|it| node.failure(&it))?;
-    reply.ok_or_else(|| {
-        node.refused("the node closed the connection before the salvage was complete".to_owned())
-    })
+    reply.ok_or_else(|| node.refused("the node closed the connection before the salvage was complete".to_owned()))
 }
 
 fn losses(reply: &SalvageReply) -> String {
-    let rows = (reply.losses.iter())
-        .map(|it| vec![it.kind.clone(), it.name.clone(), it.consequence.clone()]);
+    let rows = (reply.losses.iter()).map(|it| vec![it.kind.clone(), it.name.clone(), it.consequence.clone()]);
     let mut text = match (reply.count, reply.may_lose_more) {
         (0, false) => "nothing is lost\n".to_owned(),
         (0, true) => "no loss is known\n".to_owned(),
@@ -68,10 +64,7 @@ fn losses(reply: &SalvageReply) -> String {
     };
     let unlisted = (reply.count as usize).saturating_sub(reply.losses.len());
     if 0 < unlisted {
-        text += &format!(
-            "and {}, which the salvage writes to the log of the node\n",
-            count(unlisted, "further item")
-        );
+        text += &format!("and {}, which the salvage writes to the log of the node\n", count(unlisted, "further item"));
     }
     if reply.may_lose_more {
         text += "The damage may also have destroyed the keys of some rows. Such rows are lost without being listed.\n";

@@ -1,8 +1,8 @@
 //! Sample data for tests: a cluster with two partitions and three nodes, one of them dead.
 
 use abide_rpc::proto::cluster::{
-    ChainSegment, ClusterStatus, LogCopy, LogEntry, LogReplica, LogStatus, MetadataServerStatus,
-    NodeEntry, NodeStatus, PartitionEntry, ReplicaStatus, SegmentStatus,
+    ChainSegment, ClusterStatus, LogCopy, LogEntry, LogReplica, LogStatus, MetadataServerStatus, NodeEntry, NodeStatus,
+    PartitionEntry, ReplicaStatus, SegmentStatus,
 };
 
 pub(crate) fn cluster() -> ClusterStatus {
@@ -14,20 +14,8 @@ pub(crate) fn cluster() -> ClusterStatus {
         metadata_leader: 1,
         metadata_version: 40,
         nodes: vec![
-            node(
-                1,
-                2,
-                Some((1_057_000, "leader", replica("leader", "active", 180, 170))),
-            ),
-            node(
-                2,
-                1,
-                Some((
-                    4_000,
-                    "follower",
-                    replica("follower", "catching-up", 150, 100),
-                )),
-            ),
+            node(1, 2, Some((1_057_000, "leader", replica("leader", "active", 180, 170)))),
+            node(2, 1, Some((4_000, "follower", replica("follower", "catching-up", 150, 100)))),
             node(3, 5, None),
         ],
         partitions: vec![partition(0, 7, 1, 2), partition(1, 4, 3, 5)],
@@ -53,10 +41,7 @@ fn node(id: u32, generation: u32, status: Option<(u64, &str, ReplicaStatus)>) ->
             node: id,
             generation,
             uptime_ms,
-            metadata_server: Some(MetadataServerStatus {
-                state: state.to_owned(),
-                ..MetadataServerStatus::default()
-            }),
+            metadata_server: Some(MetadataServerStatus { state: state.to_owned(), ..MetadataServerStatus::default() }),
             replicas: vec![replica],
             ..NodeStatus::default()
         }),
@@ -83,12 +68,7 @@ fn replica(role: &str, state: &str, applied: u64, durable: u64) -> ReplicaStatus
 }
 
 fn copy(node: u32, end: u64, behind_ms: u64) -> LogCopy {
-    LogCopy {
-        node,
-        connected: behind_ms == 0,
-        end,
-        behind_ms,
-    }
+    LogCopy { node, connected: behind_ms == 0, end, behind_ms }
 }
 
 fn partition(partition: u32, epoch: u64, leader: u32, leader_generation: u32) -> PartitionEntry {
@@ -104,13 +84,7 @@ fn partition(partition: u32, epoch: u64, leader: u32, leader_generation: u32) ->
 }
 
 pub(crate) fn log() -> LogEntry {
-    let segment = |epoch, base, end| ChainSegment {
-        epoch,
-        base,
-        end,
-        replicas: vec![1, 2, 3],
-        write_quorum: 2,
-    };
+    let segment = |epoch, base, end| ChainSegment { epoch, base, end, replicas: vec![1, 2, 3], write_quorum: 2 };
     let held = |node, committed| LogReplica {
         node,
         status: Some(LogStatus {
@@ -118,12 +92,7 @@ pub(crate) fn log() -> LogEntry {
             promised: 7,
             trimmed: 10,
             storage: 7,
-            segments: vec![SegmentStatus {
-                epoch: 7,
-                base: 150,
-                tail: 184,
-                committed,
-            }],
+            segments: vec![SegmentStatus { epoch: 7, base: 150, tail: 184, committed }],
             ..LogStatus::default()
         }),
         unreachable: String::new(),
@@ -136,12 +105,7 @@ pub(crate) fn log() -> LogEntry {
         replicas: vec![
             held(1, 183),
             held(2, 180),
-            LogReplica {
-                node: 3,
-                status: None,
-                unreachable: "the node is not connected".to_owned(),
-                copy: None,
-            },
+            LogReplica { node: 3, status: None, unreachable: "the node is not connected".to_owned(), copy: None },
         ],
     }
 }

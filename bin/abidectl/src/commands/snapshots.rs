@@ -68,26 +68,17 @@ pub(crate) async fn create(
     trim: bool,
     json: bool,
 ) -> Result<String, Failure> {
-    let request = CreateSnapshots {
-        partitions: partitions.to_vec(),
-        min_lsn,
-        trim,
-    };
+    let request = CreateSnapshots { partitions: partitions.to_vec(), min_lsn, trim };
     let mut answers = node.reply(node.snapshots().create(request).await)?;
     let mut outcomes = Vec::new();
-    while let Some(outcome) = answers
-        .message()
-        .await
-        .map_err(|status| node.failure(&status))?
-    {
+    while let Some(outcome) = answers.message().await.map_err(|status| node.failure(&status))? {
         if let (Some(Outcome::Failed(reason)), false) = (&outcome.outcome, json) {
             note!("partition {}: {reason}", outcome.partition);
         }
         outcomes.push(outcome);
     }
     outcomes.sort_by_key(|outcome| outcome.partition);
-    let is_stored =
-        |outcome: &&SnapshotOutcome| matches!(outcome.outcome, Some(Outcome::Stored(_)));
+    let is_stored = |outcome: &&SnapshotOutcome| matches!(outcome.outcome, Some(Outcome::Stored(_)));
     let failed = outcomes.len() - outcomes.iter().filter(is_stored).count();
     let text = outcomes_text(&outcomes, json);
     if failed > 0 {
@@ -113,17 +104,15 @@ fn outcomes_text(outcomes: &[SnapshotOutcome], json: bool) -> String {
             None => json!({ "partition": outcome.partition, "failed": "unknown" }),
         }));
     }
-    let stored = outcomes
-        .iter()
-        .filter_map(|outcome| match &outcome.outcome {
-            Some(Outcome::Stored(snapshot)) => Some(vec![
-                outcome.partition.to_string(),
-                snapshot.lsn.to_string(),
-                size(snapshot.bytes),
-                snapshot.id.clone(),
-            ]),
-            _ => None,
-        });
+    let stored = outcomes.iter().filter_map(|outcome| match &outcome.outcome {
+        Some(Outcome::Stored(snapshot)) => Some(vec![
+            outcome.partition.to_string(),
+            snapshot.lsn.to_string(),
+            size(snapshot.bytes),
+            snapshot.id.clone(),
+        ]),
+        _ => None,
+    });
     table(&["PARTITION", "LSN", "SIZE", "SNAPSHOT"], stored)
 }
 
@@ -144,16 +133,8 @@ mod tests {
         ListSnapshotsReply {
             destination: "s3://bucket/prefix".to_owned(),
             partitions: vec![
-                PartitionSnapshots {
-                    partition: 0,
-                    snapshots: vec![snapshot],
-                    problem: String::new(),
-                },
-                PartitionSnapshots {
-                    partition: 1,
-                    snapshots: Vec::new(),
-                    problem: "access denied".to_owned(),
-                },
+                PartitionSnapshots { partition: 0, snapshots: vec![snapshot], problem: String::new() },
+                PartitionSnapshots { partition: 1, snapshots: Vec::new(), problem: "access denied".to_owned() },
             ],
         }
     }

@@ -12,8 +12,7 @@ use crate::output;
 pub(crate) async fn query(asked: &Node, text: &str, json: bool) -> Result<String, Failure> {
     let begun = Instant::now();
     let bytes = asked.query(text.to_owned()).await?;
-    let rows: Rows = serde_json::from_slice(&bytes)
-        .map_err(|error| asked.refused(format!("invalid rows: {error}")))?;
+    let rows: Rows = serde_json::from_slice(&bytes).map_err(|error| asked.refused(format!("invalid rows: {error}")))?;
     if json {
         return Ok(rows.into_json_lines());
     }

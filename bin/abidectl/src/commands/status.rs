@@ -59,12 +59,7 @@ fn verdict(cluster: &ClusterStatus) -> &'static str {
 }
 
 fn objects(cluster: &ClusterStatus, extra: bool) -> Vec<Value> {
-    let Summary {
-        total,
-        active,
-        alive,
-        leader,
-    } = summary(cluster);
+    let Summary { total, active, alive, leader } = summary(cluster);
     let problems = cluster.problems.iter().map(problem_object);
     let mut object = json!({
         "status": verdict(cluster),
@@ -110,12 +105,7 @@ fn problem_object(problem: &Problem) -> Value {
 }
 
 fn page(cluster: &ClusterStatus, extra: bool) -> String {
-    let Summary {
-        total,
-        active,
-        alive,
-        leader,
-    } = summary(cluster);
+    let Summary { total, active, alive, leader } = summary(cluster);
     let verdict = match verdict(cluster) {
         "healthy" => "is healthy",
         "degraded" => "is degraded",
@@ -135,14 +125,7 @@ fn page(cluster: &ClusterStatus, extra: bool) -> String {
         text.push_str(&format!("last backup {age} ago\n"));
     }
     text.push('\n');
-    for Problem {
-        severity,
-        code,
-        message,
-        advice,
-        ..
-    } in &cluster.problems
-    {
+    for Problem { severity, code, message, advice, .. } in &cluster.problems {
         text.push_str(&format!("{severity}: {message} [{code}]\n    {advice}\n"));
     }
     if !cluster.problems.is_empty() {
@@ -179,10 +162,7 @@ fn progress(moves: &Moves) -> Option<String> {
         let copied = size(moves.copied_bytes);
         parts.push(format!("copying {replicas} ({copied} so far)"));
     }
-    let waiting = [
-        (moves.replicas_waiting, "replica"),
-        (moves.leaders_waiting, "leader"),
-    ];
+    let waiting = [(moves.replicas_waiting, "replica"), (moves.leaders_waiting, "leader")];
     let waiting = waiting.into_iter().filter(|(number, _)| 0 < *number);
     let waiting = Vec::from_iter(waiting.map(|(number, noun)| count(number as usize, noun)));
     if !waiting.is_empty() {
@@ -210,18 +190,8 @@ mod tests {
         ClusterStatus {
             judged: true,
             problems: vec![
-                problem(
-                    "critical",
-                    "partitions-without-leader",
-                    "partition 1 has no leader",
-                    "look",
-                ),
-                problem(
-                    "warning",
-                    "node-dead",
-                    "N3 (node3) is dead",
-                    "start it again",
-                ),
+                problem("critical", "partitions-without-leader", "partition 1 has no leader", "look"),
+                problem("warning", "node-dead", "N3 (node3) is dead", "start it again"),
             ],
             ..samples::cluster()
         }
@@ -278,11 +248,10 @@ mod tests {
             });
             text(show(&ClusterStatus { moves, ..judged() }, false, json))
         };
-        let lines =
-            [(8, 40, 15), (1, 0, 0), (0, 0, 1), (0, 0, 0)].map(|(copying, waiting, leaders)| {
-                let page = shown(copying, waiting, leaders, false);
-                format!("{:?}\n", page.lines().nth(2).unwrap())
-            });
+        let lines = [(8, 40, 15), (1, 0, 0), (0, 0, 1), (0, 0, 0)].map(|(copying, waiting, leaders)| {
+            let page = shown(copying, waiting, leaders, false);
+            format!("{:?}\n", page.lines().nth(2).unwrap())
+        });
         expect![[r#"
             "balancing: copying 8 replicas (512 B so far), about 40 replicas and 15 leaders left to move"
             "balancing: copying 1 replica (512 B so far)"
@@ -297,23 +266,11 @@ mod tests {
     #[test]
     fn one_line_says_how_many_nodes_and_zones_can_fail() {
         let shown = |nodes, zones, json| {
-            let tolerance = Some(Tolerance {
-                serves: true,
-                nodes,
-                zones,
-            });
-            text(show(
-                &ClusterStatus {
-                    tolerance,
-                    ..judged()
-                },
-                false,
-                json,
-            ))
+            let tolerance = Some(Tolerance { serves: true, nodes, zones });
+            text(show(&ClusterStatus { tolerance, ..judged() }, false, json))
         };
-        let lines = [(0, None), (1, None), (2, Some(0)), (2, Some(1))].map(|(nodes, zones)| {
-            format!("{}\n", shown(nodes, zones, false).lines().nth(2).unwrap())
-        });
+        let lines = [(0, None), (1, None), (2, Some(0)), (2, Some(1))]
+            .map(|(nodes, zones)| format!("{}\n", shown(nodes, zones, false).lines().nth(2).unwrap()));
         expect![[r#"
             no node and no zone can fail now
             1 node can fail now; the zones are unknown

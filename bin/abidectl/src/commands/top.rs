@@ -55,13 +55,9 @@ fn loads(cluster: &ClusterStatus) -> BTreeMap<(u32, u32), NodeLoad> {
 
 fn rates(before: Option<&NodeLoad>, now: &NodeLoad) -> Option<Rates> {
     let before = before?;
-    let millis = now
-        .uptime_ms
-        .checked_sub(before.uptime_ms)
-        .filter(|millis| *millis > 0)?;
+    let millis = now.uptime_ms.checked_sub(before.uptime_ms).filter(|millis| *millis > 0)?;
     #[allow(clippy::cast_precision_loss, reason = "shown with one digit")]
-    let per_second =
-        |now: u64, before: u64| now.saturating_sub(before) as f64 * 1000.0 / millis as f64;
+    let per_second = |now: u64, before: u64| now.saturating_sub(before) as f64 * 1000.0 / millis as f64;
     Some(Rates {
         invocations: per_second(now.invocations_completed, before.invocations_completed),
         requests: per_second(now.ingress_requests, before.ingress_requests),
@@ -91,13 +87,7 @@ fn rows<'a>(before: &ClusterStatus, now: &'a ClusterStatus) -> Vec<Row<'a>> {
             held.filter(|replica| replica.role == "leader").count()
         });
         let lag = status.map(|status| status.replicas.iter().map(partitions::lag).max());
-        Row {
-            entry,
-            load,
-            rates: load.and_then(|load| rates(before.get(&key), &load)),
-            leads,
-            lag: lag.flatten(),
-        }
+        Row { entry, load, rates: load.and_then(|load| rates(before.get(&key), &load)), leads, lag: lag.flatten() }
     };
     now.nodes.iter().map(row).collect()
 }
@@ -107,18 +97,9 @@ fn show(before: &ClusterStatus, now: &ClusterStatus, json: bool) -> String {
     if json {
         return json_lines(rows.iter().map(object));
     }
-    let all = |of: fn(&Rates) -> f64| -> f64 {
-        rows.iter()
-            .filter_map(|row| row.rates.as_ref())
-            .map(of)
-            .sum()
-    };
-    let in_flight: u64 = (rows.iter())
-        .filter_map(|row| row.load.map(|load| load.invocations_invoked))
-        .sum();
-    let serious = (now.problems.iter())
-        .filter(|problem| problem.severity != "notice")
-        .count();
+    let all = |of: fn(&Rates) -> f64| -> f64 { rows.iter().filter_map(|row| row.rates.as_ref()).map(of).sum() };
+    let in_flight: u64 = (rows.iter()).filter_map(|row| row.load.map(|load| load.invocations_invoked)).sum();
+    let serious = (now.problems.iter()).filter(|problem| problem.severity != "notice").count();
     let header = [
         "NODE",
         "NAME",
@@ -151,9 +132,7 @@ fn show(before: &ClusterStatus, now: &ClusterStatus, json: bool) -> String {
 }
 
 fn cells(row: &Row<'_>) -> Vec<String> {
-    let rate = |of: fn(&Rates) -> f64| {
-        or_dash(row.rates.as_ref().map(|rates| format!("{:.0}", of(rates))))
-    };
+    let rate = |of: fn(&Rates) -> f64| or_dash(row.rates.as_ref().map(|rates| format!("{:.0}", of(rates))));
     let load = |of: fn(&NodeLoad) -> u64| or_dash(row.load.as_ref().map(of));
     vec![
         node(row.entry.node),
@@ -169,15 +148,8 @@ fn cells(row: &Row<'_>) -> Vec<String> {
         or_dash(row.lag),
         or_dash(row.load.map(|load| micros(load.append_p50_us))),
         or_dash(row.load.map(|load| micros(load.append_p99_us))),
-        or_dash(
-            row.load
-                .map(|load| format!("{} MiB", load.resident_bytes >> 20)),
-        ),
-        or_dash(
-            row.rates
-                .as_ref()
-                .map(|rates| format!("{:.0} %", rates.cpu_percent)),
-        ),
+        or_dash(row.load.map(|load| format!("{} MiB", load.resident_bytes >> 20))),
+        or_dash(row.rates.as_ref().map(|rates| format!("{:.0} %", rates.cpu_percent))),
     ]
 }
 
@@ -190,11 +162,7 @@ fn micros(micros: u64) -> String {
 }
 
 fn object(row: &Row<'_>) -> Value {
-    let rate = |of: fn(&Rates) -> f64| {
-        row.rates
-            .as_ref()
-            .map(|rates| (of(rates) * 10.0).round() / 10.0)
-    };
+    let rate = |of: fn(&Rates) -> f64| row.rates.as_ref().map(|rates| (of(rates) * 10.0).round() / 10.0);
     let load = |of: fn(&NodeLoad) -> u64| row.load.as_ref().map(of);
     json!({
         "node": node(row.entry.node),
@@ -263,9 +231,6 @@ mod tests {
         let text = show(&at(1000, 100), &now, true);
         let first = text.lines().next().unwrap_or_default();
         assert!(first.contains("\"invocations_per_second\":null"), "{first}");
-        assert!(
-            first.contains("\"invocations_completed_total\":3"),
-            "{first}"
-        );
+        assert!(first.contains("\"invocations_completed_total\":3"), "{first}");
     }
 }

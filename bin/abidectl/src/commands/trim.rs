@@ -17,13 +17,7 @@ struct Outcome {
 }
 
 /// Shows the plan for all logs, asks for confirmation and trims them. If `to` is 0, only trims what is safe to delete.
-pub(crate) async fn trim(
-    node: &Node,
-    partitions: &[u32],
-    to: u64,
-    force: bool,
-    cli: &Cli,
-) -> Result<String, Failure> {
+pub(crate) async fn trim(node: &Node, partitions: &[u32], to: u64, force: bool, cli: &Cli) -> Result<String, Failure> {
     let mut outcomes = Vec::new();
     let mut plan = Vec::new();
     let mut risky = None;
@@ -54,19 +48,8 @@ pub(crate) async fn trim(
     Ok(show(&outcomes, cli.json))
 }
 
-async fn ask(
-    node: &Node,
-    partition: u32,
-    to: u64,
-    force: bool,
-    dry_run: bool,
-) -> Result<TrimReply, Failure> {
-    let request = TrimPartition {
-        partition,
-        to,
-        force,
-        dry_run,
-    };
+async fn ask(node: &Node, partition: u32, to: u64, force: bool, dry_run: bool) -> Result<TrimReply, Failure> {
+    let request = TrimPartition { partition, to, force, dry_run };
     node.reply(node.operations().trim_log(request).await)
 }
 
@@ -84,11 +67,7 @@ fn show(outcomes: &[Outcome], json: bool) -> String {
     table(
         &["LOG", "FIRST", "SAFE"],
         outcomes.iter().map(|Outcome { reply, .. }| {
-            vec![
-                reply.partition.to_string(),
-                reply.first.to_string(),
-                reply.safe.to_string(),
-            ]
+            vec![reply.partition.to_string(), reply.first.to_string(), reply.safe.to_string()]
         }),
     )
 }
@@ -100,17 +79,8 @@ mod tests {
 
     #[test]
     fn every_log_has_a_row_with_its_first_record() {
-        let reply = TrimReply {
-            partition: 3,
-            first: 121,
-            to: 120,
-            safe: 150,
-            ..TrimReply::default()
-        };
-        let outcomes = [Outcome {
-            reply,
-            trimmed: true,
-        }];
+        let reply = TrimReply { partition: 3, first: 121, to: 120, safe: 150, ..TrimReply::default() };
+        let outcomes = [Outcome { reply, trimmed: true }];
         expect![[r#"
             LOG  FIRST  SAFE
             3    121    150

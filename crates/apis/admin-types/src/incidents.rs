@@ -12,15 +12,15 @@ pub struct Incidents {
     pub incidents: Vec<Incident>,
     /// The number of incidents beyond the first 100.
     pub more: usize,
-    /// False if a leader is missing or still counts, if a handler has too many causes, or if the grants of the client cover
-    /// only a part of a service.
+    /// False if a leader is missing or still counts, if a handler has too many causes, or if the grants of the client
+    /// cover only a part of a service.
     pub complete: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Incident {
-    /// For the parameter `incident` of a search. Null for stranded invocations, and for the further causes of a handler that
-    /// has too many.
+    /// For the parameter `incident` of a search. Null for stranded invocations, and for the further causes of a handler
+    /// that has too many.
     #[schema(required = true)]
     pub id: Option<String>,
     #[schema(inline)]

@@ -102,7 +102,8 @@ pub struct BatchOperationResult {
     #[schema(inline)]
     pub succeeded: Vec<Succeeded>,
     pub failed: Vec<FailedInvocationOperation>,
-    /// For cancel: the ids of the invocations that continue, because they are part of a compensation. Absent if there are none.
+    /// For cancel: the ids of the invocations that continue, because they are part of a compensation. Absent if there
+    /// are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spared: Vec<String>,
 }
@@ -112,10 +113,7 @@ pub struct BatchOperationResult {
 #[serde(untagged)]
 pub enum Succeeded {
     Id(String),
-    Restarted {
-        old_invocation_id: String,
-        new_invocation_id: String,
-    },
+    Restarted { old_invocation_id: String, new_invocation_id: String },
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -1,6 +1,7 @@
 //! Enumerations that a later server can extend.
 
-/// Declares enumerations with the text of each variant. An unknown text becomes `Other`, which the schema does not list.
+/// Declares enumerations with the text of each variant. An unknown text becomes `Other`, which the schema does not
+/// list.
 macro_rules! names {
     ($($(#[doc = $doc:literal])* $name:ident { $($variant:ident = $text:literal),+ $(,)? })*) => {$(
         $(#[doc = $doc])*

@@ -97,11 +97,7 @@ pub struct ScheduleTimesResponse {
 
 fn times_schema() -> ArrayBuilder {
     let format = SchemaFormat::KnownFormat(KnownFormat::DateTime);
-    ArrayBuilder::new().items(
-        ObjectBuilder::new()
-            .schema_type(Type::String)
-            .format(Some(format)),
-    )
+    ArrayBuilder::new().items(ObjectBuilder::new().schema_type(Type::String).format(Some(format)))
 }
 
 names! {

@@ -111,8 +111,8 @@ pub struct Release {
 }
 
 names! {
-    /// `current` gets new invocations, `candidate` has a ramp, `standby` waits for a promotion or was rolled back, and `previous`
-    /// is where a rollback can return to.
+    /// `current` gets new invocations, `candidate` has a ramp, `standby` waits for a promotion or was rolled back, and
+    /// `previous` is where a rollback can return to.
     TrafficState {
         Current = "current",
         Candidate = "candidate",

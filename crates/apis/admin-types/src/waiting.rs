@@ -26,8 +26,8 @@ pub struct Chain {
 pub struct Link {
     pub id: String,
     pub target: String,
-    /// `key`, `queue`, `limit`, `call`, `sleep`, `schedule`, `promise`, `signal`, `step`, `run`, `retry`, `paused`, `running`,
-    /// `ready` or `completed`.
+    /// `key`, `queue`, `limit`, `call`, `sleep`, `schedule`, `promise`, `signal`, `step`, `run`, `retry`, `paused`,
+    /// `running`, `ready` or `completed`.
     pub waits_for: String,
     /// The holder of its key, or its callee.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,8 +37,8 @@ pub struct Link {
     /// The invocations before it in the queue, up to 100.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ahead: Option<usize>,
-    /// Why its next attempt does not start: `cluster-paused`, `queue-paused`, `rule`, `back-off`, `retry-budget`, `service`,
-    /// `capacity`, `slots` or `commit`.
+    /// Why its next attempt does not start: `cluster-paused`, `queue-paused`, `rule`, `back-off`, `retry-budget`,
+    /// `service`, `capacity`, `slots` or `commit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<String>,
     /// The pattern of the rule that holds it.
@@ -90,8 +90,8 @@ names! {
         Purge = "purge",
     }
 
-    /// `release` means that the deployment fails and no other one is current, so that only fixed code or a rollback helps.
-    /// `start-service` means that the deployment is unreachable.
+    /// `release` means that the deployment fails and no other one is current, so that only fixed code or a rollback
+    /// helps. `start-service` means that the deployment is unreachable.
     Advice {
         Resume = "resume",
         ResumeOnLatest = "resume-on-latest",

@@ -48,9 +48,7 @@ pub(crate) fn permission_for<'a>(method: &Method, path: &'a str) -> Option<Permi
         ("services", [_, Some("state"), _]) => Action::Operate,
         ("api", [_, Some("deployments"), _]) if segments.next() != Some("moves") => Action::Deploy,
         ("deployments" | "services" | "subscriptions" | "kafka-clusters", _) => Action::Deploy,
-        ("invocations" | "internal" | "limits" | "schedules" | "vqueues" | "api", _) => {
-            Action::Operate
-        }
+        ("invocations" | "internal" | "limits" | "schedules" | "vqueues" | "api", _) => Action::Operate,
         // Queries cannot change anything.
         ("" | "ui" | "openapi" | "metrics" | "cluster-health" | "query", _) => Action::View,
         _ => return None,
@@ -64,41 +62,25 @@ pub(crate) fn permission_for<'a>(method: &Method, path: &'a str) -> Option<Permi
 
 /// What the path `first/rest` refers to.
 fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Subject<'a> {
-    let service = |service, handler| {
-        Subject::Known(Target::Handler(Handler {
-            service,
-            handler,
-            scope: None,
-        }))
-    };
+    let service = |service, handler| Subject::Known(Target::Handler(Handler { service, handler, scope: None }));
     match (first, rest) {
         // Static documents.
         ("" | "ui" | "openapi", _) => Subject::Known(Target::Anything),
         ("services", [Some(name), Some("handlers"), handler]) => service(name, handler),
         ("services", [Some(name), ..])
         | ("internal", [Some("services"), Some(name), _])
-        | (
-            "api",
-            [
-                Some("v1"),
-                Some("state" | "state-entries" | "services"),
-                Some(name),
-            ],
-        ) => service(name, None),
+        | ("api", [Some("v1"), Some("state" | "state-entries" | "services"), Some(name)]) => service(name, None),
         ("invocations", [Some(id), ..]) => Subject::Invocation(id),
         ("query", _)
         | ("internal", [Some("invocations_batch_operations"), ..])
         | ("api", [Some("v1"), Some("invocations"), None | Some("summary")]) => Subject::Each,
         ("api", [Some("v1"), Some("invocations"), Some(id)]) => Subject::Invocation(id),
         ("services" | "deployments" | "invocations" | "schedules", _)
-        | (
-            "api",
-            [
-                Some("v1"),
-                Some("watch" | "traffic" | "incidents" | "stream-messages"),
-                _,
-            ],
-        ) if action == Action::View => Subject::Each,
+        | ("api", [Some("v1"), Some("watch" | "traffic" | "incidents" | "stream-messages"), _])
+            if action == Action::View =>
+        {
+            Subject::Each
+        }
         _ => Subject::Known(Target::Cluster),
     }
 }
@@ -109,10 +91,7 @@ pub(crate) struct Readable(pub(crate) Visible);
 impl FromRequestParts<Arc<Context>> for Readable {
     type Rejection = AdminError;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        context: &Arc<Context>,
-    ) -> Result<Self, AdminError> {
+    async fn from_request_parts(parts: &mut Parts, context: &Arc<Context>) -> Result<Self, AdminError> {
         // A request without a sender was not authorized.
         let sender = parts.extensions.get::<Sender>();
         let sender = sender.ok_or(AdminError::Denied(Denied::NoToken))?;
@@ -122,11 +101,7 @@ impl FromRequestParts<Arc<Context>> for Readable {
 
 /// Rejects requests whose sender lacks the permission, and records changes. Operators with a certificate need no token,
 /// and neither do programs that can open the Unix socket.
-pub(crate) async fn authorize(
-    State(context): State<Arc<Context>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn authorize(State(context): State<Arc<Context>>, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let (action, subject) = match permission_for(&parts.method, parts.uri.path()) {
         Some(Permission::Open) => return next.run(Request::from_parts(parts, body)).await,
@@ -167,11 +142,8 @@ fn rejection(denied: Denied) -> Response {
     let mut response = AdminError::Denied(denied).into_response();
     if asks {
         // Lets browsers ask for the token, as the password of any user.
-        let challenge =
-            HeaderValue::from_static("Basic realm=\"Abide: any user, token as password\"");
-        response
-            .headers_mut()
-            .insert(header::WWW_AUTHENTICATE, challenge);
+        let challenge = HeaderValue::from_static("Basic realm=\"Abide: any user, token as password\"");
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
     }
     response
 }

@@ -16,17 +16,11 @@ const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const INTERNAL_DOMAINS: &[&str] = &["localhost", "local", "internal", "svc", "home.arpa"];
 
 /// Rejects requests that another website makes a browser send. `hosts` are the public names of the admin API.
-pub(crate) fn check(
-    method: &Method,
-    uri: &Uri,
-    headers: &HeaderMap,
-    hosts: &[String],
-) -> Result<(), AdminError> {
+pub(crate) fn check(method: &Method, uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> Result<(), AdminError> {
     if !is_browser(headers) {
         return Ok(());
     }
-    let named =
-        text(headers, &header::HOST).or(uri.authority().map(|authority| authority.as_str()));
+    let named = text(headers, &header::HOST).or(uri.authority().map(|authority| authority.as_str()));
     if let Some(host) = named.map(without_port)
         && !is_internal(host)
         && !hosts.iter().any(|known| known.eq_ignore_ascii_case(host))
@@ -34,11 +28,7 @@ pub(crate) fn check(
         return Err(AdminError::UnknownHost(host.to_owned()));
     }
     // Links from other websites still work.
-    if method.is_safe() || is_same_site(headers, named) {
-        Ok(())
-    } else {
-        Err(AdminError::CrossSite)
-    }
+    if method.is_safe() || is_same_site(headers, named) { Ok(()) } else { Err(AdminError::CrossSite) }
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
@@ -119,25 +109,13 @@ mod tests {
             "abide.default.svc.cluster.local",
             "ABIDE.example.com",
         ] {
-            assert_eq!(
-                outcome("GET", &[browser, &format!("host: {host}")]),
-                "allowed",
-                "{host}"
-            );
+            assert_eq!(outcome("GET", &[browser, &format!("host: {host}")]), "allowed", "{host}");
         }
-        for host in [
-            "evil.com:9070",
-            "localhost.evil.com",
-            "a.svc.evil.com",
-            "1.notlocal",
-        ] {
+        for host in ["evil.com:9070", "localhost.evil.com", "a.svc.evil.com", "1.notlocal"] {
             let found = outcome("GET", &[browser, &format!("host: {host}")]);
             assert_eq!(found, "unknown host", "{host}");
         }
-        assert_eq!(
-            outcome("GET", &["user-agent: curl/8", "host: evil.com"]),
-            "allowed"
-        );
+        assert_eq!(outcome("GET", &["user-agent: curl/8", "host: evil.com"]), "allowed");
     }
 
     #[test]
@@ -150,29 +128,11 @@ mod tests {
         assert_eq!(outcome("POST", &[host, "origin: null"]), "cross-site");
         assert_eq!(outcome("GET", &[host, other]), "allowed");
         // Another port of the same machine.
-        assert_eq!(
-            outcome("POST", &[host, "origin: http://10.0.0.7:8080"]),
-            "cross-site"
-        );
-        assert_eq!(
-            outcome("POST", &[host, other, "sec-fetch-site: cross-site"]),
-            "cross-site"
-        );
-        assert_eq!(
-            outcome("POST", &[host, other, "sec-fetch-site: same-site"]),
-            "cross-site"
-        );
-        assert_eq!(
-            outcome("POST", &[host, other, "sec-fetch-site: same-origin"]),
-            "allowed"
-        );
+        assert_eq!(outcome("POST", &[host, "origin: http://10.0.0.7:8080"]), "cross-site");
+        assert_eq!(outcome("POST", &[host, other, "sec-fetch-site: cross-site"]), "cross-site");
+        assert_eq!(outcome("POST", &[host, other, "sec-fetch-site: same-site"]), "cross-site");
+        assert_eq!(outcome("POST", &[host, other, "sec-fetch-site: same-origin"]), "allowed");
         let forwarded = "x-forwarded-host: abide.example.com";
-        assert_eq!(
-            outcome(
-                "POST",
-                &[host, "origin: https://abide.example.com", forwarded]
-            ),
-            "allowed"
-        );
+        assert_eq!(outcome("POST", &[host, "origin: https://abide.example.com", forwarded]), "allowed");
     }
 }

@@ -88,10 +88,7 @@ pub(crate) struct ReplayLimits {
 
 impl Default for ReplayLimits {
     fn default() -> Self {
-        Self {
-            requests: Semaphore::new(REPLAYS_MAX),
-            running: Semaphore::new(REPLAYS_MAX),
-        }
+        Self { requests: Semaphore::new(REPLAYS_MAX), running: Semaphore::new(REPLAYS_MAX) }
     }
 }
 
@@ -105,9 +102,8 @@ impl Context {
         schema: watch::Receiver<Arc<Schema>>,
         metrics: MetricsText,
     ) -> Self {
-        let request_permits = options
-            .concurrent_requests_max
-            .map(|max| Semaphore::new(max.get().min(Semaphore::MAX_PERMITS)));
+        let request_permits =
+            options.concurrent_requests_max.map(|max| Semaphore::new(max.get().min(Semaphore::MAX_PERMITS)));
         Self {
             options,
             engine,

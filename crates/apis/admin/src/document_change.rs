@@ -41,9 +41,7 @@ impl Context {
             }
             let (next, answer) = change(&stored)?;
             let Some(next) = next else { return Ok(answer) };
-            let outcome = (self.engine)
-                .write_document(key, version, next.clone())
-                .await?;
+            let outcome = (self.engine).write_document(key, version, next.clone()).await?;
             match outcome {
                 WriteOutcome::Written => return Ok(answer),
                 WriteOutcome::Unknown => unacknowledged = Some((next, answer)),
@@ -82,8 +80,7 @@ impl Context {
 
     fn parse_schema(&self, stored: &[u8]) -> Result<Schema, AdminError> {
         let defaults = self.schema.borrow().defaults().clone();
-        Schema::from_json(stored, defaults)
-            .map_err(|error| StoreError::Broken(error.to_string()).into())
+        Schema::from_json(stored, defaults).map_err(|error| StoreError::Broken(error.to_string()).into())
     }
 
     async fn wait_until_visible(&self, schema: &Schema) {

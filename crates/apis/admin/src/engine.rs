@@ -4,15 +4,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_invoker::{
-    DiscoverError, DiscoverRequest, DiscoveredEndpoint, Invoker, SerdesError, SerdesRequest,
-};
+use abide_invoker::{DiscoverError, DiscoverRequest, DiscoveredEndpoint, Invoker, SerdesError, SerdesRequest};
 use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
 use abide_partition_client::PartitionClient as Partitions;
 use abide_partition_client::api::{
-    DeploymentChoice, InvocationFilter, InvocationInfo, MayRead, NewInvocation, OperateOutcome,
-    Operation, RestartOptions, RestartOutcome, ResumeError, RouteError, ScheduleOutcome,
-    StateChange,
+    DeploymentChoice, InvocationFilter, InvocationInfo, MayRead, NewInvocation, OperateOutcome, Operation,
+    RestartOptions, RestartOutcome, ResumeError, RouteError, ScheduleOutcome, StateChange,
 };
 use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
@@ -62,8 +59,7 @@ pub(crate) struct Membership {
 /// The operations of the cluster that the API uses.
 #[async_trait]
 pub(crate) trait Engine: Send + Sync {
-    async fn discover(&self, request: DiscoverRequest)
-    -> Result<DiscoveredEndpoint, DiscoverError>;
+    async fn discover(&self, request: DiscoverRequest) -> Result<DiscoveredEndpoint, DiscoverError>;
     async fn serdes(&self, request: SerdesRequest<'_>) -> Result<Bytes, SerdesError>;
     async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict;
     /// For searches, journals and figures.
@@ -78,16 +74,8 @@ pub(crate) trait Engine: Send + Sync {
         document: Vec<u8>,
     ) -> Result<WriteOutcome, StoreError>;
     async fn pause_queue(&self, queue: QueueId, paused: bool) -> Result<(), RouteError>;
-    async fn operate(
-        &self,
-        id: InvocationId,
-        operation: Operation,
-    ) -> Result<OperateOutcome, RouteError>;
-    async fn resume(
-        &self,
-        id: InvocationId,
-        deployment: DeploymentChoice,
-    ) -> Result<OperateOutcome, ResumeError>;
+    async fn operate(&self, id: InvocationId, operation: Operation) -> Result<OperateOutcome, RouteError>;
+    async fn resume(&self, id: InvocationId, deployment: DeploymentChoice) -> Result<OperateOutcome, ResumeError>;
     /// Returns the id that the new invocation has if the restart succeeds.
     async fn restart(
         &self,
@@ -103,24 +91,11 @@ pub(crate) trait Engine: Send + Sync {
         payload: JournalPayload,
     ) -> Result<Option<Bytes>, ScanError>;
     async fn state(&self, service: &str, key: &str) -> Result<StateSummary, ScanError>;
-    async fn state_value(
-        &self,
-        service: &str,
-        key: &str,
-        name: &str,
-    ) -> Result<Option<Bytes>, ScanError>;
+    async fn state_value(&self, service: &str, key: &str, name: &str) -> Result<Option<Bytes>, ScanError>;
     /// A page of a stream. One that begins at an offset waits a while for an append.
-    async fn stream_page(
-        &self,
-        id: StreamId,
-        from: Option<Start>,
-    ) -> Result<StreamPage, RouteError>;
+    async fn stream_page(&self, id: StreamId, from: Option<Start>) -> Result<StreamPage, RouteError>;
     /// Adds the data of a large append.
-    async fn complete_stream_page(
-        &self,
-        id: StreamId,
-        page: &mut StreamPage,
-    ) -> Result<(), ScanError>;
+    async fn complete_stream_page(&self, id: StreamId, page: &mut StreamPage) -> Result<(), ScanError>;
     async fn get(&self, id: InvocationId) -> Result<Option<InvocationInfo>, RouteError>;
     /// Returns when the invocation is durably accepted.
     async fn send(&self, invocation: NewInvocation) -> Result<(), RouteError>;
@@ -132,15 +107,10 @@ pub(crate) trait Engine: Send + Sync {
     ) -> Result<ScheduleOutcome, RouteError>;
     async fn schedule(&self, name: &str) -> Result<Option<Schedule>, ScanError>;
     async fn schedules(&self) -> Result<Vec<Schedule>, ScanError>;
-    async fn list(
-        &self,
-        filter: InvocationFilter,
-        may_read: MayRead<'_>,
-    ) -> Result<Vec<InvocationInfo>, ScanError>;
+    async fn list(&self, filter: InvocationFilter, may_read: MayRead<'_>) -> Result<Vec<InvocationInfo>, ScanError>;
     async fn summary(&self, filter: SummaryFilter) -> Result<Summary, RouteError>;
     /// `None` for an invocation that does not exist. Those whose partition does not answer are missing.
-    async fn describe(&self, ids: &[InvocationId])
-    -> HashMap<InvocationId, Option<InvocationInfo>>;
+    async fn describe(&self, ids: &[InvocationId]) -> HashMap<InvocationId, Option<InvocationInfo>>;
     /// `None` before the cluster is provisioned.
     fn membership(&self) -> Option<Membership>;
     /// Whether all nodes support a feature.
@@ -160,10 +130,7 @@ pub(crate) struct ClusterEngine {
 
 #[async_trait]
 impl Engine for ClusterEngine {
-    async fn discover(
-        &self,
-        request: DiscoverRequest,
-    ) -> Result<DiscoveredEndpoint, DiscoverError> {
+    async fn discover(&self, request: DiscoverRequest) -> Result<DiscoveredEndpoint, DiscoverError> {
         self.invoker.discover(&request).await
     }
 
@@ -187,9 +154,7 @@ impl Engine for ClusterEngine {
         match self.metadata.read(key).await {
             Ok(Some(stored)) => Ok((stored.version, stored.value)),
             Ok(None) => Ok((0, Bytes::new())),
-            Err(error @ MetadataError::Unavailable { .. }) => {
-                Err(StoreError::Unavailable(error.to_string()))
-            }
+            Err(error @ MetadataError::Unavailable { .. }) => Err(StoreError::Unavailable(error.to_string())),
             Err(error) => Err(StoreError::Broken(error.to_string())),
         }
     }
@@ -205,26 +170,16 @@ impl Engine for ClusterEngine {
             Ok(_) => Ok(WriteOutcome::Written),
             Err(CommitError::Conflict { .. }) => Ok(WriteOutcome::Conflict),
             Err(CommitError::Unknown { .. }) => Ok(WriteOutcome::Unknown),
-            Err(error @ CommitError::Unavailable { .. }) => {
-                Err(StoreError::Unavailable(error.to_string()))
-            }
+            Err(error @ CommitError::Unavailable { .. }) => Err(StoreError::Unavailable(error.to_string())),
             Err(error @ CommitError::Refused { .. }) => Err(StoreError::Broken(error.to_string())),
         }
     }
 
-    async fn operate(
-        &self,
-        id: InvocationId,
-        operation: Operation,
-    ) -> Result<OperateOutcome, RouteError> {
+    async fn operate(&self, id: InvocationId, operation: Operation) -> Result<OperateOutcome, RouteError> {
         self.partitions.operate(id, operation).await
     }
 
-    async fn resume(
-        &self,
-        id: InvocationId,
-        deployment: DeploymentChoice,
-    ) -> Result<OperateOutcome, ResumeError> {
+    async fn resume(&self, id: InvocationId, deployment: DeploymentChoice) -> Result<OperateOutcome, ResumeError> {
         self.partitions.resume(id, deployment).await
     }
 
@@ -249,11 +204,7 @@ impl Engine for ClusterEngine {
         self.partitions.journal_payload(id, index, payload).await
     }
 
-    async fn stream_page(
-        &self,
-        id: StreamId,
-        from: Option<Start>,
-    ) -> Result<StreamPage, RouteError> {
+    async fn stream_page(&self, id: StreamId, from: Option<Start>) -> Result<StreamPage, RouteError> {
         let mut reader = Reader::new(&self.tails, id, from);
         match from {
             Some(Start::Offset(_)) => reader.wait_until(abide_clock::sleep(STREAM_WAIT)).await,
@@ -261,11 +212,7 @@ impl Engine for ClusterEngine {
         }
     }
 
-    async fn complete_stream_page(
-        &self,
-        id: StreamId,
-        page: &mut StreamPage,
-    ) -> Result<(), ScanError> {
+    async fn complete_stream_page(&self, id: StreamId, page: &mut StreamPage) -> Result<(), ScanError> {
         self.partitions.complete_page(id, page).await
     }
 
@@ -273,12 +220,7 @@ impl Engine for ClusterEngine {
         self.partitions.state(service, key).await
     }
 
-    async fn state_value(
-        &self,
-        service: &str,
-        key: &str,
-        name: &str,
-    ) -> Result<Option<Bytes>, ScanError> {
+    async fn state_value(&self, service: &str, key: &str, name: &str) -> Result<Option<Bytes>, ScanError> {
         self.partitions.state_value(service, key, name).await
     }
 
@@ -300,9 +242,7 @@ impl Engine for ClusterEngine {
         if !self.has(Feature::Schedules) {
             return Ok(ScheduleOutcome::Unsupported);
         }
-        let changed = self
-            .partitions
-            .change_schedule(name, expected_version, change);
+        let changed = self.partitions.change_schedule(name, expected_version, change);
         changed.await
     }
 
@@ -314,11 +254,7 @@ impl Engine for ClusterEngine {
         self.partitions.schedules().await
     }
 
-    async fn list(
-        &self,
-        filter: InvocationFilter,
-        may_read: MayRead<'_>,
-    ) -> Result<Vec<InvocationInfo>, ScanError> {
+    async fn list(&self, filter: InvocationFilter, may_read: MayRead<'_>) -> Result<Vec<InvocationInfo>, ScanError> {
         self.partitions.list(filter, may_read).await
     }
 
@@ -326,10 +262,7 @@ impl Engine for ClusterEngine {
         self.partitions.summary(filter).await
     }
 
-    async fn describe(
-        &self,
-        ids: &[InvocationId],
-    ) -> HashMap<InvocationId, Option<InvocationInfo>> {
+    async fn describe(&self, ids: &[InvocationId]) -> HashMap<InvocationId, Option<InvocationInfo>> {
         self.partitions.describe(ids, DESCRIBE_TIMEOUT).await
     }
 
@@ -337,10 +270,7 @@ impl Engine for ClusterEngine {
         let view = self.metadata.view();
         let cluster = view.cluster.as_ref()?;
         let servers = view.nodes.with_role(Role::MetadataServer);
-        Some(Membership {
-            name: cluster.name.clone(),
-            metadata_servers: servers.map(|(node, _)| node.0).collect(),
-        })
+        Some(Membership { name: cluster.name.clone(), metadata_servers: servers.map(|(node, _)| node.0).collect() })
     }
 
     fn has(&self, feature: Feature) -> bool {

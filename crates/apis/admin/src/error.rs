@@ -1,6 +1,7 @@
 //! All errors of the API, and the status and body that a client gets for each.
 //!
-//! Clients compare many of these texts, so they are part of the interface: see `docs/interfaces/admin-api.md`, "Errors".
+//! Clients compare many of these texts, so they are part of the interface: see `docs/interfaces/admin-api.md`,
+//! "Errors".
 
 use abide_access::Denied;
 use abide_admin_types::error::ErrorDescriptionResponse;
@@ -10,8 +11,8 @@ use abide_invoker::{DiscoverError, SerdesError};
 use abide_partition_client::api::RouteError;
 use abide_partition_client::scan::ScanError;
 use abide_schema::{
-    KafkaClusterError, PreconditionFailed, RegisterError, SubscriptionError, TrafficError,
-    UpdateDeploymentError, UpdateServiceError,
+    KafkaClusterError, PreconditionFailed, RegisterError, SubscriptionError, TrafficError, UpdateDeploymentError,
+    UpdateServiceError,
 };
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::manifest::ManifestError;
@@ -29,10 +30,7 @@ pub(crate) enum AdminError {
     #[error("The request field '{field}' is invalid. Reason: {reason}")]
     Field { field: &'static str, reason: String },
     #[error("The query parameter '{parameter}' is invalid. Reason: {reason}")]
-    Parameter {
-        parameter: &'static str,
-        reason: String,
-    },
+    Parameter { parameter: &'static str, reason: String },
     #[error("Invalid request body: {0}")]
     Body(String),
     #[error("the request body is longer than {}", ByteCount(*.0 as u64))]
@@ -41,11 +39,7 @@ pub(crate) enum AdminError {
     BodyStalled,
     /// A parameter of the path is malformed. The response is plain text, as for malformed JSON.
     #[error("Invalid URL: Cannot parse `{name}` with value `{value}`: {source}")]
-    Path {
-        name: &'static str,
-        value: String,
-        source: IdError,
-    },
+    Path { name: &'static str, value: String, source: IdError },
     #[error("Conflict: deployment {0} already exists")]
     DeploymentExists(DeploymentId),
     #[error("The requested deployment '{0}' does not exist")]
@@ -76,14 +70,8 @@ pub(crate) enum AdminError {
     KafkaCluster(#[from] KafkaClusterError),
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
-    #[error(
-        "invalid {end} URI '{uri}': must have a scheme segment, with supported schemes: [{scheme}]."
-    )]
-    SubscriptionScheme {
-        end: &'static str,
-        uri: http::Uri,
-        scheme: &'static str,
-    },
+    #[error("invalid {end} URI '{uri}': must have a scheme segment, with supported schemes: [{scheme}].")]
+    SubscriptionScheme { end: &'static str, uri: http::Uri, scheme: &'static str },
     #[error("The requested invocation '{0}' does not exist")]
     InvocationNotFound(InvocationId),
     #[error("The requested payload '{0}' does not exist")]
@@ -104,20 +92,12 @@ pub(crate) enum AdminError {
     CannotMove(InvocationId),
     #[error("The given deployment was not found when trying to resume the invocation '{0}'.")]
     NoDeploymentToResume(InvocationId),
-    #[error(
-        "The given deployment was not found when trying to restart as new the invocation '{0}'."
-    )]
+    #[error("The given deployment was not found when trying to restart as new the invocation '{0}'.")]
     NoDeploymentToRestart(InvocationId),
     #[error(
         "The invocation '{id}' is running on protocol version '{bound}', while the chosen deployment '{deployment}' supports the range {min}..={max}."
     )]
-    ProtocolOutside {
-        id: InvocationId,
-        bound: u32,
-        deployment: DeploymentId,
-        min: u32,
-        max: u32,
-    },
+    ProtocolOutside { id: InvocationId, bound: u32, deployment: DeploymentId, min: u32, max: u32 },
     #[error("The invocation '{0}' is still running.")]
     StillRunning(InvocationId),
     #[error("The invocation '{0}' cannot be restarted because it's not running yet.")]
@@ -201,14 +181,8 @@ pub(crate) enum ScheduleError {
     #[error("The requested schedule '{0}' does not exist")]
     NotFound(String),
     #[error("schedule '{name}' has version {actual}, not {expected}")]
-    Conflict {
-        name: String,
-        expected: u64,
-        actual: u64,
-    },
-    #[error(
-        "schedule '{0}' cannot queue another backfill: try again when the earlier ones have ended"
-    )]
+    Conflict { name: String, expected: u64, actual: u64 },
+    #[error("schedule '{0}' cannot queue another backfill: try again when the earlier ones have ended")]
     Busy(String),
     #[error("schedules need a newer version on some nodes: upgrade all nodes of the cluster")]
     Unsupported,
@@ -217,9 +191,7 @@ pub(crate) enum ScheduleError {
 /// Why a deployment was not checked or removed, or an invocation not repaired.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReleaseError {
-    #[error(
-        "standby, rollbacks, ramps and moves need a newer version on some nodes: upgrade all nodes of the cluster"
-    )]
+    #[error("standby, rollbacks, ramps and moves need a newer version on some nodes: upgrade all nodes of the cluster")]
     Unsupported,
     #[error("cannot delete deployment {0} during its ramp: promote it or roll it back first")]
     IsCandidate(DeploymentId),
@@ -237,13 +209,9 @@ pub(crate) enum ReleaseError {
     HasHandler(DeploymentId, String, String, String),
     #[error("cannot ramp {0}: {1}")]
     Unanswered(DeploymentId, String),
-    #[error(
-        "cannot replay journals at deployment {0}: checks are untested with its SDK '{1}'; use at least {2}"
-    )]
+    #[error("cannot replay journals at deployment {0}: checks are untested with its SDK '{1}'; use at least {2}")]
     UntestedSdk(DeploymentId, String, String),
-    #[error(
-        "the check was aborted: in the replay of {0}, the SDK sent {1}, so it may have executed a step"
-    )]
+    #[error("the check was aborted: in the replay of {0}, the SDK sent {1}, so it may have executed a step")]
     Escaped(InvocationId, &'static str),
     #[error("cannot start the check: this node runs too many; retry later")]
     Busy,
@@ -289,18 +257,16 @@ impl AdminError {
             | Self::SubscriptionScheme { .. }
             | Self::InvalidLogFilter(_)
             | Self::Operator(OperatorError::Invalid(_))
-            | Self::KafkaCluster(
-                KafkaClusterError::NoBrokers(_) | KafkaClusterError::Unsupported { .. },
-            )
+            | Self::KafkaCluster(KafkaClusterError::NoBrokers(_) | KafkaClusterError::Unsupported { .. })
             | Self::Subscription(
                 SubscriptionError::ClusterNotFound { .. }
                 | SubscriptionError::HandlerNotFound(_)
                 | SubscriptionError::NotPublic(_)
                 | SubscriptionError::Unsupported(_),
             )
-            | Self::UpdateService(
-                UpdateServiceError::NotAWorkflow(_) | UpdateServiceError::NotAnObject(_),
-            ) => StatusCode::BAD_REQUEST,
+            | Self::UpdateService(UpdateServiceError::NotAWorkflow(_) | UpdateServiceError::NotAnObject(_)) => {
+                StatusCode::BAD_REQUEST
+            }
             Self::DeploymentNotFound(_)
             | Self::NoDeploymentToDelete(_)
             | Self::ServiceNotFound(_)
@@ -312,9 +278,7 @@ impl AdminError {
             | Self::Operator(OperatorError::NotFound(_))
             | Self::KafkaClusterNotFound(_)
             | Self::SubscriptionNotFound(_)
-            | Self::KafkaCluster(
-                KafkaClusterError::NotFound(_) | KafkaClusterError::NothingToRemove(_),
-            )
+            | Self::KafkaCluster(KafkaClusterError::NotFound(_) | KafkaClusterError::NothingToRemove(_))
             | Self::Subscription(SubscriptionError::NothingToRemove(_))
             | Self::UpdateDeployment(UpdateDeploymentError::NotFound(_))
             | Self::UnknownRoute(_)
@@ -351,29 +315,18 @@ impl AdminError {
             Self::NoInput(_) => StatusCode::GONE,
             Self::CannotRestart(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
-            Self::Register(error)
-            | Self::UpdateDeployment(UpdateDeploymentError::Register(error)) => match error {
-                RegisterError::KindChanged(_) | RegisterError::HasTraffic(_) => {
-                    StatusCode::CONFLICT
-                }
-                RegisterError::ContentType { .. } | RegisterError::JsonSchema { .. } => {
-                    StatusCode::BAD_REQUEST
-                }
+            Self::Register(error) | Self::UpdateDeployment(UpdateDeploymentError::Register(error)) => match error {
+                RegisterError::KindChanged(_) | RegisterError::HasTraffic(_) => StatusCode::CONFLICT,
+                RegisterError::ContentType { .. } | RegisterError::JsonSchema { .. } => StatusCode::BAD_REQUEST,
             },
-            Self::UpdateDeployment(UpdateDeploymentError::ProtocolRange { .. }) => {
-                StatusCode::BAD_REQUEST
-            }
+            Self::UpdateDeployment(UpdateDeploymentError::ProtocolRange { .. }) => StatusCode::BAD_REQUEST,
             // The endpoint answered, but its services must not be registered.
             Self::Discover(
                 DiscoverError::Address(_)
-                | DiscoverError::Manifest(
-                    ManifestError::ReservedName(_) | ManifestError::Setting { .. },
-                ),
+                | DiscoverError::Manifest(ManifestError::ReservedName(_) | ManifestError::Setting { .. }),
             ) => StatusCode::BAD_REQUEST,
             Self::Discover(_) | Self::Serdes(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Store(StoreError::Broken(_)) | Self::UnreadableRows(_) => {
-                StatusCode::INTERNAL_SERVER_ERROR
-            }
+            Self::Store(StoreError::Broken(_)) | Self::UnreadableRows(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Self::Store(StoreError::Unavailable(_) | StoreError::TooManyConflicts(_))
             | Self::Routing(_)
             | Self::Operator(OperatorError::Unavailable(_))
@@ -429,10 +382,7 @@ impl AdminError {
     /// The message with the documented code in front. A failed discovery repeats the code, except for a reserved name.
     fn message(&self) -> String {
         match (self, self.code()) {
-            (
-                Self::Discover(DiscoverError::Manifest(ManifestError::ReservedName(_))),
-                Some(code),
-            ) => {
+            (Self::Discover(DiscoverError::Manifest(ManifestError::ReservedName(_))), Some(code)) => {
                 format!("[{code}] {self}")
             }
             (Self::Discover(_), Some(code)) => format!("[{code}] [{code}] {self}"),
@@ -460,10 +410,8 @@ impl IntoResponse for AdminError {
         if let Self::Path { .. } = self {
             return (status, self.to_string()).into_response();
         }
-        let body = Json(ErrorDescriptionResponse {
-            message: self.message(),
-            restate_code: self.code().map(str::to_owned),
-        });
+        let body =
+            Json(ErrorDescriptionResponse { message: self.message(), restate_code: self.code().map(str::to_owned) });
         match status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
                 (status, [(header::RETRY_AFTER, "1")], body).into_response()

@@ -26,7 +26,7 @@ mod watches;
 pub use self::routes::cluster_stats::ClusterStats;
 pub use context::AdminOptions;
 pub use ports::{
-    ClusterEvent, ClusterEventKind, FilterChange, FilterState, MetricsText, NodeChange,
-    NodeChangeRequest, Observer, Operator, OperatorError, Sql, SqlError, SqlFormat, SqlRows,
+    ClusterEvent, ClusterEventKind, FilterChange, FilterState, MetricsText, NodeChange, NodeChangeRequest, Observer,
+    Operator, OperatorError, Sql, SqlError, SqlFormat, SqlRows,
 };
 pub use server::Admin;

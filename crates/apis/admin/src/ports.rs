@@ -46,20 +46,15 @@ pub enum SqlError {
     Unavailable(String),
 }
 
-/// The encoded rows, streamed while the query runs. Nothing follows an error. Each piece of JSON ends behind a row or at
-/// the end, so that an error can be added to the rows before it.
+/// The encoded rows, streamed while the query runs. Nothing follows an error. Each piece of JSON ends behind a row or
+/// at the end, so that an error can be added to the rows before it.
 pub type SqlRows = Pin<Box<dyn Stream<Item = Result<Bytes, SqlError>> + Send>>;
 
 /// Runs SQL queries.
 #[async_trait]
 pub trait Sql: Send + Sync {
     /// Runs a query over the rows that its client may read. Returns when the first rows are available.
-    async fn query(
-        &self,
-        text: String,
-        format: SqlFormat,
-        visible: Visible,
-    ) -> Result<SqlRows, SqlError>;
+    async fn query(&self, text: String, format: SqlFormat, visible: Visible) -> Result<SqlRows, SqlError>;
 }
 
 /// Reports the status of the cluster and controls the log filter of this node.

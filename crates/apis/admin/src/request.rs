@@ -1,8 +1,8 @@
 //! Reads the bodies and queries of requests as people write them.
 //!
-//! Names can have any spelling, such as `dryRun`. Unknown ones are ignored, because clients of the reference interface send some,
-//! and the response has a warning about each. Only a misspelled safeguard is an error. Numbers and flags can be in quotes. Start
-//! at [`Json`].
+//! Names can have any spelling, such as `dryRun`. Unknown ones are ignored, because clients of the reference interface
+//! send some, and the response has a warning about each. Only a misspelled safeguard is an error. Numbers and flags can
+//! be in quotes. Start at [`Json`].
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -53,13 +53,8 @@ impl From<JsonRejection> for Rejection {
 
 impl From<QueryRejection> for Rejection {
     fn from(rejection: QueryRejection) -> Self {
-        let text = rejection
-            .source()
-            .map(|cause| described("parameter", cause));
-        Self {
-            status: rejection.status(),
-            text: text.unwrap_or_else(|| rejection.body_text()),
-        }
+        let text = rejection.source().map(|cause| described("parameter", cause));
+        Self { status: rejection.status(), text: text.unwrap_or_else(|| rejection.body_text()) }
     }
 }
 
@@ -69,8 +64,8 @@ impl IntoResponse for Rejection {
     }
 }
 
-/// Rewrites an error of the form `path: cause at line 1 column 2`. The position is in the corrected text, which the client has
-/// never seen.
+/// Rewrites an error of the form `path: cause at line 1 column 2`. The position is in the corrected text, which the
+/// client has never seen.
 fn described(kind: &str, error: &dyn Error) -> String {
     let text = error.to_string();
     let text = (text.rsplit_once(" at line ")).map_or(&*text, |(text, _)| text);
@@ -83,12 +78,7 @@ fn described(kind: &str, error: &dyn Error) -> String {
 
 /// Reads a whole number. The error is a complete message.
 fn whole(kind: &str, name: &str, text: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
-    number::within(text, range).map_err(|hint| {
-        format!(
-            "{kind} `{name}`: invalid number '{}': {hint}",
-            excerpt(text)
-        )
-    })
+    number::within(text, range).map_err(|hint| format!("{kind} `{name}`: invalid number '{}': {hint}", excerpt(text)))
 }
 
 /// The error for an unknown name that is a safeguard in a wrong spelling or place.
@@ -111,19 +101,14 @@ impl Warnings {
         let mut warnings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if warnings.len() < WARNINGS_MAX {
             let is_plain = |c: &char| (' '..='~').contains(c) && !['"', '\\'].contains(c);
-            let plain = text
-                .chars()
-                .map(|c| Some(c).filter(is_plain).unwrap_or('?'));
+            let plain = text.chars().map(|c| Some(c).filter(is_plain).unwrap_or('?'));
             warnings.push(plain.take(WARNING_CHARACTERS_MAX).collect());
         }
     }
 
     fn add_unknown(&self, kind: &str, name: &str, known: &[&str]) {
         let hint = closest(name, known.iter().copied()).map(|it| format!("; did you mean `{it}`?"));
-        self.add(&format!(
-            "ignoring the unknown {kind} `{name}`{}",
-            hint.unwrap_or_default()
-        ));
+        self.add(&format!("ignoring the unknown {kind} `{name}`{}", hint.unwrap_or_default()));
     }
 
     fn of(parts: &Parts) -> Self {
@@ -137,11 +122,7 @@ pub(crate) async fn warn(mut request: Request, next: Next) -> Response {
     request.extensions_mut().insert(warnings.clone());
     let mut response = next.run(request).await;
     let warnings = warnings.0.lock().unwrap_or_else(PoisonError::into_inner);
-    for warning in warnings
-        .iter()
-        .filter(|_| response.status().is_success())
-        .collect::<Vec<_>>()
-    {
+    for warning in warnings.iter().filter(|_| response.status().is_success()).collect::<Vec<_>>() {
         tracing::warn!(path, "{warning}");
         let value = HeaderValue::try_from(format!("299 - \"{warning}\""));
         (response.headers_mut()).append(header::WARNING, value.expect("warnings are plain"));
@@ -164,8 +145,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Rejection> {
         let request = corrected(request, shape::at::<T>).await?;
-        let axum::Json(body) =
-            <axum::Json<T> as FromRequest<S>>::from_request(request, state).await?;
+        let axum::Json(body) = <axum::Json<T> as FromRequest<S>>::from_request(request, state).await?;
         Ok(Self(body))
     }
 }
@@ -183,25 +163,16 @@ impl<T: DeserializeOwned, S: Send + Sync> OptionalFromRequest<S> for Json<T> {
 /// The request with the documented names, and without a byte order mark.
 async fn corrected(request: Request, shape_at: fn(&[&str]) -> Shape) -> Result<Request, Rejection> {
     let (parts, body) = request.into_parts();
-    let bytes = Bytes::from_request(Request::new(body), &())
-        .await
-        .map_err(JsonRejection::from)?;
+    let bytes = Bytes::from_request(Request::new(body), &()).await.map_err(JsonRejection::from)?;
     let text = in_utf8(&bytes);
-    let corrector = Corrector {
-        shape_at,
-        warnings: Warnings::of(&parts),
-        error: OnceCell::new(),
-    };
+    let corrector = Corrector { shape_at, warnings: Warnings::of(&parts), error: OnceCell::new() };
     let json = serde_json::from_slice(&text).ok();
     let body = match json.and_then(|json| corrector.value(json, &[])) {
         Some(json) => Body::from(json.get().to_owned()),
         None => Body::from(text.into_owned()),
     };
     match corrector.error.into_inner() {
-        Some(text) => Err(Rejection {
-            status: StatusCode::UNPROCESSABLE_ENTITY,
-            text,
-        }),
+        Some(text) => Err(Rejection { status: StatusCode::UNPROCESSABLE_ENTITY, text }),
         None => Ok(Request::from_parts(parts, body)),
     }
 }
@@ -230,9 +201,7 @@ impl Corrector {
                 let name = path.join(".").replace(&format!("{ITEM}."), "");
                 let number = whole("field", &name, written, min..=max);
                 let number = number.map_err(|text| self.error.set(text)).ok()?;
-                to_raw_value(&number)
-                    .ok()
-                    .filter(|it| it.get() != json.get())
+                to_raw_value(&number).ok().filter(|it| it.get() != json.get())
             }
             Shape::Flag => {
                 let written: &str = serde_json::from_str(json.get()).ok()?;
@@ -247,10 +216,7 @@ impl Corrector {
             return None;
         };
         let items: Vec<&RawValue> = serde_json::from_str(json.get()).ok()?;
-        let changed: Vec<_> = items
-            .iter()
-            .map(|item| self.object(item, path, known))
-            .collect();
+        let changed: Vec<_> = items.iter().map(|item| self.object(item, path, known)).collect();
         changed.iter().flatten().next()?;
         let items = (changed.iter().zip(items)).map(|(new, old)| new.as_deref().unwrap_or(old));
         to_raw_value(&items.collect::<Vec<_>>()).ok()
@@ -260,9 +226,8 @@ impl Corrector {
         let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json.get()).ok()?;
         let (mut corrected, mut has_changed) = (BTreeMap::new(), false);
         for (written, value) in &fields {
-            let name = respell(written, known).filter(|name| {
-                name == written || !(fields.contains_key(*name) || corrected.contains_key(name))
-            });
+            let name = respell(written, known)
+                .filter(|name| name == written || !(fields.contains_key(*name) || corrected.contains_key(name)));
             if name.is_none() && value.get() != "null" {
                 self.warnings.add_unknown("field", written, known);
                 if let Some(text) = lost_safeguard("field", written, value.get(), known) {
@@ -297,25 +262,16 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
                 let (written, value) = pair.split_at(pair.find('=').unwrap_or(pair.len()));
                 let name = respell(written, known);
                 if name.is_none() {
-                    if let Some(text) =
-                        lost_safeguard("parameter", written, value.trim_start_matches('='), known)
-                    {
-                        return Err(Rejection {
-                            status: StatusCode::BAD_REQUEST,
-                            text,
-                        });
+                    if let Some(text) = lost_safeguard("parameter", written, value.trim_start_matches('='), known) {
+                        return Err(Rejection { status: StatusCode::BAD_REQUEST, text });
                     }
                     Warnings::of(parts).add_unknown("parameter", written, known);
                 }
                 pairs.push(match name.map(|name| (name, shape::at::<T>(&[name]))) {
                     Some((name, Shape::Whole { min, max })) => {
-                        let number =
-                            whole("parameter", name, value.trim_start_matches('='), min..=max);
+                        let number = whole("parameter", name, value.trim_start_matches('='), min..=max);
                         let status = StatusCode::BAD_REQUEST;
-                        format!(
-                            "{name}={}",
-                            number.map_err(|text| Rejection { status, text })?
-                        )
+                        format!("{name}={}", number.map_err(|text| Rejection { status, text })?)
                     }
                     _ => [name.unwrap_or(written), value].concat(),
                 });

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use abide_access::AccessControl;
 use abide_invoker::Invoker;
 use abide_listener::{
-    BodyError, ByteBudget, ClientInfo, Closing, Connection, HttpServer, Limits, Listen, Parties,
-    read_body,
+    BodyError, ByteBudget, ClientInfo, Closing, Connection, HttpServer, Limits, Listen, Parties, read_body,
 };
 use abide_metadata::Metadata;
 use abide_partition_client::PartitionClient as Partitions;
@@ -32,9 +31,9 @@ use crate::error::AdminError;
 use crate::ports::{MetricsText, Observer, Operator, Sql};
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
-    cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters,
-    limits, object_state, openapi, payloads, placement, query, repairs, replays, schedules, search,
-    services, subscriptions, summary, system, traffic, web_ui, why,
+    cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits, object_state,
+    openapi, payloads, placement, query, repairs, replays, schedules, search, services, subscriptions, summary, system,
+    traffic, web_ui, why,
 };
 use crate::{authorize, browser, request};
 
@@ -57,15 +56,8 @@ impl Admin {
         schema: watch::Receiver<Arc<Schema>>,
         metrics: MetricsText,
     ) -> Self {
-        let engine = ClusterEngine {
-            metadata,
-            tails: Tails::new(partitions.clone()),
-            partitions,
-            invoker,
-        };
-        Self {
-            context: Arc::new(Context::new(options, Box::new(engine), schema, metrics)),
-        }
+        let engine = ClusterEngine { metadata, tails: Tails::new(partitions.clone()), partitions, invoker };
+        Self { context: Arc::new(Context::new(options, Box::new(engine), schema, metrics)) }
     }
 
     /// Adds a query engine. Without it, `POST /query` answers 501.
@@ -116,8 +108,7 @@ impl Admin {
     pub fn router(self) -> Router {
         let context = self.context;
         // Clients show the length of a payload before they read it. A compressed response does not have it.
-        let compressed =
-            DefaultPredicate::new().and(NotForContentType::const_new("application/octet-stream"));
+        let compressed = DefaultPredicate::new().and(NotForContentType::const_new("application/octet-stream"));
         let web_ui = match context.options.web_ui {
             true => web_ui::router(),
             false => Router::new(),
@@ -144,15 +135,8 @@ impl Admin {
 
     /// Serves until `shutdown`. Then it accepts no more connections and waits for requests in progress, but no longer
     /// than [`AdminOptions::drain`].
-    pub async fn serve<L: Listen>(
-        self,
-        listener: L,
-        tls: Option<Arc<Tls>>,
-        shutdown: CancellationToken,
-    ) {
-        let closing = Closing::Graceful {
-            drain: self.context.options.drain,
-        };
+    pub async fn serve<L: Listen>(self, listener: L, tls: Option<Arc<Tls>>, shutdown: CancellationToken) {
+        let closing = Closing::Graceful { drain: self.context.options.drain };
         let context = Arc::clone(&self.context);
         let (server, router) = (Arc::new(HttpServer::new(None)), Arc::new(self.router()));
         let on_connection = |connection: Connection<L::Stream>| {
@@ -169,10 +153,7 @@ impl Admin {
                 }
             }
         };
-        let limits = Limits {
-            connections: context.options.connections.clone(),
-            ..Limits::default()
-        };
+        let limits = Limits { connections: context.options.connections.clone(), ..Limits::default() };
         let stopping = shutdown.clone();
         let served = abide_listener::serve(listener, limits, closing, shutdown, on_connection);
         let closed = async {
@@ -224,11 +205,7 @@ async fn version_1() -> (StatusCode, &'static str) {
     (StatusCode::BAD_REQUEST, text)
 }
 
-async fn limit_concurrency(
-    State(context): State<Arc<Context>>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn limit_concurrency(State(context): State<Arc<Context>>, request: Request, next: Next) -> Response {
     let is_probe = request.uri().path() == "/health";
     let permits = context.request_permits.as_ref().filter(|_| !is_probe);
     let permit = permits.map(Semaphore::try_acquire);
@@ -240,11 +217,7 @@ async fn limit_concurrency(
 
 /// Rejects clients without a certificate of the cluster, if the configuration says so. Unix sockets have permissions
 /// instead.
-async fn require_certificate(
-    State(context): State<Arc<Context>>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn require_certificate(State(context): State<Arc<Context>>, request: Request, next: Next) -> Response {
     let client = request.extensions().get::<ClientInfo>();
     let is_known = client.is_some_and(|it| it.address.is_none() || it.role().is_some());
     // Load balancers check the health without a certificate.
@@ -257,11 +230,7 @@ async fn require_certificate(
 
 /// Receives the body before the request is handled. A slow client then occupies nothing else, and all bodies share one
 /// budget of memory.
-async fn receive_body(
-    State(context): State<Arc<Context>>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn receive_body(State(context): State<Arc<Context>>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     if body.is_end_stream() {
         return next.run(Request::from_parts(parts, body)).await;
@@ -282,11 +251,7 @@ async fn receive_body(
     }
 }
 
-async fn reject_other_websites(
-    State(context): State<Arc<Context>>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn reject_other_websites(State(context): State<Arc<Context>>, request: Request, next: Next) -> Response {
     let hosts = &context.options.hosts;
     match browser::check(request.method(), request.uri(), request.headers(), hosts) {
         Ok(()) => next.run(request).await,

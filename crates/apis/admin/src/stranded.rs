@@ -1,7 +1,7 @@
 //! Shares the counts of stranded invocations between requests.
 //!
-//! A count reads all partitions, and each open overview of the web UI asks every few seconds. One count therefore runs at a time,
-//! and continues if its request does not wait for it. Start at [`StrandedCounts::get`].
+//! A count reads all partitions, and each open overview of the web UI asks every few seconds. One count therefore runs
+//! at a time, and continues if its request does not wait for it. Start at [`StrandedCounts::get`].
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,8 @@ use tokio::time::{Instant, timeout};
 
 /// How long a request waits for a count.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// A count that took longer than this, or that has found nothing, is reused. Others are repeated, so that a move shows at once.
+/// A count that took longer than this, or that has found nothing, is reused. Others are repeated, so that a move shows
+/// at once.
 const CHEAP_MAX: Duration = Duration::from_secs(1);
 /// A count is reused for this many times as long as it took.
 const REUSE_FACTOR: u32 = 20;
@@ -38,18 +39,12 @@ type Counted = Option<(Arc<Stranded>, Instant)>;
 
 impl StrandedCounts {
     /// The stranded invocations. `None` if a partition does not answer, or if the count takes long.
-    pub(crate) async fn get(
-        &self,
-        client: &PartitionClient,
-        schema: &Schema,
-    ) -> Option<Arc<Stranded>> {
+    pub(crate) async fn get(&self, client: &PartitionClient, schema: &Schema) -> Option<Arc<Stranded>> {
         let withdrawn = schema.withdrawn();
         let released_at = schema.releases().last().map_or(0, |it| it.at.0);
         let result = {
             let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            last.take_if(|it| {
-                it.withdrawn != withdrawn || it.released_at != released_at || it.is_outdated()
-            });
+            last.take_if(|it| it.withdrawn != withdrawn || it.released_at != released_at || it.is_outdated());
             let count = last.get_or_insert_with(|| Count::begin(client, withdrawn, released_at));
             count.result.clone()
         };
@@ -59,36 +54,23 @@ impl StrandedCounts {
 }
 
 impl Count {
-    fn begin(
-        client: &PartitionClient,
-        withdrawn: BTreeSet<(DeploymentId, String)>,
-        released_at: u64,
-    ) -> Self {
+    fn begin(client: &PartitionClient, withdrawn: BTreeSet<(DeploymentId, String)>, released_at: u64) -> Self {
         let (client, wanted) = (client.clone(), withdrawn.clone());
         let count = async move {
             let began = Instant::now();
             let found = stranded(&client, &wanted).await.ok()?;
             let took = began.elapsed();
             let is_reused = CHEAP_MAX < took || found.is_empty();
-            let reused_for = if is_reused {
-                took * REUSE_FACTOR
-            } else {
-                Duration::ZERO
-            };
+            let reused_for = if is_reused { took * REUSE_FACTOR } else { Duration::ZERO };
             Some((Arc::new(found), Instant::now() + reused_for))
         };
         let result = count.boxed().shared();
         tokio::spawn(result.clone());
-        Self {
-            withdrawn,
-            released_at,
-            result,
-        }
+        Self { withdrawn, released_at, result }
     }
 
     /// Whether the count has ended and must be repeated.
     fn is_outdated(&self) -> bool {
-        (self.result.peek())
-            .is_some_and(|ended| (ended.as_ref()).is_none_or(|(_, until)| *until <= Instant::now()))
+        (self.result.peek()).is_some_and(|ended| (ended.as_ref()).is_none_or(|(_, until)| *until <= Instant::now()))
     }
 }

@@ -1,7 +1,7 @@
 //! Limits the memory of requests that read stored values, such as downloads.
 //!
-//! The size of a value is known only after it is read, so each such request takes one of a few permits. A large download keeps its
-//! permit until the client has received it. Start at [`ValueReads::download`].
+//! The size of a value is known only after it is read, so each such request takes one of a few permits. A large
+//! download keeps its permit until the client has received it. Start at [`ValueReads::download`].
 
 use std::sync::Arc;
 

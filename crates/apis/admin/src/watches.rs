@@ -1,7 +1,7 @@
 //! The invocations that clients watch.
 //!
-//! However many clients watch an invocation, its leader is asked once for all of them: the first client that needs a newer
-//! state asks about everything that is watched, and the others wait for the answer. Start at [`Watches::states`].
+//! However many clients watch an invocation, its leader is asked once for all of them: the first client that needs a
+//! newer state asks about everything that is watched, and the others wait for the answer. Start at [`Watches::states`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -66,8 +66,8 @@ impl Watches {
         }
     }
 
-    /// The states of all watched invocations, not older than [`INTERVAL`]. It lacks those that were added since, and those
-    /// whose partition does not answer.
+    /// The states of all watched invocations, not older than [`INTERVAL`]. It lacks those that were added since, and
+    /// those whose partition does not answer.
     pub(crate) async fn states(&self, engine: &dyn Engine, now: Instant) -> Arc<States> {
         let mut last = self.last.lock().await;
         if let Some((at, states)) = &*last

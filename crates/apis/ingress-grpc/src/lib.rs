@@ -7,11 +7,7 @@
 //!
 //! Not here: deduplication (`abide_state_machine`).
 
-#[expect(
-    missing_docs,
-    clippy::all,
-    reason = "generated code; the .proto file contains the documentation"
-)]
+#[expect(missing_docs, clippy::all, reason = "generated code; the .proto file contains the documentation")]
 pub mod proto {
     tonic::include_proto!("dev.restate.ingress.ingestion.v1");
 }

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use abide_partition_client::api::{NewInvocation, Produced};
 use abide_schema::Schema;
-use abide_types::{
-    ConcurrencyScope, HandlerKind, ServiceKeys, ServiceKind, Timestamp, check_name, parse_limit_key,
-};
+use abide_types::{ConcurrencyScope, HandlerKind, ServiceKeys, ServiceKind, Timestamp, check_name, parse_limit_key};
 
 use crate::proto::{IngestionDefaults, IngestionInvocation};
 use crate::rejection::RecordError;
@@ -102,17 +100,10 @@ fn flow(
 
 /// The default headers and those of the record, which take precedence. Handlers trust reserved
 /// headers to come from the server, so they are dropped.
-fn headers(
-    defaults: &HashMap<String, String>,
-    additional: HashMap<String, String>,
-) -> Vec<(String, String)> {
-    let defaults = defaults
-        .iter()
-        .map(|(name, value)| (name.clone(), value.clone()));
+fn headers(defaults: &HashMap<String, String>, additional: HashMap<String, String>) -> Vec<(String, String)> {
+    let defaults = defaults.iter().map(|(name, value)| (name.clone(), value.clone()));
     let all = defaults.chain(additional);
-    let mut headers: BTreeMap<_, _> = all
-        .map(|(name, value)| (name.to_ascii_lowercase(), value))
-        .collect();
+    let mut headers: BTreeMap<_, _> = all.map(|(name, value)| (name.to_ascii_lowercase(), value)).collect();
     headers.retain(|name, _| !name.starts_with(RESERVED_PREFIX));
     headers.into_iter().collect()
 }

@@ -59,10 +59,6 @@ impl From<&Rejection> for proto::Error {
                 (kind, Some(*offset))
             }
         };
-        Self {
-            invocation_offset,
-            kind: kind.into(),
-            message: rejection.to_string(),
-        }
+        Self { invocation_offset, kind: kind.into(), message: rejection.to_string() }
     }
 }

@@ -45,11 +45,7 @@ pub struct Ingestion {
 
 impl Ingestion {
     /// Creates the API for the handlers of `schema`, which run in `partitions`.
-    pub fn new(
-        options: IngestionOptions,
-        partitions: PartitionClient,
-        schema: watch::Receiver<Arc<Schema>>,
-    ) -> Self {
+    pub fn new(options: IngestionOptions, partitions: PartitionClient, schema: watch::Receiver<Arc<Schema>>) -> Self {
         let message_bytes_max = (options.payload_bytes_max).saturating_add(MESSAGE_OVERHEAD);
         let sessions = Sessions {
             permits: Arc::new(Semaphore::new(STREAMS_MAX)),
@@ -61,19 +57,15 @@ impl Ingestion {
                 metrics: Metrics::new(),
             }),
         };
-        Self {
-            server: Server::new(sessions).max_decoding_message_size(message_bytes_max),
-        }
+        Self { server: Server::new(sessions).max_decoding_message_size(message_bytes_max) }
     }
 
     /// Whether a request is for this API.
     pub fn is_for<B>(request: &http::Request<B>) -> bool {
         let path = request.uri().path().strip_prefix('/');
-        path.and_then(|path| path.strip_prefix(Server::NAME))
-            .is_some_and(|method| method.starts_with('/'))
-            && (request.headers().get(CONTENT_TYPE)).is_some_and(|content_type| {
-                content_type.as_bytes().starts_with(b"application/grpc")
-            })
+        path.and_then(|path| path.strip_prefix(Server::NAME)).is_some_and(|method| method.starts_with('/'))
+            && (request.headers().get(CONTENT_TYPE))
+                .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"))
     }
 
     /// Handles a request of `sender`, who may call at least one handler. Its stream ends after `shutdown`.

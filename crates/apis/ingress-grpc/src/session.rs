@@ -26,8 +26,8 @@ use crate::metrics::Metrics;
 use crate::proto::ingestion_request::Payload;
 use crate::proto::ingestion_response::Response as Kind;
 use crate::proto::{
-    DeduplicationMode, IngestionDefaults, IngestionInvocation, IngestionRequest, IngestionResponse,
-    IngestionStart, WindowUpdate,
+    DeduplicationMode, IngestionDefaults, IngestionInvocation, IngestionRequest, IngestionResponse, IngestionStart,
+    WindowUpdate,
 };
 use crate::record;
 use crate::rejection::Rejection;
@@ -140,16 +140,10 @@ where
     fn last_response(&mut self) -> Option<IngestionResponse> {
         let rejection = self.rejection.take()?;
         tracing::debug!(%rejection, "ingestion ends early");
-        Some(IngestionResponse {
-            last_committed: self.committed,
-            response: Some(Kind::Error((&rejection).into())),
-        })
+        Some(IngestionResponse { last_committed: self.committed, response: Some(Kind::Error((&rejection).into())) })
     }
 
-    fn on_request(
-        &mut self,
-        request: Option<Result<IngestionRequest, Status>>,
-    ) -> Result<(), Rejection> {
+    fn on_request(&mut self, request: Option<Result<IngestionRequest, Status>>) -> Result<(), Rejection> {
         let violation = |text: &str| Err(Rejection::Protocol(text.to_owned()));
         let payload = match request {
             Some(Ok(request)) => request.payload,
@@ -180,11 +174,7 @@ where
             }
             DeduplicationMode::OffsetBased => Some(producer(&start.producer_id)),
         };
-        tracing::debug!(
-            producer = start.producer_id,
-            client = start.integration,
-            "ingestion starts"
-        );
+        tracing::debug!(producer = start.producer_id, client = start.integration, "ingestion starts");
         self.phase = Phase::Started;
         self.on_defaults(start.defaults.unwrap_or_default())
     }
@@ -203,10 +193,7 @@ where
             return Err(Rejection::Protocol("offsets must increase".to_owned()));
         }
         let Ok(position) = i64::try_from(offset) else {
-            let text = format!(
-                "the offset {offset} is too large, the limit is {}",
-                i64::MAX
-            );
+            let text = format!("the offset {offset} is too large, the limit is {}", i64::MAX);
             return Err(Rejection::Protocol(text));
         };
         if self.window <= 0 {
@@ -233,10 +220,7 @@ where
         produced.invocation.client = self.client.sender.client().map(str::to_owned);
         let secret_headers = &self.context.secret_headers;
         secret_headers.seal(&mut produced.invocation.headers);
-        let to = self
-            .context
-            .partitions
-            .partition_of(&produced.invocation.id);
+        let to = self.context.partitions.partition_of(&produced.invocation.id);
         self.source.push(position, to, bytes, produced);
         self.deliver(to);
         Ok(())
@@ -260,19 +244,11 @@ where
         };
         let (context, producer) = (Arc::clone(&self.context), self.producer.clone());
         self.deliveries.push(Box::pin(async move {
-            let Context {
-                partitions,
-                metrics,
-                ..
-            } = &*context;
+            let Context { partitions, metrics, .. } = &*context;
             let outcome = partitions.deliver(producer.as_ref(), &batch).await;
             metrics.accepted.increment(batch.messages.len() as u64);
             metrics.duplicates.increment(outcome.known.into());
-            Accepted {
-                by: batch.to,
-                offsets: batch.offsets,
-                bytes: batch.bytes,
-            }
+            Accepted { by: batch.to, offsets: batch.offsets, bytes: batch.bytes }
         }));
     }
 
@@ -298,10 +274,7 @@ fn signed(bytes: usize) -> i64 {
 /// The identity of a producer, which differs from those of subscriptions.
 fn producer(id: &str) -> Producer {
     let identity = [b"ingestion\xFF", id.as_bytes()].concat();
-    Producer {
-        id: Bytes::copy_from_slice(&xxh3_128(&identity).to_be_bytes()),
-        subscription: None,
-    }
+    Producer { id: Bytes::copy_from_slice(&xxh3_128(&identity).to_be_bytes()), subscription: None }
 }
 
 /// The same number each time that a record is sent.

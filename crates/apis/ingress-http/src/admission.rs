@@ -1,7 +1,7 @@
 //! The only place that refuses a party because it holds too many of the node's connections or waiting requests.
 //!
-//! A request counts from its arrival to its answer, whatever its invocation does meanwhile. One whose client has left counts
-//! no longer. [`Room`] has the rule. Start at [`Admission::enter`].
+//! A request counts from its arrival to its answer, whatever its invocation does meanwhile. One whose client has left
+//! counts no longer. [`Room`] has the rule. Start at [`Admission::enter`].
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,8 +16,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::plan::Callee;
 
-/// How a request uses the room. Each kind has parties of its own, so that a tenant whose calls are refused can still send, and
-/// can still get the results of accepted calls.
+/// How a request uses the room. Each kind has parties of its own, so that a tenant whose calls are refused can still
+/// send, and can still get the results of accepted calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
     /// It waits for the result of a new invocation.
@@ -42,17 +42,10 @@ pub(crate) fn parties_of(callee: &Callee<'_>, kind: Kind) -> Parties {
     Parties::new((kind, narrow), (kind, service, name), (kind, deployment))
 }
 
-/// The parties of a request that names only an id. The invocations of a scope or a key have the same partition key. Those without
-/// a known handler all count as one.
-pub(crate) fn parties_of_id(
-    id: InvocationId,
-    handler: Option<&ResolvedHandler>,
-    kind: Kind,
-) -> Parties {
-    let (name, deployment) = (
-        handler.map(|it| (&it.service, &it.handler)),
-        handler.map(|it| it.deployment),
-    );
+/// The parties of a request that names only an id. The invocations of a scope or a key have the same partition key.
+/// Those without a known handler all count as one.
+pub(crate) fn parties_of_id(id: InvocationId, handler: Option<&ResolvedHandler>, kind: Kind) -> Parties {
+    let (name, deployment) = (handler.map(|it| (&it.service, &it.handler)), handler.map(|it| it.deployment));
     Parties::new((kind, id.partition_key()), (kind, name), (kind, deployment))
 }
 
@@ -62,11 +55,7 @@ pub(crate) fn parties_of_stream(path: &StreamPath, kind: Kind) -> Parties {
         Some(scope) => ("streams in scope", "", scope),
         None => ("streams of key", path.service.as_str(), &path.key),
     };
-    Parties::new(
-        (kind, narrow),
-        (kind, "streams", &path.service),
-        (kind, "streams"),
-    )
+    Parties::new((kind, narrow), (kind, "streams", &path.service), (kind, "streams"))
 }
 
 /// The connections of the ingress, and the memory for requests that wait in streams of HTTP/2.
@@ -95,18 +84,10 @@ impl Admission {
     }
 
     /// `None` if one of the parties of the request holds too much.
-    pub(crate) fn enter(
-        &self,
-        request: &Parts,
-        kind: Kind,
-        parties: impl Fn(Kind) -> Parties,
-    ) -> Option<Place> {
+    pub(crate) fn enter(&self, request: &Parts, kind: Kind, parties: impl Fn(Kind) -> Parties) -> Option<Place> {
         let take_connection = || (self.connections).enter(1, self.limit.free(), || parties(kind));
         if request.version < Version::HTTP_2 {
-            return Some(Place {
-                _share: take_connection()?,
-                _stream: None,
-            });
+            return Some(Place { _share: take_connection()?, _stream: None });
         }
         let connection = request.extensions.get::<UnchargedConnection>();
         if connection.is_some_and(|it| !it.charge(take_connection)) {
@@ -117,10 +98,7 @@ impl Admission {
         }
         let stream = Arc::clone(&self.free_streams).try_acquire_owned().ok()?;
         let free = self.free_streams.available_permits();
-        Some(Place {
-            _share: self.streams.enter(1, free, || parties(kind))?,
-            _stream: Some(stream),
-        })
+        Some(Place { _share: self.streams.enter(1, free, || parties(kind))?, _stream: Some(stream) })
     }
 
     /// Whether so many requests are open that their parties count.

@@ -9,9 +9,8 @@ use http_body_util::Full;
 use crate::response::Response;
 
 const TRUE: HeaderValue = HeaderValue::from_static("true");
-const VARY: HeaderValue = HeaderValue::from_static(
-    "origin, access-control-request-method, access-control-request-headers",
-);
+const VARY: HeaderValue =
+    HeaderValue::from_static("origin, access-control-request-method, access-control-request-headers");
 
 /// The website whose script sent the request, unless it is not `allowed`.
 pub(crate) fn origin(request: &HeaderMap, allowed: &[OriginPattern]) -> Option<HeaderValue> {
@@ -25,14 +24,8 @@ pub(crate) fn origin(request: &HeaderMap, allowed: &[OriginPattern]) -> Option<H
 pub(crate) fn preflight(request: &HeaderMap, origin: Option<HeaderValue>) -> Response {
     let mut response = Response::new(Full::new(Bytes::new()));
     let echoes = [
-        (
-            header::ACCESS_CONTROL_REQUEST_METHOD,
-            header::ACCESS_CONTROL_ALLOW_METHODS,
-        ),
-        (
-            header::ACCESS_CONTROL_REQUEST_HEADERS,
-            header::ACCESS_CONTROL_ALLOW_HEADERS,
-        ),
+        (header::ACCESS_CONTROL_REQUEST_METHOD, header::ACCESS_CONTROL_ALLOW_METHODS),
+        (header::ACCESS_CONTROL_REQUEST_HEADERS, header::ACCESS_CONTROL_ALLOW_HEADERS),
     ];
     for (requested, allowed) in echoes {
         if let Some(value) = request.get(requested) {
@@ -43,10 +36,7 @@ pub(crate) fn preflight(request: &HeaderMap, origin: Option<HeaderValue>) -> Res
 }
 
 /// Allows the origin of the request to read the response.
-pub(crate) fn allow<B>(
-    origin: Option<HeaderValue>,
-    mut response: http::Response<B>,
-) -> http::Response<B> {
+pub(crate) fn allow<B>(origin: Option<HeaderValue>, mut response: http::Response<B>) -> http::Response<B> {
     let headers = response.headers_mut();
     if let Some(origin) = origin {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);

@@ -1,7 +1,9 @@
-//! Chooses the node for an invocation that can be in any partition: this one, unless it has more than its share of them.
+//! Chooses the node for an invocation that can be in any partition: this one, unless it has more than its share of
+//! them.
 //!
-//! Forwarding costs two messages and a round trip. The ingresses tell each other which nodes they have chosen, so that each
-//! knows the recent load of all nodes. The excess of a node goes to the node with the least load. Start at [`Demand::choose`].
+//! Forwarding costs two messages and a round trip. The ingresses tell each other which nodes they have chosen, so that
+//! each knows the recent load of all nodes. The excess of a node goes to the node with the least load. Start at
+//! [`Demand::choose`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +16,14 @@ use parking_lot::Mutex;
 
 /// An invocation counts half after this time. Much longer than the pauses of an overloaded node.
 const HALF_LIFE: Duration = Duration::from_secs(4);
-/// The mean load is at least this for each node that receives reports. Low rates are thus compared by enough invocations, and
-/// reports cost less than one message in six invocations, whatever the number of nodes.
+/// The mean load is at least this for each node that receives reports. Low rates are thus compared by enough
+/// invocations, and reports cost less than one message in six invocations, whatever the number of nodes.
 const LOAD_A_RECEIVER: f64 = 50.0;
-/// A node keeps invocations up to this multiple of the mean load, so that chance and late reports cause little forwarding.
+/// A node keeps invocations up to this multiple of the mean load, so that chance and late reports cause little
+/// forwarding.
 const TOLERANCE: f64 = 1.15;
-/// The more its ingress receives beyond that, the fewer it keeps, down to this multiple: chance does not explain such load.
+/// The more its ingress receives beyond that, the fewer it keeps, down to this multiple: chance does not explain such
+/// load.
 const TOLERANCE_MIN: f64 = 1.03;
 /// An ingress reports when its choices add up to this part of the mean load: about once a second for a node's share.
 const REPORTED_PART: f64 = 0.125;
@@ -53,9 +57,7 @@ impl Demand {
     /// Follows the reports that arrive through `fabric`.
     pub(crate) fn new(fabric: &Fabric) -> Arc<Self> {
         let loads = Loads::new(fabric.identity().node, abide_clock::now());
-        let demand = Arc::new(Self {
-            loads: Mutex::new(loads),
-        });
+        let demand = Arc::new(Self { loads: Mutex::new(loads) });
         fabric.register(Service::Demand, demand.clone());
         demand
     }
@@ -88,23 +90,14 @@ impl Handler for Demand {
 
 impl Loads {
     fn new(own: NodeId, now: Instant) -> Self {
-        Self {
-            own,
-            nodes: Vec::new(),
-            received: 0.0,
-            aged_at: now,
-        }
+        Self { own, nodes: Vec::new(), received: 0.0, aged_at: now }
     }
 
     fn choose(&mut self, nodes: &[NodeId], now: Instant) -> usize {
         if !self.nodes.iter().map(|load| &load.node).eq(nodes) {
             // All start equal. Otherwise a node that joins would receive all invocations until it has caught up.
             self.received = mean_min(nodes.len());
-            let idle = |&node| Load {
-                node,
-                recent: mean_min(nodes.len()),
-                unreported: 0,
-            };
+            let idle = |&node| Load { node, recent: mean_min(nodes.len()), unreported: 0 };
             self.nodes = nodes.iter().map(idle).collect();
         }
         self.age(now);

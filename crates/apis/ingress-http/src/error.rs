@@ -28,9 +28,7 @@ impl Attempted {
                 "If the request has an 'idempotency-key', it can be safely retried, otherwise submitting it again may result in executing the invocation twice."
             }
             Self::Read => "You may safely retry the request.",
-            Self::Awakeable => {
-                "Submitting the request again may result in executing the operation twice."
-            }
+            Self::Awakeable => "Submitting the request again may result in executing the operation twice.",
         }
     }
 }
@@ -43,9 +41,7 @@ pub(crate) enum IngressError {
     AdminPath { error: Box<IngressError>, port: u16 },
     #[error("bad path: {0}")]
     BadPath(String),
-    #[error(
-        "bad path, expected either /:service-name/:handler or /:object-name/:object-key/:handler"
-    )]
+    #[error("bad path, expected either /:service-name/:handler or /:object-name/:object-key/:handler")]
     ExpectedOldPath,
     #[error(
         "bad path, expected /restate/call/:service/:handler, /restate/send/:service/:handler, /restate/scope/:scope/call/:service/:handler, /restate/attach/:invocation_id, /restate/output/:invocation_id, or /restate/lookup"
@@ -59,9 +55,7 @@ pub(crate) enum IngressError {
         "bad path, expected either /restate/workflow/:workflow_name/:workflow_key/output or /restate/workflow/:workflow_name/:workflow_key/attach"
     )]
     ExpectedWorkflowPath,
-    #[error(
-        "bad path, expected either /restate/awakeables/:id/resolve or /restate/awakeables/:id/reject"
-    )]
+    #[error("bad path, expected either /restate/awakeables/:id/resolve or /restate/awakeables/:id/reject")]
     ExpectedAwakeablePath,
     #[error("bad path, cannot decode key: {0}")]
     BadKey(Utf8Error),
@@ -74,10 +68,7 @@ pub(crate) enum IngressError {
     #[error(
         "the service {service} is exposed by the deprecated deployment {deployment}. Upgrade the SDK used by {service}."
     )]
-    Deprecated {
-        service: String,
-        deployment: DeploymentId,
-    },
+    Deprecated { service: String, deployment: DeploymentId },
     #[error(
         "cannot use the idempotency key with workflow handlers. The handler invocation will already be idempotent by the workflow key itself."
     )]
@@ -98,9 +89,7 @@ pub(crate) enum IngressError {
     Input(#[from] InputError),
     #[error("bad delay query parameter: {0}")]
     BadDelay(DurationError),
-    #[error(
-        "cannot use the delay query parameter with calls. The delay is supported only with sends"
-    )]
+    #[error("cannot use the delay query parameter with calls. The delay is supported only with sends")]
     DelayOnCall,
     #[error("bad invocation id '{id}': {source}")]
     BadInvocationId { id: String, source: IdError },
@@ -145,10 +134,7 @@ pub(crate) enum IngressError {
     #[error("the cluster has not accepted the request, because {0}: retry later")]
     Overloaded(Refusal),
     #[error("internal routing error: {cause}. {}", .attempted.advice())]
-    Routing {
-        attempted: Attempted,
-        cause: RouteError,
-    },
+    Routing { attempted: Attempted, cause: RouteError },
 }
 
 impl From<BodyError> for IngressError {
@@ -193,21 +179,16 @@ impl IngressError {
             | Self::BadInstance(_)
             | Self::NotWebSocket
             | Self::BadJson(_) => StatusCode::BAD_REQUEST,
-            Self::NotFound
-            | Self::Resolve(_)
-            | Self::InvocationNotFound
-            | Self::UnknownInstance => StatusCode::NOT_FOUND,
+            Self::NotFound | Self::Resolve(_) | Self::InvocationNotFound | Self::UnknownInstance => {
+                StatusCode::NOT_FOUND
+            }
             Self::Stream(error) => error.status(),
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Denied(Denied::MissingGrant { .. }) | Self::ForbiddenOrigin => {
-                StatusCode::FORBIDDEN
-            }
+            Self::Denied(Denied::MissingGrant { .. }) | Self::ForbiddenOrigin => StatusCode::FORBIDDEN,
             Self::Denied(_) => StatusCode::UNAUTHORIZED,
             Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::BodyTooLong => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::TooManyRequests | Self::Overloaded(_) | Self::RateLimited { .. } => {
-                StatusCode::TOO_MANY_REQUESTS
-            }
+            Self::TooManyRequests | Self::Overloaded(_) | Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::NotReady => StatusCode::from_u16(NOT_READY).expect("470 is in range"),
             Self::BodyBroken(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Self::TooManyConnections
@@ -228,10 +209,7 @@ impl IngressError {
 
     /// Whether a party of the request holds too much of the ingress.
     pub(crate) fn is_lack_of_room(&self) -> bool {
-        matches!(
-            self,
-            Self::TooManyConnections | Self::Overloaded(Refusal::Room)
-        )
+        matches!(self, Self::TooManyConnections | Self::Overloaded(Refusal::Room))
     }
 
     /// The value of `retry-after` in seconds, if a retry can succeed.

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use abide_schema::{
-    Defaults, Deployment, Handler, HttpVersion, InputRules, OutputRule, Overrides, ProtocolType,
-    Schema, ServiceRevision, StateLimits,
+    Defaults, Deployment, Handler, HttpVersion, InputRules, OutputRule, Overrides, ProtocolType, Schema,
+    ServiceRevision, StateLimits,
 };
 use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp};
 
@@ -24,12 +24,7 @@ fn handler(name: &str, kind: HandlerKind) -> (String, Handler) {
     (name.to_owned(), handler)
 }
 
-fn service(
-    name: &str,
-    kind: ServiceKind,
-    public: bool,
-    handlers: &[(&str, HandlerKind)],
-) -> (String, ServiceRevision) {
+fn service(name: &str, kind: ServiceKind, public: bool, handlers: &[(&str, HandlerKind)]) -> (String, ServiceRevision) {
     let service = ServiceRevision {
         name: name.to_owned(),
         kind,
@@ -40,10 +35,7 @@ fn service(
         overrides: Overrides::default(),
         state_limits: StateLimits::default(),
         streams: abide_schema::StreamSettings::default(),
-        handlers: handlers
-            .iter()
-            .map(|(name, kind)| handler(name, *kind))
-            .collect(),
+        handlers: handlers.iter().map(|(name, kind)| handler(name, *kind)).collect(),
     };
     (name.to_owned(), service)
 }
@@ -73,36 +65,13 @@ fn deployment(
 pub(crate) fn schema() -> Schema {
     use HandlerKind::{Exclusive, Plain, Shared, Workflow};
     let current = [
-        service(
-            "greeter",
-            ServiceKind::Service,
-            true,
-            &[("greet", Plain), ("send", Plain)],
-        ),
+        service("greeter", ServiceKind::Service, true, &[("greet", Plain), ("send", Plain)]),
         service("priv", ServiceKind::Service, false, &[("hi", Plain)]),
-        service(
-            "counter",
-            ServiceKind::VirtualObject,
-            true,
-            &[("add", Exclusive), ("get", Shared)],
-        ),
-        service(
-            "wf",
-            ServiceKind::Workflow,
-            true,
-            &[("run", Workflow), ("peek", Shared)],
-        ),
+        service("counter", ServiceKind::VirtualObject, true, &[("add", Exclusive), ("get", Shared)]),
+        service("wf", ServiceKind::Workflow, true, &[("run", Workflow), ("peek", Shared)]),
         service("health", ServiceKind::Service, true, &[("check", Plain)]),
-        service(
-            "api",
-            ServiceKind::VirtualObject,
-            true,
-            &[("cluster", Exclusive)],
-        ),
+        service("api", ServiceKind::VirtualObject, true, &[("cluster", Exclusive)]),
     ];
     let old = [service("old", ServiceKind::Service, true, &[("hi", Plain)])];
-    Schema::new(
-        [deployment(1, 7, current), deployment(2, 4, old)],
-        Defaults::default(),
-    )
+    Schema::new([deployment(1, 7, current), deployment(2, 4, old)], Defaults::default())
 }

@@ -41,11 +41,7 @@ impl Grants<'_> {
     }
 
     /// Checks whether the sender may read the invocations of a handler: if it may call it.
-    pub(crate) fn allow_handler(
-        &self,
-        mut named: NamedHandler,
-        schema: &Schema,
-    ) -> Result<(), IngressError> {
+    pub(crate) fn allow_handler(&self, mut named: NamedHandler, schema: &Schema) -> Result<(), IngressError> {
         if named.handler.is_none()
             && self.sender.has_grant_for(&named.service)
             && let Ok(workflow) = schema.service(&named.service)

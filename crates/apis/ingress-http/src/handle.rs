@@ -1,6 +1,7 @@
 //! Handles one request. Start at [`IngressService::respond`].
 //!
-//! Large futures are in boxes. Otherwise each caller would copy them, also for requests that are refused or do something else.
+//! Large futures are in boxes. Otherwise each caller would copy them, also for requests that are refused or do
+//! something else.
 
 mod streams;
 
@@ -10,9 +11,7 @@ use std::time::Instant;
 
 use abide_access::{Action, Denied, Sender, Target};
 use abide_listener::{ByteBudget, ClientInfo, Parties, Reservation, discard_body, read_body};
-use abide_partition_client::api::{
-    AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError,
-};
+use abide_partition_client::api::{AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError};
 use abide_partition_client::instance_directory::InstanceDirectory;
 use abide_partition_client::{PartitionClient, Refusal};
 use abide_schema::Schema;
@@ -80,10 +79,7 @@ struct HandledRequest {
 
 impl HandledRequest {
     fn completed(response: Response) -> Self {
-        Self {
-            response,
-            outcome: RequestOutcome::Completed,
-        }
+        Self { response, outcome: RequestOutcome::Completed }
     }
 }
 
@@ -95,22 +91,13 @@ impl IngressService {
         status: Arc<dyn NodeStatus>,
         budget: ByteBudget,
     ) -> Self {
-        let permits = options
-            .concurrent_requests_max
-            .map(|max| Semaphore::new(max.get().min(Semaphore::MAX_PERMITS)));
+        let permits = options.concurrent_requests_max.map(|max| Semaphore::new(max.get().min(Semaphore::MAX_PERMITS)));
         let width = options.turn_width;
         Self {
             turns: Turns::new(partitions.leaders(), partitions.partition_count(), width),
             demand: Demand::new(partitions.fabric()),
-            streams: Streams::new(
-                partitions.clone(),
-                Arc::clone(options.secret_headers.sealer()),
-                budget.clone(),
-            ),
-            admission: Admission::new(
-                options.connections.connections.clone(),
-                options.waiting_streams_max,
-            ),
+            streams: Streams::new(partitions.clone(), Arc::clone(options.secret_headers.sealer()), budget.clone()),
+            admission: Admission::new(options.connections.connections.clone(), options.waiting_streams_max),
             overloads: Overloads::default(),
             options,
             metrics: Metrics::new(),
@@ -124,15 +111,9 @@ impl IngressService {
     }
 
     /// Handles one request and returns its response.
-    pub(crate) async fn respond(
-        &self,
-        request: Request<Incoming>,
-        client: &ClientInfo,
-    ) -> Response {
+    pub(crate) async fn respond(&self, request: Request<Incoming>, client: &ClientInfo) -> Response {
         let (mut parts, body) = request.into_parts();
-        if announced_length(&parts)
-            .is_some_and(|length| length > self.options.request_bytes_max as u64)
-        {
+        if announced_length(&parts).is_some_and(|length| length > self.options.request_bytes_max as u64) {
             return response::content_length_exceeded();
         }
         let allowed = &self.options.allowed_origins;
@@ -146,9 +127,7 @@ impl IngressService {
             Err(refused) => Err(refused),
             Ok(()) => match (self.authorize(&mut parts, client).await, self.admit(&parts)) {
                 (Err(denied), _) => Err(IngressError::Denied(denied)),
-                (Ok(sender), Some(_in_flight)) => {
-                    self.resolve(&parts, body, &sender, &mut series).await
-                }
+                (Ok(sender), Some(_in_flight)) => self.resolve(&parts, body, &sender, &mut series).await,
                 (Ok(_), None) => Err(IngressError::TooManyRequests),
             },
         };
@@ -163,10 +142,7 @@ impl IngressService {
     /// Rejects a request that arrives too early after others, or at a node that must not serve any.
     fn check_arrival(&self, parts: &Parts, client: &ClientInfo) -> Result<(), IngressError> {
         if !is_health_check(parts.uri.path()) {
-            let admitted = self
-                .options
-                .rate
-                .admit(client.address.map(|address| address.ip()));
+            let admitted = self.options.rate.admit(client.address.map(|address| address.ip()));
             admitted.map_err(|retry_after| IngressError::RateLimited { retry_after })?;
         }
         match self.options.is_in_second_cluster.load(Ordering::Relaxed) {
@@ -225,12 +201,7 @@ impl IngressService {
     }
 
     /// Checks whether the sender may read the result of an invocation: if it may call the handler.
-    fn allow_reading(
-        &self,
-        sender: &Sender,
-        id: InvocationId,
-        target: &InvocationTarget,
-    ) -> Result<(), IngressError> {
+    fn allow_reading(&self, sender: &Sender, id: InvocationId, target: &InvocationTarget) -> Result<(), IngressError> {
         let handler = sender.handler_of(id, target);
         self.grants(sender).allow(&Target::Handler(handler))
     }
@@ -238,25 +209,21 @@ impl IngressService {
     /// Admits a request unless the limit of concurrent requests is reached.
     fn admit(&self, parts: &Parts) -> Option<InFlightGuard<'_>> {
         let permit = match &self.permits {
-            Some(permits) if !is_health_check(parts.uri.path()) => {
-                Some(permits.try_acquire().ok()?)
-            }
+            Some(permits) if !is_health_check(parts.uri.path()) => Some(permits.try_acquire().ok()?),
             _ => None,
         };
         let gauge = &self.metrics.in_progress;
         gauge.increment(1.0);
-        Some(InFlightGuard {
-            gauge,
-            _permit: permit,
-        })
+        Some(InFlightGuard { gauge, _permit: permit })
     }
 
     fn schema(&self) -> Arc<Schema> {
         self.schema.borrow().clone()
     }
 
-    /// Executes a request. Before it rejects an unknown service or handler, it refreshes the schema, because another node
-    /// may just have registered the service. Names are resolved before the body is read, so the second try has all of it.
+    /// Executes a request. Before it rejects an unknown service or handler, it refreshes the schema, because another
+    /// node may just have registered the service. Names are resolved before the body is read, so the second try has all
+    /// of it.
     async fn resolve(
         &self,
         parts: &Parts,
@@ -278,32 +245,19 @@ impl IngressService {
     }
 
     /// Finds a place for a request that creates no invocation, or does not wait for it.
-    fn place(
-        &self,
-        parts: &Parts,
-        kind: Kind,
-        parties: impl Fn(Kind) -> Parties,
-    ) -> Result<Place, IngressError> {
+    fn place(&self, parts: &Parts, kind: Kind, parties: impl Fn(Kind) -> Parties) -> Result<Place, IngressError> {
         let place = self.admission.enter(parts, kind, parties);
         place.ok_or(IngressError::TooManyConnections)
     }
 
     /// Finds a place for an attachment. Its id does not show its handler, so that is looked up if it matters.
-    async fn place_to_attach(
-        &self,
-        parts: &Parts,
-        id: InvocationId,
-    ) -> Result<Place, IngressError> {
+    async fn place_to_attach(&self, parts: &Parts, id: InvocationId) -> Result<Place, IngressError> {
         let found = match self.admission.is_counting() {
             true => self.partitions.get(id).await.ok().flatten(),
             false => None,
         };
         let schema = self.schema();
-        let handler = found.and_then(|it| {
-            schema
-                .resolve_retained(&it.target.service, &it.target.handler)
-                .ok()
-        });
+        let handler = found.and_then(|it| schema.resolve_retained(&it.target.service, &it.target.handler).ok());
         self.place(parts, Kind::Attach, |kind| parties_of_id(id, handler, kind))
     }
 
@@ -367,11 +321,7 @@ impl IngressService {
                 passed.end(handled.as_ref().map(drop).map_err(IngressError::refusal));
                 handled
             }
-            Operation::Get {
-                read_mode,
-                id,
-                named,
-            } => {
+            Operation::Get { read_mode, id, named } => {
                 drop(schema);
                 Box::pin(self.get(parts, sender, read_mode, id, named)).await
             }
@@ -449,18 +399,12 @@ impl IngressService {
         sender: &Sender,
         route: registry::Route,
     ) -> Result<Response, IngressError> {
-        let registry = Registry {
-            partitions: &self.partitions,
-            instances: &self.instances,
-            access: &self.options.access,
-            sender,
-        };
+        let registry =
+            Registry { partitions: &self.partitions, instances: &self.instances, access: &self.options.access, sender };
         if let registry::Route::Subscription { service } = route {
             let allowed = &self.options.allowed_origins;
             // Browsers enforce the rules for other websites only for ordinary requests.
-            if parts.headers.contains_key(header::ORIGIN)
-                && cors::origin(&parts.headers, allowed).is_none()
-            {
+            if parts.headers.contains_key(header::ORIGIN) && cors::origin(&parts.headers, allowed).is_none() {
                 return Err(IngressError::ForbiddenOrigin);
             }
             return registry.subscribe(parts, service);
@@ -470,11 +414,7 @@ impl IngressService {
     }
 
     /// Reads the body of a request that names no invocation in its head. All of these are one party.
-    async fn read_other(
-        &self,
-        parts: &Parts,
-        body: &mut Incoming,
-    ) -> Result<(Bytes, Reservation), IngressError> {
+    async fn read_other(&self, parts: &Parts, body: &mut Incoming) -> Result<(Bytes, Reservation), IngressError> {
         let _place = self.place(parts, Kind::Brief, |_| Parties::only("other"))?;
         self.read(body, || Parties::only("other")).await
     }
@@ -505,11 +445,7 @@ impl IngressService {
         self.finished(id, finished.map_err(routing(Attempted::Invoke))?)
     }
 
-    fn finished(
-        &self,
-        id: InvocationId,
-        finished: Finished,
-    ) -> Result<HandledRequest, IngressError> {
+    fn finished(&self, id: InvocationId, finished: Finished) -> Result<HandledRequest, IngressError> {
         let outcome = match &finished.outcome {
             Outcome::Value(_) => RequestOutcome::Completed,
             Outcome::Failure(_) => RequestOutcome::InvocationError,
@@ -522,9 +458,7 @@ impl IngressService {
         let (id, execute_at) = (invocation.id, invocation.execute_at);
         let accepted = self.partitions.send(invocation).await;
         let accepted = accepted.map_err(routing(Attempted::Invoke))?;
-        Ok(HandledRequest::completed(response::accepted(
-            &id, accepted, execute_at,
-        )))
+        Ok(HandledRequest::completed(response::accepted(&id, accepted, execute_at)))
     }
 
     async fn get(
@@ -547,9 +481,7 @@ impl IngressService {
         };
         let attached = match attached.map_err(routing(Attempted::Read))? {
             // Clients can compute the ids of invocations with a key.
-            AttachOutcome::Finished(finished) if self.schema().is_private(&finished.target) => {
-                AttachOutcome::NotFound
-            }
+            AttachOutcome::Finished(finished) if self.schema().is_private(&finished.target) => AttachOutcome::NotFound,
             AttachOutcome::Finished(finished) => {
                 self.allow_reading(sender, id, &finished.target)?;
                 AttachOutcome::Finished(finished)
@@ -567,11 +499,7 @@ impl IngressService {
         }
     }
 
-    async fn invocation_status(
-        &self,
-        sender: &Sender,
-        id: InvocationId,
-    ) -> Result<HandledRequest, IngressError> {
+    async fn invocation_status(&self, sender: &Sender, id: InvocationId) -> Result<HandledRequest, IngressError> {
         let found = self.partitions.get(id).await;
         let found = found.map_err(routing(Attempted::Read))?;
         let info = found.filter(|info| !self.schema().is_private(&info.target));
@@ -643,10 +571,7 @@ fn arrival(state_machine: u32) -> Arrival {
     let at = Timestamp::from_system(abide_clock::time_of_day());
     let random = rand::random::<u128>() & ((1 << RANDOM_BITS) - 1);
     let ulid = u128::from(at.0) << RANDOM_BITS | random;
-    Arrival {
-        at,
-        unique: with_mark(ulid, Feature::OrderedIds.is_in(state_machine)),
-    }
+    Arrival { at, unique: with_mark(ulid, Feature::OrderedIds.is_in(state_machine)) }
 }
 
 #[cfg(test)]
@@ -657,9 +582,7 @@ mod tests {
 
     #[test]
     fn generated_keys_are_marked_only_after_an_upgrade() {
-        let is_marked = |version| {
-            parse_generated_key(generated_key(arrival(version).unique, &mut [0; 26])).is_some()
-        };
+        let is_marked = |version| parse_generated_key(generated_key(arrival(version).unique, &mut [0; 26])).is_some();
         assert!(!is_marked(5));
         assert!(is_marked(6));
     }

@@ -35,9 +35,7 @@ impl<'a> From<&'a Instance> for InstanceBody<'a> {
             port: instance.port,
             region: &instance.region,
             zone: &instance.zone,
-            metadata: metadata
-                .map(|pair| (pair.key.as_str(), pair.value.as_str()))
-                .collect(),
+            metadata: metadata.map(|pair| (pair.key.as_str(), pair.value.as_str())).collect(),
             registered_at: response::civil(Timestamp(instance.registered_at)).to_string(),
         }
     }
@@ -48,16 +46,9 @@ impl<'a> From<&'a Instance> for InstanceBody<'a> {
 #[serde(rename_all = "camelCase", tag = "type")]
 enum Message<'a> {
     #[serde(rename_all = "camelCase")]
-    Snapshot {
-        service_id: &'a str,
-        instances: Vec<InstanceBody<'a>>,
-    },
+    Snapshot { service_id: &'a str, instances: Vec<InstanceBody<'a>> },
     #[serde(rename_all = "camelCase")]
-    Change {
-        service_id: &'a str,
-        registered: Vec<InstanceBody<'a>>,
-        removed: &'a [String],
-    },
+    Change { service_id: &'a str, registered: Vec<InstanceBody<'a>>, removed: &'a [String] },
 }
 
 impl Message<'_> {
@@ -75,10 +66,7 @@ fn bodies(instances: &[Arc<Instance>]) -> Vec<InstanceBody<'_>> {
 /// The message with all instances.
 pub(crate) fn snapshot(service_id: &str, list: &InstanceList) -> Bytes {
     list.text.get_or_create(|| {
-        let message = Message::Snapshot {
-            service_id,
-            instances: bodies(&list.instances),
-        };
+        let message = Message::Snapshot { service_id, instances: bodies(&list.instances) };
         message.to_text()
     })
 }
@@ -86,11 +74,7 @@ pub(crate) fn snapshot(service_id: &str, list: &InstanceList) -> Bytes {
 /// The message about a change.
 pub(crate) fn change(service_id: &str, update: &InstanceUpdate) -> Bytes {
     update.text.get_or_create(|| {
-        let message = Message::Change {
-            service_id,
-            registered: bodies(&update.registered),
-            removed: &update.removed,
-        };
+        let message = Message::Change { service_id, registered: bodies(&update.registered), removed: &update.removed };
         message.to_text()
     })
 }

@@ -18,7 +18,8 @@ const CONNECTIONS_DROPPED: &str = "restate_ingress_http_connection_dropped_total
 /// The label of requests that were rejected before their service was known.
 const UNKNOWN: &str = "unknown";
 
-/// A series stays until the node restarts, even if its service is deleted. Services beyond this number share the label [`OTHER`].
+/// A series stays until the node restarts, even if its service is deleted. Services beyond this number share the label
+/// [`OTHER`].
 const SERVICES_MAX: usize = 1000;
 const OTHER: &str = "(other)";
 
@@ -106,8 +107,7 @@ impl Metrics {
             services: RwLock::default(),
             unknown: Arc::new(Series::new(UNKNOWN, UNKNOWN)),
             in_progress: metrics::gauge!("abide_ingress_requests_in_progress"),
-            refused: Refusal::ALL
-                .map(|it| metrics::counter!("abide_calls_refused_total", "reason" => it.name())),
+            refused: Refusal::ALL.map(|it| metrics::counter!("abide_calls_refused_total", "reason" => it.name())),
             connections_created: metrics::counter!(CONNECTIONS_CREATED, "status" => "success"),
             connections_dropped: metrics::counter!(CONNECTIONS_DROPPED, "status" => "success"),
             connections_broken: metrics::counter!(CONNECTIONS_DROPPED, "status" => "incomplete"),
@@ -123,41 +123,23 @@ impl Metrics {
 
     pub(crate) fn of_streams(&self, service: &str) -> Arc<Series> {
         self.choose(service, |label, series| {
-            (series
-                .streams
-                .get_or_init(|| Arc::new(Series::new(label, "stream"))))
-            .clone()
+            (series.streams.get_or_init(|| Arc::new(Series::new(label, "stream")))).clone()
         })
     }
 
-    fn choose(
-        &self,
-        service: &str,
-        choose: impl Fn(&str, &ServiceSeries) -> Arc<Series>,
-    ) -> Arc<Series> {
+    fn choose(&self, service: &str, choose: impl Fn(&str, &ServiceSeries) -> Arc<Series>) -> Arc<Series> {
         let known = self.services.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some((label, series)) =
-            (known.get_key_value(service)).or_else(|| known.get_key_value(OTHER))
-        {
+        if let Some((label, series)) = (known.get_key_value(service)).or_else(|| known.get_key_value(OTHER)) {
             return choose(label, series);
         }
-        let service = if known.len() < SERVICES_MAX {
-            service
-        } else {
-            OTHER
-        };
+        let service = if known.len() < SERVICES_MAX { service } else { OTHER };
         drop(known);
-        let mut services = self
-            .services
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
-        let series = services
-            .entry(service.to_owned())
-            .or_insert_with(|| ServiceSeries {
-                call: Arc::new(Series::new(service, "call")),
-                send: Arc::new(Series::new(service, "send")),
-                streams: OnceLock::new(),
-            });
+        let mut services = self.services.write().unwrap_or_else(PoisonError::into_inner);
+        let series = services.entry(service.to_owned()).or_insert_with(|| ServiceSeries {
+            call: Arc::new(Series::new(service, "call")),
+            send: Arc::new(Series::new(service, "send")),
+            streams: OnceLock::new(),
+        });
         choose(service, series)
     }
 }

@@ -40,7 +40,8 @@ pub struct IngressOptions {
     pub connections: Limits,
     /// How long to wait for requests in progress at shutdown.
     pub drain: Duration,
-    /// Set while the node belongs to a second cluster, whose data will be discarded. All requests are rejected with 503.
+    /// Set while the node belongs to a second cluster, whose data will be discarded. All requests are rejected with
+    /// 503.
     pub is_in_second_cluster: Arc<AtomicBool>,
     /// Receives the spans of requests.
     pub tracer: Tracer,

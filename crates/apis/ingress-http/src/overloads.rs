@@ -1,11 +1,12 @@
 //! Refuses most of a lasting overload in the ingress, which costs far less than asking a leader.
 //!
-//! When a leader refuses a call because of its queue, the ingress passes further calls for that queue only against credit, and each
-//! answer earns some. Calls thus enter about as fast as they complete, also if they queue up inside their service, where no leader
-//! sees them. For example, 1,000 quick answers let 1,250 calls pass, and 1,000 late ones only 500.
+//! When a leader refuses a call because of its queue, the ingress passes further calls for that queue only against
+//! credit, and each answer earns some. Calls thus enter about as fast as they complete, also if they queue up inside
+//! their service, where no leader sees them. For example, 1,000 quick answers let 1,250 calls pass, and 1,000 late ones
+//! only 500.
 //!
-//! An overload that is spread over many keys has no long queue, so no leader refuses it. It shows in the clients that leave. Start at
-//! [`Overloads::enter`].
+//! An overload that is spread over many keys has no long queue, so no leader refuses it. It shows in the clients that
+//! leave. Start at [`Overloads::enter`].
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -22,7 +23,8 @@ use crate::plan::Callee;
 
 /// An answer within this time shows that the queue is short.
 const QUICK: Duration = Duration::from_millis(500);
-/// An overload is forgotten after this time without a sign of it. The calls that were accepted before it can need as long.
+/// An overload is forgotten after this time without a sign of it. The calls that were accepted before it can need as
+/// long.
 const LASTS: Duration = Duration::from_secs(10);
 /// The credit for an answer while some are quick, and while none is.
 const CREDIT_IF_QUICK: f64 = 1.25;
@@ -31,8 +33,9 @@ const CREDIT_IF_LATE: f64 = 0.5;
 const CREDIT_A_SECOND: f64 = 64.0;
 /// Unused credit is saved up to this amount, because answers and calls both arrive in batches.
 const CREDIT_MAX: f64 = 256.0;
-/// A handler is overloaded when this many more clients have left it than got an answer. Each key counts only a few times, so that
-/// a stuck one causes no refusals for the others. A client that leaves sooner than [`QUICK`] does not count.
+/// A handler is overloaded when this many more clients have left it than got an answer. Each key counts only a few
+/// times, so that a stuck one causes no refusals for the others. A client that leaves sooner than [`QUICK`] does not
+/// count.
 const DEPARTURES_MIN: usize = 512;
 const DEPARTURES_A_KEY: u8 = 8;
 
@@ -44,17 +47,11 @@ struct Queues {
 }
 
 impl Queues {
-    /// `None` for a request that the ingress must not refuse: a send, or a call whose key may be that of an accepted one.
+    /// `None` for a request that the ingress must not refuse: a send, or a call whose key may be that of an accepted
+    /// one.
     fn of(callee: &Callee<'_>) -> Option<Self> {
         let (handler, scope) = (callee.handler, &callee.scope);
-        let of_key = |key| {
-            identify((
-                &handler.service,
-                scope,
-                key,
-                handler.handler_kind == HandlerKind::Exclusive,
-            ))
-        };
+        let of_key = |key| identify((&handler.service, scope, key, handler.handler_kind == HandlerKind::Exclusive));
         (callee.mode == Mode::Call && !callee.has_chosen_id()).then(|| Self {
             key: callee.key.as_ref().map(of_key),
             handler: identify((&handler.service, &handler.handler, scope)),
@@ -104,13 +101,9 @@ impl Passed<'_> {
     pub(crate) fn end(mut self, result: Result<(), Option<Refusal>>) {
         match (self.queues.take(), result) {
             (Some(queues), Ok(())) if self.overloads.has_any.load(Ordering::Relaxed) => {
-                self.overloads
-                    .on_answer(queues, self.since, abide_clock::now());
+                self.overloads.on_answer(queues, self.since, abide_clock::now());
             }
-            (Some(queues), Err(Some(refusal))) => {
-                self.overloads
-                    .on_refusal(queues, refusal, abide_clock::now())
-            }
+            (Some(queues), Err(Some(refusal))) => self.overloads.on_refusal(queues, refusal, abide_clock::now()),
             _ => {}
         }
     }
@@ -119,8 +112,7 @@ impl Passed<'_> {
 impl Drop for Passed<'_> {
     fn drop(&mut self) {
         if let Some(queues) = self.queues {
-            self.overloads
-                .on_departure(queues, self.since, abide_clock::now());
+            self.overloads.on_departure(queues, self.since, abide_clock::now());
         }
     }
 }
@@ -130,11 +122,7 @@ impl Overloads {
     pub(crate) fn enter(&self, callee: &Callee<'_>) -> Result<Passed<'_>, Refusal> {
         let (queues, since) = (Queues::of(callee), abide_clock::now());
         queues.map_or(Ok(()), |it| self.admit(it, since))?;
-        Ok(Passed {
-            overloads: self,
-            queues,
-            since,
-        })
+        Ok(Passed { overloads: self, queues, since })
     }
 
     fn admit(&self, queues: Queues, now: Instant) -> Result<(), Refusal> {
@@ -158,12 +146,11 @@ impl Overloads {
             (Refusal::Handler, _) => queues.handler,
             _ => return,
         };
-        self.note(queue, now, |overload| {
-            (overload.is_limited, overload.until) = (true, now + LASTS)
-        });
+        self.note(queue, now, |overload| (overload.is_limited, overload.until) = (true, now + LASTS));
     }
 
-    /// The client of a call that has arrived at `since` has left. Leaders notice that themselves for calls without a key.
+    /// The client of a call that has arrived at `since` has left. Leaders notice that themselves for calls without a
+    /// key.
     fn on_departure(&self, queues: Queues, since: Instant, now: Instant) {
         let Some(key) = queues.key.filter(|_| since + QUICK <= now) else {
             return;
@@ -206,8 +193,8 @@ impl Overloads {
             overload.departures = overload.departures.saturating_sub(1);
             if now < since + QUICK {
                 overload.quick_at = Some(now);
-                // Quick answers multiply the credit, so only a lasting overload still causes refusals. Late ones prove nothing:
-                // the handler may just be slow.
+                // Quick answers multiply the credit, so only a lasting overload still causes refusals. Late ones prove
+                // nothing: the handler may just be slow.
                 if std::mem::take(&mut overload.has_refused) {
                     overload.until = now + LASTS;
                 }
@@ -235,10 +222,7 @@ impl Overloads {
             all.clear();
             self.has_any.store(false, Ordering::Relaxed);
         }
-        for (queue, refusal) in [
-            (queues.key, Refusal::Key),
-            (Some(queues.handler), Refusal::Handler),
-        ] {
+        for (queue, refusal) in [(queues.key, Refusal::Key), (Some(queues.handler), Refusal::Handler)] {
             let overload = queue.and_then(|it| all.get_mut(&it));
             if overload.is_some_and(|it| now < it.until && !passes(it)) {
                 return Err(refusal);
@@ -261,14 +245,12 @@ mod tests {
     const TICK: Duration = Duration::from_millis(10);
 
     fn of_key(key: u64) -> Queues {
-        Queues {
-            key: Some(key),
-            handler: 0,
-        }
+        Queues { key: Some(key), handler: 0 }
     }
 
-    /// Offers calls in each tick to a service that completes `capacity` in each, none sooner than after `latency`. Returns the
-    /// calls that have passed in the last of the `seconds`, and the longest wait of a call that has ended in it.
+    /// Offers calls in each tick to a service that completes `capacity` in each, none sooner than after `latency`.
+    /// Returns the calls that have passed in the last of the `seconds`, and the longest wait of a call that has ended
+    /// in it.
     fn run(offered: usize, capacity: usize, latency: Duration, seconds: u32) -> (usize, Duration) {
         let (overloads, begun) = (Overloads::default(), abide_clock::now());
         overloads.on_refusal(of_key(1), Refusal::Handler, begun);
@@ -279,16 +261,12 @@ mod tests {
                 last = (0, Duration::ZERO);
             }
             for _ in 0..capacity {
-                if let Some(since) =
-                    open.pop_front_if(|since: &mut Instant| *since + latency <= now)
-                {
+                if let Some(since) = open.pop_front_if(|since: &mut Instant| *since + latency <= now) {
                     overloads.on_answer(of_key(1), since, now);
                     last.1 = last.1.max(now - since);
                 }
             }
-            let passed = (0..offered)
-                .filter(|_| overloads.admit(of_key(1), now).is_ok())
-                .count();
+            let passed = (0..offered).filter(|_| overloads.admit(of_key(1), now).is_ok()).count();
             open.extend(std::iter::repeat_n(now, passed));
             last.0 += passed;
         }
@@ -301,10 +279,7 @@ mod tests {
         let earned = (1000.0 * CREDIT_IF_QUICK + CREDIT_A_SECOND) as usize;
         for seconds in [10, 31, 60] {
             let (passed, longest) = run(30, 10, TICK, seconds);
-            assert!(
-                (500..=earned).contains(&passed) && longest < 3 * QUICK,
-                "{passed} {longest:?}"
-            );
+            assert!((500..=earned).contains(&passed) && longest < 3 * QUICK, "{passed} {longest:?}");
         }
     }
 

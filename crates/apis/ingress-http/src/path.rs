@@ -8,8 +8,7 @@ use std::borrow::Cow;
 use abide_access::{Handler, Target};
 use abide_schema::{Schema, ServiceView};
 use abide_types::{
-    AwakeableId, HandlerKind, InvocationId, InvocationTarget, LegacyAwakeableId, ServiceKeys,
-    ServiceKind,
+    AwakeableId, HandlerKind, InvocationId, InvocationTarget, LegacyAwakeableId, ServiceKeys, ServiceKind,
 };
 
 use crate::error::IngressError;
@@ -58,7 +57,10 @@ pub(crate) enum Route<'a> {
     /// Returns the id of the invocation in the body.
     LookUp,
     /// Completes an awakeable.
-    Awakeable { id: &'a str, resolve: bool },
+    Awakeable {
+        id: &'a str,
+        resolve: bool,
+    },
     /// The registered services.
     Health,
     /// Whether this node is ready.
@@ -110,16 +112,10 @@ impl NamedHandler {
             | ["restate", "call" | "send", service]
             | ["restate", "scope", _, _, service] => (service, None, None),
             ["restate", ..] | ["api", "v1", "cluster", "stats"] => return None,
-            [service, .., handler, "send"] | [service, .., handler] => {
-                (service, Some(handler), None)
-            }
+            [service, .., handler, "send"] | [service, .., handler] => (service, Some(handler), None),
             _ => return None,
         };
-        Some(Self {
-            service: service.to_owned(),
-            handler: handler.map(str::to_owned),
-            scope: scope.map(Into::into),
-        })
+        Some(Self { service: service.to_owned(), handler: handler.map(str::to_owned), scope: scope.map(Into::into) })
     }
 
     /// The target as grants name it.
@@ -138,11 +134,7 @@ pub(crate) fn trimmed(path: &str) -> &str {
 }
 
 /// Parses a path.
-pub(crate) fn route<'a>(
-    path: &'a str,
-    schema: &'a Schema,
-    keys: ServiceKeys,
-) -> Result<Route<'a>, IngressError> {
+pub(crate) fn route<'a>(path: &'a str, schema: &'a Schema, keys: ServiceKeys) -> Result<Route<'a>, IngressError> {
     let path = trimmed(path);
     // These paths cannot be calls: the first has no handler, and only `send` can follow a handler.
     match path {
@@ -167,13 +159,7 @@ pub(crate) fn route<'a>(
                 (Some("send"), None) => Mode::Send,
                 _ => return Err(IngressError::ExpectedOldPath),
             };
-            Ok(Route::Invoke {
-                service,
-                key,
-                handler,
-                mode,
-                scope: None,
-            })
+            Ok(Route::Invoke { service, key, handler, mode, scope: None })
         }
     }
 }
@@ -181,28 +167,17 @@ pub(crate) fn route<'a>(
 /// Adds the admin port to the error for a path that belongs there, such as `/ui/`.
 pub(crate) fn name_admin_port(path: &str, error: IngressError, port: Option<u16>) -> IngressError {
     let first = trimmed(path).split('/').next().unwrap_or_default();
-    let is_of_admin = matches!(
-        first,
-        "ui" | "deployments" | "services" | "invocations" | "schedules" | "query"
-    );
-    let is_unknown =
-        matches!(error, IngressError::BadPath(_)) || error.status() == http::StatusCode::NOT_FOUND;
+    let is_of_admin = matches!(first, "ui" | "deployments" | "services" | "invocations" | "schedules" | "query");
+    let is_unknown = matches!(error, IngressError::BadPath(_)) || error.status() == http::StatusCode::NOT_FOUND;
     match port.filter(|_| is_of_admin && is_unknown) {
-        Some(port) => IngressError::AdminPath {
-            error: Box::new(error),
-            port,
-        },
+        Some(port) => IngressError::AdminPath { error: Box::new(error), port },
         None => error,
     }
 }
 
 type Segments<'a> = std::str::Split<'a, char>;
 
-fn restate<'a>(
-    mut segments: Segments<'a>,
-    schema: &'a Schema,
-    keys: ServiceKeys,
-) -> Result<Route<'a>, IngressError> {
+fn restate<'a>(mut segments: Segments<'a>, schema: &'a Schema, keys: ServiceKeys) -> Result<Route<'a>, IngressError> {
     match segments.next().unwrap_or_default() {
         "call" => invoke(Mode::Call, None, segments, schema),
         "send" => invoke(Mode::Send, None, segments, schema),
@@ -240,13 +215,7 @@ fn invoke<'a>(
     if segments.next().is_some() {
         return Err(IngressError::ExpectedNewPath);
     }
-    Ok(Route::Invoke {
-        service,
-        key,
-        handler,
-        mode,
-        scope,
-    })
+    Ok(Route::Invoke { service, key, handler, mode, scope })
 }
 
 /// Parses the key, if the service is keyed, and the handler.
@@ -264,19 +233,13 @@ fn callee<'a>(
         }
     };
     // An empty name is reported as an unknown handler.
-    segments
-        .next()
-        .map(|handler| (key, handler))
-        .ok_or(otherwise)
+    segments.next().map(|handler| (key, handler)).ok_or(otherwise)
 }
 
 fn get<'a>(read_mode: ReadMode, mut segments: Segments<'a>) -> Result<Route<'a>, IngressError> {
     match (segments.next(), segments.next()) {
         (None, _) => Ok(Route::GetByBody(read_mode)),
-        (Some(id), None) => Ok(Route::Get {
-            read_mode,
-            id: InvocationRef::Id(id),
-        }),
+        (Some(id), None) => Ok(Route::Get { read_mode, id: InvocationRef::Id(id) }),
         _ => Err(IngressError::ExpectedNewPath),
     }
 }
@@ -310,11 +273,7 @@ fn invocation<'a>(
     let idempotency_key = segments.next().ok_or_else(otherwise)?;
     let read_mode = read_mode(segments.next(), otherwise())?;
     let id = idempotent_id(keys, None, &service.name, key, handler, idempotency_key);
-    let named = NamedHandler {
-        service: service.name.clone(),
-        handler: Some(handler.to_owned()),
-        scope: None,
-    };
+    let named = NamedHandler { service: service.name.clone(), handler: Some(handler.to_owned()), scope: None };
     let id = InvocationRef::Target(id, named);
     Ok(Route::Get { read_mode, id })
 }
@@ -325,11 +284,7 @@ fn workflow(mut segments: Segments<'_>) -> Result<Route<'_>, IngressError> {
     let name = segments.next().ok_or_else(otherwise)?;
     let key = segments.next().ok_or_else(otherwise)?;
     let read_mode = read_mode(segments.next(), otherwise())?;
-    let named = NamedHandler {
-        service: name.to_owned(),
-        handler: None,
-        scope: None,
-    };
+    let named = NamedHandler { service: name.to_owned(), handler: None, scope: None };
     let id = InvocationRef::Target(workflow_id(None, name, decode(key)?.into_owned()), named);
     Ok(Route::Get { read_mode, id })
 }
@@ -349,23 +304,14 @@ fn awakeable(mut segments: Segments<'_>) -> Result<Route<'_>, IngressError> {
 /// Parses the id of an awakeable. `None` is a valid id in the older format, which this server never
 /// creates.
 pub(crate) fn awakeable_id(id: &str) -> Result<Option<AwakeableId>, IngressError> {
-    let read = if id.starts_with("prom_") {
-        id.parse::<LegacyAwakeableId>().map(|_| None)
-    } else {
-        id.parse().map(Some)
-    };
-    read.map_err(|source| IngressError::BadAwakeableId {
-        id: id.to_owned(),
-        source,
-    })
+    let read =
+        if id.starts_with("prom_") { id.parse::<LegacyAwakeableId>().map(|_| None) } else { id.parse().map(Some) };
+    read.map_err(|source| IngressError::BadAwakeableId { id: id.to_owned(), source })
 }
 
 /// Parses the id of an invocation.
 pub(crate) fn invocation_id(id: &str) -> Result<InvocationId, IngressError> {
-    id.parse().map_err(|source| IngressError::BadInvocationId {
-        id: id.to_owned(),
-        source,
-    })
+    id.parse().map_err(|source| IngressError::BadInvocationId { id: id.to_owned(), source })
 }
 
 /// The id of a workflow run.
@@ -395,13 +341,8 @@ pub(crate) fn idempotent_id(
         Some(_) => (ServiceKind::VirtualObject, HandlerKind::Exclusive),
         None => (ServiceKind::Service, HandlerKind::Plain),
     };
-    let target = InvocationTarget {
-        service: service.to_owned(),
-        key,
-        handler: handler.to_owned(),
-        service_kind,
-        handler_kind,
-    };
+    let target =
+        InvocationTarget { service: service.to_owned(), key, handler: handler.to_owned(), service_kind, handler_kind };
     target.id(keys, scope, Some(idempotency_key), 0)
 }
 

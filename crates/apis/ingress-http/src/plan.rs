@@ -12,8 +12,8 @@ use abide_partition_client::api::NewInvocation;
 use abide_schema::{ResolvedHandler, Schema, ServiceView};
 use abide_service_protocol::labels;
 use abide_types::{
-    AwakeableId, ConcurrencyScope, HandlerKind, InvocationId, ServiceKeys, ServiceKind, Timestamp,
-    check_name, generated_key, parse_limit_key,
+    AwakeableId, ConcurrencyScope, HandlerKind, InvocationId, ServiceKeys, ServiceKind, Timestamp, check_name,
+    generated_key, parse_limit_key,
 };
 use bytes::Bytes;
 use http::request::Parts;
@@ -87,11 +87,7 @@ impl Callee<'_> {
 
     /// The target as grants name it.
     pub(crate) fn target(&self) -> Handler<'_> {
-        Handler {
-            service: &self.handler.service,
-            handler: Some(&self.handler.handler),
-            scope: self.scope.as_deref(),
-        }
+        Handler { service: &self.handler.service, handler: Some(&self.handler.handler), scope: self.scope.as_deref() }
     }
 }
 
@@ -102,13 +98,7 @@ pub(crate) fn operation<'a>(
     keys: ServiceKeys,
 ) -> Result<Operation<'a>, IngressError> {
     Ok(match path::route(parts.uri.path(), schema, keys)? {
-        Route::Invoke {
-            service,
-            key,
-            handler,
-            mode,
-            scope,
-        } => {
+        Route::Invoke { service, key, handler, mode, scope } => {
             let callee = callee(&parts.headers, service, key, handler, mode, scope)?;
             allow(&parts.method, &[Method::GET, Method::POST])?;
             Operation::Invoke(callee)
@@ -116,11 +106,7 @@ pub(crate) fn operation<'a>(
         Route::Get { read_mode, id } => {
             allow(&parts.method, &[Method::GET])?;
             let (id, named) = id.resolve()?;
-            Operation::Get {
-                read_mode,
-                id,
-                named,
-            }
+            Operation::Get { read_mode, id, named }
         }
         Route::GetByBody(read_mode) => {
             allow(&parts.method, &[Method::POST])?;
@@ -164,10 +150,7 @@ fn callee<'a>(
         return Err(IngressError::NotPublic);
     }
     if !service.supported {
-        return Err(IngressError::Deprecated {
-            service: service.name.clone(),
-            deployment: service.deployment,
-        });
+        return Err(IngressError::Deprecated { service: service.name.clone(), deployment: service.deployment });
     }
     let idempotency_key = headers.get(IDEMPOTENCY_KEY).map(text);
     if idempotency_key.is_some() && handler.handler_kind == HandlerKind::Workflow {
@@ -179,21 +162,11 @@ fn callee<'a>(
             return Err(IngressError::ScopedObject);
         }
     }
-    Ok(Callee {
-        handler,
-        key,
-        mode,
-        idempotency_key: idempotency_key.map(Cow::into_owned),
-        scope,
-    })
+    Ok(Callee { handler, key, mode, idempotency_key: idempotency_key.map(Cow::into_owned), scope })
 }
 
 fn allow(method: &Method, allowed: &[Method]) -> Result<(), IngressError> {
-    if allowed.contains(method) {
-        Ok(())
-    } else {
-        Err(IngressError::MethodNotAllowed)
-    }
+    if allowed.contains(method) { Ok(()) } else { Err(IngressError::MethodNotAllowed) }
 }
 
 /// The arrival time of a request and a unique number.
@@ -211,20 +184,13 @@ pub(crate) fn new_invocation(
     arrival: Arrival,
     keys: ServiceKeys,
 ) -> Result<NewInvocation, IngressError> {
-    let Callee {
-        handler,
-        key,
-        mode,
-        idempotency_key,
-        scope,
-    } = callee;
+    let Callee { handler, key, mode, idempotency_key, scope } = callee;
     let content_type = parts.headers.get(header::CONTENT_TYPE).map(text);
     handler.input.check(content_type.as_deref(), &body)?;
 
     let query = parts.uri.query();
-    let delay = parameter(query, "delay")
-        .map(|text| duration::parse(&text).map_err(IngressError::BadDelay))
-        .transpose()?;
+    let delay =
+        parameter(query, "delay").map(|text| duration::parse(&text).map_err(IngressError::BadDelay)).transpose()?;
     let limit_key = limit_key(&parts.headers, query)?;
     let flow = match (scope, limit_key) {
         (Some(scope), limit_key) => Some(ConcurrencyScope { scope, limit_key }),
@@ -298,11 +264,7 @@ fn text(value: &HeaderValue) -> Cow<'_, str> {
 }
 
 #[derive(Deserialize)]
-#[serde(
-    tag = "target",
-    rename_all = "camelCase",
-    rename_all_fields = "camelCase"
-)]
+#[serde(tag = "target", rename_all = "camelCase", rename_all_fields = "camelCase")]
 enum InvocationSelector {
     Workflow {
         workflow_name: String,
@@ -335,46 +297,19 @@ pub(crate) fn invocation_in_body(
         None => Ok(None),
     };
     match serde_json::from_slice(body).map_err(IngressError::BadJson)? {
-        InvocationSelector::Workflow {
-            workflow_name,
-            workflow_key,
-            scope,
-        } => {
+        InvocationSelector::Workflow { workflow_name, workflow_key, scope } => {
             let scope = checked(scope)?;
             let id = path::workflow_id(scope.as_deref(), &workflow_name, workflow_key);
-            let named = NamedHandler {
-                service: workflow_name,
-                handler: None,
-                scope,
-            };
+            let named = NamedHandler { service: workflow_name, handler: None, scope };
             Ok((id, Some(named)))
         }
-        InvocationSelector::IdempotentInvocation {
-            service,
-            key,
-            handler,
-            idempotency_key,
-            scope,
-        } => {
+        InvocationSelector::IdempotentInvocation { service, key, handler, idempotency_key, scope } => {
             let scope = checked(scope)?;
-            let id = path::idempotent_id(
-                keys,
-                scope.as_deref(),
-                &service,
-                key,
-                &handler,
-                &idempotency_key,
-            );
-            let named = NamedHandler {
-                service,
-                handler: Some(handler),
-                scope,
-            };
+            let id = path::idempotent_id(keys, scope.as_deref(), &service, key, &handler, &idempotency_key);
+            let named = NamedHandler { service, handler: Some(handler), scope };
             Ok((id, Some(named)))
         }
-        InvocationSelector::Invocation { invocation_id } => {
-            Ok((path::invocation_id(&invocation_id)?, None))
-        }
+        InvocationSelector::Invocation { invocation_id } => Ok((path::invocation_id(&invocation_id)?, None)),
     }
 }
 

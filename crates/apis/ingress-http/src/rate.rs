@@ -34,11 +34,7 @@ impl RateOptions {
 
 impl Default for RateOptions {
     fn default() -> Self {
-        Self {
-            total: None,
-            per_client: None,
-            burst: Duration::from_secs(1),
-        }
+        Self { total: None, per_client: None, burst: Duration::from_secs(1) }
     }
 }
 
@@ -76,8 +72,7 @@ impl RateLimiter {
     /// Replaces the limits. Earlier requests no longer count.
     pub fn set(&self, options: RateOptions) {
         *self.buckets.lock() = Buckets::new(options, abide_clock::now());
-        self.is_limited
-            .store(options.is_limited(), Ordering::Relaxed);
+        self.is_limited.store(options.is_limited(), Ordering::Relaxed);
     }
 
     /// Counts a request, or returns the time after which it will be admitted if no other request arrives.
@@ -151,11 +146,8 @@ mod tests {
 
     /// The buckets, and the time of their creation.
     fn buckets(total: u32, per_client: u32) -> (Buckets, Instant) {
-        let options = RateOptions {
-            total: NonZeroU32::new(total),
-            per_client: NonZeroU32::new(per_client),
-            burst: 500 * MS,
-        };
+        let options =
+            RateOptions { total: NonZeroU32::new(total), per_client: NonZeroU32::new(per_client), burst: 500 * MS };
         let start = abide_clock::now();
         (Buckets::new(options, start), start)
     }
@@ -214,8 +206,8 @@ mod tests {
 
     #[test]
     fn addresses_of_one_ipv6_network_are_one_client() {
-        let [one, other, far] = ["2001:db8::1", "2001:db8::ffff:2", "2001:db8:0:1::1"]
-            .map(|text| text.parse().map(network));
+        let [one, other, far] =
+            ["2001:db8::1", "2001:db8::ffff:2", "2001:db8:0:1::1"].map(|text| text.parse().map(network));
         assert_eq!(one, other);
         assert_ne!(one, far);
         let mapped = "::ffff:10.0.0.1".parse().map(network);

@@ -103,10 +103,7 @@ pub(crate) fn route(path: &str) -> Option<Result<Route, IngressError>> {
     let kind = (segments.next()?, segments.next()?);
     let mut id = || {
         let id = decode_segment(segments.next()?);
-        Some(
-            id.map(|id| id.trim().to_owned())
-                .map_err(IngressError::BadKey),
-        )
+        Some(id.map(|id| id.trim().to_owned()).map_err(IngressError::BadKey))
     };
     let ids = match kind {
         ("registry", "instances") | ("discovery", "instances" | "subscribe") => (id(), id(), id()),
@@ -114,14 +111,13 @@ pub(crate) fn route(path: &str) -> Option<Result<Route, IngressError>> {
     };
     Some(match (kind.0, ids) {
         ("registry", (None, ..)) => Ok(Route::Instances),
-        ("registry", (Some(service), Some(instance), None)) => service
-            .and_then(|service| instance.map(|instance| Route::Instance { service, instance })),
+        ("registry", (Some(service), Some(instance), None)) => {
+            service.and_then(|service| instance.map(|instance| Route::Instance { service, instance }))
+        }
         ("discovery", (Some(service), None, _)) if kind.1 == "subscribe" => {
             service.map(|service| Route::Subscription { service })
         }
-        ("discovery", (Some(service), None, _)) => {
-            service.map(|service| Route::Discovery { service })
-        }
+        ("discovery", (Some(service), None, _)) => service.map(|service| Route::Discovery { service }),
         _ => Err(IngressError::NotFound),
     })
 }
@@ -136,11 +132,7 @@ pub(crate) struct Registry<'a> {
 
 impl Registry<'_> {
     /// Accepts a WebSocket that follows the instances of a service.
-    pub(crate) fn subscribe(
-        &self,
-        request: &Parts,
-        service: String,
-    ) -> Result<Response, IngressError> {
+    pub(crate) fn subscribe(&self, request: &Parts, service: String) -> Result<Response, IngressError> {
         self.allow(Action::Call, &service)?;
         let subscription = self.instances.subscribe(&service);
         let (access, sender) = (Arc::clone(self.access), self.sender.clone());
@@ -149,12 +141,7 @@ impl Registry<'_> {
     }
 
     /// Handles a request.
-    pub(crate) async fn serve(
-        &self,
-        method: &Method,
-        route: Route,
-        body: &Bytes,
-    ) -> Result<Response, IngressError> {
+    pub(crate) async fn serve(&self, method: &Method, route: Route, body: &Bytes) -> Result<Response, IngressError> {
         let action = route.action();
         if let Route::Instance { service, .. } | Route::Discovery { service } = &route {
             self.allow(action, service)?;
@@ -181,11 +168,7 @@ impl Registry<'_> {
     }
 
     fn allow(&self, action: Action, service: &str) -> Result<(), IngressError> {
-        let target = Target::Handler(Handler {
-            service,
-            handler: None,
-            scope: None,
-        });
+        let target = Target::Handler(Handler { service, handler: None, scope: None });
         let allowed = self.access.allow(self.sender, action, &target);
         allowed.map_err(IngressError::Denied)
     }
@@ -208,15 +191,9 @@ impl Registry<'_> {
             metadata: metadata.map(|(key, value)| Pair { key, value }).collect(),
             ..Default::default()
         };
-        let registered = self
-            .partitions
-            .register_instance(&wanted.service_id, instance);
+        let registered = self.partitions.register_instance(&wanted.service_id, instance);
         registered.await.map_err(failed)?;
-        Ok(self.changed(lease(
-            StatusCode::CREATED,
-            &wanted.service_id,
-            &wanted.instance_id,
-        )))
+        Ok(self.changed(lease(StatusCode::CREATED, &wanted.service_id, &wanted.instance_id)))
     }
 
     /// Records a change for operators.
@@ -228,10 +205,7 @@ impl Registry<'_> {
     async fn discover(&self, service: &str) -> Result<Response, IngressError> {
         let found = self.partitions.instances(service).await;
         let found = found.map_err(|error| IngressError::NoInstances(error.to_string()))?;
-        let body = ServiceBody {
-            service_id: service,
-            instances: found.iter().map(InstanceBody::from).collect(),
-        };
+        let body = ServiceBody { service_id: service, instances: found.iter().map(InstanceBody::from).collect() };
         Ok(response::json(StatusCode::OK, &body))
     }
 }
@@ -259,14 +233,7 @@ fn failed(cause: abide_partition_client::api::RouteError) -> IngressError {
 }
 
 fn lease(status: StatusCode, service_id: &str, instance_id: &str) -> Response {
-    response::json(
-        status,
-        &LeaseBody {
-            service_id,
-            instance_id,
-            lease_seconds: LEASE.as_secs(),
-        },
-    )
+    response::json(status, &LeaseBody { service_id, instance_id, lease_seconds: LEASE.as_secs() })
 }
 
 #[cfg(test)]
@@ -277,35 +244,23 @@ mod tests {
     #[test]
     fn paths_name_services_and_instances() {
         let parse = |path| route(path).map(|route| route.map_err(|error| error.to_string()));
-        assert_eq!(
-            parse("/api/v1/registry/instances"),
-            Some(Ok(Route::Instances))
-        );
+        assert_eq!(parse("/api/v1/registry/instances"), Some(Ok(Route::Instances)));
         assert_eq!(
             parse("/api/v1/registry/instances/pay%2Fments/a"),
-            Some(Ok(Route::Instance {
-                service: "pay/ments".to_owned(),
-                instance: "a".to_owned(),
-            }))
+            Some(Ok(Route::Instance { service: "pay/ments".to_owned(), instance: "a".to_owned() }))
         );
         assert_eq!(
             parse("/api/v1/discovery/instances/payments"),
-            Some(Ok(Route::Discovery {
-                service: "payments".to_owned(),
-            }))
+            Some(Ok(Route::Discovery { service: "payments".to_owned() }))
         );
-        for unknown in [
-            "/api/v1/registry/instances/a",
-            "/api/v1/registry/instances/a/b/c",
-            "/api/v1/discovery/instances",
-        ] {
+        for unknown in
+            ["/api/v1/registry/instances/a", "/api/v1/registry/instances/a/b/c", "/api/v1/discovery/instances"]
+        {
             assert_eq!(parse(unknown), Some(Err("not found".to_owned())));
         }
         assert_eq!(
             parse("/api/v1/discovery/subscribe/payments"),
-            Some(Ok(Route::Subscription {
-                service: "payments".to_owned(),
-            }))
+            Some(Ok(Route::Subscription { service: "payments".to_owned() }))
         );
         assert_eq!(parse("/api/v1/cluster/stats"), None);
         assert_eq!(parse("/api/v1/add"), None);

@@ -3,9 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use abide_partition_client::api::{
-    Accepted, Finished, HeldMemory, InvocationInfo, InvocationStatus, Outcome,
-};
+use abide_partition_client::api::{Accepted, Finished, HeldMemory, InvocationInfo, InvocationStatus, Outcome};
 use abide_schema::Schema;
 use abide_service_protocol::Failure;
 use abide_types::{InvocationId, Timestamp};
@@ -62,9 +60,7 @@ impl<'a> ErrorBody<'a> {
             code: failure.code,
             message: &failure.message,
             stacktrace: failure.stacktrace.as_deref(),
-            metadata: metadata
-                .map(|(key, value)| (key.as_str(), value.as_str()))
-                .collect(),
+            metadata: metadata.map(|(key, value)| (key.as_str(), value.as_str())).collect(),
             source: source.map(Source::name),
         }
     }
@@ -106,28 +102,18 @@ pub(crate) fn holding(response: Response, memory: HeldMemory) -> Response {
 
 /// The result of an invocation.
 pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -> Response {
-    let Finished {
-        outcome,
-        expires_at,
-        target,
-        memory,
-    } = finished;
+    let Finished { outcome, expires_at, target, memory } = finished;
     let mut response = match outcome {
         Outcome::Value(value) => {
             let output = schema.resolve_retained(&target.service, &target.handler);
             let content_type = match output {
-                Ok(handler) => handler
-                    .output
-                    .content_type(&value)
-                    .map(HeaderValue::from_str),
+                Ok(handler) => handler.output.content_type(&value).map(HeaderValue::from_str),
                 // The service was removed; use the default content type.
                 Err(_) => (!value.is_empty()).then_some(Ok(JSON)),
             };
             let mut response = new_response(StatusCode::OK, value);
             if let Some(Ok(content_type)) = content_type {
-                response
-                    .headers_mut()
-                    .insert(header::CONTENT_TYPE, content_type);
+                response.headers_mut().insert(header::CONTENT_TYPE, content_type);
             }
             response
         }
@@ -160,29 +146,18 @@ fn error_response(status: StatusCode, body: &ErrorBody<'_>, source: Source) -> R
 
 /// The response to an attach request for an unknown invocation.
 pub(crate) fn attach_not_found(id: &InvocationId) -> Response {
-    with_id(
-        failed(&Failure::new(StatusCode::NOT_FOUND.as_u16(), "not found")),
-        id,
-    )
+    with_id(failed(&Failure::new(StatusCode::NOT_FOUND.as_u16(), "not found")), id)
 }
 
 /// The response to a send.
-pub(crate) fn accepted(
-    id: &InvocationId,
-    accepted: Accepted,
-    execute_at: Option<Timestamp>,
-) -> Response {
+pub(crate) fn accepted(id: &InvocationId, accepted: Accepted, execute_at: Option<Timestamp>) -> Response {
     let body = SendBody {
         invocation_id: &id.to_string(),
         execution_time: accepted
             .execute_at
             .or(execute_at.filter(|_| accepted.new))
             .map(|at| format!("{:.9}", civil(at))),
-        status: if accepted.new {
-            "Accepted"
-        } else {
-            "PreviouslyAccepted"
-        },
+        status: if accepted.new { "Accepted" } else { "PreviouslyAccepted" },
     };
     with_id(json(StatusCode::ACCEPTED, &body), id)
 }
@@ -218,12 +193,7 @@ pub(crate) fn lookup_result(id: &InvocationId) -> Response {
     struct Body {
         invocation_id: String,
     }
-    json(
-        StatusCode::OK,
-        &Body {
-            invocation_id: id.to_string(),
-        },
-    )
+    json(StatusCode::OK, &Body { invocation_id: id.to_string() })
 }
 
 /// The response to a request for a WebSocket, with the answer to its key.
@@ -252,12 +222,7 @@ pub(crate) fn health<'a>(services: impl Iterator<Item = &'a str>) -> Response {
     struct Body<'a> {
         services: Vec<&'a str>,
     }
-    json(
-        StatusCode::OK,
-        &Body {
-            services: services.collect(),
-        },
-    )
+    json(StatusCode::OK, &Body { services: services.collect() })
 }
 
 /// Whether the node is ready, and if not, why. The same as `/health/ready` at the node port.
@@ -272,10 +237,7 @@ pub(crate) fn node_health(unready_reason: Option<String>) -> Response {
         None => StatusCode::OK,
         Some(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
-    let body = Body {
-        ready: unready_reason.is_none(),
-        reason: unready_reason,
-    };
+    let body = Body { ready: unready_reason.is_none(), reason: unready_reason };
     json(status, &body)
 }
 
@@ -297,9 +259,7 @@ pub(crate) fn error(error: &IngressError) -> Response {
     };
     let mut response = error_response(status, &body, source);
     if let Some(seconds) = error.retry_after() {
-        response
-            .headers_mut()
-            .insert(header::RETRY_AFTER, seconds.into());
+        response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
     }
     response
 }

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use abide_access::{Action, Target};
 use abide_ingress_grpc::{Ingestion, IngestionOptions};
-use abide_listener::{
-    ByteBudget, ClientInfo, Closing, GrpcBody, Handler, HttpServer, Listen, Slot,
-};
+use abide_listener::{ByteBudget, ClientInfo, Closing, GrpcBody, Handler, HttpServer, Listen, Slot};
 use abide_partition_client::PartitionClient;
 use abide_schema::Schema;
 use abide_tls::Tls;
@@ -45,30 +43,17 @@ impl Ingress {
             secret_headers: options.secret_headers.clone(),
         };
         let ingestion = Ingestion::new(ingestion_options, partitions.clone(), schema.clone());
-        Self {
-            service: IngressService::new(options, partitions, schema, status, budget),
-            ingestion,
-        }
+        Self { service: IngressService::new(options, partitions, schema, status, budget), ingestion }
     }
 
     /// Serves until `shutdown`. Then closes the listener, waits for requests in progress up to
     /// [`IngressOptions::drain`], and aborts the rest.
-    pub async fn serve<L: Listen>(
-        self: Arc<Self>,
-        listener: L,
-        tls: Option<Arc<Tls>>,
-        shutdown: CancellationToken,
-    ) {
+    pub async fn serve<L: Listen>(self: Arc<Self>, listener: L, tls: Option<Arc<Tls>>, shutdown: CancellationToken) {
         let options = &self.service.options;
         let (limits, drain) = (options.connections.clone(), options.drain);
         let server = Arc::new(HttpServer::new(options.http2_streams_max));
-        let requests = Arc::new(Requests {
-            ingress: self,
-            port: Port {
-                has_tls: tls.is_some(),
-                shutdown: shutdown.clone(),
-            },
-        });
+        let requests =
+            Arc::new(Requests { ingress: self, port: Port { has_tls: tls.is_some(), shutdown: shutdown.clone() } });
         let closing = Closing::Graceful { drain };
         abide_listener::serve(listener, limits, closing, shutdown, |connection| {
             let (server, requests) = (Arc::clone(&server), Arc::clone(&requests));
@@ -92,12 +77,8 @@ struct Requests {
 }
 
 impl Requests {
-    async fn on_connection<S>(
-        self: &Arc<Self>,
-        server: &HttpServer,
-        connection: S,
-        slot: &Arc<Slot>,
-    ) where
+    async fn on_connection<S>(self: &Arc<Self>, server: &HttpServer, connection: S, slot: &Arc<Slot>)
+    where
         S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
     {
         let metrics = &self.ingress.service.metrics;
@@ -111,11 +92,7 @@ impl Requests {
         }
     }
 
-    async fn ingest(
-        &self,
-        request: Request<Incoming>,
-        client: &ClientInfo,
-    ) -> Response<tonic::body::Body> {
+    async fn ingest(&self, request: Request<Incoming>, client: &ClientInfo) -> Response<tonic::body::Body> {
         let Ingress { service, ingestion } = &*self.ingress;
         let (parts, body) = request.into_parts();
         let sender = service.sender(&parts, client).await;
@@ -135,11 +112,7 @@ impl Requests {
 impl Handler for Requests {
     type Body = Either<Full<Bytes>, tonic::body::Body>;
 
-    async fn respond(
-        &self,
-        mut request: Request<Incoming>,
-        client: &ClientInfo,
-    ) -> Response<Self::Body> {
+    async fn respond(&self, mut request: Request<Incoming>, client: &ClientInfo) -> Response<Self::Body> {
         if Ingestion::is_for(&request) {
             let response = Box::pin(self.ingest(request, client)).await;
             return response.map(Either::Right);
@@ -148,8 +121,7 @@ impl Handler for Requests {
         if let Some(path) = abide_streams::route(request.uri().path())
             && request.method() != Method::OPTIONS
         {
-            let response =
-                Box::pin(service.respond_to_stream(request, path, (client, &self.port))).await;
+            let response = Box::pin(service.respond_to_stream(request, path, (client, &self.port))).await;
             return response.map(|body| match body {
                 Either::Left(complete) => Either::Left(complete),
                 Either::Right(events) => Either::Right(tonic::body::Body::new(events)),

@@ -46,20 +46,14 @@ pub(crate) fn accept(
     is_allowed: IsAllowed,
 ) -> Result<Response, IngressError> {
     let key = key_of(&request.headers).ok_or(IngressError::NotWebSocket)?;
-    let (Some(upgrade), Some(slot)) = (
-        request.extensions.get::<OnUpgrade>().cloned(),
-        request.extensions.get::<Arc<Slot>>().cloned(),
-    ) else {
+    let (Some(upgrade), Some(slot)) =
+        (request.extensions.get::<OnUpgrade>().cloned(), request.extensions.get::<Arc<Slot>>().cloned())
+    else {
         return Err(IngressError::NotWebSocket);
     };
     let accepted = derive_accept_key(key.as_bytes());
     let accepted = HeaderValue::try_from(accepted).expect("base64 is visible ASCII");
-    let client = Client {
-        service,
-        subscription,
-        is_allowed,
-        slot,
-    };
+    let client = Client { service, subscription, is_allowed, slot };
     tokio::spawn(async move {
         let service = client.service.clone();
         if let Err(error) = client.serve(upgrade).await {
@@ -73,9 +67,7 @@ pub(crate) fn accept(
 fn key_of(headers: &HeaderMap) -> Option<&HeaderValue> {
     let has = |name, token: &str| {
         let values = headers.get_all(name).into_iter();
-        let mut tokens = values
-            .filter_map(|value| value.to_str().ok())
-            .flat_map(|value| value.split(','));
+        let mut tokens = values.filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
         tokens.any(|found| found.trim().eq_ignore_ascii_case(token))
     };
     let is_upgrade = has(header::CONNECTION, "upgrade")
@@ -139,10 +131,7 @@ impl Client {
                 () = self.slot.closing() => return Ok(()),
             }
         };
-        let goodbye = CloseFrame {
-            code,
-            reason: reason.into(),
-        };
+        let goodbye = CloseFrame { code, reason: reason.into() };
         let closing = socket.close(Some(goodbye));
         timeout(CLOSE_TIMEOUT, closing).await.unwrap_or(Ok(()))
     }
@@ -156,10 +145,7 @@ fn text_of(service: &str, event: &Event) -> Bytes {
 }
 
 /// Sends a text as one message.
-async fn send(
-    sender: &mut (impl Sink<Message, Error = Error> + Unpin),
-    mut text: Bytes,
-) -> Result<(), Error> {
+async fn send(sender: &mut (impl Sink<Message, Error = Error> + Unpin), mut text: Bytes) -> Result<(), Error> {
     let mut code = OpCode::Data(Data::Text);
     loop {
         let piece = text.split_to(text.len().min(FRAME_MAX));

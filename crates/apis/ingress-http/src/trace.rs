@@ -20,43 +20,24 @@ pub(crate) fn accepted(tracer: &Tracer, parts: &Parts, invocation: &mut NewInvoc
     let parent = remote.as_ref().map_or(0, |context| context.span_id);
     let context = match &remote {
         Some(context) => context.with_span(new_span_id()),
-        None => TraceContext {
-            trace_id: new_trace_id(),
-            span_id: new_span_id(),
-            sampled: true,
-            state: String::new(),
-        },
+        None => TraceContext { trace_id: new_trace_id(), span_id: new_span_id(), sampled: true, state: String::new() },
     };
     if context.sampled {
-        let subject = Subject {
-            id: &invocation.id,
-            target: &invocation.target,
-        };
+        let subject = Subject { id: &invocation.id, target: &invocation.target };
         let span = Span::new(Stage::Ingress, subject, &context, parent, SystemTime::now());
         let span = match parts.extensions.get::<Client>() {
             Some(Client(address)) => span
-                .with(
-                    "client.socket.address",
-                    address.ip().to_canonical().to_string(),
-                )
+                .with("client.socket.address", address.ip().to_canonical().to_string())
                 .with("client.socket.port", address.port().to_string()),
             None => span,
         };
-        tracer.record(if remote.is_some() {
-            span.below_client()
-        } else {
-            span
-        });
+        tracer.record(if remote.is_some() { span.below_client() } else { span });
     }
     invocation.trace = Some(Box::new(context));
 }
 
 fn context(headers: &HeaderMap) -> Option<TraceContext> {
     let parent = headers.get("traceparent")?.to_str().ok()?;
-    let states: Vec<_> = headers
-        .get_all("tracestate")
-        .iter()
-        .filter_map(|value| value.to_str().ok())
-        .collect();
+    let states: Vec<_> = headers.get_all("tracestate").iter().filter_map(|value| value.to_str().ok()).collect();
     TraceContext::from_headers(parent, &states.join(","))
 }

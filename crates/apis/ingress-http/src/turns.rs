@@ -1,16 +1,14 @@
 //! Chooses the partitions of invocations that can be in any.
 //!
-//! A record costs much more than a command in it. An ingress therefore sends such invocations to only a few partitions of
-//! each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. `demand` chooses
-//! the node. Start at [`Turns::steer`].
+//! A record costs much more than a command in it. An ingress therefore sends such invocations to only a few partitions
+//! of each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. `demand`
+//! chooses the node. Start at [`Turns::steer`].
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use abide_partition_client::Leaders;
-use abide_types::{
-    Feature, NodeId, PartitionId, ServiceKeys, generated_key, partition_of, with_partition,
-};
+use abide_types::{Feature, NodeId, PartitionId, ServiceKeys, generated_key, partition_of, with_partition};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use ulid::ULID_LEN;
@@ -45,25 +43,13 @@ struct Chosen {
 
 impl Turns {
     /// The turns of `width` partitions of each node.
-    pub(crate) fn new(
-        leaders: watch::Receiver<Leaders>,
-        partitions: u16,
-        width: NonZeroUsize,
-    ) -> Self {
-        let state = State {
-            leaders,
-            turn: None,
-            chosen: Arc::default(),
-        };
-        Self {
-            partitions,
-            width: width.get(),
-            state: Mutex::new(state),
-        }
+    pub(crate) fn new(leaders: watch::Receiver<Leaders>, partitions: u16, width: NonZeroUsize) -> Self {
+        let state = State { leaders, turn: None, chosen: Arc::default() };
+        Self { partitions, width: width.get(), state: Mutex::new(state) }
     }
 
-    /// Changes the ULID of an arrival so that, as an idempotency key of `service`, it belongs to a partition that has its turn.
-    /// `version` is that of the state machine, and `choose` returns the index of a node.
+    /// Changes the ULID of an arrival so that, as an idempotency key of `service`, it belongs to a partition that has
+    /// its turn. `version` is that of the state machine, and `choose` returns the index of a node.
     pub(crate) fn steer(
         &self,
         service: &str,
@@ -104,10 +90,7 @@ impl Turns {
                 let indexes = first..first + self.width.min(led.len());
                 indexes.map(|index| led[index % led.len()]).collect()
             });
-            let chosen = Chosen {
-                partitions: partitions.collect(),
-                nodes: nodes.into_keys().collect(),
-            };
+            let chosen = Chosen { partitions: partitions.collect(), nodes: nodes.into_keys().collect() };
             (state.turn, state.chosen) = (Some(turn), Arc::new(chosen));
         }
         (!state.chosen.nodes.is_empty()).then(|| state.chosen.clone())

@@ -34,11 +34,8 @@ const SESSIONS: [(&str, &str); 2] = [
 ];
 /// Properties that a subscription cannot override: the reader stores offsets, the client commits
 /// them, and its statistics show lag and outages.
-const FORCED: [(&str, &str); 3] = [
-    ("enable.auto.commit", "true"),
-    ("enable.auto.offset.store", "false"),
-    ("statistics.interval.ms", "2000"),
-];
+const FORCED: [(&str, &str); 3] =
+    [("enable.auto.commit", "true"), ("enable.auto.offset.store", "false"), ("statistics.interval.ms", "2000")];
 /// Properties that name the certificate authorities of the brokers.
 const AUTHORITY_PROPERTIES: [&str; 2] = ["ssl.ca.location", "ssl.ca.pem"];
 /// Environment variables that name them for OpenSSL.
@@ -94,14 +91,8 @@ pub(crate) fn connect(
 
 fn config(properties: &KafkaProperties, environment_has_authorities: bool) -> ClientConfig {
     let mut config = ClientConfig::new();
-    let broker_decides = properties
-        .get("group.protocol")
-        .is_some_and(|protocol| protocol == "consumer");
-    let sessions = if broker_decides {
-        &[][..]
-    } else {
-        &SESSIONS[..]
-    };
+    let broker_decides = properties.get("group.protocol").is_some_and(|protocol| protocol == "consumer");
+    let sessions = if broker_decides { &[][..] } else { &SESSIONS[..] };
     for (name, value) in DEFAULTS.iter().chain(sessions) {
         config.set(*name, *value);
     }
@@ -128,9 +119,7 @@ fn config(properties: &KafkaProperties, environment_has_authorities: bool) -> Cl
 
 /// Whether the client recovers from the error without help.
 pub(crate) fn is_transient(error: &KafkaError) -> bool {
-    use RDKafkaErrorCode::{
-        AllBrokersDown, BrokerTransportFailure, NodeUpdate, OperationTimedOut, Resolve,
-    };
+    use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure, NodeUpdate, OperationTimedOut, Resolve};
     matches!(
         error,
         KafkaError::PartitionEOF(_)
@@ -188,9 +177,7 @@ impl ClientContext for Context {
 
     fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
         let tokens = self.tokens.as_ref();
-        tokens
-            .map(Tokens::get)
-            .ok_or_else(|| "the identity provider is not configured".into())
+        tokens.map(Tokens::get).ok_or_else(|| "the identity provider is not configured".into())
     }
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
@@ -216,10 +203,8 @@ impl ClientContext for Context {
     fn error(&self, error: KafkaError, reason: &str) {
         tracing::debug!(subscription = self.subscription, %error, "{reason}");
         // This error only counts the brokers. The one before it has the cause.
-        let is_summary = matches!(
-            error,
-            KafkaError::Global(RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::PartitionEOF)
-        );
+        let is_summary =
+            matches!(error, KafkaError::Global(RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::PartitionEOF));
         if !is_summary {
             *self.last_error() = Some(reason.to_owned());
         }
@@ -244,10 +229,7 @@ impl ConsumerContext for Context {
     fn commit_callback(&self, result: KafkaResult<()>, _: &TopicPartitionList) {
         // The next commit covers these offsets. Records that are read again are recognized.
         if let Err(error) = result
-            && !matches!(
-                error,
-                KafkaError::ConsumerCommit(RDKafkaErrorCode::NoOffset)
-            )
+            && !matches!(error, KafkaError::ConsumerCommit(RDKafkaErrorCode::NoOffset))
         {
             tracing::debug!(subscription = self.subscription, %error, "cannot commit offsets");
         }
@@ -283,11 +265,7 @@ mod tests {
     fn the_client_never_skips_to_the_end_by_itself() {
         let name = "auto.offset.reset";
         assert_eq!(value(name, &[], false).as_deref(), Some("earliest"));
-        for (given, used) in [
-            ("latest", "earliest"),
-            ("END", "earliest"),
-            ("error", "error"),
-        ] {
+        for (given, used) in [("latest", "earliest"), ("END", "earliest"), ("error", "error")] {
             assert_eq!(value(name, &[(name, given)], false).as_deref(), Some(used));
         }
     }

@@ -1,9 +1,9 @@
 //! Notices that a topic uses offsets again, usually because it was deleted and created again.
 //!
-//! The partitions of the cluster ignore a record whose offset they have accepted, so such a topic would lose records in silence.
-//! The Kafka client does not expose the id of a topic. Instead, readers store a [`Mark`] for each partition of the topic, with two
-//! offsets that can only grow while the topic exists. When one has shrunk, the subscription stops on all nodes until an operator
-//! replaces it. Start at [`Continuity::check`].
+//! The partitions of the cluster ignore a record whose offset they have accepted, so such a topic would lose records in
+//! silence. The Kafka client does not expose the id of a topic. Instead, readers store a [`Mark`] for each partition of
+//! the topic, with two offsets that can only grow while the topic exists. When one has shrunk, the subscription stops
+//! on all nodes until an operator replaces it. Start at [`Continuity::check`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,8 +61,8 @@ struct Marks {
     reused: Option<ReusedOffsets>,
 }
 
-/// Finds, for each partition, the first offset whose record is at least as new as a time, or the end for [`Offset::End`].
-/// The answer lacks the partitions that have no such record.
+/// Finds, for each partition, the first offset whose record is at least as new as a time, or the end for
+/// [`Offset::End`]. The answer lacks the partitions that have no such record.
 type Lookup<'a> = &'a dyn Fn(BTreeMap<i32, Offset>) -> KafkaResult<BTreeMap<i32, i64>>;
 
 impl Continuity {
@@ -79,10 +79,11 @@ impl Continuity {
         self.cached().reused.map_or(Ok(()), Err)
     }
 
-    /// Compares partitions with their marks, and renews the marks. Returns the partitions that are now protected by a mark.
+    /// Compares partitions with their marks, and renews the marks. Returns the partitions that are now protected by a
+    /// mark.
     ///
-    /// A failed request is ignored, so that records still arrive while a broker or the metadata plane is down. The next check
-    /// makes up for it.
+    /// A failed request is ignored, so that records still arrive while a broker or the metadata plane is down. The next
+    /// check makes up for it.
     pub(crate) async fn check(
         self,
         consumer: Arc<Consumer>,
@@ -143,13 +144,9 @@ impl Marks {
     }
 }
 
-/// Returns the marks to replace, or the first partition that contradicts its mark. A partition without records gets no mark.
-fn examine(
-    known: &BTreeMap<i32, Mark>,
-    partitions: &[i32],
-    now: Timestamp,
-    lookup: Lookup<'_>,
-) -> KafkaResult<Marks> {
+/// Returns the marks to replace, or the first partition that contradicts its mark. A partition without records gets no
+/// mark.
+fn examine(known: &BTreeMap<i32, Mark>, partitions: &[i32], now: Timestamp, lookup: Lookup<'_>) -> KafkaResult<Marks> {
     let time = |at: u64| Offset::Offset(at.try_into().unwrap_or(i64::MAX));
     let ends = lookup(partitions.iter().map(|it| (*it, Offset::End)).collect())?;
     let marked = || (ends.keys()).filter_map(|it| Some((*it, known.get(it)?)));
@@ -165,22 +162,17 @@ fn examine(
     // A record that was written in this millisecond is older too.
     let at = now.0 + 1;
     let is_old = |mark: &Mark| RENEW_AFTER <= now.since(Timestamp(mark.at));
-    let due = ends
-        .iter()
-        .filter(|(partition, end)| match known.get(partition) {
-            Some(mark) => mark.older_below == 0 || (mark.end < **end && is_old(mark)),
-            None => 0 < **end,
-        });
+    let due = ends.iter().filter(|(partition, end)| match known.get(partition) {
+        Some(mark) => mark.older_below == 0 || (mark.end < **end && is_old(mark)),
+        None => 0 < **end,
+    });
     let newer = lookup(due.clone().map(|(it, _)| (*it, time(at))).collect())?;
     for (partition, &end) in due {
         let older_below = newer.get(partition).map_or(end, |first| end.min(*first));
-        // If the clock of a producer is ahead, `older_below` is 0 at first. Such a mark is replaced as soon as that helps.
+        // If the clock of a producer is ahead, `older_below` is 0 at first. Such a mark is replaced as soon as that
+        // helps.
         if 0 < older_below || known.get(partition).is_none_or(is_old) {
-            let mark = Mark {
-                at,
-                end,
-                older_below,
-            };
+            let mark = Mark { at, end, older_below };
             news.partitions.insert(*partition, mark);
         }
     }
@@ -188,11 +180,7 @@ fn examine(
 }
 
 /// See [`Lookup`]. Blocks.
-fn ask_brokers(
-    consumer: &Consumer,
-    topic: &str,
-    times: BTreeMap<i32, Offset>,
-) -> KafkaResult<BTreeMap<i32, i64>> {
+fn ask_brokers(consumer: &Consumer, topic: &str, times: BTreeMap<i32, Offset>) -> KafkaResult<BTreeMap<i32, i64>> {
     if times.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -253,9 +241,6 @@ mod tests {
         assert_eq!(strong.partitions[&0].older_below, 1);
         assert_eq!(examine_at(200, &strong, &[120, 150]), Marks::default());
         assert_eq!(examine_at(400_000, &strong, &[120]), Marks::default());
-        assert_eq!(
-            examine_at(400_000, &strong, &[120, 150]).partitions[&0].end,
-            2
-        );
+        assert_eq!(examine_at(400_000, &strong, &[120, 150]).partitions[&0].end, 2);
     }
 }

@@ -43,17 +43,12 @@ impl Sample {
             if partition.consumer_lag_stored >= 0 {
                 sample.lag.insert(*number, partition.consumer_lag_stored);
             }
-            let broker = statistics.brokers.values().find(|broker| {
-                broker.source != "logical"
-                    && broker.nodeid >= 0
-                    && broker.nodeid == partition.broker
-            });
+            let broker = statistics
+                .brokers
+                .values()
+                .find(|broker| broker.source != "logical" && broker.nodeid >= 0 && broker.nodeid == partition.broker);
             if let Some(broker) = broker.filter(|broker| broker.state == "UP") {
-                let micros = if broker.waitresp_cnt > 0 {
-                    broker.rxidle
-                } else {
-                    0
-                };
+                let micros = if broker.waitresp_cnt > 0 { broker.rxidle } else { 0 };
                 let silence = Duration::from_micros(micros.try_into().unwrap_or(0));
                 sample.silence.insert(*number, silence);
             }
@@ -97,12 +92,7 @@ impl Health {
     }
 
     /// Judges a sample. `fetching` are the assigned partitions that are not paused.
-    pub(crate) fn judge(
-        &mut self,
-        sample: &Sample,
-        fetching: impl IntoIterator<Item = i32>,
-        now: Instant,
-    ) -> Verdict {
+    pub(crate) fn judge(&mut self, sample: &Sample, fetching: impl IntoIterator<Item = i32>, now: Instant) -> Verdict {
         let good_samples = std::mem::take(&mut self.good_samples);
         let rebalancing_since = self.rebalancing_since.take();
         if !sample.has_coordinator {
@@ -112,26 +102,18 @@ impl Health {
         for partition in fetching {
             let silence = sample.silence.get(&partition);
             if silence.is_none_or(|silence| *silence > self.max_silence) {
-                return Verdict::Failing(format!(
-                    "cannot reach the broker of partition {partition}"
-                ));
+                return Verdict::Failing(format!("cannot reach the broker of partition {partition}"));
             }
         }
         if !sample.is_member {
-            let since = *self
-                .rebalancing_since
-                .insert(rebalancing_since.unwrap_or(now));
+            let since = *self.rebalancing_since.insert(rebalancing_since.unwrap_or(now));
             if now - since >= MAX_REBALANCE {
                 return Verdict::Failing("cannot join the consumer group".to_owned());
             }
             return Verdict::Unknown;
         }
         self.good_samples = good_samples.saturating_add(1);
-        if self.good_samples >= GOOD_SAMPLES {
-            Verdict::Working
-        } else {
-            Verdict::Unknown
-        }
+        if self.good_samples >= GOOD_SAMPLES { Verdict::Working } else { Verdict::Unknown }
     }
 }
 
@@ -144,9 +126,7 @@ mod tests {
         Sample {
             has_coordinator: true,
             is_member: true,
-            silence: silence
-                .map(|it| (it.0, Duration::from_secs(it.1)))
-                .collect(),
+            silence: silence.map(|it| (it.0, Duration::from_secs(it.1))).collect(),
             ..Sample::default()
         }
     }
@@ -181,10 +161,7 @@ mod tests {
     #[test]
     fn only_a_long_rebalance_is_a_failure() {
         let (mut health, now) = (Health::new(&KafkaProperties::new()), Instant::now());
-        let joining = Sample {
-            is_member: false,
-            ..member(&[])
-        };
+        let joining = Sample { is_member: false, ..member(&[]) };
         assert_eq!(health.judge(&joining, [], now), Verdict::Unknown);
         assert!(is_failing(&health.judge(&joining, [], now + MAX_REBALANCE)));
     }

@@ -52,10 +52,7 @@ impl Account {
     }
 
     /// Requests a token. Returns it with its lifetime.
-    async fn request(
-        &self,
-        http: &Client,
-    ) -> Result<(OAuthToken, Duration), Box<dyn Error + Send + Sync>> {
+    async fn request(&self, http: &Client) -> Result<(OAuthToken, Duration), Box<dyn Error + Send + Sync>> {
         #[derive(Deserialize)]
         struct Granted {
             access_token: String,
@@ -64,8 +61,7 @@ impl Account {
         }
         let mut body = "grant_type=client_credentials".to_owned();
         if let Some(scope) = &self.scope {
-            let encoded =
-                percent_encoding::utf8_percent_encode(scope, percent_encoding::NON_ALPHANUMERIC);
+            let encoded = percent_encoding::utf8_percent_encode(scope, percent_encoding::NON_ALPHANUMERIC);
             body.push_str("&scope=");
             body.extend(encoded);
         }
@@ -82,8 +78,7 @@ impl Account {
         let lifetime = lifetime(&granted.expires_in);
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
         let token = OAuthToken {
-            principal_name: subject(&granted.access_token)
-                .unwrap_or_else(|| self.client_id.clone()),
+            principal_name: subject(&granted.access_token).unwrap_or_else(|| self.client_id.clone()),
             token: granted.access_token,
             lifetime_ms: i64::try_from((now + lifetime).as_millis())?,
         };
@@ -100,18 +95,14 @@ pub(crate) struct Tokens {
 impl Tokens {
     /// Requests the first token, and then a new one after half of the lifetime of the last.
     pub(crate) async fn start(account: Account) -> Result<Self, String> {
-        let cannot =
-            |error: &dyn Error| format!("cannot get a token from {}: {error}", account.endpoint);
+        let cannot = |error: &dyn Error| format!("cannot get a token from {}: {error}", account.endpoint);
         let http = Client::builder().timeout(TIMEOUT).build();
         let http = http.map_err(|error| cannot(&error))?;
         let first = account.request(&http).await;
         let (token, lifetime) = first.map_err(|error| cannot(&*error))?;
         let current = Arc::new(Mutex::new(token));
         let refresh = tokio::spawn(refresh(account, http, lifetime, Arc::clone(&current)));
-        Ok(Self {
-            current,
-            refresh: refresh.abort_handle(),
-        })
+        Ok(Self { current, refresh: refresh.abort_handle() })
     }
 
     /// The current token.
@@ -156,9 +147,7 @@ fn lifetime(expires_in: &Value) -> Duration {
     };
     seconds
         .filter(|seconds: &f64| *seconds >= 1.0)
-        .map_or(DEFAULT_LIFETIME, |seconds| {
-            Duration::from_secs_f64(seconds.min(MAX_LIFETIME.as_secs_f64()))
-        })
+        .map_or(DEFAULT_LIFETIME, |seconds| Duration::from_secs_f64(seconds.min(MAX_LIFETIME.as_secs_f64())))
 }
 
 /// The subject of a token in the JWT format. The Kafka client uses it only in its log.
@@ -188,23 +177,16 @@ mod tests {
             (oauth::CLIENT_SECRET, "s"),
         ];
         let all = all.into_iter();
-        all.map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect()
+        all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
     #[test]
     fn the_account_is_not_passed_to_the_kafka_client() {
         let mut with_oauth = properties("OAUTHBEARER");
         let account = Account::take(&mut with_oauth);
-        assert_eq!(
-            account.map(|account| account.client_id).as_deref(),
-            Some("abide")
-        );
+        assert_eq!(account.map(|account| account.client_id).as_deref(), Some("abide"));
         let left: Vec<&str> = with_oauth.keys().map(String::as_str).collect();
-        assert_eq!(
-            left,
-            ["bootstrap.servers", "sasl.mechanism", "security.protocol"]
-        );
+        assert_eq!(left, ["bootstrap.servers", "sasl.mechanism", "security.protocol"]);
         assert!(Account::take(&mut properties("PLAIN")).is_none());
     }
 

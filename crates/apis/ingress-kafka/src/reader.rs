@@ -31,10 +31,7 @@ struct Failure {
 
 impl From<String> for Failure {
     fn from(reason: String) -> Self {
-        Self {
-            reason,
-            progress: false,
-        }
+        Self { reason, progress: false }
     }
 }
 
@@ -83,10 +80,7 @@ impl Reader {
         );
         let consumer = Arc::new(connected.map_err(|error| describe_invalid(&error))?);
         let ended = self.consume(&consumer, events, stop).await;
-        let ended = ended.map_err(|failure| Failure {
-            reason: consumer.context().explain(&failure.reason),
-            ..failure
-        });
+        let ended = ended.map_err(|failure| Failure { reason: consumer.context().explain(&failure.reason), ..failure });
         close(consumer).await;
         ended
     }

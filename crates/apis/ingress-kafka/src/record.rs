@@ -32,13 +32,8 @@ pub(crate) enum RecordError {
     Key(std::str::Utf8Error),
     #[error(transparent)]
     Resolve(#[from] ResolveError),
-    #[error(
-        "service '{service}' runs only at deployment {deployment}, whose protocol version is no longer supported"
-    )]
-    Deprecated {
-        service: String,
-        deployment: DeploymentId,
-    },
+    #[error("service '{service}' runs only at deployment {deployment}, whose protocol version is no longer supported")]
+    Deprecated { service: String, deployment: DeploymentId },
 }
 
 impl From<&BorrowedMessage<'_>> for Record {
@@ -48,10 +43,7 @@ impl From<&BorrowedMessage<'_>> for Record {
             offset: message.offset(),
             timestamp: message.timestamp().to_millis(),
             key: message.key().map(Bytes::copy_from_slice),
-            value: message
-                .payload()
-                .map(Bytes::copy_from_slice)
-                .unwrap_or_default(),
+            value: message.payload().map(Bytes::copy_from_slice).unwrap_or_default(),
             trace: trace(message),
         }
     }
@@ -64,9 +56,7 @@ fn trace(message: &BorrowedMessage<'_>) -> Option<(String, String)> {
         .filter_map(|index| abide_supervisor::catch_expected(|| headers.try_get(index)).flatten())
         .collect();
     let find = |name: &str| {
-        let header = headers
-            .iter()
-            .find(|header| header.key.eq_ignore_ascii_case(name))?;
+        let header = headers.iter().find(|header| header.key.eq_ignore_ascii_case(name))?;
         Some(std::str::from_utf8(header.value?).ok()?.to_owned())
     };
     Some((find("traceparent")?, find("tracestate").unwrap_or_default()))
@@ -91,18 +81,11 @@ impl Record {
         let service = schema.service(&subscription.service)?;
         let handler = schema.resolve_retained(&service.name, &subscription.handler)?;
         if !service.supported {
-            return Err(RecordError::Deprecated {
-                service: service.name.clone(),
-                deployment: service.deployment,
-            });
+            return Err(RecordError::Deprecated { service: service.name.clone(), deployment: service.deployment });
         }
         let key = if handler.service_kind.is_keyed() {
             let key = self.key.as_deref().unwrap_or_default();
-            Some(
-                std::str::from_utf8(key)
-                    .map_err(RecordError::Key)?
-                    .to_owned(),
-            )
+            Some(std::str::from_utf8(key).map_err(RecordError::Key)?.to_owned())
         } else {
             None
         };

@@ -28,16 +28,9 @@ fn schema() -> Schema {
         sdk_version: None,
         manifest: manifest.unwrap(),
     };
-    let options = RegisterOptions {
-        id: DeploymentId(1),
-        at: Timestamp(1),
-        force: false,
-        breaking: false,
-        routing_headers: &[],
-    };
-    register(&Schema::new([], Defaults::default()), discovered, &options)
-        .unwrap()
-        .0
+    let options =
+        RegisterOptions { id: DeploymentId(1), at: Timestamp(1), force: false, breaking: false, routing_headers: &[] };
+    register(&Schema::new([], Defaults::default()), discovered, &options).unwrap().0
 }
 
 fn subscription(service: &str, handler: &str) -> Subscription {
@@ -66,15 +59,12 @@ fn record(key: Option<&'static [u8]>) -> Record {
 #[test]
 fn a_handler_receives_the_origin_of_its_record() {
     let cart = subscription("Cart", "add");
-    let produced = record(Some(b"k1"))
-        .invocation(&cart, b"p", &schema(), ServiceKeys::Few)
-        .unwrap();
+    let produced = record(Some(b"k1")).invocation(&cart, b"p", &schema(), ServiceKeys::Few).unwrap();
     assert_eq!(produced.position, 42);
     assert_eq!(produced.invocation.target.to_string(), "Cart/k1/add");
     assert_eq!(produced.invocation.input, "one");
-    let headers: String = (produced.invocation.headers.iter())
-        .map(|(name, value)| format!("{name}: {value}\n"))
-        .collect();
+    let headers: String =
+        (produced.invocation.headers.iter()).map(|(name, value)| format!("{name}: {value}\n")).collect();
     let headers = headers.replace(&cart.id.to_string(), "SUB");
     expect![[r#"
         restate.subscription.id: SUB
@@ -92,18 +82,13 @@ fn a_record_gets_the_same_invocation_id_on_every_node() {
     let schema = schema();
     for subscription in [subscription("Cart", "add"), subscription("Mail", "send")] {
         let id = |record: Record, producer: &[u8]| {
-            let produced = record
-                .invocation(&subscription, producer, &schema, ServiceKeys::Few)
-                .unwrap();
+            let produced = record.invocation(&subscription, producer, &schema, ServiceKeys::Few).unwrap();
             produced.invocation.id
         };
         let first = id(record(Some(b"k")), b"p");
         assert_eq!(first, id(record(Some(b"k")), b"p"));
         assert_ne!(first, id(record(Some(b"k")), b"q"));
-        let next = Record {
-            offset: 42,
-            ..record(Some(b"k"))
-        };
+        let next = Record { offset: 42, ..record(Some(b"k")) };
         assert_ne!(first, id(next, b"p"));
     }
 }
@@ -113,10 +98,7 @@ fn the_records_of_a_topic_spread_over_thirty_nodes() {
     let (schema, mail) = (schema(), subscription("Mail", "send"));
     let mut nodes = [0; 30];
     for offset in 0..30_000 {
-        let record = Record {
-            offset,
-            ..record(None)
-        };
+        let record = Record { offset, ..record(None) };
         let produced = record.invocation(&mail, b"p", &schema, ServiceKeys::of_new_cluster(240));
         let key = produced.unwrap().invocation.id.partition_key();
         nodes[usize::from(partition_of(key, 240).0) % 30] += 1;
@@ -133,10 +115,7 @@ fn only_keyed_services_need_a_valid_key() {
         Ok::<_, RecordError>(produced.invocation.target.to_string())
     };
     assert_eq!(target(&cart, None).unwrap(), "Cart//add");
-    assert!(matches!(
-        target(&cart, Some(b"\xff\xfe")),
-        Err(RecordError::Key(_))
-    ));
+    assert!(matches!(target(&cart, Some(b"\xff\xfe")), Err(RecordError::Key(_))));
     let mail = subscription("Mail", "send");
     assert_eq!(target(&mail, Some(b"\xff\xfe")).unwrap(), "Mail/send");
     let gone = subscription("Mail", "gone");
@@ -150,22 +129,8 @@ fn producer_ids_are_unique() {
         producer(&cart, "g", 0),
         producer(&cart, "g", 1),
         producer(&cart, "h", 0),
-        producer(
-            &Subscription {
-                id: SubscriptionId(8),
-                ..cart.clone()
-            },
-            "g",
-            0,
-        ),
-        producer(
-            &Subscription {
-                topic: "others".to_owned(),
-                ..cart.clone()
-            },
-            "g",
-            0,
-        ),
+        producer(&Subscription { id: SubscriptionId(8), ..cart.clone() }, "g", 0),
+        producer(&Subscription { topic: "others".to_owned(), ..cart.clone() }, "g", 0),
     ];
     for (index, id) in ids.iter().enumerate() {
         assert!(!ids[..index].contains(id));

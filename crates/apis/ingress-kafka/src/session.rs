@@ -222,18 +222,15 @@ impl<'a> Session<'a> {
 
     fn begin_check(&mut self) {
         self.next_check = Instant::now() + CHECK_INTERVAL;
-        let assignments: BTreeMap<_, _> = (self.assigned.iter())
-            .map(|(partition, it)| (*partition, (it.assignment, !it.held.is_empty())))
-            .collect();
+        let assignments: BTreeMap<_, _> =
+            (self.assigned.iter()).map(|(partition, it)| (*partition, (it.assignment, !it.held.is_empty()))).collect();
         let partitions = assignments.keys().copied().collect();
         let check = (self.reader.continuity()).check(Arc::clone(&self.consumer), partitions);
-        self.checks.push(Box::pin(check.map(|marked| Checked {
-            assignments,
-            marked,
-        })));
+        self.checks.push(Box::pin(check.map(|marked| Checked { assignments, marked })));
     }
 
-    /// Releases the partitions that the check has covered. An empty one has no mark yet, so its first record needs another check.
+    /// Releases the partitions that the check has covered. An empty one has no mark yet, so its first record needs
+    /// another check.
     fn on_checked(&mut self, checked: Checked) -> Result<(), SessionError> {
         let marked = checked.marked?;
         let mut ready = BTreeSet::new();
@@ -320,10 +317,7 @@ impl<'a> Session<'a> {
         self.last_assignment += 1;
         let assigned = Assignment {
             assignment: self.last_assignment,
-            producer: Producer {
-                id: producer(subscription, group, partition),
-                subscription: Some(subscription.id),
-            },
+            producer: Producer { id: producer(subscription, group, partition), subscription: Some(subscription.id) },
             source: Source::default(),
             start,
             next: 0,
@@ -382,11 +376,7 @@ impl<'a> Session<'a> {
 
     /// Converts held records to invocations, up to the first one that cannot be converted. The
     /// records after it wait, to preserve their order.
-    fn convert_held(
-        &mut self,
-        partition: i32,
-        ready: &mut BTreeSet<(i32, PartitionId)>,
-    ) -> KafkaResult<()> {
+    fn convert_held(&mut self, partition: i32, ready: &mut BTreeSet<(i32, PartitionId)>) -> KafkaResult<()> {
         let Some(assigned) = self.assigned.get_mut(&partition) else {
             return Ok(());
         };
@@ -400,33 +390,23 @@ impl<'a> Session<'a> {
                     secret_headers.seal(&mut produced.invocation.headers);
                     let tracer = &self.reader.options.tracer;
                     if tracer.is_on() {
-                        trace::read(
-                            tracer,
-                            subscription,
-                            &assigned.producer.id,
-                            record,
-                            &mut produced,
-                        );
+                        trace::read(tracer, subscription, &assigned.producer.id, record, &mut produced);
                     }
                     let to = self.reader.partitions.partition_of(&produced.invocation.id);
-                    assigned
-                        .source
-                        .push(record.offset, to, record.bytes(), produced);
+                    assigned.source.push(record.offset, to, record.bytes(), produced);
                     self.bytes += record.bytes();
                     ready.insert((partition, to));
                     assigned.held.pop_front();
                 }
                 Err(error) => {
-                    let pause = (assigned.retry.take())
-                        .map_or(RETRY_AFTER.0, |retry| (retry.pause * 2).min(RETRY_AFTER.1));
+                    let pause =
+                        (assigned.retry.take()).map_or(RETRY_AFTER.0, |retry| (retry.pause * 2).min(RETRY_AFTER.1));
                     tracing::warn!(subscription = %subscription.id, topic = subscription.topic, partition,
                         offset = record.offset, %error, retry_in = ?pause,
                         "cannot convert a record to an invocation; its partition is blocked");
                     assigned.metrics.blocked.set(1.0);
                     let offset = record.offset;
-                    let reason = format!(
-                        "the record at offset {offset} blocks partition {partition}: {error}"
-                    );
+                    let reason = format!("the record at offset {offset} blocks partition {partition}: {error}");
                     self.reader.reporter.set(Cause::Blocked(partition), reason);
                     let at = Instant::now() + pause;
                     assigned.retry = Some(Retry { at, pause });
@@ -448,10 +428,7 @@ impl<'a> Session<'a> {
     }
 
     fn next_retry(&self) -> Option<Instant> {
-        let retries = self
-            .assigned
-            .values()
-            .filter_map(|assigned| assigned.retry.as_ref());
+        let retries = self.assigned.values().filter_map(|assigned| assigned.retry.as_ref());
         retries.map(|retry| retry.at).min()
     }
 
@@ -493,9 +470,7 @@ impl<'a> Session<'a> {
             let found = consumer.fetch_watermarks(&topic, partition, REQUEST_TIMEOUT);
             found.ok().map(|(first, _)| first)
         });
-        self.low_watermarks.push(Box::pin(
-            async move { (partition, asked.await.ok().flatten()) },
-        ));
+        self.low_watermarks.push(Box::pin(async move { (partition, asked.await.ok().flatten()) }));
     }
 
     fn on_low_watermark(&mut self, partition: i32, first: Option<i64>) -> KafkaResult<()> {
@@ -508,11 +483,7 @@ impl<'a> Session<'a> {
                 "skipped a blocking record that was deleted from its topic");
             is_gone = true;
         }
-        if is_gone {
-            self.retry_blocked(None)
-        } else {
-            Ok(())
-        }
+        if is_gone { self.retry_blocked(None) } else { Ok(()) }
     }
 
     /// Sends the next batch of a lane, unless one is in flight.
@@ -528,31 +499,18 @@ impl<'a> Session<'a> {
         let assignment = assigned.assignment;
         self.in_flight.push(Box::pin(async move {
             let outcome = partitions.deliver(Some(&producer), &batch).await;
-            Delivered {
-                partition,
-                assignment,
-                batch,
-                outcome,
-            }
+            Delivered { partition, assignment, batch, outcome }
         }));
     }
 
     fn on_delivered(&mut self, delivered: Delivered) {
-        let Delivered {
-            partition,
-            assignment,
-            batch,
-            outcome,
-        } = delivered;
+        let Delivered { partition, assignment, batch, outcome } = delivered;
         self.progress = true;
         self.bytes -= batch.bytes;
         // The partition may have been revoked and assigned again while the batch was in flight.
         let assigned = self.assigned.get_mut(&partition);
         if let Some(assigned) = assigned.filter(|assigned| assigned.assignment == assignment) {
-            assigned
-                .metrics
-                .accepted
-                .increment(batch.offsets.len() as u64);
+            assigned.metrics.accepted.increment(batch.offsets.len() as u64);
             assigned.metrics.duplicates.increment(outcome.known.into());
             if outcome.known > 0 && !assigned.duplicates_logged {
                 assigned.duplicates_logged = true;
@@ -588,10 +546,7 @@ impl<'a> Session<'a> {
 
     fn resume_all(&mut self) -> KafkaResult<()> {
         if self.back_pressure == BackPressure::Paused {
-            let unblocked = self
-                .assigned
-                .iter()
-                .filter(|(_, assigned)| assigned.retry.is_none());
+            let unblocked = self.assigned.iter().filter(|(_, assigned)| assigned.retry.is_none());
             let unblocked = unblocked.map(|(partition, _)| *partition);
             let unblocked = partition_list(&self.reader.subscription.topic, unblocked);
             self.consumer.resume(&unblocked)?;
@@ -603,10 +558,7 @@ impl<'a> Session<'a> {
     fn pause_all(&mut self) -> KafkaResult<()> {
         tracing::warn!(subscription = %self.reader.subscription.id, bytes = self.bytes,
             "too many records are not accepted yet; pausing consumption");
-        let all = partition_list(
-            &self.reader.subscription.topic,
-            self.assigned.keys().copied(),
-        );
+        let all = partition_list(&self.reader.subscription.topic, self.assigned.keys().copied());
         self.back_pressure = BackPressure::Paused;
         self.consumer.pause(&all)
     }

@@ -89,10 +89,7 @@ impl StartOffsets {
     }
 
     /// Asks the brokers where the partitions ended when the subscription was created.
-    fn find(
-        consumer: &StreamConsumer<impl ConsumerContext>,
-        subscription: &Subscription,
-    ) -> KafkaResult<Self> {
+    fn find(consumer: &StreamConsumer<impl ConsumerContext>, subscription: &Subscription) -> KafkaResult<Self> {
         let topic = &subscription.topic;
         let partitions = partitions(consumer, topic)?;
         if partitions.is_empty() {
@@ -109,9 +106,7 @@ impl StartOffsets {
         // Records may have been written since the creation, while no consumer reached the brokers.
         if let Some(created_at) = subscription.created_at {
             let newer = since(created_at)?;
-            let misdated = since(Timestamp::from_system(
-                abide_clock::time_of_day() + MAX_PRODUCER_SKEW,
-            ))?;
+            let misdated = since(Timestamp::from_system(abide_clock::time_of_day() + MAX_PRODUCER_SKEW))?;
             for (partition, end) in &mut offsets {
                 let first = newer.get(partition);
                 if let Some(first) = first.filter(|_| first != misdated.get(partition)) {
@@ -156,10 +151,7 @@ impl StartOffsets {
 }
 
 /// The partitions of a topic; none if it does not exist yet.
-fn partitions(
-    consumer: &StreamConsumer<impl ConsumerContext>,
-    topic: &str,
-) -> KafkaResult<Vec<i32>> {
+fn partitions(consumer: &StreamConsumer<impl ConsumerContext>, topic: &str) -> KafkaResult<Vec<i32>> {
     let metadata = consumer.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
     let found = metadata.topics().first();
     let found = found.ok_or(KafkaError::MetadataFetch(RDKafkaErrorCode::UnknownTopic))?;

@@ -13,8 +13,7 @@ use crate::options::KafkaOptions;
 use crate::outages::Reporter;
 
 /// The first and the longest pause before a session or a conversion is retried.
-pub(crate) const RETRY_AFTER: (Duration, Duration) =
-    (Duration::from_millis(200), Duration::from_secs(10));
+pub(crate) const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
 
 /// The reader of one subscription.
 pub(crate) struct Reader {

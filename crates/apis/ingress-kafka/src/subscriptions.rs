@@ -84,8 +84,8 @@ impl KafkaIngress {
 
     /// Starts, restarts and stops readers so that they match the schema.
     ///
-    /// A paused cluster has no readers. It can be a test of a backup, and its consumers would join the groups of the original
-    /// cluster, take records away from it and commit their offsets.
+    /// A paused cluster has no readers. It can be a test of a backup, and its consumers would join the groups of the
+    /// original cluster, take records away from it and commit their offsets.
     fn reconcile(&mut self, is_paused: bool) {
         let schema = self.schema.borrow_and_update().clone();
         self.report_unknown_clusters(&schema);
@@ -127,14 +127,7 @@ impl KafkaIngress {
                 }
                 reader.run(stopping).await;
             });
-            self.readers.insert(
-                subscription.id,
-                Running {
-                    properties,
-                    stop,
-                    task,
-                },
-            );
+            self.readers.insert(subscription.id, Running { properties, stop, task });
         }
     }
 

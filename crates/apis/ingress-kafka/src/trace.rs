@@ -19,31 +19,18 @@ pub(crate) fn read(
     record: &Record,
     produced: &mut Produced,
 ) {
-    let remote = (produced.trace.as_ref())
-        .and_then(|(parent, state)| TraceContext::from_headers(parent, state));
+    let remote = (produced.trace.as_ref()).and_then(|(parent, state)| TraceContext::from_headers(parent, state));
     let context = context(remote.as_ref(), producer, record.offset);
     if context.sampled {
-        let subject = Subject {
-            id: &produced.invocation.id,
-            target: &produced.invocation.target,
-        };
+        let subject = Subject { id: &produced.invocation.id, target: &produced.invocation.target };
         let parent = remote.as_ref().map_or(0, |remote| remote.span_id);
-        let span = Span::new(
-            Stage::IngressKafka,
-            subject,
-            &context,
-            parent,
-            SystemTime::now(),
-        )
-        .with("messaging.operation", "process")
-        .with("messaging.source.name", subscription.topic.as_str())
-        .with("messaging.destination.name", subscription.sink())
-        .with(
-            "messaging.kafka.source.partition",
-            record.partition.to_string(),
-        )
-        .with("messaging.kafka.message.offset", record.offset.to_string())
-        .with("restate.subscription.id", subscription.id.to_string());
+        let span = Span::new(Stage::IngressKafka, subject, &context, parent, SystemTime::now())
+            .with("messaging.operation", "process")
+            .with("messaging.source.name", subscription.topic.as_str())
+            .with("messaging.destination.name", subscription.sink())
+            .with("messaging.kafka.source.partition", record.partition.to_string())
+            .with("messaging.kafka.message.offset", record.offset.to_string())
+            .with("restate.subscription.id", subscription.id.to_string());
         tracer.record(match remote {
             Some(_) => span.below_client(),
             None => span,
@@ -61,12 +48,7 @@ fn context(remote: Option<&TraceContext>, producer: &[u8], offset: i64) -> Trace
         return remote.with_span(span_id);
     }
     identity.extend_from_slice(b"trace");
-    TraceContext {
-        trace_id: xxh3_128(&identity).max(1),
-        span_id,
-        sampled: true,
-        state: String::new(),
-    }
+    TraceContext { trace_id: xxh3_128(&identity).max(1), span_id, sampled: true, state: String::new() }
 }
 
 #[cfg(test)]
@@ -83,10 +65,7 @@ mod tests {
         let remote = TraceContext::from_headers(parent, "a=b");
         let below = context(remote.as_ref(), b"p", 41);
         assert_eq!(below.trace_id, 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c);
-        assert_eq!(
-            (below.span_id, below.state.as_str()),
-            (first.span_id, "a=b")
-        );
+        assert_eq!((below.span_id, below.state.as_str()), (first.span_id, "a=b"));
         assert!(!below.sampled, "the producer's sampling decision applies");
     }
 }

@@ -15,8 +15,8 @@ use datafusion::logical_expr::expr::{Cast, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
-    BinaryExpr, ColumnarValue, Expr, LogicalPlan, Operator, ReturnFieldArgs, ScalarFunctionArgs,
-    ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    BinaryExpr, ColumnarValue, Expr, LogicalPlan, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, Volatility,
 };
 use datafusion::optimizer::AnalyzerRule;
 
@@ -44,14 +44,7 @@ const MULTIPLYING: [&str; 9] = [
 ];
 
 /// Functions that can compare each part of their first argument with the whole second one.
-const SEARCHING: [&str; 6] = [
-    "array_has_all",
-    "array_has_any",
-    "btrim",
-    "ltrim",
-    "rtrim",
-    "strpos",
-];
+const SEARCHING: [&str; 6] = ["array_has_all", "array_has_any", "btrim", "ltrim", "rtrim", "strpos"];
 
 /// Aggregates whose result contains all rows. As window functions, they return that for each row.
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
@@ -88,11 +81,7 @@ fn bound(expr: Expr) -> Result<Transformed<Expr>> {
         Expr::Literal(value, _) if LITERAL_BYTES_MAX < value.size() => {
             return plan_err!("a value in the query exceeds {LITERAL_BYTES_MAX} bytes");
         }
-        Expr::BinaryExpr(BinaryExpr {
-            left,
-            op: Operator::StringConcat,
-            right,
-        }) => {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::StringConcat, right }) => {
             let concat = ScalarUDF::from(Bounded(ScalarUDF::from(Concat::default())));
             Transformed::yes(concat.call(vec![*left, *right]))
         }
@@ -173,18 +162,11 @@ impl ScalarUDFImpl for Bounded {
         self.0.inner().coerce_types(types)
     }
 
-    fn simplify(
-        &self,
-        arguments: Vec<Expr>,
-        context: &SimplifyContext,
-    ) -> Result<ExprSimplifyResult> {
+    fn simplify(&self, arguments: Vec<Expr>, context: &SimplifyContext) -> Result<ExprSimplifyResult> {
         self.0.inner().simplify(arguments, context)
     }
 
-    fn conditional_arguments<'a>(
-        &self,
-        arguments: &'a [Expr],
-    ) -> Option<(Vec<&'a Expr>, Vec<&'a Expr>)> {
+    fn conditional_arguments<'a>(&self, arguments: &'a [Expr]) -> Option<(Vec<&'a Expr>, Vec<&'a Expr>)> {
         self.0.inner().conditional_arguments(arguments)
     }
 
@@ -201,10 +183,7 @@ impl ScalarUDFImpl for Bounded {
         let sizes = arguments.args.iter().map(|value| size(value, rows));
         let mut expected = sizes.sum::<usize>();
         if MULTIPLYING.contains(&self.name()) {
-            let longest = arguments
-                .args
-                .iter()
-                .map(|value| size(value, rows) / rows.max(1));
+            let longest = arguments.args.iter().map(|value| size(value, rows) / rows.max(1));
             expected = expected.saturating_mul(longest.max().unwrap_or(0) / 16 + 1);
         }
         if let [searched, found] = arguments.args.as_slice()
@@ -227,16 +206,8 @@ fn size(value: &ColumnarValue, rows: usize) -> usize {
         ColumnarValue::Scalar(value) => value.size().saturating_mul(rows),
         ColumnarValue::Array(array) => match array.data_type() {
             // Other arrays may contain the same buffers.
-            DataType::Utf8View => array
-                .as_string_view()
-                .lengths()
-                .map(|length| length as usize)
-                .sum(),
-            DataType::BinaryView => array
-                .as_binary_view()
-                .lengths()
-                .map(|length| length as usize)
-                .sum(),
+            DataType::Utf8View => array.as_string_view().lengths().map(|length| length as usize).sum(),
+            DataType::BinaryView => array.as_binary_view().lengths().map(|length| length as usize).sum(),
             _ => {
                 let size = array.to_data().get_slice_memory_size();
                 size.unwrap_or_else(|_| array.get_array_memory_size())
@@ -253,9 +224,7 @@ struct Concat {
 
 impl Default for Concat {
     fn default() -> Self {
-        Self {
-            signature: Signature::any(2, Volatility::Immutable),
-        }
+        Self { signature: Signature::any(2, Volatility::Immutable) }
     }
 }
 
@@ -270,10 +239,9 @@ impl ScalarUDFImpl for Concat {
 
     fn return_type(&self, types: &[DataType]) -> Result<DataType> {
         Ok(match types {
-            [
-                DataType::FixedSizeBinary(left),
-                DataType::FixedSizeBinary(right),
-            ] => DataType::FixedSizeBinary(left + right),
+            [DataType::FixedSizeBinary(left), DataType::FixedSizeBinary(right)] => {
+                DataType::FixedSizeBinary(left + right)
+            }
             [left, ..] => left.clone(),
             [] => DataType::Null,
         })
@@ -287,9 +255,7 @@ impl ScalarUDFImpl for Concat {
         let joined = concat_elements_dyn(left, right)?;
         let is_scalar = |value: &ColumnarValue| matches!(value, ColumnarValue::Scalar(_));
         match arguments.args.iter().all(is_scalar) {
-            true => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(
-                &joined, 0,
-            )?)),
+            true => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&joined, 0)?)),
             false => Ok(ColumnarValue::Array(joined)),
         }
     }

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use abide_types::Timestamp;
 use datafusion::arrow::array::{
-    ArrayRef, BooleanBuilder, DurationMillisecondBuilder, LargeBinaryBuilder, LargeStringBuilder,
-    ListBuilder, RecordBatch, RecordBatchOptions, TimestampMillisecondBuilder, UInt32Builder,
-    UInt64Builder,
+    ArrayRef, BooleanBuilder, DurationMillisecondBuilder, LargeBinaryBuilder, LargeStringBuilder, ListBuilder,
+    RecordBatch, RecordBatchOptions, TimestampMillisecondBuilder, UInt32Builder, UInt64Builder,
 };
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use datafusion::arrow::error::ArrowError;
@@ -77,31 +76,13 @@ pub(crate) struct Column<R: 'static> {
 }
 
 impl<R> Column<R> {
-    pub(crate) const fn new(
-        name: &'static str,
-        ty: Ty,
-        cell: for<'a> fn(&'a R) -> Cell<'a>,
-    ) -> Self {
-        Self {
-            name,
-            ty,
-            nullable: true,
-            live: false,
-            value_copies: 0,
-            cell,
-        }
+    pub(crate) const fn new(name: &'static str, ty: Ty, cell: for<'a> fn(&'a R) -> Cell<'a>) -> Self {
+        Self { name, ty, nullable: true, live: false, value_copies: 0, cell }
     }
 
     /// A column that needs information that only the partition's leader has.
-    pub(crate) const fn live(
-        name: &'static str,
-        ty: Ty,
-        cell: for<'a> fn(&'a R) -> Cell<'a>,
-    ) -> Self {
-        Self {
-            live: true,
-            ..Self::new(name, ty, cell)
-        }
+    pub(crate) const fn live(name: &'static str, ty: Ty, cell: for<'a> fn(&'a R) -> Cell<'a>) -> Self {
+        Self { live: true, ..Self::new(name, ty, cell) }
     }
 
     pub(crate) const fn reading_values(mut self) -> Self {
@@ -115,10 +96,7 @@ impl<R> Column<R> {
 
     /// Like [`Self::reading_values`], for a text that has a decimal number and a comma for each byte.
     pub(crate) const fn listing_bytes(self) -> Self {
-        Self {
-            value_copies: 4,
-            ..self.reading_values()
-        }
+        Self { value_copies: 4, ..self.reading_values() }
     }
 
     pub(crate) const fn not_null(mut self) -> Self {
@@ -134,8 +112,7 @@ impl<R> Column<R> {
 
 /// The Arrow schema of a table.
 pub(crate) fn schema_of<R>(columns: &[Column<R>]) -> SchemaRef {
-    let field =
-        |column: &Column<R>| Field::new(column.name, column.ty.data_type(), column.nullable);
+    let field = |column: &Column<R>| Field::new(column.name, column.ty.data_type(), column.nullable);
     Arc::new(Schema::new(columns.iter().map(field).collect::<Vec<_>>()))
 }
 
@@ -146,10 +123,7 @@ pub(crate) fn batch<R>(
     projection: &[usize],
     rows: &[R],
 ) -> Result<RecordBatch, ArrowError> {
-    let arrays = projection
-        .iter()
-        .map(|index| array(&columns[*index], rows))
-        .collect();
+    let arrays = projection.iter().map(|index| array(&columns[*index], rows)).collect();
     // `COUNT(*)` reads no columns, so the number of rows must be set.
     let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
     RecordBatch::try_new_with_options(schema.clone(), arrays, &options)

@@ -1,7 +1,7 @@
 //! Answers queries of only the status and the service of invocations from the counts of the leaders.
 //!
-//! Only invoked invocations are read, because their status depends on their attempts. A leader counts the others and lists
-//! these at the same moment, so that each is returned once. Start at [`replace_scans`].
+//! Only invoked invocations are read, because their status depends on their attempts. A leader counts the others and
+//! lists these at the same moment, so that each is returned once. Start at [`replace_scans`].
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ pub(crate) struct Counted {
     count: u64,
 }
 
-/// Limits the scans of whole partitions to their invoked invocations, and returns the other rows. Does nothing if the query
-/// needs more of these than their status and service.
+/// Limits the scans of whole partitions to their invoked invocations, and returns the other rows. Does nothing if the
+/// query needs more of these than their status and service.
 pub(crate) async fn replace_scans(
     plan: &mut ScanPlan,
     lookup: &Lookup,
@@ -50,13 +50,9 @@ pub(crate) async fn replace_scans(
         return Vec::new();
     }
     let all = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
-    let whole =
-        (plan.ranges.iter_mut()).filter(|(rows, ranges)| !rows.scoped && ranges.contains(&all));
+    let whole = (plan.ranges.iter_mut()).filter(|(rows, ranges)| !rows.scoped && ranges.contains(&all));
     let replaced = whole.map(|(rows, ranges)| async {
-        let filter = SummaryFilter {
-            lists_invoked: true,
-            ..SummaryFilter::default()
-        };
+        let filter = SummaryFilter { lists_invoked: true, ..SummaryFilter::default() };
         let summary = partitions.summarize(rows.partition, filter).await.ok()?;
         let invocations: u64 = summary.counts.iter().map(|count| count.count).sum();
         let invoked = summary.invoked.filter(|_| INVOCATIONS_MIN <= invocations)?;
@@ -77,11 +73,7 @@ pub(crate) async fn replace_scans(
         let stored = statuses_of(status).first()?;
         let is_wanted = (plan.statuses.is_empty() || plan.statuses.contains(stored))
             && (plan.services.is_empty() || plan.services.contains(&count.service));
-        is_wanted.then_some(Counted {
-            status,
-            service: count.service,
-            count: count.count,
-        })
+        is_wanted.then_some(Counted { status, service: count.service, count: count.count })
     };
     let counts = counts.into_iter().flatten().flatten();
     counts.filter_map(counted).collect()
@@ -121,8 +113,7 @@ impl Counted {
             let rows = (self.count - index * BATCH_ROWS).min(BATCH_ROWS) as usize;
             let slices = (columns.iter()).map(|column| Arc::new(column.slice(0, rows)) as ArrayRef);
             let options = RecordBatchOptions::new().with_row_count(Some(rows));
-            let batch =
-                RecordBatch::try_new_with_options(schema.clone(), slices.collect(), &options);
+            let batch = RecordBatch::try_new_with_options(schema.clone(), slices.collect(), &options);
             Ok(batch?)
         })
     }

@@ -10,8 +10,7 @@ use abide_partition_client::PartitionClient;
 use bytes::Bytes;
 use datafusion::arrow::error::ArrowError;
 use datafusion::catalog::{
-    CatalogProvider, MemoryCatalogProvider, MemoryCatalogProviderList, MemorySchemaProvider,
-    SchemaProvider as _,
+    CatalogProvider, MemoryCatalogProvider, MemoryCatalogProviderList, MemorySchemaProvider, SchemaProvider as _,
 };
 use datafusion::common::Result as SqlResult;
 use datafusion::common::config::Dialect;
@@ -90,8 +89,8 @@ pub struct QueryEngine {
     new_state: OnceLock<Result<NewState, String>>,
 }
 
-/// Copies the state of the engine for one query. With the state itself as a field, the compiler would need seconds to prove
-/// `Send` in each async trait method that uses the engine.
+/// Copies the state of the engine for one query. With the state itself as a field, the compiler would need seconds to
+/// prove `Send` in each async trait method that uses the engine.
 type NewState = Box<dyn Fn() -> SessionState + Send + Sync>;
 
 impl QueryEngine {
@@ -115,12 +114,7 @@ impl QueryEngine {
     ///
     /// # Errors
     /// The query is invalid, is rejected, or fails before its first rows.
-    pub async fn query(
-        &self,
-        text: String,
-        format: Format,
-        visible: Visible,
-    ) -> Result<Answer, QueryError> {
+    pub async fn query(&self, text: String, format: Format, visible: Visible) -> Result<Answer, QueryError> {
         let permit = self.permits.clone().try_acquire_owned();
         let permit = permit.map_err(|_| QueryError::Overloaded(self.options.concurrent_max))?;
         check_size(&text)?;
@@ -129,8 +123,7 @@ impl QueryEngine {
         let ended = CancellationToken::new();
         let task = threads.spawn(
             QueryTask {
-                all_partitions: (visible.needs_everything().is_ok())
-                    .then(|| self.sources.partitions.clone()),
+                all_partitions: (visible.needs_everything().is_ok()).then(|| self.sources.partitions.clone()),
                 state: self.state_for(visible)?,
                 text,
                 format,
@@ -141,12 +134,7 @@ impl QueryEngine {
             .run(),
         );
         // Not on the threads of the queries: their timers are late while they compute.
-        tokio::spawn(supervise(
-            AbortOnDropHandle::new(task),
-            ended.drop_guard(),
-            self.options.timeout,
-            sender,
-        ));
+        tokio::spawn(supervise(AbortOnDropHandle::new(task), ended.drop_guard(), self.options.timeout, sender));
         // Wait for the first rows, so that an early failure is returned as an error.
         let first = pieces.recv().await.transpose()?;
         Ok(Answer::new(first, pieces))
@@ -157,8 +145,7 @@ impl QueryEngine {
             let state = self.create_state().map_err(|error| error.to_string())?;
             Ok(Box::new(move || state.clone()))
         });
-        let mut state =
-            (new_state.as_ref()).map_err(|error| QueryError::Unavailable(error.clone()))?();
+        let mut state = (new_state.as_ref()).map_err(|error| QueryError::Unavailable(error.clone()))?();
         state.config_mut().set_extension(Arc::new(visible));
         Ok(state)
     }
@@ -177,7 +164,8 @@ impl QueryEngine {
             .with_default_catalog_and_schema(CATALOG, SCHEMA)
             .with_create_default_catalog_and_schema(false)
             .with_information_schema(true)
-            // Scans have several streams already. Spreading their rows again would collect thousands of them, whatever their size.
+            // Scans have several streams already. Spreading their rows again would collect thousands of them, whatever
+            // their size.
             .with_round_robin_repartition(false)
             .with_target_partitions(self.options.parallelism.max(1));
         config.options_mut().sql_parser.dialect = Dialect::PostgreSQL;
@@ -266,9 +254,7 @@ async fn supervise(
 fn check_size(text: &str) -> Result<(), QueryError> {
     if text.len() > QUERY_BYTES_MAX {
         let (length, max) = (text.len(), QUERY_BYTES_MAX);
-        return Err(QueryError::Refused(format!(
-            "the query has {length} bytes, the limit is {max}"
-        )));
+        return Err(QueryError::Refused(format!("the query has {length} bytes, the limit is {max}")));
     }
     // The parser reports invalid tokens.
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize();
@@ -331,9 +317,7 @@ async fn plan(context: &SessionContext, text: &str) -> Result<LogicalPlan, Query
         return Err(QueryError::ReadOnly);
     }
     let plan = state.statement_to_plan(statement).await?;
-    let read_only = SQLOptions::new()
-        .with_allow_ddl(false)
-        .with_allow_dml(false);
+    let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
     let verified = read_only.verify_plan(&plan);
     verified.map_err(|_| QueryError::ReadOnly)?;
     Ok(plan)

@@ -6,17 +6,14 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, BooleanBuilder, Float64Builder, Int64Builder, LargeStringArray, StringBuilder,
-    UInt64Builder,
+    Array, ArrayRef, BooleanBuilder, Float64Builder, Int64Builder, LargeStringArray, StringBuilder, UInt64Builder,
 };
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, ScalarValue, plan_err};
 use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
-use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
-};
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use serde_json::Value;
 
@@ -47,16 +44,8 @@ const FUNCTIONS: [(&str, Kind); 9] = [
 
 /// Disabled functions. `array_position` can panic. The others allocate large values from small
 /// arguments, which neither the memory limit nor the timeout covers.
-const DISABLED: [&str; 8] = [
-    "array_position",
-    "repeat",
-    "lpad",
-    "rpad",
-    "array_repeat",
-    "array_resize",
-    "range",
-    "generate_series",
-];
+const DISABLED: [&str; 8] =
+    ["array_position", "repeat", "lpad", "rpad", "array_repeat", "array_resize", "range", "generate_series"];
 
 /// Registers the functions and operators, and removes the disabled functions.
 pub(crate) fn register(state: &mut SessionState) -> Result<()> {
@@ -70,11 +59,7 @@ pub(crate) fn register(state: &mut SessionState) -> Result<()> {
 }
 
 fn function(name: &'static str, kind: Kind) -> ScalarUDF {
-    ScalarUDF::from(JsonFunction {
-        name,
-        kind,
-        signature: Signature::variadic_any(Volatility::Immutable),
-    })
+    ScalarUDF::from(JsonFunction { name, kind, signature: Signature::variadic_any(Volatility::Immutable) })
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -101,10 +86,7 @@ impl ScalarUDFImpl for JsonFunction {
             return plan_err!("{} requires JSON as text, not {json}", self.name);
         }
         if let Some(other) = path.iter().find(|ty| !is_text(ty) && !ty.is_integer()) {
-            return plan_err!(
-                "{}: a path consists of names and numbers, not {other}",
-                self.name
-            );
+            return plan_err!("{}: a path consists of names and numbers, not {other}", self.name);
         }
         Ok(match self.kind {
             Kind::Text | Kind::Json | Kind::Str => DataType::Utf8,
@@ -116,32 +98,25 @@ impl ScalarUDFImpl for JsonFunction {
     }
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let is_scalar =
-            (arguments.args.iter()).all(|value| matches!(value, ColumnarValue::Scalar(_)));
+        let is_scalar = (arguments.args.iter()).all(|value| matches!(value, ColumnarValue::Scalar(_)));
         let rows = if is_scalar { 1 } else { arguments.number_rows };
         let mut columns = Vec::with_capacity(arguments.args.len());
         for argument in arguments.args {
             let array = argument.into_array(rows)?;
             columns.push(cast(&array, &DataType::LargeUtf8)?);
         }
-        let texts: Vec<&LargeStringArray> = (columns.iter())
-            .filter_map(|column| column.as_any().downcast_ref())
-            .collect();
+        let texts: Vec<&LargeStringArray> =
+            (columns.iter()).filter_map(|column| column.as_any().downcast_ref()).collect();
         let array = self.evaluate(&texts, rows);
         match is_scalar {
-            true => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(
-                &array, 0,
-            )?)),
+            true => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?)),
             false => Ok(ColumnarValue::Array(array)),
         }
     }
 }
 
 fn is_text(ty: &DataType) -> bool {
-    matches!(
-        ty,
-        DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::Null
-    )
+    matches!(ty, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::Null)
 }
 
 impl JsonFunction {
@@ -162,12 +137,8 @@ impl JsonFunction {
                 Value::String(text) => Some(text.clone()),
                 value => Some(value.to_string()),
             }),
-            Kind::Json => build!(StringBuilder::new(), |value: &Value| Some(
-                value.to_string()
-            )),
-            Kind::Str => build!(StringBuilder::new(), |value: &Value| value
-                .as_str()
-                .map(str::to_owned)),
+            Kind::Json => build!(StringBuilder::new(), |value: &Value| Some(value.to_string())),
+            Kind::Str => build!(StringBuilder::new(), |value: &Value| value.as_str().map(str::to_owned)),
             Kind::Int => build!(Int64Builder::new(), Value::as_i64),
             Kind::Float => build!(Float64Builder::new(), Value::as_f64),
             Kind::Bool => build!(BooleanBuilder::new(), Value::as_bool),
@@ -216,18 +187,12 @@ fn find(texts: &[&LargeStringArray], row: usize) -> Option<Value> {
 struct Arrows;
 
 impl ExprPlanner for Arrows {
-    fn plan_binary_op(
-        &self,
-        expr: RawBinaryExpr,
-        _: &DFSchema,
-    ) -> Result<PlannerResult<RawBinaryExpr>> {
+    fn plan_binary_op(&self, expr: RawBinaryExpr, _: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
         let function = match expr.op {
             BinaryOperator::Arrow => function("json_get_json", Kind::Json),
             BinaryOperator::LongArrow => function("json_as_text", Kind::Text),
             _ => return Ok(PlannerResult::Original(expr)),
         };
-        Ok(PlannerResult::Planned(
-            function.call(vec![expr.left, expr.right]),
-        ))
+        Ok(PlannerResult::Planned(function.call(vec![expr.left, expr.right])))
     }
 }

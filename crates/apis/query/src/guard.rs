@@ -59,10 +59,7 @@ pub(crate) struct Gate {
 
 impl Gate {
     pub(crate) fn new(config: &SessionConfig) -> Result<Self> {
-        Ok(Self {
-            visible: visible(config)?,
-            known: HashMap::new(),
-        })
+        Ok(Self { visible: visible(config)?, known: HashMap::new() })
     }
 
     /// Removes the rows that the client may not read.

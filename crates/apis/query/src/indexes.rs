@@ -25,11 +25,7 @@ const ROWS_MAX: usize = 500;
 const TIES_MAX: usize = 100;
 
 /// Limits a scan of invocations to those that may have the idempotency keys in `filters`.
-pub(crate) async fn narrow_to_keys(
-    plan: &mut ScanPlan,
-    filters: &[Expr],
-    partitions: &PartitionClient,
-) -> Result<()> {
+pub(crate) async fn narrow_to_keys(plan: &mut ScanPlan, filters: &[Expr], partitions: &PartitionClient) -> Result<()> {
     let Some(names) = texts_of(filters, "idempotency_key") else {
         return Ok(());
     };
@@ -54,10 +50,7 @@ pub(crate) fn range_of(id: &InvocationId) -> Range<Bytes> {
 }
 
 /// Limits a query for the newest or oldest of all invocations to those that the leaders remember.
-pub(crate) async fn narrow_to_ends(
-    plan: LogicalPlan,
-    partitions: &PartitionClient,
-) -> Result<LogicalPlan> {
+pub(crate) async fn narrow_to_ends(plan: LogicalPlan, partitions: &PartitionClient) -> Result<LogicalPlan> {
     let Some((rows, oldest_first)) = wanted_end(&plan) else {
         return Ok(plan);
     };
@@ -96,9 +89,8 @@ fn wanted_end(plan: &LogicalPlan) -> Option<(usize, bool)> {
     let first = sort.expr.first()?;
     let time = Column::new(Some(scan.table_name.clone()), "created_at");
     let rows = skip.saturating_add(fetch);
-    let is_end = TABLES.contains(&scan.table_name.table())
-        && first.expr == Expr::Column(time)
-        && (1..=ROWS_MAX).contains(&rows);
+    let is_end =
+        TABLES.contains(&scan.table_name.table()) && first.expr == Expr::Column(time) && (1..=ROWS_MAX).contains(&rows);
     is_end.then_some((rows, first.asc))
 }
 
@@ -110,16 +102,8 @@ fn below_projections(mut plan: &LogicalPlan) -> &LogicalPlan {
 }
 
 /// Invocations that include the first `rows` and all that have the same time as one of them.
-async fn end_of_list(
-    partitions: &PartitionClient,
-    rows: usize,
-    oldest_first: bool,
-) -> Option<Vec<InvocationId>> {
-    let filter = SummaryFilter {
-        limit: rows + TIES_MAX,
-        oldest_first,
-        ..SummaryFilter::default()
-    };
+async fn end_of_list(partitions: &PartitionClient, rows: usize, oldest_first: bool) -> Option<Vec<InvocationId>> {
+    let filter = SummaryFilter { limit: rows + TIES_MAX, oldest_first, ..SummaryFilter::default() };
     let summary = partitions.summary(filter).await.ok()?;
     let time = summary.latest.get(rows - 1)?.created_at;
     let end = rows + (summary.latest[rows..].iter()).position(|info| info.created_at != time)?;

@@ -1,8 +1,8 @@
 //! Lets a join end with its query.
 //!
-//! A query ends where its task waits, usually for the next batch of a table. A join can work for minutes on batches that it has
-//! already. Its condition therefore checks whether the query has ended, and its output lets the task pause. Start at
-//! [`stoppable`].
+//! A query ends where its task waits, usually for the next batch of a table. A join can work for minutes on batches
+//! that it has already. Its condition therefore checks whether the query has ended, and its output lets the task pause.
+//! Start at [`stoppable`].
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -15,23 +15,15 @@ use datafusion::common::{Result, exec_err};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::joins::utils::JoinFilter;
-use datafusion::physical_plan::joins::{
-    CrossJoinExec, HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder,
-};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
 use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
 use tokio_util::sync::CancellationToken;
 
 /// The same plan, whose joins stop soon after `ended` is cancelled.
-pub(crate) fn stoppable(
-    plan: Arc<dyn ExecutionPlan>,
-    ended: &CancellationToken,
-) -> Result<Arc<dyn ExecutionPlan>> {
+pub(crate) fn stoppable(plan: Arc<dyn ExecutionPlan>, ended: &CancellationToken) -> Result<Arc<dyn ExecutionPlan>> {
     let checked = |filter: Option<&JoinFilter>| {
         filter.map(|filter| {
-            let condition = Arc::new(UntilEnd {
-                condition: filter.expression().clone(),
-                ended: ended.clone(),
-            });
+            let condition = Arc::new(UntilEnd { condition: filter.expression().clone(), ended: ended.clone() });
             let columns = filter.column_indices().to_vec();
             JoinFilter::new(condition, columns, filter.schema().clone())
         })
@@ -80,10 +72,7 @@ impl PhysicalExpr for UntilEnd {
         vec![&self.condition]
     }
 
-    fn with_new_children(
-        self: Arc<Self>,
-        mut children: Vec<Arc<dyn PhysicalExpr>>,
-    ) -> Result<Arc<dyn PhysicalExpr>> {
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn PhysicalExpr>>) -> Result<Arc<dyn PhysicalExpr>> {
         let (condition, ended) = (children.swap_remove(0), self.ended.clone());
         Ok(Arc::new(Self { condition, ended }))
     }

@@ -70,47 +70,31 @@ impl PartitionRows {
     }
 
     fn scoped(self) -> Self {
-        Self {
-            scoped: true,
-            ..self
-        }
+        Self { scoped: true, ..self }
     }
 }
 
 impl Lookup {
     /// Derives the scan from `filters`, all of which must hold.
-    pub(crate) fn plan(
-        &self,
-        filters: &[Expr],
-        partitions: u16,
-        registry: &Schema,
-    ) -> Result<ScanPlan> {
+    pub(crate) fn plan(&self, filters: &[Expr], partitions: u16, registry: &Schema) -> Result<ScanPlan> {
         let services = self.service.and_then(|column| texts_of(filters, column));
-        let may_have_scope =
-            !is_null(filters, "scope") && may_have_scope(services.as_ref(), registry);
+        let may_have_scope = !is_null(filters, "scope") && may_have_scope(services.as_ref(), registry);
         let filters = Filters {
             all: filters,
             partitions: PartitionFilter {
                 partitions,
-                keys: values_of(filters, "partition_key")
-                    .map(|values| values.iter().filter_map(number).collect()),
+                keys: values_of(filters, "partition_key").map(|values| values.iter().filter_map(number).collect()),
             },
             services,
             may_have_scope,
         };
         let mut plan = match self.shape {
-            KeyShape::Id {
-                id,
-                object_key,
-                queue,
-            } => self.plan_by_id(&filters, id, object_key, queue)?,
+            KeyShape::Id { id, object_key, queue } => self.plan_by_id(&filters, id, object_key, queue)?,
             KeyShape::Object => self.plan_by_object(&filters),
         };
         if self.scoped {
             let ranges = std::mem::take(&mut plan.ranges).into_iter();
-            plan.ranges = ranges
-                .map(|(rows, ranges)| (rows.scoped(), ranges))
-                .collect();
+            plan.ranges = ranges.map(|(rows, ranges)| (rows.scoped(), ranges)).collect();
         }
         if let Some(status_of) = self.status
             && let Some(statuses) = statuses(filters.all, status_of)
@@ -222,23 +206,13 @@ impl Lookup {
     fn of_ids(&self, partitions: &PartitionFilter, ids: &BTreeSet<String>) -> Result<ScanPlan> {
         let mut prefixes = KeyPrefixes::default();
         for id in ids {
-            let id: InvocationId = id
-                .parse()
-                .map_err(|_| plan_datafusion_err!("invalid invocation ID '{id}'"))?;
-            prefixes.add(
-                partitions,
-                id.partition_key(),
-                keys::rows_of(self.table, &id),
-            );
+            let id: InvocationId = id.parse().map_err(|_| plan_datafusion_err!("invalid invocation ID '{id}'"))?;
+            prefixes.add(partitions, id.partition_key(), keys::rows_of(self.table, &id));
         }
         Ok(prefixes.plan())
     }
 
-    fn of_keys(
-        &self,
-        partitions: &PartitionFilter,
-        of: impl Iterator<Item = PartitionKey>,
-    ) -> ScanPlan {
+    fn of_keys(&self, partitions: &PartitionFilter, of: impl Iterator<Item = PartitionKey>) -> ScanPlan {
         let mut prefixes = KeyPrefixes::default();
         for key in of {
             prefixes.add(partitions, key, keys::ids_of(self.table, key));
@@ -248,11 +222,7 @@ impl Lookup {
 
     /// Rows of these partition keys, and all rows with a scope, because their partition keys do not
     /// depend on the object's key.
-    fn of_keys_and_scopes(
-        &self,
-        partitions: &PartitionFilter,
-        of: BTreeSet<PartitionKey>,
-    ) -> ScanPlan {
+    fn of_keys_and_scopes(&self, partitions: &PartitionFilter, of: BTreeSet<PartitionKey>) -> ScanPlan {
         let mut plan = self.of_keys(partitions, of.into_iter());
         let end = keys::table_end(self.table);
         for partition in partitions.all() {
@@ -272,10 +242,7 @@ impl Lookup {
     fn all_rows(&self, partitions: BTreeSet<PartitionId>) -> ScanPlan {
         let all = keys::table_start(self.table)..keys::table_end(self.table);
         let ranges = |partition| (PartitionRows::all_of(partition), vec![all.clone()]);
-        ScanPlan {
-            ranges: partitions.into_iter().map(ranges).collect(),
-            ..ScanPlan::default()
-        }
+        ScanPlan { ranges: partitions.into_iter().map(ranges).collect(), ..ScanPlan::default() }
     }
 }
 
@@ -314,9 +281,7 @@ impl PartitionFilter {
     /// The partitions that can have matching rows.
     fn all(&self) -> BTreeSet<PartitionId> {
         match &self.keys {
-            Some(keys) => (keys.iter().copied())
-                .map(|key| self.partition(PartitionKey(key)))
-                .collect(),
+            Some(keys) => (keys.iter().copied()).map(|key| self.partition(PartitionKey(key))).collect(),
             None => (0..self.partitions).map(PartitionId).collect(),
         }
     }
@@ -343,24 +308,17 @@ impl KeyPrefixes {
             prefix..end
         };
         let ranges = |(partition, prefixes): (PartitionId, BTreeSet<Bytes>)| {
-            (
-                PartitionRows::all_of(partition),
-                prefixes.into_iter().map(range).collect(),
-            )
+            (PartitionRows::all_of(partition), prefixes.into_iter().map(range).collect())
         };
-        ScanPlan {
-            ranges: self.0.into_iter().map(ranges).collect(),
-            ..ScanPlan::default()
-        }
+        ScanPlan { ranges: self.0.into_iter().map(ranges).collect(), ..ScanPlan::default() }
     }
 }
 
 /// Whether one of the services can have keys with a scope. Only workflows can, but a service that
 /// is no longer registered may have been a workflow.
 fn may_have_scope(services: Option<&BTreeSet<String>>, registry: &Schema) -> bool {
-    let is_workflow = |name: &String| {
-        (registry.service(name)).map_or(true, |service| service.kind == ServiceKind::Workflow)
-    };
+    let is_workflow =
+        |name: &String| (registry.service(name)).map_or(true, |service| service.kind == ServiceKind::Workflow);
     services.is_none_or(|names| names.iter().any(is_workflow))
 }
 
@@ -373,19 +331,13 @@ fn is_null(filters: &[Expr], name: &str) -> bool {
 fn statuses(filters: &[Expr], statuses_of: fn(&str) -> &'static [Status]) -> Option<Vec<Status>> {
     let mut left: Vec<Status> = STATUSES.to_vec();
     if let Some(values) = values_of(filters, "status") {
-        let plan: BTreeSet<i32> = (values.iter().filter_map(text))
-            .flat_map(|name| statuses_of(&name))
-            .map(|status| *status as i32)
-            .collect();
+        let plan: BTreeSet<i32> =
+            (values.iter().filter_map(text)).flat_map(|name| statuses_of(&name)).map(|status| *status as i32).collect();
         left.retain(|status| plan.contains(&(*status as i32)));
     }
     for filter in filters {
         // `Invoked` has several values of `status`, so excluding one of them does not exclude it.
-        if let Expr::BinaryExpr(BinaryExpr {
-            left: column,
-            op: Operator::NotEq,
-            right,
-        }) = filter
+        if let Expr::BinaryExpr(BinaryExpr { left: column, op: Operator::NotEq, right }) = filter
             && is_column(column, "status")
             && let Expr::Literal(value, _) = &**right
             && let Some(name) = text(value)
@@ -397,21 +349,20 @@ fn statuses(filters: &[Expr], statuses_of: fn(&str) -> &'static [Status]) -> Opt
     (left.len() < STATUSES.len()).then_some(left)
 }
 
-/// The size of the largest value in rows that pass all `filters`, such as `raw_length <= 1000`; `None` if they do not limit it.
+/// The size of the largest value in rows that pass all `filters`, such as `raw_length <= 1000`; `None` if they do not
+/// limit it.
 pub(crate) fn value_bytes_max(filters: &[Expr]) -> Option<u64> {
     let limit = |filter: &Expr| match filter {
-        Expr::BinaryExpr(BinaryExpr {
-            left,
-            op: Operator::Lt | Operator::LtEq | Operator::Eq,
-            right,
-        }) => match (&**left, &**right) {
-            (Expr::Column(column), Expr::Literal(value, _))
-                if matches!(column.name.as_str(), "raw_length" | "value_length") =>
-            {
-                number(value)
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Lt | Operator::LtEq | Operator::Eq, right }) => {
+            match (&**left, &**right) {
+                (Expr::Column(column), Expr::Literal(value, _))
+                    if matches!(column.name.as_str(), "raw_length" | "value_length") =>
+                {
+                    number(value)
+                }
+                _ => None,
             }
-            _ => None,
-        },
+        }
         _ => None,
     };
     filters.iter().filter_map(limit).min()
@@ -419,10 +370,7 @@ pub(crate) fn value_bytes_max(filters: &[Expr]) -> Option<u64> {
 
 /// The values that `column` can have if all `filters` hold; `None` if they do not limit it.
 fn values_of(filters: &[Expr], column: &str) -> Option<Vec<ScalarValue>> {
-    filters
-        .iter()
-        .filter_map(|filter| values(filter, column))
-        .min_by_key(Vec::len)
+    filters.iter().filter_map(|filter| values(filter, column)).min_by_key(Vec::len)
 }
 
 /// The same for a column of texts.
@@ -435,9 +383,7 @@ fn values(filter: &Expr, column: &str) -> Option<Vec<ScalarValue>> {
     match filter {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
             Operator::Eq => match (&**left, &**right) {
-                (of, Expr::Literal(value, _)) | (Expr::Literal(value, _), of)
-                    if is_column(of, column) =>
-                {
+                (of, Expr::Literal(value, _)) | (Expr::Literal(value, _), of) if is_column(of, column) => {
                     Some(vec![value.clone()])
                 }
                 _ => None,
@@ -476,9 +422,7 @@ fn is_column(expr: &Expr, name: &str) -> bool {
 
 fn text(value: &ScalarValue) -> Option<String> {
     match value {
-        ScalarValue::Utf8(text) | ScalarValue::LargeUtf8(text) | ScalarValue::Utf8View(text) => {
-            text.clone()
-        }
+        ScalarValue::Utf8(text) | ScalarValue::LargeUtf8(text) | ScalarValue::Utf8View(text) => text.clone(),
         _ => None,
     }
 }

@@ -35,10 +35,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    pub(crate) fn new(
-        first: Option<Bytes>,
-        rest: mpsc::Receiver<Result<Bytes, QueryError>>,
-    ) -> Self {
+    pub(crate) fn new(first: Option<Bytes>, rest: mpsc::Receiver<Result<Bytes, QueryError>>) -> Self {
         Self { first, rest }
     }
 }

@@ -19,14 +19,12 @@ pub(crate) fn check_pattern(expr: &Expr) -> Result<()> {
         Expr::Like(Like { pattern, .. }) => constant(pattern).map(|_| ()),
         Expr::SimilarTo(Like { pattern, .. }) => check_expression(pattern),
         Expr::BinaryExpr(BinaryExpr { op, right, .. }) => match op {
-            Operator::LikeMatch
-            | Operator::ILikeMatch
-            | Operator::NotLikeMatch
-            | Operator::NotILikeMatch => constant(right).map(|_| ()),
-            Operator::RegexMatch
-            | Operator::RegexIMatch
-            | Operator::RegexNotMatch
-            | Operator::RegexNotIMatch => check_expression(right),
+            Operator::LikeMatch | Operator::ILikeMatch | Operator::NotLikeMatch | Operator::NotILikeMatch => {
+                constant(right).map(|_| ())
+            }
+            Operator::RegexMatch | Operator::RegexIMatch | Operator::RegexNotMatch | Operator::RegexNotIMatch => {
+                check_expression(right)
+            }
             _ => Ok(()),
         },
         _ => Ok(()),
@@ -36,9 +34,7 @@ pub(crate) fn check_pattern(expr: &Expr) -> Result<()> {
 /// Checks a regular expression. The operator reports syntax errors.
 fn check_expression(pattern: &Expr) -> Result<()> {
     let pattern = constant(pattern)?;
-    let compiled = RegexBuilder::new(pattern)
-        .size_limit(COMPILED_BYTES_MAX)
-        .build();
+    let compiled = RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build();
     match compiled {
         Err(Error::CompiledTooBig(_)) => {
             plan_err!("the regular expression '{pattern}' is too large; use fewer repetitions")

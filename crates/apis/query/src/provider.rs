@@ -67,11 +67,7 @@ pub(crate) struct PartitionTable<R: 'static> {
 
 impl<R> PartitionTable<R> {
     pub(crate) fn new(definition: Definition<R>, sources: Sources) -> Self {
-        Self {
-            schema: schema_of(&definition.columns),
-            definition: Arc::new(definition),
-            sources,
-        }
+        Self { schema: schema_of(&definition.columns), definition: Arc::new(definition), sources }
     }
 }
 
@@ -94,10 +90,7 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         }
     }
 
-    fn supports_filters_pushdown(
-        &self,
-        filters: &[&Expr],
-    ) -> Result<Vec<TableProviderFilterPushDown>> {
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         // Filters limit what is scanned, and the engine applies them to the returned rows.
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
     }
@@ -118,8 +111,7 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         if self.definition.lookup.table == Table::Invocation {
             indexes::narrow_to_keys(&mut plan, filters, &self.sources.partitions).await?;
         }
-        let projection =
-            projection.map_or_else(|| (0..self.definition.columns.len()).collect(), Vec::from);
+        let projection = projection.map_or_else(|| (0..self.definition.columns.len()).collect(), Vec::from);
         let schema = Arc::new(self.schema.project(&projection)?);
         let (lookup, partitions) = (&self.definition.lookup, &self.sources.partitions);
         let counted = match visible.needs_everything() {
@@ -169,11 +161,10 @@ fn split_requests(plan: &ScanPlan, needs: &ScanRequest, streams: usize) -> Vec<R
         rows_max: PAGE_ROWS,
         bytes_max: PAGE_BYTES,
     };
-    let requests = plan.ranges.iter().flat_map(|(rows, ranges)| {
-        ranges
-            .chunks(PAGE_RANGES)
-            .map(|ranges| (rows.partition, request(rows, ranges)))
-    });
+    let requests = plan
+        .ranges
+        .iter()
+        .flat_map(|(rows, ranges)| ranges.chunks(PAGE_RANGES).map(|ranges| (rows.partition, request(rows, ranges))));
     let streams = streams.min(plan.ranges.len()).max(1);
     let mut split = vec![Requests::new(); streams];
     for (index, request) in requests.enumerate() {
@@ -278,10 +269,7 @@ impl<R> Reader<R> {
 
     /// Fails if the largest row of a page would exceed the memory of queries, before its cells are made.
     fn reserve_for(&mut self, page: &ScanPage) -> Result<()> {
-        let columns = self
-            .projection
-            .iter()
-            .map(|index| &self.definition.columns[*index]);
+        let columns = self.projection.iter().map(|index| &self.definition.columns[*index]);
         let copies: usize = columns.map(|column| column.value_copies).sum();
         let largest = page.rows.iter().map(|row| row.value.len()).max();
         self.memory.try_resize(copies * largest.unwrap_or(0))
@@ -289,8 +277,7 @@ impl<R> Reader<R> {
 }
 
 /// Returns all rows of a table.
-pub(crate) type ReadAll<R> =
-    Box<dyn Fn(Sources) -> BoxFuture<'static, Result<Vec<R>, String>> + Send + Sync>;
+pub(crate) type ReadAll<R> = Box<dyn Fn(Sources) -> BoxFuture<'static, Result<Vec<R>, String>> + Send + Sync>;
 
 /// A table whose rows are read all at once.
 pub(crate) struct LocalTable<R: 'static> {

@@ -37,10 +37,7 @@ struct ThreadSet {
 impl QueryThreads {
     /// Creates sets of `per_set` threads.
     pub(crate) fn new(per_set: usize) -> Self {
-        Self {
-            per_set: per_set.max(1),
-            sets: Default::default(),
-        }
+        Self { per_set: per_set.max(1), sets: Default::default() }
     }
 
     /// The first set with a free thread.
@@ -69,10 +66,7 @@ impl ThreadSet {
             .enable_all()
             .build()
             .map_err(|error| error.to_string())?;
-        Ok(Self {
-            runtime: Some(runtime),
-            late: Mutex::default(),
-        })
+        Ok(Self { runtime: Some(runtime), late: Mutex::default() })
     }
 
     /// Returns the handle if a thread is free.

@@ -1,11 +1,9 @@
 //! Converts between bodies and the data of appends.
 //!
-//! A stream of JSON keeps its messages apart. An append stores them as an array without its brackets, so that a read only has to
-//! join appends with commas.
+//! A stream of JSON keeps its messages apart. An append stores them as an array without its brackets, so that a read
+//! only has to join appends with commas.
 
-use abide_partition_client::streams::{
-    ChangeStream, JSON, StreamOperation, StreamPage, is_same_type,
-};
+use abide_partition_client::streams::{ChangeStream, JSON, StreamOperation, StreamPage, is_same_type};
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
@@ -16,11 +14,7 @@ pub(crate) fn add_body(change: &mut ChangeStream, body: &Bytes) -> Result<(), St
     let invalid = |reason: &str| Err(StreamError::Invalid(format!("cannot append: {reason}")));
     let is_append = change.operation() == StreamOperation::Append;
     if body.is_empty() || change.operation() == StreamOperation::Delete {
-        return if is_append && !change.closes {
-            invalid("the body is empty")
-        } else {
-            Ok(())
-        };
+        return if is_append && !change.closes { invalid("the body is empty") } else { Ok(()) };
     }
     if change.content_type.is_empty() {
         return invalid("the header Content-Type is missing");
@@ -33,9 +27,7 @@ pub(crate) fn add_body(change: &mut ChangeStream, body: &Bytes) -> Result<(), St
         return invalid("the body is not UTF-8");
     };
     let parsed = match text.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
-        Some(messages) => {
-            serde_json::from_str(text).map(|it: Vec<IgnoredAny>| (messages.trim_ascii(), it.len()))
-        }
+        Some(messages) => serde_json::from_str(text).map(|it: Vec<IgnoredAny>| (messages.trim_ascii(), it.len())),
         None => serde_json::from_str(text).map(|_: IgnoredAny| (text, 1)),
     };
     match parsed {
@@ -67,26 +59,13 @@ mod tests {
     use super::*;
 
     fn append(body: &str) -> Result<ChangeStream, StreamError> {
-        let mut change = ChangeStream {
-            content_type: JSON.to_owned(),
-            ..ChangeStream::default()
-        };
+        let mut change = ChangeStream { content_type: JSON.to_owned(), ..ChangeStream::default() };
         add_body(&mut change, &Bytes::copy_from_slice(body.as_bytes())).map(|()| change)
     }
 
     #[test]
     fn a_body_cannot_break_the_array_of_a_later_read() {
-        for body in [
-            "1,2",
-            "[1],[2]",
-            "[1,]",
-            "]",
-            "[",
-            " ",
-            "[ ]",
-            "\u{feff}1",
-            "{\"a\":",
-        ] {
+        for body in ["1,2", "[1],[2]", "[1,]", "]", "[", " ", "[ ]", "\u{feff}1", "{\"a\":"] {
             assert!(append(body).is_err(), "{body}");
         }
     }

@@ -1,7 +1,8 @@
 //! Writes pages as server-sent events. Start at [`encode`].
 //!
-//! Each page becomes a `data` event and a `control` event. Both have the offset after the page as their id, which a browser sends
-//! when it reconnects. It therefore sees each message once, even if the connection breaks between the two.
+//! Each page becomes a `data` event and a `control` event. Both have the offset after the page as their id, which a
+//! browser sends when it reconnects. It therefore sees each message once, even if the connection breaks between the
+//! two.
 
 use std::io::Write as _;
 
@@ -11,7 +12,8 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::content::body_of;
 
-/// The id of the event that reports the close. A request with it gets 204, which is the only way to stop an `EventSource`.
+/// The id of the event that reports the close. A request with it gets 204, which is the only way to stop an
+/// `EventSource`.
 pub(crate) const LAST_ID: &str = "closed";
 /// Tells a browser to reconnect sooner than after its usual three seconds.
 pub(crate) const RETRY: &[u8] = b"retry:500\n";
@@ -41,28 +43,16 @@ pub(crate) fn encode(page: &StreamPage, cursor: u64, events: &mut Vec<u8>) {
         // Writing to memory cannot fail.
         let _ = write!(events, "id:{end}\n\n");
     }
-    let _ = write!(
-        events,
-        "event: control\ndata:{{\"streamNextOffset\":\"{end}\""
-    );
-    let up_to_date = if page.is_up_to_date {
-        ",\"upToDate\":true"
-    } else {
-        ""
-    };
+    let _ = write!(events, "event: control\ndata:{{\"streamNextOffset\":\"{end}\"");
+    let up_to_date = if page.is_up_to_date { ",\"upToDate\":true" } else { "" };
     let _ = match page.is_closed {
-        true => write!(
-            events,
-            "{up_to_date},\"streamClosed\":true}}\nid:{LAST_ID}\n\n"
-        ),
-        false => write!(
-            events,
-            ",\"streamCursor\":\"{cursor}\"{up_to_date}}}\nid:{end}\n\n"
-        ),
+        true => write!(events, "{up_to_date},\"streamClosed\":true}}\nid:{LAST_ID}\n\n"),
+        false => write!(events, ",\"streamCursor\":\"{cursor}\"{up_to_date}}}\nid:{end}\n\n"),
     };
 }
 
-/// Adds a text so that it cannot end its event or begin another field. The format turns each end of a line into a line feed.
+/// Adds a text so that it cannot end its event or begin another field. The format turns each end of a line into a line
+/// feed.
 fn add_lines(mut text: &[u8], events: &mut Vec<u8>) {
     loop {
         let length = (text.iter().position(|it| matches!(it, b'\r' | b'\n'))).unwrap_or(text.len());

@@ -31,22 +31,13 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
 
 /// Adds the headers that each response about a stream needs, also an error.
 ///
-/// Writers choose the content type. Without these headers, one could store HTML whose scripts would run in the origin of the
-/// ingress when someone opens the stream's URL.
+/// Writers choose the content type. Without these headers, one could store HTML whose scripts would run in the origin
+/// of the ingress when someone opens the stream's URL.
 pub fn protect(response: &mut HeaderMap) {
-    response.insert(
-        header::X_CONTENT_TYPE_OPTIONS,
-        HeaderValue::from_static("nosniff"),
-    );
-    response.insert(
-        header::CONTENT_SECURITY_POLICY,
-        HeaderValue::from_static("sandbox; default-src 'none'"),
-    );
+    response.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox; default-src 'none'"));
     // Other websites can still read it with CORS, but cannot embed it as a script.
-    response.insert(
-        HeaderName::from_static("cross-origin-resource-policy"),
-        HeaderValue::from_static("same-origin"),
-    );
+    response.insert(HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin"));
     response.entry(header::CACHE_CONTROL).or_insert(NO_STORE);
     if response.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {
         response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);

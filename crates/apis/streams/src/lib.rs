@@ -1,7 +1,7 @@
 //! The [Durable Streams protocol] 1.0 over HTTP, without forks and subscriptions. See `docs/streams.md`.
 //!
-//! The ingress finds a stream with [`route`], reads the head of the request with [`Request::parse`], checks the sender, and passes
-//! the request to [`Streams`]. Start there.
+//! The ingress finds a stream with [`route`], reads the head of the request with [`Request::parse`], checks the sender,
+//! and passes the request to [`Streams`]. Start there.
 //!
 //! - `request`, `content`: what a request asks for, and the messages in its body
 //! - `response`, `events`: the answers to writes and reads, and server-sent events

@@ -1,7 +1,8 @@
 //! Signs and checks links, which let anyone read one stream until they expire.
 //!
-//! A browser's `EventSource` cannot send a token, and should not have one. The value of a link is its expiry in seconds since the
-//! epoch, a dot, and a signature of that time and the stream's id. The cluster stores nothing, so it cannot revoke a link.
+//! A browser's `EventSource` cannot send a token, and should not have one. The value of a link is its expiry in seconds
+//! since the epoch, a dot, and a signature of that time and the stream's id. The cluster stores nothing, so it cannot
+//! revoke a link.
 
 use std::time::Duration;
 
@@ -14,11 +15,7 @@ pub(crate) const VALID_FOR: Duration = Duration::from_hours(1);
 pub(crate) const VALID_FOR_MAX: Duration = Duration::from_hours(7 * 24);
 
 /// The value of a link and its expiry, which is `until` rounded up. `None` while the node lacks the key of the cluster.
-pub(crate) fn sign(
-    sealer: &HeaderSealer,
-    id: &StreamId,
-    until: Timestamp,
-) -> Option<(String, Timestamp)> {
+pub(crate) fn sign(sealer: &HeaderSealer, id: &StreamId, until: Timestamp) -> Option<(String, Timestamp)> {
     let seconds = until.0.div_ceil(1000);
     let signature = sealer.sign_link(&permitted(id, seconds))?;
     Some((format!("{seconds}.{signature}"), Timestamp(seconds * 1000)))

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use abide_input::duration;
 use abide_partition_client::streams::{
-    ChangeStream, Empty, ExpiryKind, PathError, Start, StreamExpiry, StreamOffset, StreamOperation,
-    StreamPath, StreamProducer, without_parameters,
+    ChangeStream, Empty, ExpiryKind, PathError, Start, StreamExpiry, StreamOffset, StreamOperation, StreamPath,
+    StreamProducer, without_parameters,
 };
 use bytes::Bytes;
 use http::request::Parts;
@@ -21,11 +21,7 @@ use crate::{headers, links};
 const HEADER_BYTES_MAX: usize = 256;
 /// The largest integer that JavaScript represents exactly.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
-const FORK_HEADERS: [&str; 3] = [
-    "stream-forked-from",
-    "stream-fork-offset",
-    "stream-fork-sub-offset",
-];
+const FORK_HEADERS: [&str; 3] = ["stream-forked-from", "stream-fork-offset", "stream-fork-sub-offset"];
 
 /// What a client asks of a stream.
 #[derive(Debug)]
@@ -68,9 +64,7 @@ pub(crate) enum Live {
 pub fn route(path: &str) -> Option<Result<StreamPath, StreamError>> {
     let rest = path.strip_prefix("/api/v1/")?;
     let (scope, rest) = match rest.strip_prefix("scope/") {
-        Some(scoped) => scoped
-            .split_once('/')
-            .map(|(scope, rest)| (Some(scope), rest))?,
+        Some(scoped) => scoped.split_once('/').map(|(scope, rest)| (Some(scope), rest))?,
         None => (None, rest),
     };
     let rest = rest.strip_prefix("streams/")?;
@@ -105,10 +99,9 @@ impl Request {
             },
             Method::PUT | Method::DELETE if link.is_some() => return Err(StreamError::InvalidLink),
             Method::PUT => change(create(headers, path)?),
-            Method::DELETE => change(ChangeStream {
-                operation: StreamOperation::Delete as i32,
-                ..ChangeStream::default()
-            }),
+            Method::DELETE => {
+                change(ChangeStream { operation: StreamOperation::Delete as i32, ..ChangeStream::default() })
+            }
             _ => return Err(StreamError::Method),
         };
         Ok(Self { operation, link })
@@ -130,13 +123,9 @@ struct Query<'a>(&'a str);
 
 impl<'a> Query<'a> {
     fn get(self, name: &str) -> Result<Option<Cow<'a, str>>, StreamError> {
-        let pairs = self
-            .0
-            .split('&')
-            .map(|it| it.split_once('=').unwrap_or((it, "")));
-        let mut values = pairs
-            .filter(|(it, _)| *it == name)
-            .map(|(_, value)| percent_decode_str(value).decode_utf8_lossy());
+        let pairs = self.0.split('&').map(|it| it.split_once('=').unwrap_or((it, "")));
+        let mut values =
+            pairs.filter(|(it, _)| *it == name).map(|(_, value)| percent_decode_str(value).decode_utf8_lossy());
         match (values.next(), values.next()) {
             (value, None) => Ok(value),
             (_, Some(_)) => Err(invalid(format!("query: '{name}' is there twice"))),
@@ -153,9 +142,7 @@ fn validity_of(text: &str) -> Result<Duration, StreamError> {
         _ if text.is_empty() => Ok(links::VALID_FOR),
         Ok(validity) if !validity.is_zero() && validity <= links::VALID_FOR_MAX => Ok(validity),
         _ if links::is_link(text) => Err(StreamError::InvalidLink),
-        _ => Err(invalid(
-            "validity of a link: use a duration of up to 7 days, such as 'link=15m'",
-        )),
+        _ => Err(invalid("validity of a link: use a duration of up to 7 days, such as 'link=15m'")),
     }
 }
 
@@ -167,8 +154,7 @@ fn read(headers: &HeaderMap, query: Query<'_>) -> Result<Operation, StreamError>
         Some(_) => return Err(invalid("parameter 'live': use 'sse' or 'long-poll'")),
     };
     // An `EventSource` reconnects with its first URL.
-    let resumed = text(headers, &headers::LAST_EVENT_ID)?
-        .filter(|id| live == Some(Live::Events) && !id.is_empty());
+    let resumed = text(headers, &headers::LAST_EVENT_ID)?.filter(|id| live == Some(Live::Events) && !id.is_empty());
     let (offset, message) = (query.get("offset")?, query.get("message")?);
     let from = match (resumed.or(offset.as_deref()), message) {
         (Some(LAST_ID), _) if resumed.is_some() => return Ok(Operation::ReadAfterClose),
@@ -179,24 +165,18 @@ fn read(headers: &HeaderMap, query: Query<'_>) -> Result<Operation, StreamError>
         (Some("now"), _) => Some(Start::Now(Empty {})),
         (Some(offset), _) => {
             let offset = StreamOffset::parse(offset);
-            Some(Start::Offset(offset.ok_or_else(|| {
-                invalid("offset: use -1, now, or an offset from a response")
-            })?))
+            Some(Start::Offset(offset.ok_or_else(|| invalid("offset: use -1, now, or an offset from a response"))?))
         }
         (None, Some(message)) => Some(Start::Message(number(&message, "parameter 'message'")?)),
         (None, None) if live.is_some() => {
-            return Err(invalid(
-                "query: 'live' needs an offset, such as 'offset=-1'",
-            ));
+            return Err(invalid("query: 'live' needs an offset, such as 'offset=-1'"));
         }
         (None, None) => None,
     };
     Ok(Operation::Read(Read {
         from,
         live,
-        cursor: query
-            .get("cursor")?
-            .and_then(|it| number(&it, "cursor").ok()),
+        cursor: query.get("cursor")?.and_then(|it| number(&it, "cursor").ok()),
         known_tags: headers.get(header::IF_NONE_MATCH).cloned(),
     }))
 }
@@ -205,14 +185,9 @@ fn create(headers: &HeaderMap, path: &StreamPath) -> Result<ChangeStream, Stream
     if FORK_HEADERS.iter().any(|name| headers.contains_key(*name)) {
         return Err(StreamError::Unsupported);
     }
-    let kind = match (
-        text(headers, &headers::TTL)?,
-        text(headers, &headers::EXPIRES_AT)?,
-    ) {
+    let kind = match (text(headers, &headers::TTL)?, text(headers, &headers::EXPIRES_AT)?) {
         (Some(_), Some(_)) => {
-            return Err(invalid(
-                "expiry: use either Stream-TTL or Stream-Expires-At",
-            ));
+            return Err(invalid("expiry: use either Stream-TTL or Stream-Expires-At"));
         }
         (Some(ttl), None) if 1 < ttl.len() && ttl.starts_with('0') => {
             return Err(invalid("Stream-TTL: it begins with a zero"));
@@ -220,23 +195,16 @@ fn create(headers: &HeaderMap, path: &StreamPath) -> Result<ChangeStream, Stream
         (Some(ttl), None) => Some(ExpiryKind::IdleMs(number(ttl, "Stream-TTL")? * 1000)),
         (None, Some(time)) => {
             let time = time.parse::<jiff::Timestamp>();
-            let time = time.map_err(|_| {
-                invalid("Stream-Expires-At: use a time such as 2030-01-31T12:00:00Z")
-            })?;
-            Some(ExpiryKind::At(
-                u64::try_from(time.as_millisecond()).unwrap_or(0),
-            ))
+            let time = time.map_err(|_| invalid("Stream-Expires-At: use a time such as 2030-01-31T12:00:00Z"))?;
+            Some(ExpiryKind::At(u64::try_from(time.as_millisecond()).unwrap_or(0)))
         }
         (None, None) => None,
     };
-    let content_type =
-        text(headers, &header::CONTENT_TYPE)?.filter(|it| !without_parameters(it).is_empty());
+    let content_type = text(headers, &header::CONTENT_TYPE)?.filter(|it| !without_parameters(it).is_empty());
     Ok(ChangeStream {
         operation: StreamOperation::Create as i32,
         path: Some(path.clone()),
-        content_type: content_type
-            .unwrap_or("application/octet-stream")
-            .to_owned(),
+        content_type: content_type.unwrap_or("application/octet-stream").to_owned(),
         closes: closes(headers),
         expiry: kind.map(|kind| StreamExpiry { kind: Some(kind) }),
         ..ChangeStream::default()
@@ -256,9 +224,7 @@ fn append(headers: &HeaderMap) -> Result<ChangeStream, StreamError> {
             seq: number(seq, "Producer-Seq")?,
         }),
         _ => {
-            return Err(invalid(
-                "producer: it needs Producer-Id, Producer-Epoch and Producer-Seq",
-            ));
+            return Err(invalid("producer: it needs Producer-Id, Producer-Epoch and Producer-Seq"));
         }
     };
     let content_type = text(headers, &header::CONTENT_TYPE)?.unwrap_or_default();
@@ -277,27 +243,14 @@ fn closes(headers: &HeaderMap) -> bool {
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, StreamError> {
-    let text = |value: &'a HeaderValue| {
-        std::str::from_utf8(value.as_bytes())
-            .ok()
-            .filter(|it| it.len() <= HEADER_BYTES_MAX)
-    };
-    let malformed = || {
-        invalid(format!(
-            "header {name}: use a text of up to {HEADER_BYTES_MAX} bytes"
-        ))
-    };
-    (headers
-        .get(name)
-        .map(|value| text(value).ok_or_else(malformed)))
-    .transpose()
+    let text =
+        |value: &'a HeaderValue| std::str::from_utf8(value.as_bytes()).ok().filter(|it| it.len() <= HEADER_BYTES_MAX);
+    let malformed = || invalid(format!("header {name}: use a text of up to {HEADER_BYTES_MAX} bytes"));
+    (headers.get(name).map(|value| text(value).ok_or_else(malformed))).transpose()
 }
 
 fn number(text: &str, name: &str) -> Result<u64, StreamError> {
-    let number = text
-        .parse()
-        .ok()
-        .filter(|number| *number <= NUMBER_MAX && !text.starts_with('+'));
+    let number = text.parse().ok().filter(|number| *number <= NUMBER_MAX && !text.starts_with('+'));
     number.ok_or_else(|| invalid(format!("{name}: use a whole number from 0 to {NUMBER_MAX}")))
 }
 
@@ -318,13 +271,8 @@ mod tests {
         ] {
             assert!(route(path).is_none(), "{path}");
         }
-        let path = route("/api/v1/scope/acme/streams/Chat/a%2Fb/c/d/e/f/g/h/i")
-            .unwrap()
-            .unwrap();
-        assert_eq!(
-            (path.scope.as_deref(), &*path.key, &*path.name),
-            (Some("acme"), "a/b", "c/d/e/f/g/h/i")
-        );
+        let path = route("/api/v1/scope/acme/streams/Chat/a%2Fb/c/d/e/f/g/h/i").unwrap().unwrap();
+        assert_eq!((path.scope.as_deref(), &*path.key, &*path.name), (Some("acme"), "a/b", "c/d/e/f/g/h/i"));
         let status = |path| route(path).unwrap().unwrap_err().status().as_u16();
         assert_eq!(status("/api/v1/streams/Chat/ada"), 400);
         assert_eq!(status("/api/v1/streams/Chat/%2E%2E/a"), 400);
@@ -334,29 +282,16 @@ mod tests {
 
     #[test]
     fn the_id_of_the_last_event_replaces_the_start_in_the_url() {
-        let offset = StreamOffset {
-            incarnation: 1,
-            messages: 2,
-            hash: 3,
-        };
+        let offset = StreamOffset { incarnation: 1, messages: 2, hash: 3 };
         let read_with = |query, id: &str| {
             let headers = HeaderMap::from_iter([(headers::LAST_EVENT_ID, id.parse().unwrap())]);
             read(&headers, Query(query)).unwrap()
         };
-        for query in [
-            "offset=-1&live=sse",
-            "offset=now&live=sse",
-            "message=7&live=sse",
-        ] {
+        for query in ["offset=-1&live=sse", "offset=now&live=sse", "message=7&live=sse"] {
             let read = read_with(query, &offset.to_string());
             assert!(matches!(read, Operation::Read(it) if it.from == Some(Start::Offset(offset))));
-            assert!(matches!(
-                read_with(query, LAST_ID),
-                Operation::ReadAfterClose
-            ));
+            assert!(matches!(read_with(query, LAST_ID), Operation::ReadAfterClose));
         }
-        assert!(
-            matches!(read_with("offset=-1", LAST_ID), Operation::Read(it) if it.from.is_none())
-        );
+        assert!(matches!(read_with("offset=-1", LAST_ID), Operation::Read(it) if it.from.is_none()));
     }
 }

@@ -4,9 +4,7 @@ use std::convert::Infallible;
 use std::time::UNIX_EPOCH;
 
 use abide_partition_client::api::HeldMemory;
-use abide_partition_client::streams::{
-    ExpiryKind, Start, StreamOperation, StreamPage, StreamReply, StreamStatus,
-};
+use abide_partition_client::streams::{ExpiryKind, Start, StreamOperation, StreamPage, StreamReply, StreamStatus};
 use abide_types::Timestamp;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -45,10 +43,7 @@ pub(crate) fn complete(status: StatusCode, body: Bytes) -> Response {
 
 fn json(status: StatusCode, body: &Value) -> Response {
     let mut response = complete(status, body.to_string().into());
-    (response.headers_mut()).insert(
-        header::CONTENT_TYPE,
-        HeaderValue::from_static("application/json"),
-    );
+    (response.headers_mut()).insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
@@ -58,16 +53,12 @@ pub(crate) fn of_reply(sent: &Sent, reply: &StreamReply) -> Response {
         (StreamStatus::Done, StreamOperation::Delete) => {
             return complete(StatusCode::NO_CONTENT, Bytes::new());
         }
-        (StreamStatus::Done, StreamOperation::Create) => {
-            complete(StatusCode::CREATED, Bytes::new())
-        }
+        (StreamStatus::Done, StreamOperation::Create) => complete(StatusCode::CREATED, Bytes::new()),
         (StreamStatus::Repeated, StreamOperation::Create) => complete(StatusCode::OK, Bytes::new()),
         (StreamStatus::Done, _) if sent.has_data && sent.producer_seq.is_some() => {
             complete(StatusCode::OK, Bytes::new())
         }
-        (StreamStatus::Done | StreamStatus::Repeated, _) => {
-            complete(StatusCode::NO_CONTENT, Bytes::new())
-        }
+        (StreamStatus::Done | StreamStatus::Repeated, _) => complete(StatusCode::NO_CONTENT, Bytes::new()),
         (status, _) => rejection(&StreamError::Rejected(status)),
     };
     let headers = response.headers_mut();
@@ -92,10 +83,8 @@ pub(crate) fn of_reply(sent: &Sent, reply: &StreamReply) -> Response {
 /// An error, in the form of all errors of the ingress.
 fn rejection(error: &StreamError) -> Response {
     let status = error.status();
-    let mut response = json(
-        status,
-        &json!({ "code": status.as_u16(), "message": error.to_string(), "source": "ingress" }),
-    );
+    let mut response =
+        json(status, &json!({ "code": status.as_u16(), "message": error.to_string(), "source": "ingress" }));
     if error.is_temporary() {
         response.headers_mut().insert(header::RETRY_AFTER, 1.into());
     }
@@ -104,10 +93,7 @@ fn rejection(error: &StreamError) -> Response {
 
 /// The response to the request for a link.
 pub(crate) fn of_link(origin: &str, path: &str, expires_at: Timestamp) -> Response {
-    json(
-        StatusCode::OK,
-        &json!({ "url": format!("{origin}{path}"), "path": path, "expiresAt": civil(expires_at) }),
-    )
+    json(StatusCode::OK, &json!({ "url": format!("{origin}{path}"), "path": path, "expiresAt": civil(expires_at) }))
 }
 
 /// The response to `HEAD`. `page` is the end of the stream.
@@ -143,10 +129,7 @@ pub(crate) fn of_page(read: &Read, page: &StreamPage, memory: HeldMemory) -> Res
     if is_cacheable {
         set(headers, header::ETAG, tag);
         // A path can be used again, and the first page of a stream grows.
-        headers.insert(
-            header::CACHE_CONTROL,
-            HeaderValue::from_static("private, no-cache"),
-        );
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
     }
     if page.is_up_to_date {
         headers.insert(headers::UP_TO_DATE, TRUE);
@@ -177,11 +160,10 @@ fn describe(headers: &mut HeaderMap, page: &StreamPage) {
     }
 }
 
-/// The cursor for the next request of a client. It always grows, so that no cache answers that request with this response.
+/// The cursor for the next request of a client. It always grows, so that no cache answers that request with this
+/// response.
 pub(crate) fn cursor_after(last: Option<u64>) -> u64 {
-    let now = abide_clock::time_of_day()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let now = abide_clock::time_of_day().duration_since(UNIX_EPOCH).unwrap_or_default();
     let current = now.as_secs().saturating_sub(CURSOR_EPOCH) / CURSOR_SECONDS;
     match last {
         Some(last) if current <= last => last + 1 + abide_clock::random::bits() % CURSOR_JITTER_MAX,
@@ -191,8 +173,5 @@ pub(crate) fn cursor_after(last: Option<u64>) -> u64 {
 
 fn civil(at: Timestamp) -> String {
     let millis = i64::try_from(at.0).unwrap_or(i64::MAX);
-    format!(
-        "{:.3}",
-        jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX)
-    )
+    format!("{:.3}", jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX))
 }

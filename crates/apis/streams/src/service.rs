@@ -9,8 +9,8 @@ use abide_listener::{ByteBudget, Parties, Reservation};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::HeldMemory;
 use abide_partition_client::streams::{
-    ChangeStream, Empty, PAGE_BYTES, ReadStream, Reader, Start, StreamId, StreamLimits,
-    StreamOperation, StreamPage, StreamStatus, Tails,
+    ChangeStream, Empty, PAGE_BYTES, ReadStream, Reader, Start, StreamId, StreamLimits, StreamOperation, StreamPage,
+    StreamStatus, Tails,
 };
 use abide_sealing::HeaderSealer;
 use abide_types::Timestamp;
@@ -26,7 +26,8 @@ use crate::request::{Live, Operation, Read, Request};
 use crate::response::{self, Response, Sent};
 use crate::{content, events, headers, links};
 
-/// A long poll ends after this time, and a response with events after that one. Proxies end a response that is silent for a minute.
+/// A long poll ends after this time, and a response with events after that one. Proxies end a response that is silent
+/// for a minute.
 const LONG_POLL_FOR: Duration = Duration::from_secs(20);
 const EVENTS_FOR: Duration = Duration::from_secs(55);
 /// The copies of a large append that exist until its response is ready.
@@ -75,78 +76,45 @@ struct Pages {
 impl Streams {
     /// Responses with large appends take their memory from `budget`, and `sealer` signs links.
     pub fn new(partitions: PartitionClient, sealer: Arc<HeaderSealer>, budget: ByteBudget) -> Self {
-        Self {
-            tails: Tails::new(partitions.clone()),
-            partitions,
-            sealer,
-            budget,
-        }
+        Self { tails: Tails::new(partitions.clone()), partitions, sealer, budget }
     }
 
     /// For how long the link of a request is still valid. `None` if it has no link.
     ///
     /// # Errors
     /// The link is not valid for this stream, or no longer.
-    pub fn check_link(
-        &self,
-        id: &StreamId,
-        request: &Request,
-    ) -> Result<Option<Duration>, StreamError> {
-        let left = |link| {
-            Some(links::expiry(&self.sealer, id, link)?.since(now())).filter(|it| !it.is_zero())
-        };
-        (request
-            .link
-            .as_deref()
-            .map(|link| left(link).ok_or(StreamError::InvalidLink)))
-        .transpose()
+    pub fn check_link(&self, id: &StreamId, request: &Request) -> Result<Option<Duration>, StreamError> {
+        let left = |link| Some(links::expiry(&self.sealer, id, link)?.since(now())).filter(|it| !it.is_zero());
+        (request.link.as_deref().map(|link| left(link).ok_or(StreamError::InvalidLink))).transpose()
     }
 
     /// Executes a request.
     ///
     /// # Errors
     /// It has failed, and the response needs no headers of the protocol.
-    pub async fn respond(
-        &self,
-        request: Request,
-        exchange: Exchange<'_>,
-    ) -> Result<Response, StreamError> {
+    pub async fn respond(&self, request: Request, exchange: Exchange<'_>) -> Result<Response, StreamError> {
         let valid_for = self.check_link(&exchange.id, &request)?;
         match request.operation {
             Operation::Change(change) => self.change(*change, exchange).await,
             Operation::Read(read) => Box::pin(self.read(read, valid_for, exchange)).await,
-            Operation::ReadAfterClose => {
-                Ok(response::complete(StatusCode::NO_CONTENT, Bytes::new()))
-            }
+            Operation::ReadAfterClose => Ok(response::complete(StatusCode::NO_CONTENT, Bytes::new())),
             Operation::Link(validity) => {
                 let until = Timestamp::from_system(abide_clock::time_of_day() + validity);
                 let signed = links::sign(&self.sealer, &exchange.id, until);
-                let (link, until) = signed.ok_or_else(|| {
-                    StreamError::Unavailable("the node has no key for links yet".to_owned())
-                })?;
-                Ok(response::of_link(
-                    &(exchange.origin)(),
-                    &format!("{}?link={link}", exchange.path),
-                    until,
-                ))
+                let (link, until) =
+                    signed.ok_or_else(|| StreamError::Unavailable("the node has no key for links yet".to_owned()))?;
+                Ok(response::of_link(&(exchange.origin)(), &format!("{}?link={link}", exchange.path), until))
             }
             Operation::Describe => {
-                let read = ReadStream {
-                    from: Some(Start::Now(Empty {})),
-                    only_describes: true,
-                    ..ReadStream::default()
-                };
+                let read =
+                    ReadStream { from: Some(Start::Now(Empty {})), only_describes: true, ..ReadStream::default() };
                 let page = self.partitions.read_stream(exchange.id, read).await?;
                 Ok(response::of_description(&found(page)?))
             }
         }
     }
 
-    async fn change(
-        &self,
-        mut change: ChangeStream,
-        exchange: Exchange<'_>,
-    ) -> Result<Response, StreamError> {
+    async fn change(&self, mut change: ChangeStream, exchange: Exchange<'_>) -> Result<Response, StreamError> {
         content::add_body(&mut change, &exchange.body)?;
         change.limits = Some(exchange.limits);
         let sent = Sent {
@@ -154,8 +122,7 @@ impl Streams {
             has_data: !change.data.is_empty(),
             producer_seq: change.producer.as_ref().map(|it| it.seq),
         };
-        let created_type =
-            (sent.operation == StreamOperation::Create).then(|| change.content_type.clone());
+        let created_type = (sent.operation == StreamOperation::Create).then(|| change.content_type.clone());
         let reply = self.partitions.change_stream(exchange.id, change).await;
         let reply = reply.map_err(|error| match StreamError::from(error) {
             StreamError::Unavailable(cause) => StreamError::Unconfirmed(cause),
@@ -165,11 +132,7 @@ impl Streams {
         if let Some(content_type) = created_type.filter(|_| response.status().is_success()) {
             let headers = response.headers_mut();
             headers::set(headers, header::CONTENT_TYPE, content_type);
-            headers::set(
-                headers,
-                header::LOCATION,
-                (exchange.origin)() + exchange.path,
-            );
+            headers::set(headers, header::LOCATION, (exchange.origin)() + exchange.path);
         }
         Ok(response)
     }
@@ -180,11 +143,7 @@ impl Streams {
         valid_for: Option<Duration>,
         exchange: Exchange<'_>,
     ) -> Result<Response, StreamError> {
-        let lasts = if read.live == Some(Live::Events) {
-            EVENTS_FOR
-        } else {
-            LONG_POLL_FOR
-        };
+        let lasts = if read.live == Some(Live::Events) { EVENTS_FOR } else { LONG_POLL_FOR };
         let pages = Pages {
             streams: self.clone(),
             id: exchange.id,
@@ -195,19 +154,16 @@ impl Streams {
         let reader = || Reader::new(&self.tails, exchange.id, read.from);
         let page = match read.live {
             Some(Live::Events) => {
-                return pages
-                    .respond_with_events(reader(), &read, exchange.place)
-                    .await;
+                return pages.respond_with_events(reader(), &read, exchange.place).await;
             }
             Some(Live::LongPoll) => reader().wait_until(pages.ended()).await?,
             None => pages.read(read.from).await?,
         };
-        let (page, memory) =
-            if read.live.is_none() && !page.is_up_to_date && large_append(&page).is_none() {
-                pages.join(found(page)?).await?
-            } else {
-                pages.complete(page, |bytes| bytes).await?
-            };
+        let (page, memory) = if read.live.is_none() && !page.is_up_to_date && large_append(&page).is_none() {
+            pages.join(found(page)?).await?
+        } else {
+            pages.complete(page, |bytes| bytes).await?
+        };
         let memory = HeldMemory::new(memory);
         Ok(response::of_page(&read, &page, memory))
     }
@@ -223,10 +179,7 @@ impl Pages {
     }
 
     async fn read(&self, from: Option<Start>) -> Result<StreamPage, StreamError> {
-        let read = ReadStream {
-            from,
-            ..ReadStream::default()
-        };
+        let read = ReadStream { from, ..ReadStream::default() };
         Ok(self.streams.partitions.read_stream(self.id, read).await?)
     }
 
@@ -265,10 +218,7 @@ impl Pages {
             return Ok((page, Reservation::default()));
         };
         let reserved = self.reserve(size_of(size).max(COPIES * size)).await?;
-        self.streams
-            .partitions
-            .complete_page(self.id, &mut page)
-            .await?;
+        self.streams.partitions.complete_page(self.id, &mut page).await?;
         Ok((found(page)?, reserved))
     }
 
@@ -281,24 +231,15 @@ impl Pages {
         let first = found(reader.next().await?)?;
         let mut response = response::complete(StatusCode::OK, Bytes::new());
         let headers = response.headers_mut();
-        headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("text/event-stream"),
-        );
-        headers.insert(
-            header::CACHE_CONTROL,
-            HeaderValue::from_static("private, no-cache, no-store"),
-        );
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("private, no-cache, no-store"));
         // nginx would hold the events back otherwise.
         headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
         if !events::is_text(&first.content_type) {
             headers.insert(headers::DATA_ENCODING, HeaderValue::from_static("base64"));
         }
         if matches!(read.from, Some(Start::Message(_))) {
-            headers.insert(
-                headers::FIRST_MESSAGE,
-                first.start.unwrap_or_default().messages.into(),
-            );
+            headers.insert(headers::FIRST_MESSAGE, first.start.unwrap_or_default().messages.into());
         }
         let feed = Feed {
             pages: self,
@@ -324,32 +265,27 @@ struct Feed {
     first: Option<StreamPage>,
     is_closed: bool,
     cursor: u64,
-    /// Taken until the connection has sent the last page. The server would otherwise collect several for a reader that stalls.
+    /// Taken until the connection has sent the last page. The server would otherwise collect several for a reader that
+    /// stalls.
     unsent: Arc<Semaphore>,
     _place: HeldMemory,
 }
 
 impl Feed {
-    /// The events of the next page. After an error the response ends, and the client learns the reason when it reconnects.
+    /// The events of the next page. After an error the response ends, and the client learns the reason when it
+    /// reconnects.
     async fn next(&mut self) -> Option<Bytes> {
         if self.is_closed {
             return None;
         }
-        let mut events = Vec::from(if self.first.is_some() {
-            events::RETRY
-        } else {
-            &[]
-        });
+        let mut events = Vec::from(if self.first.is_some() { events::RETRY } else { &[] });
         let next = async {
             let unsent = Arc::clone(&self.unsent).acquire_owned().await.ok()?;
             let page = match self.first.take() {
                 Some(first) => first,
                 None => self.reader.wait().await.ok()?,
             };
-            Some((
-                self.pages.complete(page, events::size_max).await.ok()?,
-                unsent,
-            ))
+            Some((self.pages.complete(page, events::size_max).await.ok()?, unsent))
         };
         let ((page, mut memory), unsent) = tokio::select! {
             biased;
@@ -367,10 +303,7 @@ impl Feed {
 
 /// The size of an append whose data is not part of its page.
 fn large_append(page: &StreamPage) -> Option<usize> {
-    page.chunks
-        .iter()
-        .find(|it| it.data.is_empty())
-        .map(|it| it.size as usize)
+    page.chunks.iter().find(|it| it.data.is_empty()).map(|it| it.size as usize)
 }
 
 fn found(page: StreamPage) -> Result<StreamPage, StreamError> {

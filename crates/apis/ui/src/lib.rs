@@ -41,10 +41,7 @@ pub fn etag() -> HeaderValue {
 pub fn content_security_policy(ingress: Option<&Uri>) -> HeaderValue {
     let policy = POLICY.trim();
     let with_ingress = ingress.and_then(origin).and_then(|origin| {
-        let policy = policy.replace(
-            "connect-src 'self'",
-            &format!("connect-src 'self' {origin}"),
-        );
+        let policy = policy.replace("connect-src 'self'", &format!("connect-src 'self' {origin}"));
         HeaderValue::try_from(policy).ok()
     });
     with_ingress.unwrap_or(HeaderValue::from_static(POLICY.trim_ascii_end()))
@@ -52,9 +49,7 @@ pub fn content_security_policy(ingress: Option<&Uri>) -> HeaderValue {
 
 /// Scheme, host and port. An origin with other characters could add directives to the policy.
 fn origin(url: &Uri) -> Option<String> {
-    let scheme = url
-        .scheme_str()
-        .filter(|scheme| matches!(*scheme, "http" | "https"))?;
+    let scheme = url.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
     let host = url.host()?;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':' | '[' | ']');
     if !host.chars().all(is_plain) {
@@ -82,10 +77,7 @@ mod tests {
     fn the_policy_permits_the_script_and_the_style_of_the_document() {
         let policy = content_security_policy(None);
         let policy = policy.to_str().expect("printable");
-        for (directive, start, end) in [
-            ("script-src", "<script>", "</script>"),
-            ("style-src", "<style>", "</style>"),
-        ] {
+        for (directive, start, end) in [("script-src", "<script>", "</script>"), ("style-src", "<style>", "</style>")] {
             let hash = STANDARD.encode(Sha256::digest(between(DOCUMENT, start, end)));
             let expected = format!("{directive} 'sha256-{hash}'");
             assert!(policy.contains(&expected), "{policy} lacks {expected}");
@@ -98,10 +90,7 @@ mod tests {
             let policy = content_security_policy(Some(&Uri::from_static(url)));
             between(policy.to_str().expect("printable"), "connect-src ", ";").to_owned()
         };
-        assert_eq!(
-            policy("https://run.example:8443/x"),
-            "'self' https://run.example:8443"
-        );
+        assert_eq!(policy("https://run.example:8443/x"), "'self' https://run.example:8443");
         assert_eq!(policy("http://[::1]:8080/"), "'self' http://[::1]:8080");
         assert_eq!(policy("/relative"), "'self'");
         assert_eq!(policy("ftp://run.example/"), "'self'");

@@ -72,10 +72,7 @@ impl AccessControl {
     /// Refreshes the tokens before an unknown one is refused. Another node may just have created it.
     #[must_use]
     pub fn with_refresh(self, refresh: Arc<dyn RefreshTokens>) -> Self {
-        Self {
-            refresh: Some(refresh),
-            ..self
-        }
+        Self { refresh: Some(refresh), ..self }
     }
 
     /// Also accepts tokens of identity providers.
@@ -120,11 +117,7 @@ impl AccessControl {
                 Some(reason) => Identity::Trusted(reason),
                 None => self.identify_at(&request.headers, now()).await,
             },
-            request: Some(Requested {
-                client,
-                method: request.method.clone(),
-                uri: request.uri.clone(),
-            }),
+            request: Some(Requested { client, method: request.method.clone(), uri: request.uri.clone() }),
         }
     }
 
@@ -158,12 +151,7 @@ impl AccessControl {
     ///
     /// # Errors
     /// The request must be rejected.
-    pub fn allow(
-        &self,
-        sender: &Sender,
-        action: Action,
-        target: &Target<'_>,
-    ) -> Result<(), Denied> {
+    pub fn allow(&self, sender: &Sender, action: Action, target: &Target<'_>) -> Result<(), Denied> {
         if self.mode == Mode::Off {
             return Ok(());
         }
@@ -214,10 +202,7 @@ mod tests {
     use crate::role::Role;
 
     async fn sender(access: &AccessControl, headers: &HeaderMap, now: u64) -> Sender {
-        Sender {
-            identity: access.identify_at(headers, now).await,
-            request: None,
-        }
+        Sender { identity: access.identify_at(headers, now).await, request: None }
     }
 
     const ACTIONS: [Action; 4] = [Action::Call, Action::View, Action::Deploy, Action::Operate];
@@ -240,9 +225,8 @@ mod tests {
             access.set_tokens(&Tokens::from_json(&tokens.to_json()).unwrap());
             for (role, headers) in &created {
                 let sender = sender(&access, headers, 0).await;
-                let allowed = ACTIONS
-                    .into_iter()
-                    .filter(|action| access.allow(&sender, *action, &Target::Cluster).is_ok());
+                let allowed =
+                    ACTIONS.into_iter().filter(|action| access.allow(&sender, *action, &Target::Cluster).is_ok());
                 let allowed: Vec<_> = allowed.map(|action| format!("{action:?}")).collect();
                 if mode == Mode::Required {
                     table += &format!("{role}: {}\n", allowed.join(" "));
@@ -274,32 +258,16 @@ mod tests {
         };
         let bearer = format!("Bearer {viewer}");
         assert_eq!(decide(&bearer, Action::View, 9).await, Ok(()));
-        assert_eq!(
-            decide(&bearer, Action::View, u64::MAX).await,
-            Err(Denied::InvalidToken)
-        );
-        let denied = decide(&bearer, Action::Deploy, 9)
-            .await
-            .unwrap_err()
-            .to_string();
+        assert_eq!(decide(&bearer, Action::View, u64::MAX).await, Err(Denied::InvalidToken));
+        let denied = decide(&bearer, Action::Deploy, 9).await.unwrap_err().to_string();
         assert_eq!(denied, "the token 'alice' needs the grant 'developer'");
         let password = STANDARD.encode(format!("any:{viewer}"));
-        assert_eq!(
-            decide(&format!("Basic {password}"), Action::View, 9).await,
-            Ok(())
-        );
+        assert_eq!(decide(&format!("Basic {password}"), Action::View, 9).await, Ok(()));
         let revoked = format!("bearer {revoked}");
-        assert_eq!(
-            decide(&revoked, Action::View, 0).await,
-            Err(Denied::InvalidToken)
-        );
+        assert_eq!(decide(&revoked, Action::View, 0).await, Err(Denied::InvalidToken));
         // Meant for a handler.
         for other in ["Bearer eyJhbGciOi", "Basic ?", "x"] {
-            assert_eq!(
-                decide(other, Action::Call, 0).await,
-                Err(Denied::NoToken),
-                "{other}"
-            );
+            assert_eq!(decide(other, Action::Call, 0).await, Err(Denied::NoToken), "{other}");
         }
     }
 
@@ -320,10 +288,7 @@ mod tests {
     async fn a_token_that_another_node_has_just_created_is_valid() {
         let mut tokens = Tokens::default();
         let secret = tokens.create("shop", [Role::Caller], 0, None).unwrap();
-        let newest = Arc::new(Newest {
-            access: OnceLock::new(),
-            tokens,
-        });
+        let newest = Arc::new(Newest { access: OnceLock::new(), tokens });
         let access = AccessControl::new(Mode::Required).with_refresh(newest.clone());
         let access = Arc::new(access);
         newest.access.set(Arc::downgrade(&access)).unwrap();

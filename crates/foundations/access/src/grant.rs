@@ -23,9 +23,7 @@ impl Grant {
             Target::Cluster => !self.is_limited(),
             Target::Anything => true,
             Target::Handler(handler) => {
-                let is = |limit: &Option<String>, name: Option<&str>| {
-                    limit.is_none() || limit.as_deref() == name
-                };
+                let is = |limit: &Option<String>, name: Option<&str>| limit.is_none() || limit.as_deref() == name;
                 is(&self.service, Some(handler.service))
                     && is(&self.handler, handler.handler)
                     && is(&self.scope, handler.scope)
@@ -52,12 +50,7 @@ impl Grant {
 
 impl From<Role> for Grant {
     fn from(role: Role) -> Self {
-        Self {
-            role,
-            service: None,
-            handler: None,
-            scope: None,
-        }
+        Self { role, service: None, handler: None, scope: None }
     }
 }
 
@@ -122,13 +115,7 @@ mod tests {
 
     #[test]
     fn a_grant_covers_what_it_names() {
-        let target = |service, handler, scope| {
-            Target::Handler(Handler {
-                service,
-                handler,
-                scope,
-            })
-        };
+        let target = |service, handler, scope| Target::Handler(Handler { service, handler, scope });
         let targets = [
             ("cluster", Target::Cluster),
             ("anything", Target::Anything),
@@ -139,10 +126,7 @@ mod tests {
             ("B/x in s", target("B", Some("x"), Some("s"))),
         ];
         for (grant, covered) in [
-            (
-                "caller",
-                "cluster, anything, A, A/x, A/x in s, A/y, B/x in s",
-            ),
+            ("caller", "cluster, anything, A, A/x, A/x in s, A/y, B/x in s"),
             ("caller on A", "anything, A, A/x, A/x in s, A/y"),
             ("caller on A/x", "anything, A/x, A/x in s"),
             ("caller in s", "anything, A/x in s, B/x in s"),
@@ -150,9 +134,7 @@ mod tests {
             ("viewer", ""),
         ] {
             let parsed: Grant = grant.parse().unwrap();
-            let allowed = targets
-                .iter()
-                .filter(|(_, target)| parsed.allows(Action::Call, target));
+            let allowed = targets.iter().filter(|(_, target)| parsed.allows(Action::Call, target));
             let allowed: Vec<_> = allowed.map(|(name, _)| *name).collect();
             assert_eq!(allowed.join(", "), covered, "{grant}");
             assert_eq!(parsed.to_string(), grant);

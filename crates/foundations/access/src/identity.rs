@@ -71,9 +71,7 @@ pub(crate) struct Owner {
 
 impl PartialEq for Owner {
     fn eq(&self, other: &Self) -> bool {
-        self.name == other.name
-            && self.grants == other.grants
-            && self.expires_at_ms == other.expires_at_ms
+        self.name == other.name && self.grants == other.grants && self.expires_at_ms == other.expires_at_ms
     }
 }
 
@@ -86,18 +84,13 @@ pub(crate) fn now() -> u64 {
 impl Sender {
     /// The sender of a request that needs no check.
     pub const fn unchecked() -> Self {
-        Self {
-            identity: Identity::Unknown(Denied::NoToken),
-            request: None,
-        }
+        Self { identity: Identity::Unknown(Denied::NoToken), request: None }
     }
 
     /// The name of the token, or the subject of an identity provider. `None` without a valid token.
     pub fn client(&self) -> Option<&str> {
         match &self.identity {
-            Identity::Token(owner) => {
-                Some(&owner.name[..owner.name.floor_char_boundary(CLIENT_BYTES_MAX)])
-            }
+            Identity::Token(owner) => Some(&owner.name[..owner.name.floor_char_boundary(CLIENT_BYTES_MAX)]),
             Identity::Trusted(_) | Identity::Unknown(_) => None,
         }
     }
@@ -143,11 +136,9 @@ impl Sender {
     pub fn handler_of<'a>(&'a self, id: InvocationId, target: &'a InvocationTarget) -> Handler<'a> {
         match &self.identity {
             Identity::Token(owner) => owner.handler_of(id, target),
-            Identity::Trusted(_) | Identity::Unknown(_) => Handler {
-                service: &target.service,
-                handler: Some(&target.handler),
-                scope: None,
-            },
+            Identity::Trusted(_) | Identity::Unknown(_) => {
+                Handler { service: &target.service, handler: Some(&target.handler), scope: None }
+            }
         }
     }
 
@@ -214,8 +205,7 @@ impl Owner {
 
     /// Whether the token is still valid. Streams can outlive it.
     fn is_valid(&self) -> bool {
-        !self.is_revoked.load(Ordering::Relaxed)
-            && (self.expires_at_ms).is_none_or(|expires_at| now() < expires_at)
+        !self.is_revoked.load(Ordering::Relaxed) && (self.expires_at_ms).is_none_or(|expires_at| now() < expires_at)
     }
 
     pub(crate) fn is_valid_at(&self, now: u64) -> bool {
@@ -223,11 +213,7 @@ impl Owner {
     }
 
     /// The handler of an invocation, with its scope if a grant names it.
-    pub(crate) fn handler_of<'a>(
-        &'a self,
-        id: InvocationId,
-        target: &'a InvocationTarget,
-    ) -> Handler<'a> {
+    pub(crate) fn handler_of<'a>(&'a self, id: InvocationId, target: &'a InvocationTarget) -> Handler<'a> {
         let mut scopes = self.grants.iter().filter_map(Grant::scope);
         Handler {
             service: &target.service,
@@ -238,10 +224,7 @@ impl Owner {
 
     /// The error that names the smallest sufficient grant.
     pub(crate) fn missing(&self, action: Action, target: &Target<'_>) -> Denied {
-        Denied::MissingGrant {
-            name: self.name.clone(),
-            grant: format!("{}{target}", action.least_role()),
-        }
+        Denied::MissingGrant { name: self.name.clone(), grant: format!("{}{target}", action.least_role()) }
     }
 
     pub(crate) fn allows(&self, action: Action, target: &Target<'_>) -> bool {

@@ -50,18 +50,11 @@ struct Remembered {
 
 impl Issuers {
     pub(crate) fn new(trusted: Vec<TrustedIssuer>) -> Self {
-        Self {
-            trusted,
-            remembered: RwLock::default(),
-        }
+        Self { trusted, remembered: RwLock::default() }
     }
 
     /// Finds out whose token it is. `None` if it is not for this cluster.
-    pub(crate) async fn identify(
-        &self,
-        token: &str,
-        now: u64,
-    ) -> Option<Result<Arc<Owner>, Denied>> {
+    pub(crate) async fn identify(&self, token: &str, now: u64) -> Option<Result<Arc<Owner>, Denied>> {
         if self.trusted.is_empty() {
             return None;
         }
@@ -93,10 +86,7 @@ impl Issuers {
             remembered.clear();
         }
         let owner = Arc::clone(owner);
-        let known = Remembered {
-            keys_version,
-            owner,
-        };
+        let known = Remembered { keys_version, owner };
         remembered.insert(hash, known);
     }
 }
@@ -124,13 +114,8 @@ impl ClaimGrants {
         }
         match self.by_value.is_empty() {
             // Unknown grants of later versions allow nothing.
-            true => (values.iter().flat_map(|value| value.split(',')))
-                .filter_map(|grant| grant.parse().ok())
-                .collect(),
-            false => (values.iter().filter_map(|value| self.by_value.get(*value)))
-                .flatten()
-                .cloned()
-                .collect(),
+            true => (values.iter().flat_map(|value| value.split(','))).filter_map(|grant| grant.parse().ok()).collect(),
+            false => (values.iter().filter_map(|value| self.by_value.get(*value))).flatten().cloned().collect(),
         }
     }
 
@@ -138,9 +123,7 @@ impl ClaimGrants {
     fn is_list_of_scopes(&self, text: &str) -> bool {
         let is_one_value = match self.by_value.is_empty() {
             // As a list, `caller on Checkout` would contain the grant `caller`.
-            true => text
-                .split_whitespace()
-                .any(|word| matches!(word, "on" | "in")),
+            true => text.split_whitespace().any(|word| matches!(word, "on" | "in")),
             false => self.by_value.contains_key(text),
         };
         matches!(self.claim.rsplit('.').next(), Some("scope" | "scp")) && !is_one_value
@@ -176,10 +159,7 @@ mod tests {
             let grants = vec![grant.parse().unwrap()];
             ((*value).to_owned(), grants)
         });
-        let claim = ClaimGrants {
-            claim: claim.to_owned(),
-            by_value: by_value.collect(),
-        };
+        let claim = ClaimGrants { claim: claim.to_owned(), by_value: by_value.collect() };
         let grants = claim.read(claims.as_object().unwrap());
         let grants: Vec<_> = grants.iter().map(ToString::to_string).collect();
         grants.join(", ")

@@ -45,13 +45,7 @@ pub enum Role {
 
 impl Role {
     /// All roles.
-    pub const ALL: [Self; 5] = [
-        Self::Caller,
-        Self::Viewer,
-        Self::Developer,
-        Self::Operator,
-        Self::Admin,
-    ];
+    pub const ALL: [Self; 5] = [Self::Caller, Self::Viewer, Self::Developer, Self::Operator, Self::Admin];
 
     /// Whether the role allows an action.
     pub const fn allows(self, action: Action) -> bool {

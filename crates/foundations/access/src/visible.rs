@@ -25,10 +25,7 @@ pub struct Visible {
 impl Visible {
     /// All things of the cluster.
     pub const fn everything() -> Self {
-        Self {
-            limited_to: None,
-            has_credentials: true,
-        }
+        Self { limited_to: None, has_credentials: true }
     }
 
     /// What the grants of a sender cover.
@@ -89,11 +86,7 @@ impl Visible {
 
     /// Whether a service with all its handlers is visible.
     pub fn covers_service(&self, service: &str) -> bool {
-        self.covers(Handler {
-            service,
-            handler: None,
-            scope: None,
-        })
+        self.covers(Handler { service, handler: None, scope: None })
     }
 
     /// Whether an invocation is visible.

@@ -37,12 +37,7 @@ struct Tail {
 
 impl Chain {
     pub(crate) const fn new(folder: PathBuf, kind: Kind) -> Self {
-        Self {
-            folder,
-            kind,
-            file_bytes: FILE_BYTES,
-            tail: None,
-        }
+        Self { folder, kind, file_bytes: FILE_BYTES, tail: None }
     }
 
     /// Appends a line, which receives the hash of the last one.
@@ -52,12 +47,7 @@ impl Chain {
             Some(full) => self.create(full.next, full.hash)?,
             None => self.reopen()?,
         };
-        let line = serde_json::to_string(&Line {
-            at_ms,
-            event,
-            lost,
-            previous: tail.hash,
-        })?;
+        let line = serde_json::to_string(&Line { at_ms, event, lost, previous: tail.hash })?;
         tail.file.write_all(format!("{line}\n").as_bytes())?;
         tail.bytes += line.len() as u64 + 1;
         tail.next += 1;
@@ -72,15 +62,8 @@ impl Chain {
         for (_, path) in &files[..surplus] {
             fs::remove_file(path)?;
         }
-        let path = self
-            .folder
-            .join(format!("{}-{first:012}.jsonl", self.kind.name()));
-        Ok(Tail {
-            file: OpenOptions::new().create(true).append(true).open(path)?,
-            bytes: 0,
-            next: first,
-            hash,
-        })
+        let path = self.folder.join(format!("{}-{first:012}.jsonl", self.kind.name()));
+        Ok(Tail { file: OpenOptions::new().create(true).append(true).open(path)?, bytes: 0, next: first, hash })
     }
 
     /// Continues after the last line of an earlier run.
@@ -180,10 +163,7 @@ mod tests {
     }
 
     fn append(chain: &mut Chain, action: &str) {
-        let event = Event {
-            action: action.to_owned(),
-            ..Event::default()
-        };
+        let event = Event { action: action.to_owned(), ..Event::default() };
         chain.append(7, event, 0).unwrap();
     }
 

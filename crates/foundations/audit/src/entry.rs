@@ -66,10 +66,7 @@ pub(crate) struct Line {
     pub(crate) previous: String,
 }
 
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    reason = "serde passes a reference"
-)]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 const fn is_zero(lost: &u64) -> bool {
     *lost == 0
 }

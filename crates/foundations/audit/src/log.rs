@@ -26,15 +26,8 @@ pub struct AuditLog {
 }
 
 enum Job {
-    Record {
-        kind: Kind,
-        at_ms: u64,
-        event: Event,
-    },
-    Read {
-        count: usize,
-        reply: oneshot::Sender<Vec<Entry>>,
-    },
+    Record { kind: Kind, at_ms: u64, event: Event },
+    Read { count: usize, reply: oneshot::Sender<Vec<Entry>> },
 }
 
 impl AuditLog {
@@ -55,10 +48,7 @@ impl AuditLog {
         };
         let thread = thread::Builder::new().name("audit".to_owned());
         thread.spawn(move || writer.run(jobs))?;
-        Ok(Self {
-            jobs: Some(sender),
-            lost,
-        })
+        Ok(Self { jobs: Some(sender), lost })
     }
 
     /// Records an event. Never waits.

@@ -54,14 +54,8 @@ pub struct Calendar {
 
 #[derive(Debug, Clone)]
 enum Rule {
-    Cron {
-        expressions: Vec<Cron>,
-        zone: TimeZone,
-    },
-    Interval {
-        every: u64,
-        offset: u64,
-    },
+    Cron { expressions: Vec<Cron>, zone: TimeZone },
+    Interval { every: u64, offset: u64 },
 }
 
 impl Calendar {
@@ -134,27 +128,18 @@ impl Calendar {
     }
 }
 
-/// The first moment between `after` and `found` at which the clocks skip a fixed time of the expression. `croner` misses it if
-/// the skipped hour ends on a day that does not match, as in Greenland.
-fn skipped_before(
-    expression: &Cron,
-    after: &LocalTime,
-    found: jiff::Timestamp,
-) -> Option<jiff::Timestamp> {
+/// The first moment between `after` and `found` at which the clocks skip a fixed time of the expression. `croner`
+/// misses it if the skipped hour ends on a day that does not match, as in Greenland.
+fn skipped_before(expression: &Cron, after: &LocalTime, found: jiff::Timestamp) -> Option<jiff::Timestamp> {
     if expression.determine_job_type() != JobType::FixedTime {
         return None;
     }
     let skips = |change: &TimeZoneTransition<'_>| {
-        let at = change
-            .timestamp()
-            .checked_sub(SignedDuration::from_secs(1))
-            .ok()?;
+        let at = change.timestamp().checked_sub(SignedDuration::from_secs(1)).ok()?;
         let offset = after.zone.to_offset(at);
         let gap = change.offset().duration_since(offset);
         let zone = TimeZone::fixed(offset);
-        let unchanged = expression
-            .find_next_occurrence(&LocalTime { at, zone }, false)
-            .ok()?;
+        let unchanged = expression.find_next_occurrence(&LocalTime { at, zone }, false).ok()?;
         Some(unchanged.at.duration_since(change.timestamp()) < gap)
     };
     let changes = after.zone.following(after.at);
@@ -181,8 +166,7 @@ fn cron(times: &ScheduleTimes) -> Result<Rule, CalendarError> {
         expressions: times.cron.iter().map(parse).collect::<Result<_, _>>()?,
         zone: match times.time_zone.as_str() {
             "" => TimeZone::UTC,
-            name => abide_input::time::zone(name)
-                .ok_or_else(|| CalendarError::TimeZone(name.to_owned()))?,
+            name => abide_input::time::zone(name).ok_or_else(|| CalendarError::TimeZone(name.to_owned()))?,
         },
     })
 }
@@ -203,9 +187,7 @@ fn interval(times: &ScheduleTimes) -> Result<Rule, CalendarError> {
 
 /// The text of a nominal time in idempotency keys, such as `2027-01-31T09:00:00Z`.
 pub fn text_of(at: Timestamp) -> String {
-    let at = i64::try_from(at.0)
-        .ok()
-        .map(jiff::Timestamp::from_millisecond);
+    let at = i64::try_from(at.0).ok().map(jiff::Timestamp::from_millisecond);
     let at = at.and_then(Result::ok).unwrap_or(jiff::Timestamp::MAX);
     at.to_string()
 }

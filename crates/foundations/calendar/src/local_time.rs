@@ -31,11 +31,7 @@ impl CronDateTime for LocalTime {
         let civil = self.civil();
         let part = |part: i8| u32::from(part.unsigned_abs());
         let (month, day) = (part(civil.month()), part(civil.day()));
-        let (hour, minute, second) = (
-            part(civil.hour()),
-            part(civil.minute()),
-            part(civil.second()),
-        );
+        let (hour, minute, second) = (part(civil.hour()), part(civil.minute()), part(civil.second()));
         CivilDateTime::from_ymd_hms_opt(civil.year().into(), month, day, hour, minute, second)
             .expect("both libraries use the Gregorian calendar")
     }
@@ -49,18 +45,11 @@ impl CronDateTime for LocalTime {
         let part = |part: u32| i8::try_from(part).map_err(|_| CronError::InvalidDate);
         let year = i16::try_from(civil.year()).map_err(|_| CronError::InvalidDate)?;
         let (month, day) = (part(civil.month())?, part(civil.day())?);
-        let time = (
-            part(civil.hour())?,
-            part(civil.minute())?,
-            part(civil.second())?,
-        );
-        let civil = DateTime::new(year, month, day, time.0, time.1, time.2, 0)
-            .map_err(|_| CronError::InvalidDate)?;
+        let time = (part(civil.hour())?, part(civil.minute())?, part(civil.second())?);
+        let civil = DateTime::new(year, month, day, time.0, time.1, time.2, 0).map_err(|_| CronError::InvalidDate)?;
         let found = self.zone.to_ambiguous_timestamp(civil);
         Ok(match found.offset() {
-            AmbiguousOffset::Unambiguous { .. } => {
-                Resolution::Single(self.with(found.unambiguous())?)
-            }
+            AmbiguousOffset::Unambiguous { .. } => Resolution::Single(self.with(found.unambiguous())?),
             AmbiguousOffset::Fold { .. } => {
                 Resolution::Ambiguous(self.with(found.earlier())?, self.with(found.later())?)
             }

@@ -1,7 +1,7 @@
 //! Decides which time a node uses, from its own clock and those of the others.
 //!
-//! The clocks of other nodes are followed on the monotonic clock of this one. A jump of the own clock is therefore known at
-//! its first reading, before it can delete anything. Start at [`Agreement::compare`] and [`Agreement::read`].
+//! The clocks of other nodes are followed on the monotonic clock of this one. A jump of the own clock is therefore
+//! known at its first reading, before it can delete anything. Start at [`Agreement::compare`] and [`Agreement::read`].
 
 use std::sync::RwLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -114,22 +114,13 @@ pub struct Times {
 impl Times {
     /// The times of a node whose clock is not in doubt.
     pub fn certain(time: SystemTime) -> Self {
-        Self {
-            current: time,
-            expiry: time,
-            latest: time,
-        }
+        Self { current: time, expiry: time, latest: time }
     }
 }
 
 impl Agreement {
     /// The state of a node that starts at `now`, when its clock shows `own`.
-    pub fn new(
-        bound: Duration,
-        last_run: Option<SystemTime>,
-        now: Instant,
-        own: SystemTime,
-    ) -> Self {
+    pub fn new(bound: Duration, last_run: Option<SystemTime>, now: Instant, own: SystemTime) -> Self {
         let (bound, own, last_run) = (micros(bound), since_epoch(own), last_run.map(since_epoch));
         let is_far = |last: &Line| !(-bound..=micros(DOWNTIME_MAX)).contains(&(own - last));
         let jump = last_run.filter(is_far).map(|last| Jump {
@@ -139,30 +130,19 @@ impl Agreement {
             until: now + POSTPONED_FOR,
             was_stopped: true,
         });
-        Self {
-            origin: now,
-            bound,
-            basis: Basis::Unknown,
-            last_run,
-            jump,
-        }
+        Self { origin: now, bound, basis: Basis::Unknown, last_run, jump }
     }
 
     /// The times at `now`, when the clock of this node shows `own`.
     pub fn read(&self, now: Instant, own: SystemTime) -> Times {
         let own_line = self.line(now, own);
         let current = match self.basis {
-            Basis::Agreed(line) | Basis::Guessed { line, .. } if self.differ(line, own_line) => {
-                self.time(now, line)
-            }
+            Basis::Agreed(line) | Basis::Guessed { line, .. } if self.differ(line, own_line) => self.time(now, line),
             _ => own,
         };
         let (earliest, latest) = match self.basis {
             Basis::Alone(line) if self.differ(line, own_line) => (Some(line), Some(line)),
-            Basis::Guessed {
-                dispute: Some(offset),
-                ..
-            } => (Some(Line::MIN), Some(own_line.max(own_line - offset))),
+            Basis::Guessed { dispute: Some(offset), .. } => (Some(Line::MIN), Some(own_line.max(own_line - offset))),
             _ => (None, None),
         };
         let time = |line| self.time(now, line);
@@ -180,10 +160,8 @@ impl Agreement {
         let own = self.line(now, own);
         let is_recent = |it: &&Reading| now.saturating_duration_since(it.at) < READING_AGE_MAX;
         let others: Vec<&Reading> = others.iter().filter(is_recent).collect();
-        let vote = |reading: &Reading, time| Vote {
-            line: self.line(reading.at, time),
-            error: micros(reading.round_trip / 2),
-        };
+        let vote =
+            |reading: &Reading, time| Vote { line: self.line(reading.at, time), error: micros(reading.round_trip / 2) };
         let votes = others.iter().filter_map(|it| Some(vote(it, it.clock?)));
         let votes: Vec<Vote> = votes.collect();
         let agreed = others.iter().find_map(|it| Some(vote(it, it.agreed?)));
@@ -197,9 +175,7 @@ impl Agreement {
             Basis::Alone(line) if self.jump.is_none() => Some(line),
             _ => None,
         };
-        let agreed = (self.majority(own, &votes, voters))
-            .or(former.map(|line| Vote { line, error: 0 }))
-            .or(agreed);
+        let agreed = (self.majority(own, &votes, voters)).or(former.map(|line| Vote { line, error: 0 })).or(agreed);
         if let Some(agreed) = agreed {
             let is_right = self.agree(agreed, own);
             self.basis = Basis::Agreed(if is_right { own } else { agreed.line });
@@ -217,12 +193,7 @@ impl Agreement {
                 let offset_ms = (own - line) / 1000;
                 Some(ClockFault::Wrong { offset_ms })
             }
-            Basis::Guessed {
-                dispute: Some(offset),
-                ..
-            } => Some(ClockFault::Disputed {
-                offset_ms: offset / 1000,
-            }),
+            Basis::Guessed { dispute: Some(offset), .. } => Some(ClockFault::Disputed { offset_ms: offset / 1000 }),
             _ => self.jump.map(|jump| {
                 let is_back = !self.differ(jump.from, own);
                 let to = if is_back { jump.earliest } else { own };
@@ -269,10 +240,7 @@ impl Agreement {
 
     /// A clock that more than half of the voters agree with. The own one is preferred.
     fn majority(&self, own: Line, others: &[Vote], voters: usize) -> Option<Vote> {
-        let own = Vote {
-            line: own,
-            error: 0,
-        };
+        let own = Vote { line: own, error: 0 };
         let all = || std::iter::once(own).chain(others.iter().copied());
         all().find(|candidate| {
             let agreeing = all().filter(|vote| self.agree(*vote, candidate.line));

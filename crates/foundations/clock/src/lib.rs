@@ -16,9 +16,7 @@ use std::time::SystemTime;
 
 pub use tokio::time::Instant;
 
-pub use self::timing::{
-    Elapsed, Sleep, Timeout, now, sleep, sleep_until, system_time, timeout, timeout_at,
-};
+pub use self::timing::{Elapsed, Sleep, Timeout, now, sleep, sleep_until, system_time, timeout, timeout_at};
 
 /// The time of day, which can jump. On a node whose clock is wrong, it is that of the other nodes.
 pub fn time_of_day() -> SystemTime {

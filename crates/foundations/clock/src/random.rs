@@ -44,8 +44,8 @@ pub fn fraction() -> f64 {
     (bits() >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// A hash map whose order repeats on a thread that was [seeded](seed). The order matters even without a loop: dropping a map
-/// drops its values, which can wake tasks.
+/// A hash map whose order repeats on a thread that was [seeded](seed). The order matters even without a loop: dropping
+/// a map drops its values, which can wake tasks.
 pub type HashMap<K, V> = std::collections::HashMap<K, V, HashKeys>;
 
 /// The keys of a [`HashMap`]: random, except on a thread that was [seeded](seed).

@@ -61,14 +61,8 @@ impl Simulated {
     pub fn begin() -> Self {
         EXISTS.store(true, Ordering::Relaxed);
         let begun = Instant::now();
-        let clock = Clock {
-            begun,
-            now: begun,
-            host: HostClock::default(),
-            passed: 0,
-            last_timer: 0,
-            timers: BTreeMap::new(),
-        };
+        let clock =
+            Clock { begun, now: begun, host: HostClock::default(), passed: 0, last_timer: 0, timers: BTreeMap::new() };
         let before = CLOCK.replace(Some(clock));
         assert!(before.is_none(), "the thread has a simulated clock already");
         Self(())
@@ -161,10 +155,7 @@ pub(crate) struct Timer {
 
 impl Timer {
     pub(crate) fn new(deadline: Instant) -> Self {
-        Self {
-            deadline,
-            key: None,
-        }
+        Self { deadline, key: None }
     }
 
     pub(crate) fn poll(&mut self, context: &Context<'_>) -> Poll<()> {
@@ -263,10 +254,7 @@ mod tests {
     fn a_skew_changes_only_the_time_of_day() {
         let _clock = Simulated::begin();
         let (before, day) = (now(), crate::time_of_day());
-        set_host(HostClock {
-            skew_ms: 3000,
-            ..HostClock::default()
-        });
+        set_host(HostClock { skew_ms: 3000, ..HostClock::default() });
         assert_eq!(now(), before);
         assert_eq!(crate::time_of_day(), day + Duration::from_secs(3));
     }

@@ -32,29 +32,22 @@ fn limit_of(root: &Path, line: &str) -> Option<u64> {
     }
     // The limits of parents apply as well. A container can have its own group at the mount point, whatever the path is.
     let groups = path.ancestors().map(|group| root.join(mount).join(group));
-    let files = groups
-        .clone()
-        .flat_map(|group| files.iter().map(move |file| group.join(file)));
+    let files = groups.clone().flat_map(|group| files.iter().map(move |file| group.join(file)));
     let limits = files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
-    limits
-        .chain(groups.filter_map(|group| inherited_limit(&group)))
-        .min()
+    limits.chain(groups.filter_map(|group| inherited_limit(&group))).min()
 }
 
-/// In cgroup 1, a group also reports the limit of parents that its container cannot see, such as the task on Amazon ECS.
+/// In cgroup 1, a group also reports the limit of parents that its container cannot see, such as the task on Amazon
+/// ECS.
 fn inherited_limit(group: &Path) -> Option<u64> {
     let text = fs::read_to_string(group.join("memory.stat")).ok()?;
-    let limit = text
-        .lines()
-        .find_map(|line| line.strip_prefix("hierarchical_memory_limit "))?;
+    let limit = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "))?;
     limit.trim().parse().ok()
 }
 
 fn machine_memory(root: &Path) -> Option<u64> {
     let text = fs::read_to_string(root.join("proc/meminfo")).ok()?;
-    let total = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = total.split_whitespace().next()?.parse().ok()?;
     kib.checked_mul(1024)
 }

@@ -22,9 +22,7 @@ impl Config {
 fn differences(prefix: &str, one: &Table, other: &Table) -> Vec<String> {
     let keys: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
     let of_key = |key: &String| match (one.get(key), other.get(key)) {
-        (Some(Value::Table(one)), Some(Value::Table(other))) => {
-            differences(&format!("{prefix}{key}."), one, other)
-        }
+        (Some(Value::Table(one)), Some(Value::Table(other))) => differences(&format!("{prefix}{key}."), one, other),
         (one, other) if one == other => Vec::new(),
         _ => vec![format!("{prefix}{key}")],
     };

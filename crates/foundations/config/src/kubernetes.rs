@@ -23,10 +23,7 @@ pub struct KubernetesConfig {
 
 impl Default for KubernetesConfig {
     fn default() -> Self {
-        Self {
-            stateful_set: None,
-            drain_timeout: Duration::from_mins(15),
-        }
+        Self { stateful_set: None, drain_timeout: Duration::from_mins(15) }
     }
 }
 

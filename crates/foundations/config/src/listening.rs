@@ -61,9 +61,9 @@ pub struct IngressConfig {
     /// rejected with status 503, except for health checks. The limit on open files can lower it.
     /// [default: about half of the limit on open files, at most 65,536 and one per 64 KiB of memory]
     pub max_connections: Option<NonZeroU32>,
-    /// Memory for large request bodies, including those of the admin API, and as much again for large results. Further ones wait.
-    /// Higher values allow more of them at once. Lower values leave more memory to other parts.
-    /// The default depends on the memory and the cores of the node.
+    /// Memory for large request bodies, including those of the admin API, and as much again for large results. Further
+    /// ones wait. Higher values allow more of them at once. Lower values leave more memory to other parts. The default
+    /// depends on the memory and the cores of the node.
     pub memory_limit: ByteCount,
     /// Number of partitions of each node that receive calls without a key at the same time. Use the same
     /// value on all nodes. Higher values use more cores. Lower values let more calls share a record.
@@ -106,9 +106,7 @@ impl Default for IngressConfig {
             memory_limit: ByteCount::mib(256),
             partitions_per_turn: None,
             http2_max_concurrent_streams: None,
-            secret_headers: ["authorization", "cookie", "proxy-authorization"]
-                .map(str::to_owned)
-                .to_vec(),
+            secret_headers: ["authorization", "cookie", "proxy-authorization"].map(str::to_owned).to_vec(),
             allowed_origins: Vec::new(),
             drain_timeout: Duration::from_secs(5),
             rate_limit: RateLimitConfig::default(),
@@ -136,11 +134,7 @@ pub struct RateLimitConfig {
 
 impl Default for RateLimitConfig {
     fn default() -> Self {
-        Self {
-            requests_per_second: None,
-            client_requests_per_second: None,
-            burst: Duration::from_secs(1),
-        }
+        Self { requests_per_second: None, client_requests_per_second: None, burst: Duration::from_secs(1) }
     }
 }
 
@@ -170,10 +164,7 @@ pub struct IngestionConfig {
 
 impl Default for IngestionConfig {
     fn default() -> Self {
-        Self {
-            inflight_memory_budget: ByteCount::mib(4),
-            request_batch_size: ByteCount::kib(256),
-        }
+        Self { inflight_memory_budget: ByteCount::mib(4), request_batch_size: ByteCount::kib(256) }
     }
 }
 

@@ -17,9 +17,7 @@ use crate::variables::{self, Variables};
 use crate::{registry_file, spelling};
 
 /// Kafka properties and headers whose name contains one of these words are not shown.
-const SECRET_WORDS: [&str; 8] = [
-    "auth", "cookie", "jaas", "key", "password", "secret", "token", "username",
-];
+const SECRET_WORDS: [&str; 8] = ["auth", "cookie", "jaas", "key", "password", "secret", "token", "username"];
 
 impl Config {
     /// Merges the defaults, the file at `path` and the variables in `environment` that start with
@@ -65,18 +63,13 @@ impl Config {
         let file = path.map(read_file).transpose()?;
         let (mut tables, mut errors) = (Vec::new(), Vec::new());
         if let Some((path, text)) = &file {
-            let mut file = parse_toml(text).map_err(|problem| ConfigError::Syntax {
-                path: path.to_path_buf(),
-                problem,
-            })?;
+            let mut file =
+                parse_toml(text).map_err(|problem| ConfigError::Syntax { path: path.to_path_buf(), problem })?;
             let origin = path.display().to_string();
             let obsolete = obsolete::upgrade(&mut file).into_iter();
             warnings.extend(obsolete.map(|key| Warning::obsolete(origin.clone(), key)));
             let unknown = registry_file::translate(&mut file).into_iter();
-            warnings.extend(unknown.map(|key| Warning::NoEquivalent {
-                origin: origin.clone(),
-                key,
-            }));
+            warnings.extend(unknown.map(|key| Warning::NoEquivalent { origin: origin.clone(), key }));
             tables.push(file);
         }
         let mut overrides = variables::nest(&variables)?;
@@ -98,23 +91,20 @@ impl Config {
             return Err(origin.error(Some(key), problem));
         }
         let merged = sources.build().map_err(|error| origin.locate(&error))?;
-        let mut config: Self =
-            (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
+        let mut config: Self = (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
         config.fit_into(machine, |key| merged.get::<config::Value>(key).is_ok());
         let has_name = !config.node_name.is_empty();
         if !has_name {
             // The validation requires a name.
             config.node_name = host_name();
         }
-        config
-            .validate()
-            .map_err(|invalid| match origin.of(invalid.key) {
-                Some(origin) => {
-                    let problem = invalid.to_string();
-                    ConfigError::Value { origin, problem }
-                }
-                None => invalid.into(),
-            })?;
+        config.validate().map_err(|invalid| match origin.of(invalid.key) {
+            Some(origin) => {
+                let problem = invalid.to_string();
+                ConfigError::Value { origin, problem }
+            }
+            None => invalid.into(),
+        })?;
         warnings.extend(origin.doubts(merged, &config));
         if !has_name {
             config.node_name.clear();
@@ -152,10 +142,7 @@ impl Config {
 
 fn read_file(path: &Path) -> Result<(&Path, String), ConfigError> {
     let text = std::fs::read(path).and_then(|bytes| decode(&bytes));
-    let text = text.map_err(|source| ConfigError::Read {
-        path: path.to_owned(),
-        source,
-    })?;
+    let text = text.map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     Ok((path, text))
 }
 
@@ -176,12 +163,10 @@ impl Origin<'_> {
         // Such an error has the key of the section.
         let unknown = (problem.strip_prefix("unknown field `")).and_then(|it| it.split('`').next());
         let path: Vec<&str> = key.as_deref().into_iter().chain(unknown).collect();
-        let origin = self
-            .of(&path.join("."))
-            .unwrap_or_else(|| match &self.file {
-                Some((path, _)) => path.display().to_string(),
-                None => "environment".to_owned(),
-            });
+        let origin = self.of(&path.join(".")).unwrap_or_else(|| match &self.file {
+            Some((path, _)) => path.display().to_string(),
+            None => "environment".to_owned(),
+        });
         let problem = match key {
             Some(key) => format!("`{key}`: {problem}"),
             None => problem,
@@ -200,8 +185,7 @@ impl Origin<'_> {
         };
         let doubts = spelling::doubts(&written, &stored);
         let commented = self.variables.iter().filter(|(_, it)| it.has_comment());
-        let commented =
-            commented.map(|(key, _)| (key.clone(), "is read with that comment".to_owned()));
+        let commented = commented.map(|(key, _)| (key.clone(), "is read with that comment".to_owned()));
         doubts.into_iter().chain(commented).map(warning).collect()
     }
 
@@ -209,11 +193,7 @@ impl Origin<'_> {
     fn of(&self, key: &str) -> Option<String> {
         let parts = |key| str::split(key, ['.', '[']);
         let is_related = |set| parts(set).zip(parts(key)).all(|(a, b)| a == b);
-        if let Some((_, variable)) = self
-            .variables
-            .iter()
-            .find(|(set, _)| is_related(set.as_str()))
-        {
+        if let Some((_, variable)) = self.variables.iter().find(|(set, _)| is_related(set.as_str())) {
             return Some(variable.origin());
         }
         let (path, text) = self.file.as_ref()?;
@@ -224,15 +204,9 @@ impl Origin<'_> {
 /// Splits an error of the `config` library into the key and the description.
 fn explain(error: &SourceError) -> (Option<String>, String) {
     match error {
-        SourceError::Type {
-            unexpected,
-            expected,
-            key,
-            ..
-        } => (
-            key.clone(),
-            format!("found {unexpected}, expected {expected}"),
-        ),
+        SourceError::Type { unexpected, expected, key, .. } => {
+            (key.clone(), format!("found {unexpected}, expected {expected}"))
+        }
         SourceError::At { error, key, .. } => {
             let (inner, problem) = explain(error);
             (inner.or_else(|| key.clone()), problem)

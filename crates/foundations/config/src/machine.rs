@@ -23,7 +23,8 @@ impl Machine {
     /// What this process can use at the moment, within the limits of its container.
     pub fn detect() -> Self {
         Self {
-            // The lower of the affinity mask and the quotas of cgroup 1 or 2, including those of parents. Quotas are rounded down.
+            // The lower of the affinity mask and the quotas of cgroup 1 or 2, including those of parents. Quotas are
+            // rounded down.
             cores: std::thread::available_parallelism().map_or(1, NonZeroUsize::get),
             memory: available_memory(Path::new("/")),
             open_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
@@ -34,10 +35,6 @@ impl Machine {
 impl Default for Machine {
     /// A machine on which the budgets have the values of [`crate::Config::default`].
     fn default() -> Self {
-        Self {
-            cores: 2,
-            memory: None,
-            open_files: 65_536,
-        }
+        Self { cores: 2, memory: None, open_files: 65_536 }
     }
 }

@@ -12,36 +12,21 @@ pub(crate) struct ObsoleteKey {
 
 pub(crate) const OBSOLETE_KEYS: [ObsoleteKey; 8] = [
     renamed("log-server.free-space-min", "log-server.min-free-space"),
-    renamed(
-        "metadata-server.election-timeout-max",
-        "metadata-server.max-election-timeout",
-    ),
-    renamed(
-        "metadata-server.election-timeout-min",
-        "metadata-server.min-election-timeout",
-    ),
+    renamed("metadata-server.election-timeout-max", "metadata-server.max-election-timeout"),
+    renamed("metadata-server.election-timeout-min", "metadata-server.min-election-timeout"),
     renamed("metadata-server.voters-max", "metadata-server.max-voters"),
-    renamed(
-        "networking.reconnect-interval-max",
-        "networking.max-reconnect-interval",
-    ),
+    renamed("networking.reconnect-interval-max", "networking.max-reconnect-interval"),
     renamed("worker.trim-num-records-min", "worker.min-trim-records"),
     removed("worker.max-command-batch-bytes"),
     removed("worker.max-command-batch-size"),
 ];
 
 const fn renamed(key: &'static str, replacement: &'static str) -> ObsoleteKey {
-    ObsoleteKey {
-        key,
-        replacement: Some(replacement),
-    }
+    ObsoleteKey { key, replacement: Some(replacement) }
 }
 
 const fn removed(key: &'static str) -> ObsoleteKey {
-    ObsoleteKey {
-        key,
-        replacement: None,
-    }
+    ObsoleteKey { key, replacement: None }
 }
 
 /// Renames and removes the obsolete keys of a configuration, and returns them. If it contains both

@@ -1,7 +1,7 @@
 //! Combines the options with the defaults of [`Sizing::of`].
 //!
-//! [`Config::fit_into`] stores the budgets while the configuration is loaded, because validation and `--dump-config` need them.
-//! Start at [`Config::sizing`].
+//! [`Config::fit_into`] stores the budgets while the configuration is loaded, because validation and `--dump-config`
+//! need them. Start at [`Config::sizing`].
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::Path;
@@ -13,38 +13,29 @@ use crate::sizing::{Budgets, FileShares, Sizing, cache_shards_max, open_files};
 use crate::text::ByteCount;
 use crate::validate::DATABASE_FILES_MIN;
 
-/// The share of scarce memory for databases that the partitions get from the log server. Most records never reach its database,
-/// while small flushes of partitions cause many compactions.
+/// The share of scarce memory for databases that the partitions get from the log server. Most records never reach its
+/// database, while small flushes of partitions cause many compactions.
 const SCARCE_RATIO_MOVED: f64 = 0.25;
 /// The least that a node takes of a machine that it shares.
 const SHARED_CORES_MIN: usize = 2;
 const SHARED_MEMORY_MIN: ByteCount = ByteCount::mib(512);
 const DATABASES_KEY: &str = "rocksdb-total-memory-size";
-const RATIO_KEYS: [&str; 3] = [
-    "worker.storage.rocksdb-memory-ratio",
-    "log-server.rocksdb-memory-ratio",
-    "metadata-server.rocksdb-memory-ratio",
-];
+const RATIO_KEYS: [&str; 3] =
+    ["worker.storage.rocksdb-memory-ratio", "log-server.rocksdb-memory-ratio", "metadata-server.rocksdb-memory-ratio"];
 
 impl Config {
     /// How this node uses `machine`: the value of each option that is set, and otherwise its default.
     pub fn sizing(&self, machine: Machine) -> Sizing {
         let default = Sizing::of(self.share_of(machine));
-        let or =
-            |option: Option<NonZeroU32>, default| option.map_or(default, |it| it.get() as usize);
+        let or = |option: Option<NonZeroU32>, default| option.map_or(default, |it| it.get() as usize);
         let (storage, log) = (&self.worker.storage, &self.log_server);
         let shards = (default.cache_shards).min(cache_shards_max(self.rocksdb_total_memory_size));
         // Higher values would leave no descriptors to the other shares.
-        let files_max =
-            |divisor: usize| (open_files(machine) / divisor).max(DATABASE_FILES_MIN as usize);
+        let files_max = |divisor: usize| (open_files(machine) / divisor).max(DATABASE_FILES_MIN as usize);
         Sizing {
             machine: default.machine,
-            worker_threads: (self.default_thread_pool_size)
-                .map_or(default.worker_threads, NonZeroUsize::get),
-            query_threads: or(
-                self.admin.query_engine.query_parallelism,
-                default.query_threads,
-            ),
+            worker_threads: (self.default_thread_pool_size).map_or(default.worker_threads, NonZeroUsize::get),
+            query_threads: or(self.admin.query_engine.query_parallelism, default.query_threads),
             log_reader_threads: or(log.reader_threads, default.log_reader_threads),
             spill_threads: or(storage.spill_threads, default.spill_threads),
             background_jobs: or(storage.rocksdb_max_background_jobs, default.background_jobs),
@@ -86,15 +77,9 @@ impl Config {
                 *budget = default;
             }
         };
-        fit(
-            "worker.invoker.memory-limit",
-            &mut invoker.memory_limit,
-            invoker_bytes,
-        );
+        fit("worker.invoker.memory-limit", &mut invoker.memory_limit, invoker_bytes);
         if !is_set("worker.invoker.concurrent-invocations-limit")
-            && let Some(count) = u32::try_from(budgets.invocations)
-                .ok()
-                .and_then(NonZeroU32::new)
+            && let Some(count) = u32::try_from(budgets.invocations).ok().and_then(NonZeroU32::new)
         {
             invoker.concurrent_invocations_limit = count;
         }
@@ -103,17 +88,9 @@ impl Config {
         let requests = &mut self.ingress.memory_limit;
         fit("ingress.memory-limit", requests, budgets.ingress);
         let records = &mut self.log_server.record_cache_memory_size;
-        fit(
-            "log-server.record-cache-memory-size",
-            records,
-            budgets.records,
-        );
+        fit("log-server.record-cache-memory-size", records, budgets.records);
         let before = self.rocksdb_total_memory_size;
-        fit(
-            DATABASES_KEY,
-            &mut self.rocksdb_total_memory_size,
-            budgets.databases,
-        );
+        fit(DATABASES_KEY, &mut self.rocksdb_total_memory_size, budgets.databases);
         if !RATIO_KEYS.into_iter().any(&is_set) {
             self.favour_partitions(before);
         }
@@ -121,10 +98,7 @@ impl Config {
 
     /// Adjusts the ratios after the memory for databases has changed from `before`.
     fn favour_partitions(&mut self, before: ByteCount) {
-        let (total, log) = (
-            self.rocksdb_total_memory_size,
-            self.log_server.rocksdb_memory_ratio,
-        );
+        let (total, log) = (self.rocksdb_total_memory_size, self.log_server.rocksdb_memory_ratio);
         let moved = if total < before {
             SCARCE_RATIO_MOVED
         } else if total == before {

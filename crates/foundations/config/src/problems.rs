@@ -95,11 +95,7 @@ impl Warning {
     pub(crate) fn obsolete(origin: String, obsolete: ObsoleteKey) -> Self {
         let ObsoleteKey { key, replacement } = obsolete;
         match replacement {
-            Some(replacement) => Self::Renamed {
-                origin,
-                key,
-                replacement,
-            },
+            Some(replacement) => Self::Renamed { origin, key, replacement },
             None => Self::Removed { origin, key },
         }
     }
@@ -121,19 +117,11 @@ impl fmt::Display for Warning {
                     more => write!(f, " and {more} more"),
                 }
             }
-            Self::Renamed {
-                origin,
-                key,
-                replacement,
-            } => write!(f, "{origin}: `{key}` was renamed to `{replacement}`"),
+            Self::Renamed { origin, key, replacement } => write!(f, "{origin}: `{key}` was renamed to `{replacement}`"),
             Self::Removed { origin, key } => {
                 write!(f, "{origin}: `{key}` was removed and has no effect")
             }
-            Self::Doubtful {
-                origin,
-                key,
-                reading,
-            } => write!(f, "{origin}: `{key}` {reading}"),
+            Self::Doubtful { origin, key, reading } => write!(f, "{origin}: `{key}` {reading}"),
             Self::NoEquivalent { origin, key } => {
                 write!(f, "{origin}: ignoring `{key}`, which has no equivalent")
             }

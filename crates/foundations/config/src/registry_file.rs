@@ -20,16 +20,8 @@ const fn key(names: &'static [&'static str], option: &'static str) -> Key {
     converted(names, option, Some)
 }
 
-const fn converted(
-    names: &'static [&'static str],
-    option: &'static str,
-    convert: fn(Value) -> Option<Value>,
-) -> Key {
-    Key {
-        names,
-        option,
-        convert,
-    }
+const fn converted(names: &'static [&'static str], option: &'static str, convert: fn(Value) -> Option<Value>) -> Key {
+    Key { names, option, convert }
 }
 
 const SECTIONS: [Section; 7] = [
@@ -39,40 +31,22 @@ const SECTIONS: [Section; 7] = [
             key(&["node-id", "node-name", "id", "name"], "node-name"),
             key(&["host", "bind-ip", "ip"], "ingress.bind-ip"),
             key(&["port", "http-port"], "ingress.bind-port"),
-            key(
-                &["address", "bind", "bind-address", "listen", "http-address"],
-                "ingress.bind-address",
-            ),
+            key(&["address", "bind", "bind-address", "listen", "http-address"], "ingress.bind-address"),
             key(&["admin-port"], "admin.bind-port"),
             key(&["data-dir", "data-path"], "base-dir"),
             key(&["location"], "location"),
-            key(
-                &["threads", "workers", "worker-threads"],
-                "default-thread-pool-size",
-            ),
+            key(&["threads", "workers", "worker-threads"], "default-thread-pool-size"),
         ],
     ),
     (
         "cluster",
         &[
-            key(
-                &["name", "cluster-name", "id", "cluster-id"],
-                "cluster-name",
-            ),
+            key(&["name", "cluster-name", "id", "cluster-id"], "cluster-name"),
             key(&["node-id", "node-name"], "node-name"),
             key(&["port", "peer-port"], "bind-port"),
-            key(
-                &["address", "bind", "bind-address", "listen"],
-                "bind-address",
-            ),
-            key(
-                &["advertise-address", "advertised-address"],
-                "advertised-address",
-            ),
-            key(
-                &["peers", "nodes", "members", "seeds", "seed-nodes"],
-                "metadata-client.addresses",
-            ),
+            key(&["address", "bind", "bind-address", "listen"], "bind-address"),
+            key(&["advertise-address", "advertised-address"], "advertised-address"),
+            key(&["peers", "nodes", "members", "seeds", "seed-nodes"], "metadata-client.addresses"),
             key(&["bootstrap"], "auto-provision"),
             key(&["partitions"], "default-num-partitions"),
         ],
@@ -80,43 +54,24 @@ const SECTIONS: [Section; 7] = [
     (
         "replication",
         &[
-            converted(
-                &["factor", "replication-factor", "replicas"],
-                "default-replication",
-                quorum,
-            ),
+            converted(&["factor", "replication-factor", "replicas"], "default-replication", quorum),
             key(&["quorum", "write-quorum"], "default-replication"),
         ],
     ),
     // The duration of leases is fixed.
     ("lease", &[]),
-    (
-        "cache",
-        &[key(
-            &["memory", "max-memory", "memory-limit"],
-            "rocksdb-total-memory-size",
-        )],
-    ),
+    ("cache", &[key(&["memory", "max-memory", "memory-limit"], "rocksdb-total-memory-size")]),
     (
         "ratelimit",
         &[
-            key(
-                &["requests-per-second", "rps", "rate", "limit"],
-                "ingress.rate-limit.requests-per-second",
-            ),
+            key(&["requests-per-second", "rps", "rate", "limit"], "ingress.rate-limit.requests-per-second"),
             key(
                 &["client-requests-per-second", "per-client", "per-ip"],
                 "ingress.rate-limit.client-requests-per-second",
             ),
         ],
     ),
-    (
-        "logging",
-        &[
-            key(&["level", "filter"], "log-filter"),
-            converted(&["format"], "log-format", log_format),
-        ],
-    ),
+    ("logging", &[key(&["level", "filter"], "log-filter"), converted(&["format"], "log-format", log_format)]),
 ];
 
 /// Replaces the sections of a service registry by our options. Returns the keys that have no equivalent.
@@ -157,9 +112,7 @@ fn set(config: &mut Table, option: &str, value: Value) -> bool {
 /// The number of copies that a record needs, from the number of replicas.
 fn quorum(replicas: Value) -> Option<Value> {
     let quoted = || replicas.as_str()?.trim().parse().ok();
-    Some(Value::Integer(
-        replicas.as_integer().or_else(quoted)? / 2 + 1,
-    ))
+    Some(Value::Integer(replicas.as_integer().or_else(quoted)? / 2 + 1))
 }
 
 fn log_format(format: Value) -> Option<Value> {

@@ -23,8 +23,8 @@ const TOP_LEVEL_INVOKER_OPTIONS: [&str; 5] = [
     "REQUEST_IDENTITY_PRIVATE_KEY_PEM_FILE",
 ];
 
-/// Renames the variables for the Restate server that set a valid option of Abide, and drops the others. The options in a
-/// configuration file for Restate are added as variables.
+/// Renames the variables for the Restate server that set a valid option of Abide, and drops the others. The options in
+/// a configuration file for Restate are added as variables.
 ///
 /// Variables that start with `ABIDE_` have priority. The result is the environment for [`Config::load`] with the same
 /// file.
@@ -32,9 +32,8 @@ pub fn adopt_restate_variables(
     path: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> (Vec<(String, String)>, Option<Warning>) {
-    let (mut restate, mut accepted): (Vec<_>, Vec<_>) = environment
-        .into_iter()
-        .partition(|(name, _)| name.starts_with(RESTATE_PREFIX));
+    let (mut restate, mut accepted): (Vec<_>, Vec<_>) =
+        environment.into_iter().partition(|(name, _)| name.starts_with(RESTATE_PREFIX));
     add_file(&mut restate);
     let mut candidates: Vec<_> = restate.into_iter().map(translate).collect();
     candidates.retain(|(name, _)| accepted.iter().all(|(other, _)| other != name));
@@ -54,10 +53,7 @@ pub fn adopt_restate_variables(
             break;
         }
     }
-    let ignored: Vec<_> = candidates
-        .into_iter()
-        .map(|(name, _)| name.replacen(PREFIX, RESTATE_PREFIX, 1))
-        .collect();
+    let ignored: Vec<_> = candidates.into_iter().map(|(name, _)| name.replacen(PREFIX, RESTATE_PREFIX, 1)).collect();
     let warning = (!ignored.is_empty()).then_some(Warning::WithoutEquivalent(ignored));
     (accepted, warning)
 }
@@ -90,9 +86,7 @@ fn flatten(prefix: &str, table: &Table, options: &mut Vec<(String, String)>) {
 
 fn sets_an_option(path: Option<&Path>, environment: &[(String, String)], name: &str) -> bool {
     Config::load(path, environment.iter().cloned()).is_ok_and(|(_, warnings)| {
-        !warnings
-            .iter()
-            .any(|warning| matches!(warning, Warning::UnknownVariable(unknown) if unknown == name))
+        !warnings.iter().any(|warning| matches!(warning, Warning::UnknownVariable(unknown) if unknown == name))
     })
 }
 

@@ -319,9 +319,7 @@ impl TryFrom<String> for LogFormat {
             "pretty" => Ok(Self::Pretty),
             "compact" => Ok(Self::Compact),
             "json" => Ok(Self::Json),
-            _ => Err(format!(
-                "invalid log format '{text}': use pretty, compact or json"
-            )),
+            _ => Err(format!("invalid log format '{text}': use pretty, compact or json")),
         }
     }
 }

@@ -11,7 +11,8 @@ use crate::validate::{DATABASE_FILES_MIN, DATABASE_MEMORY_MIN};
 const CORES_PER_LEADER: usize = 4;
 /// Spills take less than one core in this many on a busy node.
 const CORES_PER_SPILL_THREAD: usize = 4;
-/// Storage uses one core for this much memory, because each compaction and each open file has buffers outside of the budgets.
+/// Storage uses one core for this much memory, because each compaction and each open file has buffers outside of the
+/// budgets.
 const MEMORY_PER_STORAGE_CORE: ByteCount = ByteCount::mib(256);
 /// Smaller shards would fill unevenly, because a filter takes up to a megabyte.
 const DATABASE_MEMORY_PER_SHARD: ByteCount = ByteCount::mib(64);
@@ -19,7 +20,8 @@ const DATABASE_MEMORY_PER_SHARD: ByteCount = ByteCount::mib(64);
 const BASE_MEMORY: ByteCount = ByteCount::mib(128);
 /// The available memory for each running invocation. An invocation needs a part of it besides its budget.
 const MEMORY_PER_INVOCATION: ByteCount = ByteCount::kib(128);
-/// The running invocations for each core. They grow more slowly than the budgets, because their limit also protects services.
+/// The running invocations for each core. They grow more slowly than the budgets, because their limit also protects
+/// services.
 const INVOCATIONS_PER_CORE: usize = 3000;
 /// The available memory for each connection of a client.
 const MEMORY_PER_CLIENT: ByteCount = ByteCount::kib(64);
@@ -156,7 +158,8 @@ impl Budgets {
 impl FileShares {
     fn of(machine: Machine, storage_cores: usize) -> Self {
         let (files, database_min) = (open_files(machine), DATABASE_FILES_MIN as usize);
-        // A table file has up to 32 MiB, so each further core adds 128 GiB. The small files of recent flushes need 400 more.
+        // A table file has up to 32 MiB, so each further core adds 128 GiB. The small files of recent flushes need 400
+        // more.
         let store_max = 1024 + 4096 * storage_cores.saturating_sub(2);
         Self {
             store: (files / 12).clamp(database_min, store_max),

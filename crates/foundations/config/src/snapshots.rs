@@ -144,9 +144,6 @@ impl DurabilityMode {
 
     /// Whether this mode requires snapshots.
     pub fn wants_snapshots(self) -> bool {
-        matches!(
-            self,
-            Self::Balanced | Self::SnapshotOnly | Self::SnapshotAndReplicaSet
-        )
+        matches!(self, Self::Balanced | Self::SnapshotOnly | Self::SnapshotAndReplicaSet)
     }
 }

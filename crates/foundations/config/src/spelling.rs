@@ -18,8 +18,8 @@ const BARE_SIZE_MIN: ByteCount = ByteCount::mib(1);
 /// A key with its sections, and a sentence about its value.
 pub(crate) type Remark = (String, String);
 
-/// Corrects the spelling of keys, choices and numbers, such as `bind_port`, `Required` and `1,200`, and splits a text where a
-/// list is expected. Adds invalid numbers to `errors`.
+/// Corrects the spelling of keys, choices and numbers, such as `bind_port`, `Required` and `1,200`, and splits a text
+/// where a list is expected. Adds invalid numbers to `errors`.
 pub(crate) fn correct(config: &mut Table, errors: &mut Vec<Remark>) {
     correct_table(config, &[], errors);
 }
@@ -30,8 +30,7 @@ fn correct_table(table: &mut Table, path: &[&str], errors: &mut Vec<Remark>) {
     };
     for written in table.keys().cloned().collect::<Vec<_>>() {
         // With both spellings, the second one is reported as unknown.
-        let key =
-            respell(&written, known).filter(|key| **key == written || !table.contains_key(*key));
+        let key = respell(&written, known).filter(|key| **key == written || !table.contains_key(*key));
         if let Some(key) = key
             && let Some(mut value) = table.remove(&written)
         {
@@ -61,10 +60,7 @@ fn correct_value(value: &mut Value, path: &[&str], errors: &mut Vec<Remark>) {
         }
         (Shape::List, Value::String(text)) => {
             let items = text.split(',').map(unquoted);
-            *value = items
-                .filter(|item| !item.is_empty())
-                .collect::<Vec<_>>()
-                .into();
+            *value = items.filter(|item| !item.is_empty()).collect::<Vec<_>>().into();
         }
         (Shape::List, Value::Array(items)) => {
             for item in items {
@@ -80,7 +76,8 @@ fn correct_value(value: &mut Value, path: &[&str], errors: &mut Vec<Remark>) {
     }
 }
 
-/// The numbers, sizes and durations of `written` that probably do not mean what the configuration has `stored` for them.
+/// The numbers, sizes and durations of `written` that probably do not mean what the configuration has `stored` for
+/// them.
 pub(crate) fn doubts(written: &Table, stored: &Table) -> Vec<Remark> {
     let mut found = Vec::new();
     for (key, value) in written {
@@ -118,30 +115,23 @@ fn doubt(written: &str, stored: &str) -> Option<String> {
         return None;
     }
     let is_size = stored.ends_with('B') && stored.parse::<ByteCount>().is_ok();
-    let is_small =
-        (written.trim().parse()).is_ok_and(|bytes| (1..BARE_SIZE_MIN.0).contains(&bytes));
+    let is_small = (written.trim().parse()).is_ok_and(|bytes| (1..BARE_SIZE_MIN.0).contains(&bytes));
     if is_size && is_small {
-        Some(format!(
-            "is {stored}, because a number without a unit counts bytes; add a unit, such as {written}MiB"
-        ))
+        Some(format!("is {stored}, because a number without a unit counts bytes; add a unit, such as {written}MiB"))
     } else if has_point_of_thousands(written) && (is_size || duration::parse(stored).is_ok()) {
-        Some(format!(
-            "is {stored}, because a point starts a fraction; write thousands without it"
-        ))
+        Some(format!("is {stored}, because a point starts a fraction; write thousands without it"))
     } else {
         None
     }
 }
 
 fn text_of(value: &Value) -> String {
-    value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned)
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 impl Config {
-    /// Replaces `~` at the start of paths by `home`. Earlier versions took it for the name of a folder, so a path that exists
-    /// stays.
+    /// Replaces `~` at the start of paths by `home`. Earlier versions took it for the name of a folder, so a path that
+    /// exists stays.
     pub fn expand_home(&mut self, home: &Path) {
         let paths: [Option<&mut PathBuf>; 7] = [
             Some(&mut self.base_dir),
@@ -150,10 +140,7 @@ impl Config {
             self.tls.authority_file.as_mut(),
             self.worker.snapshots.backup_key_file.as_mut(),
             self.admin.query_engine.tmp_dir.as_mut(),
-            self.worker
-                .invoker
-                .request_identity_private_key_pem_file
-                .as_mut(),
+            self.worker.invoker.request_identity_private_key_pem_file.as_mut(),
         ];
         for path in paths.into_iter().flatten() {
             if let Ok(rest) = path.strip_prefix("~")

@@ -67,10 +67,8 @@ pub(crate) mod replication {
             Source::Number(number) => number.to_string(),
             Source::Text(text) => text,
             Source::Table(fields) => {
-                let fields: Vec<String> = fields
-                    .into_iter()
-                    .map(|(name, number)| format!("{name}: {number}"))
-                    .collect();
+                let fields: Vec<String> =
+                    fields.into_iter().map(|(name, number)| format!("{name}: {number}")).collect();
                 format!("{{{}}}", fields.join(", "))
             }
         };
@@ -128,9 +126,7 @@ pub(crate) mod attempts {
         match String::deserialize(from)?.to_ascii_lowercase().as_str() {
             "unlimited" => Ok(None),
             text => text.parse().map(Some).map_err(|_| {
-                de::Error::custom(format!(
-                    "invalid number of attempts '{text}': use a number or \"unlimited\""
-                ))
+                de::Error::custom(format!("invalid number of attempts '{text}': use a number or \"unlimited\""))
             }),
         }
     }

@@ -24,20 +24,11 @@ pub struct InvalidValue {
 }
 
 /// Returns an error unless `valid` is true.
-fn check(
-    valid: bool,
-    key: &'static str,
-    value: impl Display,
-    hint: impl Into<String>,
-) -> Result<(), InvalidValue> {
+fn check(valid: bool, key: &'static str, value: impl Display, hint: impl Into<String>) -> Result<(), InvalidValue> {
     if valid {
         return Ok(());
     }
-    Err(InvalidValue {
-        key,
-        value: value.to_string(),
-        hint: hint.into(),
-    })
+    Err(InvalidValue { key, value: value.to_string(), hint: hint.into() })
 }
 
 /// Shorter intervals would keep a core busy.
@@ -68,16 +59,8 @@ impl Config {
     }
 
     fn validate_node(&self) -> Result<(), InvalidValue> {
-        check(
-            !self.roles.is_empty(),
-            "roles",
-            "[]",
-            "specify at least one role",
-        )?;
-        for (key, name) in [
-            ("node-name", &self.node_name),
-            ("cluster-name", &self.cluster_name),
-        ] {
+        check(!self.roles.is_empty(), "roles", "[]", "specify at least one role")?;
+        for (key, name) in [("node-name", &self.node_name), ("cluster-name", &self.cluster_name)] {
             // The name is used for a directory and as a metrics label.
             let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
             let valid = (1..=253).contains(&name.len()) && name.chars().all(allowed);
@@ -90,18 +73,12 @@ impl Config {
         }
         let levels: Vec<_> = self.location.split('.').collect();
         check(
-            self.location.is_empty()
-                || levels.len() <= 2 && levels.iter().all(|level| !level.is_empty()),
+            self.location.is_empty() || levels.len() <= 2 && levels.iter().all(|level| !level.is_empty()),
             "location",
             format!("'{}'", self.location),
             "use the format `region` or `region.zone`",
         )?;
-        check(
-            self.default_num_partitions > 0,
-            "default-num-partitions",
-            0,
-            "use 1 to 65535",
-        )
+        check(self.default_num_partitions > 0, "default-num-partitions", 0, "use 1 to 65535")
     }
 
     fn validate_addresses(&self) -> Result<(), InvalidValue> {
@@ -109,18 +86,10 @@ impl Config {
             check_parsed("advertised-address", text, address::host_and_port(text))?;
         }
         for text in &self.metadata_client.addresses {
-            check_parsed(
-                "metadata-client.addresses",
-                text,
-                address::host_and_port(text),
-            )?;
+            check_parsed("metadata-client.addresses", text, address::host_and_port(text))?;
         }
         for text in &self.ingress.allowed_origins {
-            check_parsed(
-                "ingress.allowed-origins",
-                text,
-                text.parse::<OriginPattern>(),
-            )?;
+            check_parsed("ingress.allowed-origins", text, text.parse::<OriginPattern>())?;
         }
         let (node, ingress, admin) = (self.node_bind(), self.ingress_bind(), self.admin_bind());
         let mut pairs = vec![
@@ -129,17 +98,11 @@ impl Config {
             ("admin.bind-port", admin, "ingress.bind-port", ingress),
         ];
         if let Some(metrics) = self.metrics.bind_address {
-            let others = [
-                ("bind-port", node),
-                ("ingress.bind-port", ingress),
-                ("admin.bind-port", admin),
-            ];
+            let others = [("bind-port", node), ("ingress.bind-port", ingress), ("admin.bind-port", admin)];
             pairs.extend(others.map(|(key, other)| ("metrics.bind-address", metrics, key, other)));
         }
         for (key, address, other_key, other) in pairs {
-            let same_ip = address.ip() == other.ip()
-                || address.ip().is_unspecified()
-                || other.ip().is_unspecified();
+            let same_ip = address.ip() == other.ip() || address.ip().is_unspecified() || other.ip().is_unspecified();
             check(
                 address.port() == 0 || address.port() != other.port() || !same_ip,
                 key,
@@ -159,11 +122,7 @@ impl Config {
             factor,
             "use 1.0 or more",
         )?;
-        at_least(
-            "default-retry-policy.initial-interval",
-            policy.initial_interval,
-            Duration::from_millis(1),
-        )?;
+        at_least("default-retry-policy.initial-interval", policy.initial_interval, Duration::from_millis(1))?;
         ordered(
             "default-retry-policy.initial-interval",
             policy.initial_interval,
@@ -211,11 +170,7 @@ impl Config {
 
     fn validate_networking(&self) -> Result<(), InvalidValue> {
         let networking = &self.networking;
-        at_least(
-            "networking.heartbeat-interval",
-            networking.heartbeat_interval,
-            INTERVAL_MIN,
-        )?;
+        at_least("networking.heartbeat-interval", networking.heartbeat_interval, INTERVAL_MIN)?;
         at_least(
             "networking.failure-timeout",
             networking.failure_timeout,
@@ -225,10 +180,7 @@ impl Config {
         for (key, timeout) in [
             ("networking.connect-timeout", networking.connect_timeout),
             ("networking.handshake-timeout", networking.handshake_timeout),
-            (
-                "networking.max-reconnect-interval",
-                networking.max_reconnect_interval,
-            ),
+            ("networking.max-reconnect-interval", networking.max_reconnect_interval),
         ] {
             at_least(key, timeout, Duration::from_millis(10))?;
         }
@@ -253,14 +205,8 @@ impl Config {
         )?;
         let node_wide = networking.message_size_limit;
         for (key, limit) in [
-            (
-                "ingress.request-size-limit",
-                self.ingress.request_size_limit,
-            ),
-            (
-                "worker.invoker.message-size-limit",
-                self.worker.invoker.message_size_limit,
-            ),
+            ("ingress.request-size-limit", self.ingress.request_size_limit),
+            ("worker.invoker.message-size-limit", self.worker.invoker.message_size_limit),
         ] {
             let limit = limit.unwrap_or(node_wide);
             check(
@@ -275,11 +221,7 @@ impl Config {
 
     fn validate_metadata(&self) -> Result<(), InvalidValue> {
         let server = &self.metadata_server;
-        at_least(
-            "metadata-server.heartbeat-interval",
-            server.heartbeat_interval,
-            INTERVAL_MIN,
-        )?;
+        at_least("metadata-server.heartbeat-interval", server.heartbeat_interval, INTERVAL_MIN)?;
         at_least(
             "metadata-server.min-election-timeout",
             server.min_election_timeout,
@@ -300,23 +242,10 @@ impl Config {
             server.max_voters,
             "use an odd number, because an even one does not survive more failures",
         )?;
-        check(
-            server.log_trim_threshold > 0,
-            "metadata-server.log-trim-threshold",
-            0,
-            "use 1 or more",
-        )?;
+        check(server.log_trim_threshold > 0, "metadata-server.log-trim-threshold", 0, "use 1 or more")?;
         let client = &self.metadata_client;
-        at_least(
-            "metadata-client.connect-timeout",
-            client.connect_timeout,
-            Duration::from_millis(10),
-        )?;
-        at_least(
-            "metadata-client.request-timeout",
-            client.request_timeout,
-            Duration::from_millis(100),
-        )
+        at_least("metadata-client.connect-timeout", client.connect_timeout, Duration::from_millis(10))?;
+        at_least("metadata-client.request-timeout", client.request_timeout, Duration::from_millis(100))
     }
 
     fn validate_sizing(&self) -> Result<(), InvalidValue> {
@@ -324,55 +253,23 @@ impl Config {
         let parallel = |key, value: Option<NonZeroU32>, min: u32| {
             let Some(value) = value else { return Ok(()) };
             let is_valid = (min..=PARALLELISM_MAX).contains(&value.get());
-            check(
-                is_valid,
-                key,
-                value,
-                format!("use {min} to {PARALLELISM_MAX}"),
-            )
+            check(is_valid, key, value, format!("use {min} to {PARALLELISM_MAX}"))
         };
         parallel("cpu-limit", self.cpu_limit, 1)?;
-        parallel(
-            "ingress.partitions-per-turn",
-            self.ingress.partitions_per_turn,
-            1,
-        )?;
+        parallel("ingress.partitions-per-turn", self.ingress.partitions_per_turn, 1)?;
         parallel("log-server.reader-threads", log.reader_threads, 1)?;
         parallel("worker.storage.spill-threads", storage.spill_threads, 1)?;
         // RocksDB needs one for flushes and one for compactions.
-        parallel(
-            "worker.storage.rocksdb-max-background-jobs",
-            storage.rocksdb_max_background_jobs,
-            2,
-        )?;
-        parallel(
-            "worker.storage.rocksdb-max-sub-compactions",
-            storage.rocksdb_max_sub_compactions,
-            1,
-        )?;
-        parallel(
-            "worker.storage.rocksdb-cache-shards",
-            storage.rocksdb_cache_shards,
-            1,
-        )?;
+        parallel("worker.storage.rocksdb-max-background-jobs", storage.rocksdb_max_background_jobs, 2)?;
+        parallel("worker.storage.rocksdb-max-sub-compactions", storage.rocksdb_max_sub_compactions, 1)?;
+        parallel("worker.storage.rocksdb-cache-shards", storage.rocksdb_cache_shards, 1)?;
         let files = |key, value: Option<NonZeroU32>| {
             let Some(value) = value else { return Ok(()) };
             let is_valid = DATABASE_FILES_MIN <= value.get();
-            check(
-                is_valid,
-                key,
-                value,
-                format!("use at least {DATABASE_FILES_MIN}"),
-            )
+            check(is_valid, key, value, format!("use at least {DATABASE_FILES_MIN}"))
         };
-        files(
-            "worker.storage.rocksdb-max-open-files",
-            storage.rocksdb_max_open_files,
-        )?;
-        files(
-            "log-server.rocksdb-max-open-files",
-            log.rocksdb_max_open_files,
-        )
+        files("worker.storage.rocksdb-max-open-files", storage.rocksdb_max_open_files)?;
+        files("log-server.rocksdb-max-open-files", log.rocksdb_max_open_files)
     }
 
     fn validate_storage(&self) -> Result<(), InvalidValue> {
@@ -383,35 +280,19 @@ impl Config {
             ByteCount(u64::MAX),
         )?;
         let ratios = [
-            (
-                "worker.storage.rocksdb-memory-ratio",
-                self.worker.storage.rocksdb_memory_ratio,
-            ),
-            (
-                "log-server.rocksdb-memory-ratio",
-                self.log_server.rocksdb_memory_ratio,
-            ),
-            (
-                "metadata-server.rocksdb-memory-ratio",
-                self.metadata_server.rocksdb_memory_ratio,
-            ),
+            ("worker.storage.rocksdb-memory-ratio", self.worker.storage.rocksdb_memory_ratio),
+            ("log-server.rocksdb-memory-ratio", self.log_server.rocksdb_memory_ratio),
+            ("metadata-server.rocksdb-memory-ratio", self.metadata_server.rocksdb_memory_ratio),
         ];
         for (key, ratio) in ratios {
-            check(
-                0.0 < ratio && ratio <= 1.0,
-                key,
-                ratio,
-                "use more than 0 and at most 1",
-            )?;
+            check(0.0 < ratio && ratio <= 1.0, key, ratio, "use more than 0 and at most 1")?;
         }
         let sum: f64 = ratios.iter().map(|(_, ratio)| ratio).sum();
         check(
             sum <= 1.0 + 1e-9,
             "worker.storage.rocksdb-memory-ratio",
             self.worker.storage.rocksdb_memory_ratio,
-            format!(
-                "the ratios of worker, log-server and metadata-server add up to {sum}; use at most 1"
-            ),
+            format!("the ratios of worker, log-server and metadata-server add up to {sum}; use at most 1"),
         )?;
         size_between(
             "log-server.write-batch-size",
@@ -424,25 +305,14 @@ impl Config {
             storage.spill_after_size <= storage.flush_after_size,
             "worker.storage.spill-after-size",
             storage.spill_after_size,
-            format!(
-                "use at most `worker.storage.flush-after-size` ({})",
-                storage.flush_after_size
-            ),
+            format!("use at most `worker.storage.flush-after-size` ({})", storage.flush_after_size),
         )?;
-        at_least(
-            "worker.storage.flush-interval",
-            storage.flush_interval,
-            Duration::from_secs(1),
-        )
+        at_least("worker.storage.flush-interval", storage.flush_interval, Duration::from_secs(1))
     }
 
     fn validate_snapshots(&self) -> Result<(), InvalidValue> {
         let worker = &self.worker;
-        at_least(
-            "worker.trim-check-interval",
-            worker.trim_check_interval,
-            Duration::from_millis(10),
-        )?;
+        at_least("worker.trim-check-interval", worker.trim_check_interval, Duration::from_millis(10))?;
         let snapshots = &worker.snapshots;
         if let Some(url) = &snapshots.destination {
             check(
@@ -453,33 +323,16 @@ impl Config {
             )?;
         }
         let schedules = [
-            (snapshots.snapshot_interval).map(|interval| {
-                (
-                    "worker.snapshots.snapshot-interval",
-                    duration::format(interval),
-                )
-            }),
-            (snapshots.snapshot_interval_num_records).map(|records| {
-                (
-                    "worker.snapshots.snapshot-interval-num-records",
-                    records.to_string(),
-                )
-            }),
+            (snapshots.snapshot_interval)
+                .map(|interval| ("worker.snapshots.snapshot-interval", duration::format(interval))),
+            (snapshots.snapshot_interval_num_records)
+                .map(|records| ("worker.snapshots.snapshot-interval-num-records", records.to_string())),
         ];
         for (key, value) in schedules.into_iter().flatten() {
-            check(
-                snapshots.destination.is_some(),
-                key,
-                value,
-                "set `worker.snapshots.destination` as well",
-            )?;
+            check(snapshots.destination.is_some(), key, value, "set `worker.snapshots.destination` as well")?;
         }
         if let Some(interval) = snapshots.snapshot_interval {
-            at_least(
-                "worker.snapshots.snapshot-interval",
-                interval,
-                Duration::from_millis(100),
-            )?;
+            at_least("worker.snapshots.snapshot-interval", interval, Duration::from_millis(100))?;
         }
         if let Some(mode) = worker.durability_mode {
             check(
@@ -505,18 +358,9 @@ impl Config {
     }
 
     fn validate_worker(&self) -> Result<(), InvalidValue> {
-        at_least(
-            "worker.cleanup-interval",
-            self.worker.cleanup_interval,
-            Duration::from_secs(1),
-        )?;
+        at_least("worker.cleanup-interval", self.worker.cleanup_interval, Duration::from_secs(1))?;
         // Each trim writes a small record, which must not cause the next one.
-        size_between(
-            "worker.min-trim-size",
-            self.worker.min_trim_size,
-            ByteCount::kib(64),
-            ByteCount(u64::MAX),
-        )?;
+        size_between("worker.min-trim-size", self.worker.min_trim_size, ByteCount::kib(64), ByteCount(u64::MAX))?;
         // With less, a piece of a copy could wait for its turn until its request times out.
         size_between(
             "worker.copy-bandwidth-limit",
@@ -529,22 +373,10 @@ impl Config {
             invoker.per_invocation_memory_limit <= invoker.memory_limit,
             "worker.invoker.per-invocation-memory-limit",
             invoker.per_invocation_memory_limit,
-            format!(
-                "use at most `worker.invoker.memory-limit` ({})",
-                invoker.memory_limit
-            ),
+            format!("use at most `worker.invoker.memory-limit` ({})", invoker.memory_limit),
         )?;
-        check(
-            invoker.max_awaited_future_depth > 0,
-            "worker.invoker.max-awaited-future-depth",
-            0,
-            "use 1 or more",
-        )?;
-        at_least(
-            "worker.invoker.connect-timeout",
-            invoker.connect_timeout,
-            Duration::from_millis(10),
-        )?;
+        check(invoker.max_awaited_future_depth > 0, "worker.invoker.max-awaited-future-depth", 0, "use 1 or more")?;
+        at_least("worker.invoker.connect-timeout", invoker.connect_timeout, Duration::from_millis(10))?;
         at_least(
             "worker.invoker.http2-keep-alive-interval",
             invoker.http2_keep_alive_interval,
@@ -567,20 +399,10 @@ fn is_snapshot_url(url: &str) -> bool {
 }
 
 fn at_least(key: &'static str, value: Duration, min: Duration) -> Result<(), InvalidValue> {
-    check(
-        min <= value,
-        key,
-        duration::format(value),
-        format!("use {} or more", duration::format(min)),
-    )
+    check(min <= value, key, duration::format(value), format!("use {} or more", duration::format(min)))
 }
 
-fn ordered(
-    key: &'static str,
-    value: Duration,
-    other_key: &str,
-    other: Duration,
-) -> Result<(), InvalidValue> {
+fn ordered(key: &'static str, value: Duration, other_key: &str, other: Duration) -> Result<(), InvalidValue> {
     check(
         value <= other,
         key,
@@ -589,27 +411,13 @@ fn ordered(
     )
 }
 
-fn size_between(
-    key: &'static str,
-    value: ByteCount,
-    min: ByteCount,
-    max: ByteCount,
-) -> Result<(), InvalidValue> {
+fn size_between(key: &'static str, value: ByteCount, min: ByteCount, max: ByteCount) -> Result<(), InvalidValue> {
     check(min <= value, key, value, format!("use {min} or more"))?;
     check(value <= max, key, value, format!("use {max} or less"))
 }
 
 /// Returns an error if the parser of `text` has rejected it.
-fn check_parsed<T>(
-    key: &'static str,
-    text: &str,
-    parsed: Result<T, impl Display>,
-) -> Result<(), InvalidValue> {
+fn check_parsed<T>(key: &'static str, text: &str, parsed: Result<T, impl Display>) -> Result<(), InvalidValue> {
     let hint = parsed.as_ref().err().map(ToString::to_string);
-    check(
-        parsed.is_ok(),
-        key,
-        format!("'{text}'"),
-        hint.unwrap_or_default(),
-    )
+    check(parsed.is_ok(), key, format!("'{text}'"), hint.unwrap_or_default())
 }

@@ -23,20 +23,16 @@ pub(crate) struct Variable {
 }
 
 impl Variable {
-    /// Whether its value seems to end with a comment. `docker run --env-file` and systemd take that for a part of the value.
+    /// Whether its value seems to end with a comment. `docker run --env-file` and systemd take that for a part of the
+    /// value.
     pub(crate) fn has_comment(&self) -> bool {
-        !self.value.starts_with(['[', '{'])
-            && [" #", "\t#"].iter().any(|start| self.value.contains(start))
+        !self.value.starts_with(['[', '{']) && [" #", "\t#"].iter().any(|start| self.value.contains(start))
     }
 
     /// Its name, for a message about its value.
     pub(crate) fn origin(&self) -> String {
         let remark = " (its value includes the comment after '#', which needs a line of its own)";
-        format!(
-            "{}{}",
-            self.name,
-            if self.has_comment() { remark } else { "" }
-        )
+        format!("{}{}", self.name, if self.has_comment() { remark } else { "" })
     }
 }
 
@@ -53,10 +49,7 @@ pub(crate) fn sort(
         let Some(rest) = name.strip_prefix(PREFIX) else {
             continue;
         };
-        let key = rest
-            .to_ascii_lowercase()
-            .replace(NESTING, ".")
-            .replace('_', "-");
+        let key = rest.to_ascii_lowercase().replace(NESTING, ".").replace('_', "-");
         let words: Vec<&str> = rest.split('_').filter(|word| !word.is_empty()).collect();
         let meant = option_of(&[], &words).filter(|meant| *meant != key);
         let section = key.split('.').next().unwrap_or_default();
@@ -65,10 +58,7 @@ pub(crate) fn sort(
             warnings.push(Warning::obsolete(name.clone(), *obsolete));
             obsolete.replacement.map(str::to_owned)
         } else if let Some(key) = &meant {
-            let right = key
-                .to_ascii_uppercase()
-                .replace('.', NESTING)
-                .replace('-', "_");
+            let right = key.to_ascii_uppercase().replace('.', NESTING).replace('-', "_");
             let (name, right) = (name.clone(), [PREFIX, &right].concat());
             warnings.push(Warning::Misspelled { name, right });
             meant
@@ -78,10 +68,7 @@ pub(crate) fn sort(
         } else if value.eq_ignore_ascii_case("required") {
             // The node would start without the protection that its operator expects.
             let problem = "unknown variable: use ABIDE_ACCESS__MODE or ABIDE_TLS__MODE".to_owned();
-            return Err(ConfigError::Value {
-                origin: name,
-                problem,
-            });
+            return Err(ConfigError::Value { origin: name, problem });
         } else {
             warnings.push(Warning::UnknownVariable(name));
             continue;
@@ -117,10 +104,7 @@ fn option_of(path: &[&str], words: &[&str]) -> Option<String> {
 pub(crate) fn nest(variables: &Variables) -> Result<Table, ConfigError> {
     let mut root = Table::new();
     for (key, Variable { name, value }) in variables {
-        let invalid = |problem: String| ConfigError::Value {
-            origin: name.clone(),
-            problem,
-        };
+        let invalid = |problem: String| ConfigError::Value { origin: name.clone(), problem };
         let value = if value.trim_start().starts_with(['[', '{']) {
             let line: Table = format!("value = {value}")
                 .parse()
@@ -132,12 +116,8 @@ pub(crate) fn nest(variables: &Variables) -> Result<Table, ConfigError> {
         let (parents, last) = key.rsplit_once('.').unwrap_or(("", key));
         let mut table = &mut root;
         for part in parents.split('.').filter(|part| !part.is_empty()) {
-            let next = table
-                .entry(part)
-                .or_insert_with(|| Value::Table(Table::new()));
-            table = next
-                .as_table_mut()
-                .ok_or_else(|| invalid(format!("`{part}` is not a section")))?;
+            let next = table.entry(part).or_insert_with(|| Value::Table(Table::new()));
+            table = next.as_table_mut().ok_or_else(|| invalid(format!("`{part}` is not a section")))?;
         }
         table.insert(last.to_owned(), value);
     }

@@ -18,9 +18,7 @@ pub fn url(text: &str) -> Result<Uri, AddressError> {
     let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
     let scheme = scheme.to_ascii_lowercase();
     if !["http", "https"].contains(&&*scheme) {
-        return Err(invalid(&format!(
-            "the scheme '{scheme}' is not supported, use http or https"
-        )));
+        return Err(invalid(&format!("the scheme '{scheme}' is not supported, use http or https")));
     }
     let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     let (user, host) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
@@ -46,18 +44,12 @@ pub fn is_same(one: &str, other: &str) -> bool {
 
 /// Parses the address of a node port, and returns it as `host:port`.
 pub fn host_and_port(text: &str) -> Result<String, AddressError> {
-    let url = url(text)
-        .ok()
-        .filter(|url| url.scheme_str() == Some("http") && url.path() == "/");
+    let url = url(text).ok().filter(|url| url.scheme_str() == Some("http") && url.path() == "/");
     let parts = url.as_ref().and_then(|url| url.host().zip(url.port_u16()));
     match parts {
         // Other machines cannot reach `localhost`, so it must be explicit.
-        Some((host, port @ 1..)) if text.to_ascii_lowercase().contains(host) => {
-            Ok(format!("{host}:{port}"))
-        }
-        _ => Err(AddressError(
-            "use the format host:port, such as 10.0.0.1:5122".to_owned(),
-        )),
+        Some((host, port @ 1..)) if text.to_ascii_lowercase().contains(host) => Ok(format!("{host}:{port}")),
+        _ => Err(AddressError("use the format host:port, such as 10.0.0.1:5122".to_owned())),
     }
 }
 
@@ -78,8 +70,7 @@ pub fn store(text: &str) -> Result<String, AddressError> {
         None => None,
     };
     let folder: Option<PathBuf> = folder.map(|folder| folder.components().collect());
-    let hint =
-        "use a folder such as /var/backups or ./backups, or a URL such as s3://bucket/prefix";
+    let hint = "use a folder such as /var/backups or ./backups, or a URL such as s3://bucket/prefix";
     let url = folder.map(|folder| format!("file://{}", folder.display()));
     url.ok_or_else(|| AddressError(hint.to_owned()))
 }
@@ -94,10 +85,7 @@ mod tests {
         assert_eq!(store("/a/my folder/").unwrap(), "file:///a/my folder");
         assert_eq!(store("s3://bucket/a").unwrap(), "s3://bucket/a");
         let here = std::env::current_dir().unwrap();
-        assert_eq!(
-            store("./b").unwrap(),
-            format!("file://{}/b", here.display())
-        );
+        assert_eq!(store("./b").unwrap(), format!("file://{}/b", here.display()));
         for unclear in ["", "bucket/prefix", "s3:/bucket"] {
             assert!(store(unclear).is_err(), "{unclear}");
         }
@@ -105,27 +93,12 @@ mod tests {
 
     #[test]
     fn spellings_of_a_url_have_one_text() {
-        for text in [
-            "http://localhost:9080",
-            "HTTP://LOCALHOST:9080/",
-            " localhost:9080\r",
-            "9080",
-            ":9080",
-        ] {
+        for text in ["http://localhost:9080", "HTTP://LOCALHOST:9080/", " localhost:9080\r", "9080", ":9080"] {
             assert_eq!(url(text).unwrap().to_string(), "http://localhost:9080/");
         }
         let kept = "https://Ada:Secret@[::1]:443/Path?Query";
         assert_eq!(url(kept).unwrap().to_string(), kept);
-        for wrong in [
-            "",
-            "/relative",
-            "ftp://x",
-            "http://",
-            "a b",
-            "x:port",
-            "x:70000",
-            "::1",
-        ] {
+        for wrong in ["", "/relative", "ftp://x", "http://", "a b", "x:port", "x:70000", "::1"] {
             assert!(url(wrong).is_err(), "{wrong}");
         }
     }
@@ -136,13 +109,7 @@ mod tests {
             assert_eq!(host_and_port(text).as_deref(), Ok("node1:5122"));
         }
         assert_eq!(host_and_port("[::1]:1").as_deref(), Ok("[::1]:1"));
-        for wrong in [
-            "node1",
-            "5122",
-            "node1:0",
-            "node1:5122/path",
-            "https://node1:5122",
-        ] {
+        for wrong in ["node1", "5122", "node1:0", "node1:5122/path", "https://node1:5122"] {
             assert!(host_and_port(wrong).is_err(), "{wrong}");
         }
     }

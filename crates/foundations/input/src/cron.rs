@@ -1,7 +1,7 @@
 //! Rewrites the cron expressions of other schedulers to the syntax that schedules store.
 //!
-//! Nodes of all versions evaluate that syntax, and it is checked there. An expression that has it stays as it is. Start at
-//! [`parse`].
+//! Nodes of all versions evaluate that syntax, and it is checked there. An expression that has it stays as it is. Start
+//! at [`parse`].
 
 use std::time::Duration;
 
@@ -21,15 +21,7 @@ pub(crate) const MONTHS: [&str; 12] = [
     "november",
     "december",
 ];
-pub(crate) const WEEKDAYS: [&str; 7] = [
-    "sunday",
-    "monday",
-    "tuesday",
-    "wednesday",
-    "thursday",
-    "friday",
-    "saturday",
-];
+pub(crate) const WEEKDAYS: [&str; 7] = ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
 
 /// The values of one field.
 #[derive(Clone, Copy)]
@@ -40,18 +32,8 @@ struct Field {
     names: &'static [&'static str],
 }
 
-const fn field(
-    unit: &'static str,
-    first: usize,
-    count: usize,
-    names: &'static [&'static str],
-) -> Field {
-    Field {
-        unit,
-        first,
-        count,
-        names,
-    }
+const fn field(unit: &'static str, first: usize, count: usize, names: &'static [&'static str]) -> Field {
+    Field { unit, first, count, names }
 }
 
 /// An expression with five fields lacks the first. A seventh one has the years.
@@ -69,18 +51,9 @@ const EXPLANATIONS: [(&str, &str); 7] = [
     ("second", "0 to 59, such as `0`, `0,30` or `*/10`"),
     ("minute", "0 to 59, such as `0`, `0,30` or `*/15`"),
     ("hour", "0 to 23, such as `0` for midnight, `9-17` or `*/6`"),
-    (
-        "day of the month",
-        "1 to 31, such as `1`, `1,15` or `L` for the last",
-    ),
-    (
-        "month",
-        "1 to 12 or a name, such as `1`, `JAN-MAR` or `*/3`",
-    ),
-    (
-        "weekday",
-        "0 to 7 or a name, such as `0` for Sunday or `MON-FRI`",
-    ),
+    ("day of the month", "1 to 31, such as `1`, `1,15` or `L` for the last"),
+    ("month", "1 to 12 or a name, such as `1`, `JAN-MAR` or `*/3`"),
+    ("weekday", "0 to 7 or a name, such as `0` for Sunday or `MON-FRI`"),
     ("year", "`*` or a year, such as `2027`"),
 ];
 
@@ -124,11 +97,7 @@ pub fn parse(expression: &str) -> Result<Expression, String> {
         let items = part.split(',').map(|item| field.rewrite(item));
         *part = items.collect::<Result<Vec<_>, _>>()?.join(",");
     }
-    let fields = match zone.is_none()
-        && expression
-            .split_whitespace()
-            .eq(parts.iter().map(String::as_str))
-    {
+    let fields = match zone.is_none() && expression.split_whitespace().eq(parts.iter().map(String::as_str)) {
         true => expression.to_owned(),
         false => parts.join(" "),
     };
@@ -159,10 +128,7 @@ pub fn fault(expression: &str, is_valid: impl Fn(&str) -> bool) -> String {
         return "its fields contradict each other".to_owned();
     };
     let (name, values) = EXPLANATIONS[first + index];
-    format!(
-        "the {name} cannot be '{}': use {values}",
-        text::excerpt(parts[index])
-    )
+    format!("the {name} cannot be '{}': use {values}", text::excerpt(parts[index]))
 }
 
 impl Field {
@@ -192,10 +158,7 @@ impl Field {
             // The stored syntax has ranges that end with Sunday.
             (Some(from), Some(end)) if end < from && !to.eq_ignore_ascii_case("sun") => {
                 let values = (from..=last).chain(self.first..=end).step_by(step);
-                values
-                    .map(|value| value.to_string())
-                    .collect::<Vec<_>>()
-                    .join(",")
+                values.map(|value| value.to_string()).collect::<Vec<_>>().join(",")
             }
             _ => item,
         })
@@ -216,9 +179,7 @@ impl Field {
     /// A valid number or short name.
     fn value(self, text: &str) -> Option<usize> {
         let named = (self.names.iter()).position(|name| name[..3].eq_ignore_ascii_case(text));
-        let value = named
-            .map(|index| self.first + index)
-            .or(text.parse().ok())?;
+        let value = named.map(|index| self.first + index).or(text.parse().ok())?;
         // Sunday is also 7.
         let end = self.first + self.count + usize::from(self.names == WEEKDAYS);
         (self.first..end).contains(&value).then_some(value)
@@ -252,21 +213,12 @@ mod tests {
         }
         let zoned = times("@daily", Some("Europe/Berlin"));
         assert_eq!(parse("CRON_TZ=Europe/Berlin @daily"), Ok(zoned));
-        assert_eq!(
-            parse("@every 5m"),
-            Ok(Expression::Every(Duration::from_secs(300)))
-        );
+        assert_eq!(parse("@every 5m"), Ok(Expression::Every(Duration::from_secs(300))));
     }
 
     #[test]
     fn the_stored_syntax_and_mistakes_stay_as_they_are() {
-        for text in [
-            "0  2 * * fri-SUN",
-            "*/60 * L * FRIL",
-            "0 0 15W * 5#2",
-            "61-2 * * * *",
-            "x",
-        ] {
+        for text in ["0  2 * * fri-SUN", "*/60 * L * FRIL", "0 0 15W * 5#2", "61-2 * * * *", "x"] {
             assert_eq!(parse(text), Ok(times(text, None)));
         }
     }

@@ -35,10 +35,7 @@ pub struct DurationError {
 /// The text has another format, is ambiguous or negative, or uses months or years, whose length varies.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
     let text = text.trim();
-    let error = |hint: &str| DurationError {
-        text: excerpt(text),
-        hint: hint.to_owned(),
-    };
+    let error = |hint: &str| DurationError { text: excerpt(text), hint: hint.to_owned() };
     if has_thousands(text, ',') {
         let hint = "the comma can separate thousands or a fraction: remove it, or use a point";
         return Err(error(hint));
@@ -178,16 +175,7 @@ mod tests {
 
     #[test]
     fn other_formats_are_rejected() {
-        for text in [
-            "",
-            "10",
-            "rubbish",
-            "-5s",
-            "-PT5S",
-            "1 month",
-            "P1Y",
-            "10 lightyears",
-        ] {
+        for text in ["", "10", "rubbish", "-5s", "-PT5S", "1 month", "P1Y", "10 lightyears"] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

@@ -18,18 +18,9 @@ pub fn respell<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
 pub fn closest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // The comparison is quadratic.
     let name: String = letters(name).take(256).collect();
-    let rate = |known| {
-        (
-            strsim::jaro_winkler(&name, &String::from_iter(letters(known))),
-            known,
-        )
-    };
-    let best = known
-        .into_iter()
-        .map(rate)
-        .max_by(|a, b| a.0.total_cmp(&b.0));
-    best.filter(|(similarity, _)| SIMILARITY_MIN <= *similarity)
-        .map(|(_, known)| known)
+    let rate = |known| (strsim::jaro_winkler(&name, &String::from_iter(letters(known))), known);
+    let best = known.into_iter().map(rate).max_by(|a, b| a.0.total_cmp(&b.0));
+    best.filter(|(similarity, _)| SIMILARITY_MIN <= *similarity).map(|(_, known)| known)
 }
 
 fn letters(name: &str) -> impl Iterator<Item = char> {

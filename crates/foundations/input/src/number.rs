@@ -62,10 +62,7 @@ pub fn within<T: Whole>(text: &str, range: RangeInclusive<u64>) -> Result<T, Num
         let is_too_large = number.is_some_and(|number| u128::from(max) < number);
         NumberError(match max <= SHOWN_MAX || is_too_large {
             true => format!("use a whole number from {min} to {max}"),
-            false => format!(
-                "use a whole number of at least {min}, such as {}",
-                min.max(10)
-            ),
+            false => format!("use a whole number of at least {min}, such as {}", min.max(10)),
         })
     })
 }
@@ -84,9 +81,7 @@ pub(crate) fn has_thousands(text: &str, mark: char) -> bool {
 /// Whether `mark` divides the digits into groups of three.
 fn is_grouped(number: &str, mark: char) -> bool {
     number.split_once(mark).is_some_and(|(first, rest)| {
-        (1..=3).contains(&first.len())
-            && !first.starts_with('0')
-            && rest.split(mark).all(|group| group.len() == 3)
+        (1..=3).contains(&first.len()) && !first.starts_with('0') && rest.split(mark).all(|group| group.len() == 3)
     })
 }
 
@@ -102,9 +97,7 @@ fn value(text: &str) -> Option<u128> {
     };
     let (number, _) = Decimal::split(&digits).filter(|(_, rest)| rest.is_empty())?;
     let scaled = (number.numerator).checked_mul(10_u128.checked_pow(exponent.parse().ok()?)?)?;
-    scaled
-        .is_multiple_of(number.denominator)
-        .then(|| scaled / number.denominator)
+    scaled.is_multiple_of(number.denominator).then(|| scaled / number.denominator)
 }
 
 #[cfg(test)]
@@ -114,9 +107,7 @@ mod tests {
 
     #[test]
     fn spellings_of_a_number_have_one_value() {
-        for text in [
-            "1200", " +1200\r", "1200.0", "1,200", "1,200.00", "1 200", "1'200", "1_200", "1.2e3",
-        ] {
+        for text in ["1200", " +1200\r", "1200.0", "1,200", "1,200.00", "1 200", "1'200", "1_200", "1.2e3"] {
             assert_eq!(parse::<u16>(text), Ok(1200), "{text}");
         }
         assert_eq!(parse("18446744073709551615"), Ok(u64::MAX));

@@ -33,10 +33,7 @@ impl FromStr for OriginPattern {
         if host != "*" && (name.is_empty() || !name.chars().all(is_allowed)) {
             return Err(OriginError);
         }
-        Ok(Self {
-            scheme: scheme.map(str::to_owned),
-            host: host.to_owned(),
-        })
+        Ok(Self { scheme: scheme.map(str::to_owned), host: host.to_owned() })
     }
 }
 
@@ -51,9 +48,7 @@ impl OriginPattern {
         };
         has_scheme
             && match self.host.strip_prefix('*') {
-                Some(end) => host
-                    .strip_suffix(end)
-                    .is_some_and(|start| !start.is_empty()),
+                Some(end) => host.strip_suffix(end).is_some_and(|start| !start.is_empty()),
                 None => host == self.host,
             }
     }
@@ -71,11 +66,7 @@ mod tests {
     #[test]
     fn patterns_match_what_browsers_send() {
         let table = [
-            (
-                "https://Shop.example.com:443/",
-                "https://shop.example.com",
-                true,
-            ),
+            ("https://Shop.example.com:443/", "https://shop.example.com", true),
             ("https://shop.example.com", "http://shop.example.com", false),
             ("app.example.com", "https://app.example.com", true),
             ("app.example.com", "https://app.example.com:8443", false),
@@ -91,13 +82,7 @@ mod tests {
             let parsed: OriginPattern = pattern.parse().unwrap();
             assert_eq!(parsed.matches(origin), expected, "{pattern} {origin}");
         }
-        for wrong in [
-            "",
-            "https://a.com/shop",
-            "https://a*.com",
-            "*example.com",
-            "https://bücher.de",
-        ] {
+        for wrong in ["", "https://a.com/shop", "https://a*.com", "*example.com", "https://bücher.de"] {
             assert_eq!(wrong.parse::<OriginPattern>(), Err(OriginError), "{wrong}");
         }
     }

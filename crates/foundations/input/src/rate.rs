@@ -13,11 +13,8 @@ use crate::number::has_thousands;
 use crate::text::excerpt;
 
 /// The periods that all versions can read, with their names.
-const USUAL: [(Duration, &str); 3] = [
-    (Duration::from_secs(1), "second"),
-    (Duration::from_secs(60), "minute"),
-    (Duration::from_hours(1), "hour"),
-];
+const USUAL: [(Duration, &str); 3] =
+    [(Duration::from_secs(1), "second"), (Duration::from_secs(60), "minute"), (Duration::from_hours(1), "hour")];
 const DAY: Duration = Duration::from_hours(24);
 const PERIOD_MAX: Duration = Duration::from_hours(31 * 24);
 
@@ -146,9 +143,7 @@ mod tests {
             assert_eq!(rate.interval().as_nanos(), nanos, "{text}");
             assert_eq!(rate.default_burst().get(), burst, "{text}");
         }
-        for invalid in [
-            "", "5", "0/s", "-1/s", "x/s", "5/0s", "5/month", "5/M", "1,000/s", "1/32d",
-        ] {
+        for invalid in ["", "5", "0/s", "-1/s", "x/s", "5/0s", "5/month", "5/M", "1,000/s", "1/32d"] {
             assert_eq!(invalid.parse::<Rate>().unwrap_err().text, invalid);
         }
     }

@@ -1,7 +1,7 @@
 //! Finds out what a type expects at a place of a document, so that other spellings of its names can be read.
 //!
-//! It lets the type deserialize a document that contains only that place, and stops at the first request for a value. Start at
-//! [`at`].
+//! It lets the type deserialize a document that contains only that place, and stops at the first request for a value.
+//! Start at [`at`].
 
 use std::iter::once;
 
@@ -108,9 +108,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     ) -> Result<V::Value, Shape> {
         match self.0 {
             [] => Err(Shape::Fields(fields)),
-            [name, rest @ ..] => {
-                visitor.visit_map(MapDeserializer::new(once((*name, Probe(rest)))))
-            }
+            [name, rest @ ..] => visitor.visit_map(MapDeserializer::new(once((*name, Probe(rest))))),
         }
     }
 
@@ -163,18 +161,9 @@ mod tests {
     fn each_place_has_its_shape() {
         assert_eq!(at::<Outer>(&[]), Shape::Fields(&["items", "labels"]));
         assert_eq!(at::<Outer>(&["items"]), Shape::List);
-        assert_eq!(
-            at::<Outer>(&["items", ITEM]),
-            Shape::Fields(&["mode", "count"])
-        );
-        assert_eq!(
-            at::<Outer>(&["items", ITEM, "count"]),
-            Shape::Whole { min: 1, max: 255 }
-        );
-        assert_eq!(
-            at::<Outer>(&["items", ITEM, "mode"]),
-            Shape::Choices(&["On", "Off"])
-        );
+        assert_eq!(at::<Outer>(&["items", ITEM]), Shape::Fields(&["mode", "count"]));
+        assert_eq!(at::<Outer>(&["items", ITEM, "count"]), Shape::Whole { min: 1, max: 255 });
+        assert_eq!(at::<Outer>(&["items", ITEM, "mode"]), Shape::Choices(&["On", "Off"]));
         assert_eq!(at::<Outer>(&["labels"]), Shape::Other);
         assert_eq!(at::<Outer>(&["unknown"]), Shape::Other);
     }

@@ -56,9 +56,7 @@ impl FromStr for ByteCount {
             let (count, unit) = Decimal::split(text.trim())?;
             count.times(bytes_of(&unit.to_ascii_lowercase())?)
         };
-        bytes()
-            .map(Self)
-            .ok_or_else(|| ByteCountError(text.to_owned()))
+        bytes().map(Self).ok_or_else(|| ByteCountError(text.to_owned()))
     }
 }
 
@@ -127,34 +125,16 @@ mod tests {
         assert_eq!(bytes("2Gi"), 2 << 30);
         assert_eq!(bytes("512Mi\r"), 512 << 20);
         assert_eq!(bytes("1_000 bytes"), 1000);
-        for wrong in [
-            "",
-            "MiB",
-            "1 MiBs",
-            "-1",
-            "1..5 MB",
-            "1.",
-            "99999999 TiB",
-            "1e3",
-            "1,024 MB",
-            "1 iB",
-        ] {
-            assert_eq!(
-                wrong.parse::<ByteCount>(),
-                Err(ByteCountError(wrong.to_owned()))
-            );
+        for wrong in ["", "MiB", "1 MiBs", "-1", "1..5 MB", "1.", "99999999 TiB", "1e3", "1,024 MB", "1 iB"] {
+            assert_eq!(wrong.parse::<ByteCount>(), Err(ByteCountError(wrong.to_owned())));
         }
     }
 
     #[test]
     fn formatted_sizes_are_parsed() {
-        for (bytes, text) in [
-            (0, "0 B"),
-            (1023, "1023 B"),
-            (1 << 10, "1 KiB"),
-            (3 << 29, "1536 MiB"),
-            (1 << 40, "1 TiB"),
-        ] {
+        for (bytes, text) in
+            [(0, "0 B"), (1023, "1023 B"), (1 << 10, "1 KiB"), (3 << 29, "1536 MiB"), (1 << 40, "1 TiB")]
+        {
             assert_eq!(ByteCount(bytes).to_string(), text);
             assert_eq!(text.parse(), Ok(ByteCount(bytes)));
         }

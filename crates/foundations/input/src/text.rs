@@ -46,8 +46,8 @@ pub fn excerpt(text: &str) -> String {
     }
 }
 
-/// The value of an HTTP header. Most clients send UTF-8, but `fetch` and Python send Latin-1, which is almost never valid
-/// UTF-8.
+/// The value of an HTTP header. Most clients send UTF-8, but `fetch` and Python send Latin-1, which is almost never
+/// valid UTF-8.
 pub fn of_header(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
@@ -76,23 +76,12 @@ pub fn token(text: &str) -> &str {
 /// Parses TOML. The error also names an invisible character in its line, which text from a web page often has.
 pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
-        let before = text
-            .get(..error.span().map_or(0, |span| span.start))
-            .unwrap_or_default();
-        let line = text
-            .lines()
-            .nth(before.matches('\n').count())
-            .unwrap_or_default();
-        let is_invisible = |it: &char| {
-            !it.is_ascii() && it.is_whitespace() || matches!(it, '\u{200b}' | '\u{feff}')
-        };
+        let before = text.get(..error.span().map_or(0, |span| span.start)).unwrap_or_default();
+        let line = text.lines().nth(before.matches('\n').count()).unwrap_or_default();
+        let is_invisible = |it: &char| !it.is_ascii() && it.is_whitespace() || matches!(it, '\u{200b}' | '\u{feff}');
         match line.chars().find(is_invisible).map(u32::from) {
-            Some(0xA0) => format!(
-                "{error}this line has a no-break space (U+00A0): replace it with a normal one"
-            ),
-            Some(code) => format!(
-                "{error}this line has the invisible character U+{code:04X}: replace it with a space"
-            ),
+            Some(0xA0) => format!("{error}this line has a no-break space (U+00A0): replace it with a normal one"),
+            Some(code) => format!("{error}this line has the invisible character U+{code:04X}: replace it with a space"),
             None => error.to_string(),
         }
     })
@@ -119,12 +108,7 @@ mod tests {
 
     #[test]
     fn marks_of_the_byte_order_are_removed() {
-        for bytes in [
-            &b"{}"[..],
-            b"\xEF\xBB\xBF{}",
-            b"\xFF\xFE{\0}\0",
-            b"\xFE\xFF\0{\0}",
-        ] {
+        for bytes in [&b"{}"[..], b"\xEF\xBB\xBF{}", b"\xFF\xFE{\0}\0", b"\xFE\xFF\0{\0}"] {
             assert_eq!(&*in_utf8(bytes), b"{}");
         }
         assert!(decode(b"\xFF\xFE{").is_err());
@@ -138,13 +122,7 @@ mod tests {
 
     #[test]
     fn a_copied_token_loses_its_surroundings() {
-        for text in [
-            "abc",
-            "abc\r\n",
-            "Bearer abc",
-            "\"bearer  abc\"",
-            "\u{feff}abc",
-        ] {
+        for text in ["abc", "abc\r\n", "Bearer abc", "\"bearer  abc\"", "\u{feff}abc"] {
             assert_eq!(token(text), "abc");
         }
     }

@@ -23,10 +23,7 @@ pub struct TimeError {
 /// nearest one in the direction of the context.
 pub fn parse(text: &str, context: &Context) -> Result<Timestamp, TimeError> {
     let text = text.trim();
-    let error = |hint| TimeError {
-        text: excerpt(text),
-        hint,
-    };
+    let error = |hint| TimeError { text: excerpt(text), hint };
     let with_offset = |(time, offset): (&str, &str)| [time, offset].concat().parse().ok();
     let exact = (text.parse().ok()).or_else(|| with_offset(text.rsplit_once(' ')?));
     if let Some(at) = exact.or_else(|| relative(text, context)) {
@@ -36,9 +33,7 @@ pub fn parse(text: &str, context: &Context) -> Result<Timestamp, TimeError> {
     let (local, zone) = local.map_err(error)?;
     let found = zone.to_ambiguous_timestamp(local);
     match found.is_ambiguous() {
-        true => Err(error(
-            "the clocks skip or repeat it, so add an offset such as +01:00",
-        )),
+        true => Err(error("the clocks skip or repeat it, so add an offset such as +01:00")),
         false => found.unambiguous().map_err(|_| error(words::FORMATS)),
     }
 }
@@ -46,14 +41,7 @@ pub fn parse(text: &str, context: &Context) -> Result<Timestamp, TimeError> {
 /// Like [`parse`], with the clock and the time zone of this machine.
 pub fn on_this_machine(text: &str, direction: Direction) -> Result<Timestamp, TimeError> {
     let (zone, now) = (TimeZone::system(), Timestamp::now());
-    parse(
-        text,
-        &Context {
-            zone,
-            now,
-            direction,
-        },
-    )
+    parse(text, &Context { zone, now, direction })
 }
 
 fn relative(text: &str, context: &Context) -> Option<Timestamp> {
@@ -61,17 +49,14 @@ fn relative(text: &str, context: &Context) -> Option<Timestamp> {
         return Some(context.now);
     }
     let past = text.strip_suffix(" ago").or(text.strip_prefix('-'));
-    let future =
-        (text.strip_prefix("in ").or(text.strip_prefix('+'))).or(text.strip_suffix(" from now"));
+    let future = (text.strip_prefix("in ").or(text.strip_prefix('+'))).or(text.strip_suffix(" from now"));
     let (length, direction) = match (past, future) {
         (Some(length), _) => (length, Direction::Past),
         (_, Some(length)) => (length, Direction::Future),
         _ => (text, context.direction),
     };
     // Without a unit, a colon belongs to a time of day, and 0 may mean "never".
-    let length = duration::parse(length)
-        .ok()
-        .filter(|_| length.contains(char::is_alphabetic))?;
+    let length = duration::parse(length).ok().filter(|_| length.contains(char::is_alphabetic))?;
     match direction {
         Direction::Past => context.now.checked_sub(length).ok(),
         Direction::Future => context.now.checked_add(length).ok(),
@@ -90,12 +75,7 @@ fn local(text: &str, default: &TimeZone) -> Option<(DateTime, TimeZone)> {
     // They would be ignored.
     let offset: Option<Offset> = pieces.to_numeric_offset();
     let is_plain = offset.is_none() && pieces.time_zone_annotation().is_none();
-    is_plain.then(|| {
-        (
-            pieces.date().to_datetime(pieces.time().unwrap_or_default()),
-            zone,
-        )
-    })
+    is_plain.then(|| (pieces.date().to_datetime(pieces.time().unwrap_or_default()), zone))
 }
 
 #[cfg(test)]

@@ -60,8 +60,7 @@ impl Activity {
             has_protocol: PREFACE_BYTES <= self.received.load(Ordering::Relaxed),
             requests: self.requests.load(Ordering::Relaxed),
             started: self.started.load(Ordering::Relaxed),
-            waits_for_reader: self.write_waits.load(Ordering::Relaxed)
-                || 0 < self.unsent.load(Ordering::Relaxed),
+            waits_for_reader: self.write_waits.load(Ordering::Relaxed) || 0 < self.unsent.load(Ordering::Relaxed),
             progress: self.progress.load(Ordering::Relaxed),
             is_peer: self.is_peer.load(Ordering::Relaxed),
         }

@@ -1,4 +1,5 @@
-//! Limits the memory for request bodies. A body that finds none waits as long as others make progress. Start at [`ByteBudget`].
+//! Limits the memory for request bodies. A body that finds none waits as long as others make progress. Start at
+//! [`ByteBudget`].
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ const PAGE_BYTES: usize = 4 << 10;
 /// Bodies up to this size need no reservation. They are most bodies, and the limits of connections
 /// and streams are sufficient for them.
 const FREE_BYTES: usize = 64 << 10;
-/// A wait fails after this time in which no memory has become free. Nothing shows whether the waiting client is still there.
+/// A wait fails after this time in which no memory has become free. Nothing shows whether the waiting client is still
+/// there.
 const STANDSTILL_MAX: Duration = Duration::from_secs(60);
 
 /// The memory for request bodies stayed in use.
@@ -52,11 +54,7 @@ impl ByteBudget {
     ///
     /// # Errors
     /// No memory has become free for a long time.
-    pub async fn reserve(
-        &self,
-        bytes: usize,
-        parties: Parties,
-    ) -> Result<Reservation, BudgetError> {
+    pub async fn reserve(&self, bytes: usize, parties: Parties) -> Result<Reservation, BudgetError> {
         let mut reservation = Reservation::default();
         if FREE_BYTES < bytes {
             reservation.grow_to(self, bytes, parties).await?;
@@ -88,7 +86,8 @@ impl Reservation {
         self.0.is_none()
     }
 
-    /// Keeps only the memory for `bytes`. A reservation that exceeds the budget ends that if the budget has room for them.
+    /// Keeps only the memory for `bytes`. A reservation that exceeds the budget ends that if the budget has room for
+    /// them.
     pub fn shrink_to(&mut self, budget: &ByteBudget, bytes: usize, parties: Parties) {
         let Some(reserved) = &mut self.0 else { return };
         let mut pages = bytes.div_ceil(PAGE_BYTES);
@@ -119,13 +118,9 @@ impl Reservation {
         bytes: usize,
         parties: Parties,
     ) -> Result<(), BudgetError> {
-        let reserved = self.0.get_or_insert_with(|| {
-            Box::new(Reserved {
-                parts: Vec::new(),
-                excess: None,
-                freed: budget.freed.clone(),
-            })
-        });
+        let reserved = self
+            .0
+            .get_or_insert_with(|| Box::new(Reserved { parts: Vec::new(), excess: None, freed: budget.freed.clone() }));
         let missing = bytes.div_ceil(PAGE_BYTES) - reserved.pages();
         let mut excess = pin!(Arc::clone(&budget.excess).acquire_owned());
         loop {
@@ -177,9 +172,7 @@ mod tests {
         let large = || budget.reserve(4 * MIB, Parties::only("a"));
         let (first, mut second) = (large().now_or_never(), pin!(large()));
         assert!(first.is_some() && second.as_mut().now_or_never().is_none());
-        let small = budget
-            .reserve(FREE_BYTES, Parties::only("a"))
-            .now_or_never();
+        let small = budget.reserve(FREE_BYTES, Parties::only("a")).now_or_never();
         assert!(small.is_some_and(|it| it.is_ok_and(|it| it.is_empty())));
         drop(first);
         assert!(second.now_or_never().is_some());
@@ -201,11 +194,7 @@ mod tests {
         let (budget, parties) = (ByteBudget::new(64 * MIB), Parties::only("a"));
         let mut stalled = Vec::new();
         for _ in 0..30 {
-            let mut reserved = budget
-                .reserve(12 * MIB, parties)
-                .now_or_never()
-                .unwrap()
-                .unwrap();
+            let mut reserved = budget.reserve(12 * MIB, parties).now_or_never().unwrap().unwrap();
             reserved.shrink_to(&budget, MIB, parties);
             stalled.push(reserved);
         }
@@ -214,10 +203,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_wait_fails_if_nothing_becomes_free() {
-        let budget = ByteBudget {
-            standstill_max: Duration::ZERO,
-            ..ByteBudget::new(MIB)
-        };
+        let budget = ByteBudget { standstill_max: Duration::ZERO, ..ByteBudget::new(MIB) };
         let large = || budget.reserve(4 * MIB, Parties::only("a"));
         let _stuck = large().await;
         assert_eq!(large().await.err(), Some(BudgetError));

@@ -62,8 +62,8 @@ pub struct Slot {
     pub(crate) share: Mutex<Option<Share>>,
 }
 
-/// The extension of an HTTP/2 request whose connection counts for no party yet. Its streams keep a connection in use together, so
-/// it counts for one of them until all have ended.
+/// The extension of an HTTP/2 request whose connection counts for no party yet. Its streams keep a connection in use
+/// together, so it counts for one of them until all have ended.
 #[derive(Clone)]
 pub struct UnchargedConnection(pub(crate) Arc<Slot>);
 
@@ -123,11 +123,7 @@ pub struct Connection<S> {
 
 impl<S> Connection<S> {
     /// Registers a connection.
-    pub(crate) fn admit(
-        connections: &Arc<Connections>,
-        stream: S,
-        address: Option<SocketAddr>,
-    ) -> Self {
+    pub(crate) fn admit(connections: &Arc<Connections>, stream: S, address: Option<SocketAddr>) -> Self {
         let (number, activity) = connections.insert(address.map(|address| address.ip()));
         let slot = Slot {
             connections: Arc::clone(connections),
@@ -135,15 +131,9 @@ impl<S> Connection<S> {
             activity,
             unread: UnreadProbe::default(),
             share: Mutex::default(),
-            client: ClientInfo {
-                address,
-                identity: OnceLock::new(),
-            },
+            client: ClientInfo { address, identity: OnceLock::new() },
         };
-        Self {
-            stream,
-            slot: Arc::new(slot),
-        }
+        Self { stream, slot: Arc::new(slot) }
     }
 
     /// The place of the connection among those of its port.
@@ -208,11 +198,7 @@ impl UnreadProbe {
 }
 
 impl<S: AsyncRead + AsFd + Unpin> AsyncRead for Connection<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
         match polled.is_pending() {
@@ -224,11 +210,7 @@ impl<S: AsyncRead + AsFd + Unpin> AsyncRead for Connection<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
         self.slot.activity.on_write(polled.is_pending());
         polled

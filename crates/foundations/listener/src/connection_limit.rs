@@ -35,12 +35,7 @@ struct Counts {
 impl ConnectionLimit {
     /// Allows requests in progress on `max` connections.
     pub fn new(max: usize) -> Self {
-        Self(Arc::new(Counts {
-            max,
-            open: AtomicUsize::new(0),
-            busy: AtomicUsize::new(0),
-            refused: Mutex::default(),
-        }))
+        Self(Arc::new(Counts { max, open: AtomicUsize::new(0), busy: AtomicUsize::new(0), refused: Mutex::default() }))
     }
 
     /// The highest maximum whose connections need no more than `descriptors`.

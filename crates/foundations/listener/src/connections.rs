@@ -133,11 +133,7 @@ impl Open {
 
 impl Connections {
     pub(crate) fn new(limits: Limits) -> Self {
-        Self {
-            limits,
-            is_closing: AtomicBool::new(false),
-            open: Mutex::default(),
-        }
+        Self { limits, is_closing: AtomicBool::new(false), open: Mutex::default() }
     }
 
     pub(crate) fn limit(&self) -> &ConnectionLimit {
@@ -216,9 +212,7 @@ impl Connections {
 
     /// Closes an idle connection, because the process has no file descriptors left.
     pub(crate) fn free_one(&self) {
-        self.open
-            .lock()
-            .replace(1, self.limits.replace_busy, Instant::now());
+        self.open.lock().replace(1, self.limits.replace_busy, Instant::now());
     }
 
     /// Announces the shutdown. Returns the number of the next connection.

@@ -30,13 +30,7 @@ pub struct GrpcBody<B> {
 impl<B> GrpcBody<B> {
     /// Wraps a body.
     pub fn new(body: B, budget: ByteBudget) -> Self {
-        Self {
-            body,
-            budget,
-            messages: Messages::default(),
-            reserving: None,
-            reservation: Reservation::default(),
-        }
+        Self { body, budget, messages: Messages::default(), reserving: None, reservation: Reservation::default() }
     }
 }
 
@@ -47,10 +41,7 @@ where
     type Data = Bytes;
     type Error = Box<dyn std::error::Error + Send + Sync>;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         if let Some(reserving) = &mut self.reserving {
             let reserved = ready!(reserving.as_mut().poll(cx));
             self.reserving = None;
@@ -60,9 +51,7 @@ where
             self.reservation = Reservation::default();
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        let data = frame
-            .as_ref()
-            .and_then(|frame| frame.as_ref().ok()?.data_ref());
+        let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
         if let Some(length) = data.and_then(|data| self.messages.advance(data)) {
             // Of the message before.
             self.reservation = Reservation::default();
@@ -133,9 +122,7 @@ mod tests {
         let all = [message(3), message(0), message(70_000)].concat();
         for size in [1, 2, 7, 1000, all.len()] {
             let mut messages = Messages::default();
-            let found: Vec<usize> = (all.chunks(size))
-                .filter_map(|piece| messages.advance(piece))
-                .collect();
+            let found: Vec<usize> = (all.chunks(size)).filter_map(|piece| messages.advance(piece)).collect();
             assert_eq!(found.last(), Some(&70_000), "{size}");
             assert_eq!((messages.missing, messages.prefix_length), (0, 0));
         }
@@ -154,10 +141,7 @@ mod tests {
             next.is_some()
         };
         // One message may exceed the budget.
-        assert_eq!(
-            [read().await, read().await, read().await],
-            [true, true, false]
-        );
+        assert_eq!([read().await, read().await, read().await], [true, true, false]);
         drop(bodies);
     }
 }

@@ -59,11 +59,7 @@ pub trait Handler: Send + Sync + 'static {
 impl Handler for Router {
     type Body = axum::body::Body;
 
-    async fn respond(
-        &self,
-        mut request: Request<Incoming>,
-        client: &ClientInfo,
-    ) -> Response<Self::Body> {
+    async fn respond(&self, mut request: Request<Incoming>, client: &ClientInfo) -> Response<Self::Body> {
         request.extensions_mut().insert(client.clone());
         // A router without a state is always ready.
         let responding = self.clone().call(request);
@@ -97,7 +93,8 @@ impl HttpServer {
             .timer(TokioTimer::new())
             .max_concurrent_streams(streams)
             .initial_stream_window_size(STREAM_WINDOW)
-            // Room for all streams. Otherwise bodies that wait for memory would block the others, even the one that has it.
+            // Room for all streams. Otherwise bodies that wait for memory would block the others, even the one that has
+            // it.
             .initial_connection_window_size(streams.saturating_mul(STREAM_WINDOW).min(WINDOW_MAX))
             .keep_alive_interval(PING_INTERVAL);
         Self { builder }
@@ -116,9 +113,7 @@ impl HttpServer {
         let service = service_fn(|mut request: Request<Incoming>| {
             let is_surplus = slot.is_surplus();
             if request.version() == Version::HTTP_2 && slot.share.lock().is_none() {
-                request
-                    .extensions_mut()
-                    .insert(UnchargedConnection(Arc::clone(slot)));
+                request.extensions_mut().insert(UnchargedConnection(Arc::clone(slot)));
             }
             let refusal = is_surplus.then(|| handler.refusal(&request)).flatten();
             let in_progress = (refusal.is_none()).then(|| InProgress::new(Arc::clone(slot)));
@@ -171,10 +166,7 @@ impl HttpServer {
 
 /// Serves until all received bytes are read or the connection has ended. Closing a connection with
 /// unread bytes resets it, and the client could not tell whether its request was processed.
-async fn read_remaining<T>(
-    mut served: Pin<&mut impl Future<Output = T>>,
-    probe: &UnreadProbe,
-) -> Option<T> {
+async fn read_remaining<T>(mut served: Pin<&mut impl Future<Output = T>>, probe: &UnreadProbe) -> Option<T> {
     loop {
         probe.arm();
         let polled = poll_fn(|context| Poll::Ready(served.as_mut().poll(context))).await;

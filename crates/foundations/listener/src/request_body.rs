@@ -98,8 +98,8 @@ where
     Ok((bytes, reservation))
 }
 
-/// Reads the body of a refused request without keeping it. Closing a connection with unread bytes resets it, and the client
-/// could miss the response.
+/// Reads the body of a refused request without keeping it. Closing a connection with unread bytes resets it, and the
+/// client could miss the response.
 pub async fn discard_body(mut body: impl Body + Unpin) {
     let read = async { while body.frame().await.is_some_and(|it| it.is_ok()) {} };
     let _ = tokio::time::timeout(DISCARD_TIMEOUT, read).await;

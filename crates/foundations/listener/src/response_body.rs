@@ -22,10 +22,7 @@ impl InProgress {
         if slot.activity.on_request() {
             slot.connections.limit().on_busy();
         }
-        Self {
-            slot,
-            unsent: false,
-        }
+        Self { slot, unsent: false }
     }
 
     fn set_unsent(&mut self, unsent: bool) {
@@ -71,10 +68,7 @@ impl<B: Body> Body for ResponseBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let this = self.project();
         let mut body = this.body;
         let polled = body.as_mut().poll_frame(cx);

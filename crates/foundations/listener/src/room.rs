@@ -1,12 +1,12 @@
 //! Shares something scarce, such as connections or memory, so that no party takes all of it.
 //!
-//! A party gets no more when it holds four times what would be left. Those that hold the most thus stop first, and one alone
-//! stops at four fifths (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches"). Of the last
-//! fifth, it can take only half, so that a second flood leaves something too.
+//! A party gets no more when it holds four times what would be left. Those that hold the most thus stop first, and one
+//! alone stops at four fifths (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet
+//! switches"). Of the last fifth, it can take only half, so that a second flood leaves something too.
 //!
-//! A request belongs to nested [`Parties`], such as a key, its handler and its deployment. Only the first sixteenth of the room
-//! that a party takes also counts for the next wider one. A flood on one key therefore stops that key, and a flood on many keys
-//! stops their handler. Start at [`Room::enter`].
+//! A request belongs to nested [`Parties`], such as a key, its handler and its deployment. Only the first sixteenth of
+//! the room that a party takes also counts for the next wider one. A flood on one key therefore stops that key, and a
+//! flood on many keys stops their handler. Start at [`Room::enter`].
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -73,12 +73,7 @@ impl Room {
     /// Counts an `amount` after which `free` is left. `None` if one of its parties holds too much already.
     ///
     /// While the room is nearly empty, this counts nothing and does not ask for the parties.
-    pub fn enter(
-        &self,
-        amount: usize,
-        free: usize,
-        parties: impl FnOnce() -> Parties,
-    ) -> Option<Share> {
+    pub fn enter(&self, amount: usize, free: usize, parties: impl FnOnce() -> Parties) -> Option<Share> {
         if !self.is_counting(free) {
             return Some(Share::default());
         }
@@ -86,9 +81,7 @@ impl Room {
         let mut held = self.held.lock();
         let [narrow, middle, wide] = parties.map(|party| held.get(&party).copied().unwrap_or(0));
         let is_short = free < self.size / (FREE_FACTOR + 1);
-        if FREE_FACTOR * free + 1 < narrow.max(middle).max(wide) + amount
-            || is_short && free < narrow
-        {
+        if FREE_FACTOR * free + 1 < narrow.max(middle).max(wide) + amount || is_short && free < narrow {
             return None;
         }
         let (mut amounts, mut amount) = (Vec::with_capacity(LEVELS), amount);
@@ -141,7 +134,8 @@ mod tests {
 
     const SIZE: usize = 1600;
 
-    /// Enters with the key, handler and deployment of each number until it is refused, and returns how many have entered.
+    /// Enters with the key, handler and deployment of each number until it is refused, and returns how many have
+    /// entered.
     fn flood(room: &Room, shares: &mut Vec<Share>, parties: fn(usize) -> [usize; 3]) -> usize {
         let before = shares.len();
         for number in 0..SIZE - before {

@@ -62,10 +62,7 @@ pub async fn serve<L, F>(
             };
             if timeout(drain, drained).await.is_err() {
                 let open = tasks.len();
-                tracing::info!(
-                    connections = open,
-                    "aborting connections after the drain timeout"
-                );
+                tracing::info!(connections = open, "aborting connections after the drain timeout");
                 connections.order_all(Order::Abort);
                 tasks.wait().await;
             }

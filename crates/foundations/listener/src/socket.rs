@@ -24,8 +24,7 @@ pub trait Listen: Send {
     type Stream: AsyncRead + AsyncWrite + AsFd + Unpin + Send + 'static;
 
     /// Accepts the next connection. Also returns the address of the client if it has one.
-    fn accept(&self)
-    -> impl Future<Output = io::Result<(Self::Stream, Option<SocketAddr>)>> + Send;
+    fn accept(&self) -> impl Future<Output = io::Result<(Self::Stream, Option<SocketAddr>)>> + Send;
 
     /// Refuses new connections. Connections that are being established can still be accepted.
     ///

@@ -5,8 +5,8 @@
 //! node http://127.0.0.1:8080 http://127.0.0.1:9070 http://127.0.0.1:9090
 //! ```
 //!
-//! A cluster with TLS also has the lines `certificates FOLDER` and `token-file FILE`. The file is named after the first admin port,
-//! so a new cluster replaces the file of one that has crashed.
+//! A cluster with TLS also has the lines `certificates FOLDER` and `token-file FILE`. The file is named after the first
+//! admin port, so a new cluster replaces the file of one that has crashed.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
@@ -64,11 +64,7 @@ impl LocalCluster {
                 ("token-file", _) => cluster.token_file = Some(value.into()),
                 ("node", &[ingress, admin, node]) => {
                     let [ingress, admin, node] = [ingress, admin, node].map(str::to_owned);
-                    cluster.nodes.push(LocalNode {
-                        ingress,
-                        admin,
-                        node,
-                    });
+                    cluster.nodes.push(LocalNode { ingress, admin, node });
                 }
                 _ => {}
             }
@@ -86,9 +82,7 @@ impl Drop for Announcement {
 
 /// The folder with the files of this user's clusters.
 pub(crate) fn files_folder() -> Option<PathBuf> {
-    let chosen = env::var_os("XDG_STATE_HOME")
-        .filter(|it| !it.is_empty())
-        .map(PathBuf::from);
+    let chosen = env::var_os("XDG_STATE_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);
     let state = chosen.or_else(|| Some(env::home_dir()?.join(".local/state")))?;
     Some(state.join("abide/clusters"))
 }

@@ -11,39 +11,28 @@ use crate::cluster::{LocalCluster, files_folder};
 /// A node that needs longer to answer is tried after the others. It may be paused in a drill.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// The running cluster for a tool that has no address and would otherwise use `default_port`. Its first node responds, if any does.
+/// The running cluster for a tool that has no address and would otherwise use `default_port`. Its first node responds,
+/// if any does.
 ///
-/// That is the cluster of the current folder, or else the one at the default port, or else the newest. In the last case there is none
-/// if another server has the default port, such as a tunnel to production: a script that relies on the default keeps its server.
+/// That is the cluster of the current folder, or else the one at the default port, or else the newest. In the last case
+/// there is none if another server has the default port, such as a tunnel to production: a script that relies on the
+/// default keeps its server.
 pub fn find(default_port: u16) -> Option<LocalCluster> {
-    choose(
-        &files_folder()?,
-        &env::current_dir().unwrap_or_default(),
-        default_port,
-    )
+    choose(&files_folder()?, &env::current_dir().unwrap_or_default(), default_port)
 }
 
 /// The running cluster to which the first of these URLs belongs. They are separated by commas.
 pub fn find_at(urls: &str) -> Option<LocalCluster> {
     let url = urls.split(',').next()?.trim().trim_end_matches('/');
-    let (host, port) = url
-        .split_once("://")
-        .map_or(url, |(_, rest)| rest)
-        .rsplit_once(':')?;
+    let (host, port) = url.split_once("://").map_or(url, |(_, rest)| rest).rsplit_once(':')?;
     if !matches!(host, "localhost" | "127.0.0.1") {
         return None;
     }
     let suffix = format!(":{port}");
     let has_port = |it: &LocalCluster| {
-        it.nodes
-            .iter()
-            .flat_map(|node| [&node.ingress, &node.admin, &node.node])
-            .any(|url| url.ends_with(&suffix))
+        it.nodes.iter().flat_map(|node| [&node.ingress, &node.admin, &node.node]).any(|url| url.ends_with(&suffix))
     };
-    running(&files_folder()?)
-        .into_iter()
-        .map(|(cluster, _)| cluster)
-        .find(has_port)
+    running(&files_folder()?).into_iter().map(|(cluster, _)| cluster).find(has_port)
 }
 
 /// The running clusters, and when they were started.
@@ -52,33 +41,17 @@ fn running(files: &Path) -> Vec<(LocalCluster, SystemTime)> {
         let cluster = LocalCluster::parse(&fs::read_to_string(file.path()).ok()?);
         Some((if_running(cluster)?, file.metadata().ok()?.modified().ok()?))
     };
-    fs::read_dir(files)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(read)
-        .collect()
+    fs::read_dir(files).into_iter().flatten().flatten().filter_map(read).collect()
 }
 
 fn choose(files: &Path, current: &Path, default_port: u16) -> Option<LocalCluster> {
     let running = running(files);
     let suffix = format!(":{default_port}");
-    let has_default = |it: &LocalCluster| {
-        it.nodes
-            .iter()
-            .any(|node| node.admin.ends_with(&suffix) || node.node.ends_with(&suffix))
-    };
-    let nearness = |it: &LocalCluster| {
-        current
-            .starts_with(&it.folder)
-            .then(|| it.folder.components().count())
-    };
-    let (best, _) = running
-        .into_iter()
-        .max_by_key(|(it, started)| (nearness(it), has_default(it), *started))?;
-    let is_meant = nearness(&best).is_some()
-        || has_default(&best)
-        || connect(&format!("localhost{suffix}")).is_none();
+    let has_default =
+        |it: &LocalCluster| it.nodes.iter().any(|node| node.admin.ends_with(&suffix) || node.node.ends_with(&suffix));
+    let nearness = |it: &LocalCluster| current.starts_with(&it.folder).then(|| it.folder.components().count());
+    let (best, _) = running.into_iter().max_by_key(|(it, started)| (nearness(it), has_default(it), *started))?;
+    let is_meant = nearness(&best).is_some() || has_default(&best) || connect(&format!("localhost{suffix}")).is_none();
     is_meant.then_some(best)
 }
 
@@ -107,25 +80,18 @@ enum Probe {
 
 /// The node port answers this request without TLS or a token, and also while the node waits for a quorum.
 fn probe(url: &str) -> Probe {
-    let Some(mut connection) = url
-        .split_once("://")
-        .and_then(|(_, address)| connect(address))
-    else {
+    let Some(mut connection) = url.split_once("://").and_then(|(_, address)| connect(address)) else {
         return Probe::Dead;
     };
     let mut status = [0; b"HTTP/1.1 200".len()];
     let answer = connection
         .set_read_timeout(Some(PATIENCE))
         .and_then(|()| {
-            connection.write_all(
-                b"GET /health/live HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
-            )
+            connection.write_all(b"GET /health/live HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
         })
         .and_then(|()| connection.read_exact(&mut status));
     match answer {
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-            Probe::Stalls
-        }
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Probe::Stalls,
         // Another program has taken the port of a cluster that has crashed. Prometheus, for example, also uses 9090.
         Ok(()) if status.ends_with(b"404") => Probe::Dead,
         _ => Probe::Responds,
@@ -167,15 +133,8 @@ mod tests {
     fn first_port(clusters: &[(&str, &[u16])], current: &str, default_port: u16) -> Option<u16> {
         let files = tempfile::tempdir().unwrap();
         for (number, (folder, ports)) in clusters.iter().enumerate() {
-            let nodes: String = ports
-                .iter()
-                .map(|port| format!("node a b http://127.0.0.1:{port}\n"))
-                .collect();
-            fs::write(
-                files.path().join(number.to_string()),
-                format!("folder {folder}\nlater line\n{nodes}"),
-            )
-            .unwrap();
+            let nodes: String = ports.iter().map(|port| format!("node a b http://127.0.0.1:{port}\n")).collect();
+            fs::write(files.path().join(number.to_string()), format!("folder {folder}\nlater line\n{nodes}")).unwrap();
         }
         let cluster = choose(files.path(), Path::new(current), default_port)?;
         cluster.nodes[0].node.rsplit(':').next()?.parse().ok()
@@ -184,18 +143,9 @@ mod tests {
     #[test]
     fn dead_and_paused_nodes_are_passed_over() {
         let (paused, alive) = (server(None), server(Some(200)));
-        assert_eq!(
-            first_port(&[("/a", &[DEAD, paused, alive])], "/", DEAD),
-            Some(alive)
-        );
-        assert_eq!(
-            first_port(&[("/a", &[DEAD, paused])], "/", DEAD),
-            Some(paused)
-        );
-        assert_eq!(
-            first_port(&[("/a", &[DEAD, server(Some(404))])], "/", DEAD),
-            None
-        );
+        assert_eq!(first_port(&[("/a", &[DEAD, paused, alive])], "/", DEAD), Some(alive));
+        assert_eq!(first_port(&[("/a", &[DEAD, paused])], "/", DEAD), Some(paused));
+        assert_eq!(first_port(&[("/a", &[DEAD, server(Some(404))])], "/", DEAD), None);
     }
 
     #[test]

@@ -16,11 +16,7 @@ pub struct Backoff {
 impl Backoff {
     /// Pauses from `first` up to `longest`.
     pub const fn new(first: Duration, longest: Duration) -> Self {
-        Self {
-            first,
-            longest,
-            next: first,
-        }
+        Self { first, longest, next: first }
     }
 
     /// Waits for the next pause. If the wait is cancelled, the following pause is not longer.

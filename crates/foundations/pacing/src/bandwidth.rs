@@ -19,10 +19,7 @@ pub struct Bandwidth {
 impl Bandwidth {
     /// A limit of `bytes_per_second`, and at least one.
     pub fn new(bytes_per_second: u64) -> Self {
-        Self {
-            bytes_per_second: bytes_per_second.max(1),
-            paid_at: Mutex::new(None),
-        }
+        Self { bytes_per_second: bytes_per_second.max(1), paid_at: Mutex::new(None) }
     }
 
     /// Counts a piece. Returns when its transfer may move the next one.

@@ -1,7 +1,8 @@
 //! Limits how often something starts, with one point in time instead of a list of starts.
 //!
-//! This is the generic cell rate algorithm: each start moves [`Bucket::full_at`] by one interval, and a start may come up to
-//! the burst before that time. In any period, at most the starts of one burst come on top of the rate. It needs no timers.
+//! This is the generic cell rate algorithm: each start moves [`Bucket::full_at`] by one interval, and a start may come
+//! up to the burst before that time. In any period, at most the starts of one burst come on top of the rate. It needs
+//! no timers.
 
 use std::num::NonZeroU32;
 use std::time::Duration;

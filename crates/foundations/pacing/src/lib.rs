@@ -1,4 +1,5 @@
-//! Spreads work over time: [`Backoff`] spaces retries, [`Bucket`] limits rates of starts, and [`Bandwidth`] those of bytes.
+//! Spreads work over time: [`Backoff`] spaces retries, [`Bucket`] limits rates of starts, and [`Bandwidth`] those of
+//! bytes.
 
 mod backoff;
 mod bandwidth;

@@ -1,8 +1,8 @@
 //! Deliberate defects that the simulation can turn on, to prove that its checks find them.
 //!
-//! The simulation calls [`with`] around a run, and the code under test asks [`is_planted`] where the defect would be.
-//! A program of a release has no debug assertions, so the compiler removes these branches from it. In other builds, a flaw
-//! applies only to a thread with a simulated clock, which a server never has.
+//! The simulation calls [`with`] around a run, and the code under test asks [`is_planted`] where the defect would be. A
+//! program of a release has no debug assertions, so the compiler removes these branches from it. In other builds, a
+//! flaw applies only to a thread with a simulated clock, which a server never has.
 
 use std::cell::Cell;
 
@@ -63,10 +63,7 @@ mod tests {
         let flaw = Flaw::CutWithoutHold;
         assert!(!with(Some(flaw), || is_planted(flaw)));
         let _clock = Simulated::begin();
-        assert_eq!(
-            with(Some(flaw), || is_planted(flaw)),
-            cfg!(debug_assertions)
-        );
+        assert_eq!(with(Some(flaw), || is_planted(flaw)), cfg!(debug_assertions));
         assert!(!with(Some(Flaw::WaitIgnoresCopies), || is_planted(flaw)));
         assert!(!is_planted(flaw));
     }

@@ -1,7 +1,7 @@
 //! Counts the rare paths that a simulation reaches, so that it can tell which ones it never tests.
 //!
-//! Code calls [`reached`] on such a path, and the simulation calls [`take`] after a run. On a thread without a simulated
-//! clock nothing is counted. [`flaw`] lets the simulation turn deliberate defects on.
+//! Code calls [`reached`] on such a path, and the simulation calls [`take`] after a run. On a thread without a
+//! simulated clock nothing is counted. [`flaw`] lets the simulation turn deliberate defects on.
 
 pub mod flaw;
 

@@ -1,7 +1,7 @@
 //! Reads the clock of a peer and measures the round trip to it.
 //!
-//! A hello and a pong end with the sender's clock and its agreed time: microseconds since 1970 (u64), or 0 for none. Earlier
-//! versions send neither. Start at [`PeerClock::record`].
+//! A hello and a pong end with the sender's clock and its agreed time: microseconds since 1970 (u64), or 0 for none.
+//! Earlier versions send neither. Start at [`PeerClock::record`].
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -34,12 +34,7 @@ impl PeerClock {
             let micros = times.try_get_u64().ok().filter(|micros| *micros > 0)?;
             UNIX_EPOCH.checked_add(Duration::from_micros(micros))
         };
-        self.reading = Some(Reading {
-            at: asked + round_trip / 2,
-            round_trip,
-            clock: next(),
-            agreed: next(),
-        });
+        self.reading = Some(Reading { at: asked + round_trip / 2, round_trip, clock: next(), agreed: next() });
     }
 
     /// Records the answer of a version that tells neither the time nor which ping it answers.

@@ -50,17 +50,9 @@ pub(crate) struct Connection<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Runs until the connection ends. `on_frame` receives all frames in order.
-    pub async fn run(
-        self,
-        on_frame: impl FnMut(Header, Bytes) -> Result<(), &'static str>,
-    ) -> Ended {
-        let mut driver = Driver {
-            connection: self,
-            read: BytesMut::new(),
-            batch: Batch::default(),
-            is_full: false,
-            on_frame,
-        };
+    pub async fn run(self, on_frame: impl FnMut(Header, Bytes) -> Result<(), &'static str>) -> Ended {
+        let mut driver =
+            Driver { connection: self, read: BytesMut::new(), batch: Batch::default(), is_full: false, on_frame };
         poll_fn(|cx| driver.poll(cx)).await
     }
 }
@@ -172,7 +164,8 @@ where
         Poll::Pending
     }
 
-    /// The peer acknowledged data if that made room for more. It may send nothing else while a large frame is on its way.
+    /// The peer acknowledged data if that made room for more. It may send nothing else while a large frame is on its
+    /// way.
     fn note_room(&mut self) {
         if mem::take(&mut self.is_full) {
             self.connection.outbox.note_life();
@@ -205,10 +198,7 @@ mod tests {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let outbox = Outbox::new(Limits {
-            payload_bytes_max: 1 << 20,
-            queue_bytes_max: 8 << 20,
-        });
+        let outbox = Outbox::new(Limits { payload_bytes_max: 1 << 20, queue_bytes_max: 8 << 20 });
         outbox.open();
         let (stream, peer) = tokio::io::duplex(READ_PER_TICK);
         let connection = Connection {

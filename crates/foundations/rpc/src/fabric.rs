@@ -99,21 +99,11 @@ impl Fabric {
             let link = links.get(&to).ok_or(CallError::Unreachable)?;
             link.outbox.call(service as u8, payload)?
         };
-        timeout(deadline, waiting.answer())
-            .await
-            .unwrap_or(Err(CallError::TimedOut))
+        timeout(deadline, waiting.answer()).await.unwrap_or(Err(CallError::TimedOut))
     }
 
-    async fn call_self(
-        &self,
-        service: Service,
-        payload: Bytes,
-        deadline: Duration,
-    ) -> Result<Bytes, CallError> {
-        let handler = self
-            .shared
-            .handler(service as u8)
-            .ok_or_else(|| CallError::Refused(NO_HANDLER.to_owned()))?;
+    async fn call_self(&self, service: Service, payload: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
+        let handler = self.shared.handler(service as u8).ok_or_else(|| CallError::Refused(NO_HANDLER.to_owned()))?;
         let (sender, answer) = oneshot::channel();
         let reply = Reply::new(Return::Local(sender));
         handler.on_call(self.shared.identity.node, payload, reply);
@@ -159,9 +149,7 @@ impl Fabric {
     /// The size of the messages queued for each peer, and the limit per peer.
     pub fn queues(&self) -> (BTreeMap<NodeId, usize>, usize) {
         let links = self.shared.links.read();
-        let queued = links
-            .iter()
-            .map(|(node, link)| (*node, link.outbox.queued_bytes()));
+        let queued = links.iter().map(|(node, link)| (*node, link.outbox.queued_bytes()));
         (queued.collect(), self.shared.options.queue_bytes_max)
     }
 

@@ -124,31 +124,13 @@ mod tests {
 
     #[test]
     fn the_wire_format_is_stable() {
-        let header = Header {
-            length: 0x0102_0304,
-            kind: Kind::Call,
-            service: 3,
-            correlation: 0x1112_1314_1516_1718,
-        };
+        let header = Header { length: 0x0102_0304, kind: Kind::Call, service: 3, correlation: 0x1112_1314_1516_1718 };
         let bytes = header.encode();
-        assert_eq!(
-            bytes,
-            [
-                1, 2, 3, 4, 2, 3, 0x11, 0x12, 0x13, 0x14, 0x15, 0x16, 0x17, 0x18
-            ]
-        );
+        assert_eq!(bytes, [1, 2, 3, 4, 2, 3, 0x11, 0x12, 0x13, 0x14, 0x15, 0x16, 0x17, 0x18]);
         assert_eq!(Header::decode(&bytes), Some(header));
-        let hello = Hello {
-            version: 1,
-            fingerprint: 2,
-            node: NodeId(3),
-            generation: Generation(4),
-        };
+        let hello = Hello { version: 1, fingerprint: 2, node: NodeId(3), generation: Generation(4) };
         let bytes = hello.encode();
-        assert_eq!(
-            bytes,
-            [0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4]
-        );
+        assert_eq!(bytes, [0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4]);
         assert_eq!(Hello::decode(&bytes), Some(hello));
     }
 

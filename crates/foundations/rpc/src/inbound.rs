@@ -29,11 +29,7 @@ enum RejectError {
     #[error("{0} is this node's own ID")]
     OwnId(NodeId),
     #[error("generation {theirs} of {node} is superseded by {known}")]
-    Stale {
-        node: NodeId,
-        theirs: abide_types::Generation,
-        known: abide_types::Generation,
-    },
+    Stale { node: NodeId, theirs: abide_types::Generation, known: abide_types::Generation },
     #[error("the certificate does not belong to {0}")]
     Certificate(NodeId),
     #[error("too many nodes")]
@@ -55,8 +51,7 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let deadline = shared.options.handshake_timeout;
-    let (node, hello) = match timeout(deadline, accept_handshake(shared, &mut stream, may_be)).await
-    {
+    let (node, hello) = match timeout(deadline, accept_handshake(shared, &mut stream, may_be)).await {
         Ok(Ok(greeted)) => greeted,
         Ok(Err(error)) => {
             tracing::info!(%error, "rejected a connection");
@@ -78,13 +73,8 @@ where
     };
     shared.monitor(&admitted.outbox, false);
     node.heard.now();
-    let connection = Connection {
-        stream,
-        outbox: Arc::clone(&admitted.outbox),
-        heard: Arc::clone(&node.heard),
-    };
-    let on_frame =
-        |header, payload| on_frame(shared, hello.node, &admitted.outbox, header, payload);
+    let connection = Connection { stream, outbox: Arc::clone(&admitted.outbox), heard: Arc::clone(&node.heard) };
+    let on_frame = |header, payload| on_frame(shared, hello.node, &admitted.outbox, header, payload);
     let ended = tokio::select! {
         biased;
         () = shared.stop.cancelled() => Ended::Here,
@@ -112,16 +102,10 @@ impl<'a> Admitted<'a> {
     /// Replaces and closes the node's previous connection.
     fn new(node: &'a Node, hello: &Hello, outbox: Arc<Outbox>) -> Self {
         outbox.open();
-        let inbound = Inbound {
-            generation: hello.generation,
-            outbox: Arc::clone(&outbox),
-        };
+        let inbound = Inbound { generation: hello.generation, outbox: Arc::clone(&outbox) };
         let mut place = node.inbound.lock();
         // A connection of a later generation may have been registered since the handshake.
-        if place
-            .as_ref()
-            .is_some_and(|other| hello.generation < other.generation)
-        {
+        if place.as_ref().is_some_and(|other| hello.generation < other.generation) {
             outbox.close();
         } else if let Some(before) = place.replace(inbound) {
             before.outbox.close();
@@ -135,10 +119,7 @@ impl Drop for Admitted<'_> {
     fn drop(&mut self) {
         self.outbox.close();
         let mut place = self.node.inbound.lock();
-        if place
-            .as_ref()
-            .is_some_and(|inbound| Arc::ptr_eq(&inbound.outbox, &self.outbox))
-        {
+        if place.as_ref().is_some_and(|inbound| Arc::ptr_eq(&inbound.outbox, &self.outbox)) {
             *place = None;
         }
     }
@@ -158,10 +139,7 @@ fn on_frame(
             }
         }
         Kind::Call => {
-            let reply = Reply::new(Return::Remote {
-                outbox: Arc::clone(outbox),
-                correlation: header.correlation,
-            });
+            let reply = Reply::new(Return::Remote { outbox: Arc::clone(outbox), correlation: header.correlation });
             match shared.handler(header.service) {
                 Some(handler) => handler.on_call(from, payload, reply),
                 None => reply.refuse(NO_HANDLER),
@@ -212,14 +190,10 @@ fn validate_hello(
     }
     let hello = Hello::decode(payload).ok_or(RejectError::NoHello)?;
     if hello.version != PROTOCOL_VERSION {
-        return Err(RejectError::Version {
-            theirs: hello.version,
-        });
+        return Err(RejectError::Version { theirs: hello.version });
     }
     if hello.fingerprint != shared.identity.fingerprint {
-        return Err(RejectError::Fingerprint {
-            theirs: hello.fingerprint,
-        });
+        return Err(RejectError::Fingerprint { theirs: hello.fingerprint });
     }
     if hello.node == shared.identity.node {
         return Err(RejectError::OwnId(hello.node));
@@ -230,11 +204,7 @@ fn validate_hello(
     let node = shared.node(hello.node).ok_or(RejectError::TooMany)?;
     let known = node.connectable();
     if hello.generation < known {
-        return Err(RejectError::Stale {
-            node: hello.node,
-            theirs: hello.generation,
-            known,
-        });
+        return Err(RejectError::Stale { node: hello.node, theirs: hello.generation, known });
     }
     Ok((node, hello))
 }
@@ -242,12 +212,8 @@ fn validate_hello(
 /// Encodes a frame of the handshake.
 pub(crate) fn frame(kind: Kind, payload: &[u8]) -> Vec<u8> {
     let payload = &payload[..payload.len().min(Hello::LENGTH_MAX)];
-    let header = Header {
-        length: u32::try_from(payload.len()).expect("truncated above"),
-        kind,
-        service: 0,
-        correlation: 0,
-    };
+    let header =
+        Header { length: u32::try_from(payload.len()).expect("truncated above"), kind, service: 0, correlation: 0 };
     let mut bytes = header.encode().to_vec();
     bytes.extend_from_slice(payload);
     bytes
@@ -255,9 +221,7 @@ pub(crate) fn frame(kind: Kind, payload: &[u8]) -> Vec<u8> {
 
 /// Reads exactly one frame of the handshake. Rejects an excessive length before allocating memory
 /// for it.
-pub(crate) async fn read_frame(
-    stream: &mut (impl AsyncRead + Unpin),
-) -> io::Result<(Kind, Vec<u8>)> {
+pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(Kind, Vec<u8>)> {
     let mut header = [0; Header::LENGTH];
     stream.read_exact(&mut header).await?;
     let invalid = |what| io::Error::new(io::ErrorKind::InvalidData, what);

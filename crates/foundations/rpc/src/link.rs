@@ -46,8 +46,7 @@ impl Link {
     /// Whether this link connects to `peer` or to a later generation of it.
     pub fn serves(&self, peer: &Peer) -> bool {
         let generation = self.connected_generation.load(Ordering::Acquire);
-        self.peer.address == peer.address
-            && peer.generation.0 <= self.peer.generation.0.max(generation)
+        self.peer.address == peer.address && peer.generation.0 <= self.peer.generation.0.max(generation)
     }
 
     /// Stops the link. Its pending calls fail immediately.
@@ -68,9 +67,7 @@ impl Link {
                 let answer = Err(CallError::Refused(reason));
                 self.outbox.answered(header.correlation, answer);
             }
-            Kind::Error => self
-                .outbox
-                .answered(header.correlation, Err(CallError::Broken)),
+            Kind::Error => self.outbox.answered(header.correlation, Err(CallError::Broken)),
             Kind::Pong => match self.outbox.pinged_at(header.correlation) {
                 Some(asked) => self.clock.lock().record(asked, &payload),
                 None => self.clock.lock().record_without_time(),

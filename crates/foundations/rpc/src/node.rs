@@ -48,9 +48,7 @@ impl Node {
     pub fn connectable(&self) -> Generation {
         let inbound = self.inbound.lock();
         let open = inbound.as_ref().filter(|it| it.outbox.is_open());
-        open.map_or(self.generation(), |open| {
-            open.generation.max(self.generation())
-        })
+        open.map_or(self.generation(), |open| open.generation.max(self.generation()))
     }
 
     /// Records the generation in the metadata, and closes the connection of an earlier one.

@@ -29,16 +29,9 @@ enum DialError {
     #[error("rejected: {0}")]
     Rejected(String),
     #[error("{address} belongs to {actual}, not {expected}")]
-    WrongNode {
-        address: String,
-        expected: NodeId,
-        actual: NodeId,
-    },
+    WrongNode { address: String, expected: NodeId, actual: NodeId },
     #[error("expected generation {expected} or later, found {actual}")]
-    Stale {
-        expected: Generation,
-        actual: Generation,
-    },
+    Stale { expected: Generation, actual: Generation },
     #[error("the node belongs to another cluster")]
     WrongCluster,
 }
@@ -95,39 +88,23 @@ fn note_failure(shared: &Shared, link: &Link, error: &DialError) {
 
 async fn dial(shared: &Shared, link: &Link) -> Result<(Box<dyn Stream>, Generation), DialError> {
     let address = &link.peer.address;
-    let timed_out = |deadline| DialError::TimedOut {
-        address: address.clone(),
-        deadline,
-    };
+    let timed_out = |deadline| DialError::TimedOut { address: address.clone(), deadline };
     let options = &shared.options;
     let mut stream = timeout(options.connect_timeout, options.dialer.dial(address))
         .await
         .map_err(|_| timed_out(options.connect_timeout))?
-        .map_err(|source| DialError::Connect {
-            address: address.clone(),
-            source,
-        })?;
-    let generation = timeout(
-        options.handshake_timeout,
-        send_handshake(shared, link, &mut stream),
-    )
-    .await
-    .map_err(|_| timed_out(options.handshake_timeout))??;
+        .map_err(|source| DialError::Connect { address: address.clone(), source })?;
+    let generation = timeout(options.handshake_timeout, send_handshake(shared, link, &mut stream))
+        .await
+        .map_err(|_| timed_out(options.handshake_timeout))??;
     Ok((stream, generation))
 }
 
-async fn send_handshake(
-    shared: &Shared,
-    link: &Link,
-    stream: &mut Box<dyn Stream>,
-) -> Result<Generation, DialError> {
+async fn send_handshake(shared: &Shared, link: &Link, stream: &mut Box<dyn Stream>) -> Result<Generation, DialError> {
     let asked = now();
     let mut start = PREFACE.to_vec();
     start.extend_from_slice(&frame(Kind::Hello, &shared.hello().encode()));
-    stream
-        .write_all(&start)
-        .await
-        .map_err(DialError::Handshake)?;
+    stream.write_all(&start).await.map_err(DialError::Handshake)?;
     let (kind, payload) = read_frame(stream).await.map_err(DialError::Handshake)?;
     if kind == Kind::Error {
         let reason = String::from_utf8_lossy(&payload).into_owned();
@@ -148,10 +125,7 @@ async fn send_handshake(
         });
     }
     if hello.generation < link.known.generation() {
-        return Err(DialError::Stale {
-            expected: link.known.generation(),
-            actual: hello.generation,
-        });
+        return Err(DialError::Stale { expected: link.known.generation(), actual: hello.generation });
     }
     link.clock.lock().record(asked, &payload[Hello::LENGTH..]);
     Ok(hello.generation)
@@ -165,8 +139,7 @@ async fn run_connection(
     generation: Generation,
 ) -> Duration {
     let since = now();
-    link.connected_generation
-        .store(generation.0, Ordering::Release);
+    link.connected_generation.store(generation.0, Ordering::Release);
     link.known.heard.now();
     link.outbox.open();
     shared.monitor(&link.outbox, true);
@@ -177,11 +150,7 @@ async fn run_connection(
         state.problem = None;
     });
     tracing::info!(node = %link.node, %generation, "peer connected");
-    let connection = Connection {
-        stream,
-        outbox: Arc::clone(&link.outbox),
-        heard: Arc::clone(&link.known.heard),
-    };
+    let connection = Connection { stream, outbox: Arc::clone(&link.outbox), heard: Arc::clone(&link.known.heard) };
     let ended = tokio::select! {
         biased;
         () = link.stop.cancelled() => Ended::Here,

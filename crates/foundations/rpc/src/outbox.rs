@@ -230,11 +230,7 @@ impl Outbox {
         let waker = state.push(Kind::Call, service, correlation, payload);
         drop(state);
         wake(waker);
-        Ok(Waiting {
-            outbox: Arc::clone(self),
-            correlation,
-            answer,
-        })
+        Ok(Waiting { outbox: Arc::clone(self), correlation, answer })
     }
 
     /// Queues a response. If the peer does not read its responses, the connection is closed: the
@@ -257,14 +253,9 @@ impl Outbox {
 
     fn give(&self, correlation: u64, answer: Answer) {
         let (kind, code, payload) = match answer {
-            Ok(payload) if payload.len() <= self.limits.payload_bytes_max => {
-                (Kind::Reply, 0, payload)
-            }
+            Ok(payload) if payload.len() <= self.limits.payload_bytes_max => (Kind::Reply, 0, payload),
             Ok(payload) => {
-                tracing::error!(
-                    bytes = payload.len(),
-                    "response exceeds the maximum frame size"
-                );
+                tracing::error!(bytes = payload.len(), "response exceeds the maximum frame size");
                 (Kind::Error, ERROR_DROPPED, Bytes::new())
             }
             Err(CallError::Refused(reason)) => (Kind::Error, ERROR_REFUSED, Bytes::from(reason)),
@@ -401,10 +392,7 @@ impl State {
             }
         } else {
             self.push_staging(false);
-            self.chunks.push_back(Chunk {
-                bytes: payload,
-                ends_frame: true,
-            });
+            self.chunks.push_back(Chunk { bytes: payload, ends_frame: true });
         }
         self.wrote = true;
         self.disarm()
@@ -417,11 +405,7 @@ impl State {
 
     /// The connection task, if it sleeps and must be woken.
     fn disarm(&mut self) -> Option<Waker> {
-        if mem::take(&mut self.armed) {
-            self.waker.clone()
-        } else {
-            None
-        }
+        if mem::take(&mut self.armed) { self.waker.clone() } else { None }
     }
 }
 
@@ -479,42 +463,27 @@ impl Batch {
 
     /// Inserts a ping before all frames of which nothing has been written.
     fn insert_ping(&mut self, correlation: u64) {
-        let header = Header {
-            length: 0,
-            kind: Kind::Ping,
-            service: 0,
-            correlation,
-        };
+        let header = Header { length: 0, kind: Kind::Ping, service: 0, correlation };
         if self.chunks.is_empty() && 0 < self.tail_written {
             self.tail.extend_from_slice(&header.encode());
             return;
         }
         let ends = self.chunks.iter().position(|chunk| chunk.ends_frame);
         let before = ends.filter(|_| self.in_frame).map_or(0, |end| end + 1);
-        let ping = Chunk {
-            bytes: Bytes::copy_from_slice(&header.encode()),
-            ends_frame: true,
-        };
+        let ping = Chunk { bytes: Bytes::copy_from_slice(&header.encode()), ends_frame: true };
         self.chunks.insert(before, ping);
     }
 
     /// Writes once, as much as the stream accepts.
-    pub fn poll_write(
-        &mut self,
-        stream: Pin<&mut impl AsyncWrite>,
-        cx: &mut Context<'_>,
-    ) -> Poll<io::Result<()>> {
+    pub fn poll_write(&mut self, stream: Pin<&mut impl AsyncWrite>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let tail = &self.tail[self.tail_written..];
         let written = if self.chunks.is_empty() {
             ready!(stream.poll_write(cx, tail))?
         } else {
             let mut slices = [IoSlice::new(&[]); SLICES_MAX];
             let pieces = self.chunks.iter().map(|chunk| &chunk.bytes[..]);
-            let count = slices
-                .iter_mut()
-                .zip(pieces.chain([tail]))
-                .map(|(slice, piece)| *slice = IoSlice::new(piece))
-                .count();
+            let count =
+                slices.iter_mut().zip(pieces.chain([tail])).map(|(slice, piece)| *slice = IoSlice::new(piece)).count();
             ready!(stream.poll_write_vectored(cx, &slices[..count]))?
         };
         if written == 0 {
@@ -542,10 +511,7 @@ impl Batch {
 
 /// The recipient of a call's response.
 pub(crate) enum Return {
-    Remote {
-        outbox: Arc<Outbox>,
-        correlation: u64,
-    },
+    Remote { outbox: Arc<Outbox>, correlation: u64 },
     Local(oneshot::Sender<Answer>),
 }
 
@@ -555,10 +521,7 @@ impl Return {
             Self::Local(sender) => {
                 let _ = sender.send(answer);
             }
-            Self::Remote {
-                outbox,
-                correlation,
-            } => outbox.give(correlation, answer),
+            Self::Remote { outbox, correlation } => outbox.give(correlation, answer),
         }
     }
 }

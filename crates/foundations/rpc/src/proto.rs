@@ -24,10 +24,7 @@ impl cluster::NodeStatus {
 impl cluster::PartitionEntry {
     /// The nodes that run a replica: the voters, then the learners.
     pub fn holders(&self) -> impl Iterator<Item = &u32> {
-        let learners = self
-            .next
-            .iter()
-            .filter(|node| !self.replicas.contains(node));
+        let learners = self.next.iter().filter(|node| !self.replicas.contains(node));
         self.replicas.iter().chain(learners)
     }
 }

@@ -66,10 +66,7 @@ impl Shared {
     }
 
     pub fn limits(&self) -> Limits {
-        Limits {
-            payload_bytes_max: self.options.payload_bytes_max,
-            queue_bytes_max: self.options.queue_bytes_max,
-        }
+        Limits { payload_bytes_max: self.options.payload_bytes_max, queue_bytes_max: self.options.queue_bytes_max }
     }
 
     /// Sets the handler of a service. Returns false if it has one.
@@ -226,15 +223,8 @@ impl Shared {
 
 /// One timer for all connections, so that an idle node wakes up once per heartbeat interval.
 pub(crate) async fn tick(shared: Arc<Shared>) {
-    let every = shared
-        .options
-        .heartbeat_interval
-        .max(Duration::from_millis(1));
-    let silent_ticks_max = shared
-        .options
-        .silence_timeout
-        .as_nanos()
-        .div_ceil(every.as_nanos());
+    let every = shared.options.heartbeat_interval.max(Duration::from_millis(1));
+    let silent_ticks_max = shared.options.silence_timeout.as_nanos().div_ceil(every.as_nanos());
     let silent_ticks_max = u32::try_from(silent_ticks_max).unwrap_or(u32::MAX);
     loop {
         tokio::select! {

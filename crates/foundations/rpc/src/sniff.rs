@@ -23,10 +23,7 @@ pub enum Sniffed<S> {
 ///
 /// # Errors
 /// The connection ended or failed, or it sent too few bytes within `deadline`.
-pub async fn sniff<S: AsyncRead + Unpin>(
-    mut stream: S,
-    deadline: Duration,
-) -> io::Result<Sniffed<S>> {
+pub async fn sniff<S: AsyncRead + Unpin>(mut stream: S, deadline: Duration) -> io::Result<Sniffed<S>> {
     let mut start = [0; PREFACE.len()];
     let mut length = 0;
     let telling = async {
@@ -43,12 +40,7 @@ pub async fn sniff<S: AsyncRead + Unpin>(
     if start == *PREFACE {
         return Ok(Sniffed::Fabric(stream));
     }
-    Ok(Sniffed::Http(Rewound {
-        stream,
-        start,
-        read: 0,
-        length,
-    }))
+    Ok(Sniffed::Http(Rewound { stream, start, read: 0, length }))
 }
 
 /// A stream that first repeats the bytes that were already read.
@@ -68,11 +60,7 @@ impl<S> Rewound<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.read == self.length {
             return Pin::new(&mut self.stream).poll_read(cx, buffer);
         }
@@ -85,11 +73,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 

@@ -36,15 +36,11 @@ pub(crate) struct LastReceived {
 
 impl LastReceived {
     pub fn new(origin: Instant) -> Self {
-        Self {
-            origin,
-            nanos: AtomicU64::new(0),
-        }
+        Self { origin, nanos: AtomicU64::new(0) }
     }
 
     pub fn now(&self) {
-        let nanos = u64::try_from((abide_clock::now().into_std() - self.origin).as_nanos())
-            .unwrap_or(u64::MAX);
+        let nanos = u64::try_from((abide_clock::now().into_std() - self.origin).as_nanos()).unwrap_or(u64::MAX);
         self.nanos.store(nanos.max(1), Ordering::Relaxed);
     }
 

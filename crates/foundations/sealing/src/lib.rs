@@ -1,9 +1,9 @@
 //! Encrypts the values of secret headers, such as `authorization`, before they are stored.
 //!
-//! A journal contains the headers of its request and of the calls that its handler makes, because a handler must see the
-//! same ones after a failover. Queries, snapshots and backups contain journals. Therefore the ingress and the invoker seal
-//! the values, and the invoker opens them for each attempt. All nodes have the same key, from the cluster's metadata.
-//! Start at [`SecretHeaders`].
+//! A journal contains the headers of its request and of the calls that its handler makes, because a handler must see
+//! the same ones after a failover. Queries, snapshots and backups contain journals. Therefore the ingress and the
+//! invoker seal the values, and the invoker opens them for each attempt. All nodes have the same key, from the
+//! cluster's metadata. Start at [`SecretHeaders`].
 
 mod backup_key;
 mod sealer;
@@ -41,10 +41,7 @@ impl SecretHeaders {
     /// Headers with these names, in any case.
     pub fn new(names: &[String], sealer: Arc<HeaderSealer>) -> Self {
         let names = names.iter().map(|name| name.to_ascii_lowercase());
-        Self {
-            names: names.collect(),
-            sealer,
-        }
+        Self { names: names.collect(), sealer }
     }
 
     /// What has the key of the cluster.
@@ -94,23 +91,16 @@ impl SecretHeaders {
     ///
     /// # Errors
     /// Those of a call were sealed with another key.
-    pub fn open<'a>(
-        &self,
-        journal: impl IntoIterator<Item = &'a mut RawEntry>,
-    ) -> Result<(), ForeignHeaders> {
-        journal
-            .into_iter()
-            .try_for_each(|entry| self.open_entry(entry))
+    pub fn open<'a>(&self, journal: impl IntoIterator<Item = &'a mut RawEntry>) -> Result<(), ForeignHeaders> {
+        journal.into_iter().try_for_each(|entry| self.open_entry(entry))
     }
 
     /// Removes the secret headers from a journal, sealed or not.
     pub fn remove(&self, journal: &mut [RawEntry]) {
         for entry in journal {
-            entry.change_headers(|name, value| {
-                match self.contains(name) || value.starts_with(PREFIX) {
-                    true => HeaderChange::Remove,
-                    false => HeaderChange::Keep,
-                }
+            entry.change_headers(|name, value| match self.contains(name) || value.starts_with(PREFIX) {
+                true => HeaderChange::Remove,
+                false => HeaderChange::Keep,
             });
         }
     }
@@ -118,9 +108,7 @@ impl SecretHeaders {
     fn open_entry(&self, entry: &mut RawEntry) -> Result<(), ForeignHeaders> {
         let is_input = entry.ty == MessageType::Input.code();
         let searched = match entry.message_type() {
-            Some(MessageType::Input) => {
-                &entry.payload[..entry.payload.len().min(SEARCHED_BYTES_MAX)]
-            }
+            Some(MessageType::Input) => &entry.payload[..entry.payload.len().min(SEARCHED_BYTES_MAX)],
             Some(MessageType::Call | MessageType::OneWayCall) => &entry.payload[..],
             _ => return Ok(()),
         };

@@ -34,9 +34,7 @@ struct Keys {
 
 impl fmt::Debug for HeaderSealer {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_struct("HeaderSealer")
-            .finish_non_exhaustive()
+        formatter.debug_struct("HeaderSealer").finish_non_exhaustive()
     }
 }
 
@@ -53,12 +51,8 @@ impl HeaderSealer {
         let Ok(values) = UnboundKey::new(&AES_256_GCM, key) else {
             return false;
         };
-        let derived = |purpose| {
-            hmac::Key::new(
-                HMAC_SHA256,
-                hmac::sign(&hmac::Key::new(HMAC_SHA256, key), purpose).as_ref(),
-            )
-        };
+        let derived =
+            |purpose| hmac::Key::new(HMAC_SHA256, hmac::sign(&hmac::Key::new(HMAC_SHA256, key), purpose).as_ref());
         // The key of a cluster never changes.
         let _ = self.keys.set(Keys {
             values: LessSafeKey::new(values),
@@ -107,8 +101,7 @@ impl HeaderSealer {
         let key = &self.keys.get()?.values;
         let mut sealed = value.as_bytes().to_vec();
         let unique = Nonce::assume_unique_for_key(nonce);
-        key.seal_in_place_append_tag(unique, Aad::from(name), &mut sealed)
-            .ok()?;
+        key.seal_in_place_append_tag(unique, Aad::from(name), &mut sealed).ok()?;
         let mut text = PREFIX.to_owned();
         URL_SAFE_NO_PAD.encode_string([&nonce[..], &sealed].concat(), &mut text);
         Some(text)
@@ -121,9 +114,8 @@ impl HeaderSealer {
 
     /// Whether [`Self::sign_link`] returns this signature.
     pub fn has_signed_link(&self, permitted: &[u8], signature: &str) -> bool {
-        (self.keys.get().zip(URL_SAFE_NO_PAD.decode(signature).ok())).is_some_and(
-            |(keys, signature)| hmac::verify(&keys.links, permitted, &signature).is_ok(),
-        )
+        (self.keys.get().zip(URL_SAFE_NO_PAD.decode(signature).ok()))
+            .is_some_and(|(keys, signature)| hmac::verify(&keys.links, permitted, &signature).is_ok())
     }
 
     /// Opens a sealed value. Returns `None` if it was sealed with another key or for another header.

@@ -36,10 +36,7 @@ fn send(headers: &[(&str, &str)]) -> RawEntry {
         headers: headers.collect(),
         ..Default::default()
     };
-    RawEntry {
-        ty: MessageType::OneWayCall.code(),
-        payload: prost::Message::encode_to_vec(&call).into(),
-    }
+    RawEntry { ty: MessageType::OneWayCall.code(), payload: prost::Message::encode_to_vec(&call).into() }
 }
 
 #[test]
@@ -105,10 +102,7 @@ fn values_of_another_cluster_or_header_are_removed() {
     };
     let moved = opened(&secret, &[("x-visible", token), ("accept", "*/*")]);
     assert_eq!(moved, input(&[("accept", "*/*")]));
-    let invalid = opened(
-        &secret,
-        &[("authorization", PREFIX), ("cookie", "abide-sealed.1.?")],
-    );
+    let invalid = opened(&secret, &[("authorization", PREFIX), ("cookie", "abide-sealed.1.?")]);
     assert_eq!(invalid, input(&[]));
     for other in [self::sealer(), HeaderSealer::default()] {
         let other = secret_headers(other);

@@ -45,12 +45,7 @@ pub(crate) struct Activity {
 impl Activity {
     /// Registers a new activity with the watchdog.
     pub(crate) fn register(name: Arc<str>, limit: Limit) -> Arc<Self> {
-        let activity = Arc::new(Self {
-            name,
-            changes: AtomicU64::new(0),
-            limit,
-            checked: Mutex::default(),
-        });
+        let activity = Arc::new(Self { name, changes: AtomicU64::new(0), limit, checked: Mutex::default() });
         let mut all = ALL.lock();
         // Without a watchdog, nothing else removes the ones that have ended.
         if all.len() == all.capacity() {

@@ -13,10 +13,7 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 
 static INSTALLED: Once = Once::new();
-static COUNT: Mutex<PanicCount> = Mutex::new(PanicCount {
-    count: 0,
-    last: None,
-});
+static COUNT: Mutex<PanicCount> = Mutex::new(PanicCount { count: 0, last: None });
 
 thread_local! {
     /// Where this thread panicked most recently. The caught value does not contain it.
@@ -79,19 +76,14 @@ pub struct Panic {
 impl Panic {
     /// Call this on the thread that panicked.
     pub(crate) fn new(payload: Box<dyn Any + Send>) -> Self {
-        let text = payload
-            .downcast_ref::<&str>()
-            .map(|text| (*text).to_owned());
+        let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
         let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
         let text = text.unwrap_or_else(|| "payload is not text".to_owned());
         let description = match LOCATION.take() {
             Some(location) => format!("at {location}: {text}"),
             None => format!("with the message: {text}"),
         };
-        Self {
-            description,
-            payload,
-        }
+        Self { description, payload }
     }
 }
 

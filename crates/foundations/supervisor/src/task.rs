@@ -61,17 +61,11 @@ pub fn guard(
 
 /// Detects that a task is stuck. The caller handles its panics.
 pub fn monitor<F: Future>(name: impl Into<Arc<str>> + 'static, task: F) -> Monitored<F> {
-    Monitored {
-        activity: Activity::register(name.into(), limit(false)),
-        task: Box::pin(task),
-    }
+    Monitored { activity: Activity::register(name.into(), limit(false)), task: Box::pin(task) }
 }
 
 fn limit(is_periodic: bool) -> Limit {
-    Limit {
-        step: STEP_MAX,
-        is_periodic,
-    }
+    Limit { step: STEP_MAX, is_periodic }
 }
 
 /// A task that the watchdog monitors. See [`monitor`].
@@ -83,10 +77,7 @@ pub struct Monitored<F> {
 impl<F> Monitored<F> {
     /// The task is also stuck if it is not polled for long.
     pub(crate) fn periodic(name: &str, task: F) -> Self {
-        Self {
-            activity: Activity::register(name.into(), limit(true)),
-            task: Box::pin(task),
-        }
+        Self { activity: Activity::register(name.into(), limit(true)), task: Box::pin(task) }
     }
 }
 

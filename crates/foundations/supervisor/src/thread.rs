@@ -12,10 +12,7 @@ use crate::panics::Panic;
 
 /// The longest step of a thread. Disks recover from shorter stalls, and the other replicas commit in
 /// the meantime.
-const LIMIT: Limit = Limit {
-    step: Duration::from_secs(20),
-    is_periodic: false,
-};
+const LIMIT: Limit = Limit { step: Duration::from_secs(20), is_periodic: false };
 
 /// Starts a thread that the node depends on. If it panics, or is stuck in a step that it marked
 /// with [`busy`](crate::busy), the node stops. It may end on its own.

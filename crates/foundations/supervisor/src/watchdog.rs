@@ -29,10 +29,7 @@ pub fn start_watchdog() -> io::Result<()> {
             sleep(TICK);
             let all = Activity::all();
             if let Some(stuck) = all.iter().find(|activity| activity.is_stuck(TICK)) {
-                let failure = Failure {
-                    task: stuck.name.clone(),
-                    cause: Cause::Stuck(stuck.limit.step),
-                };
+                let failure = Failure { task: stuck.name.clone(), cause: Cause::Stuck(stuck.limit.step) };
                 report(&failure);
                 return abort_after_timeout(&failure);
             }

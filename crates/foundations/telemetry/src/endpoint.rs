@@ -63,9 +63,7 @@ impl FromStr for Endpoint {
         let host = host.ok_or_else(bad)?;
         let (collector_port, path) = match protocol {
             Protocol::Grpc => (4317, given.path().trim_end_matches('/')),
-            Protocol::HttpProtobuf | Protocol::HttpJson => {
-                (4318, given.path_and_query().map_or("", |it| it.as_str()))
-            }
+            Protocol::HttpProtobuf | Protocol::HttpJson => (4318, given.path_and_query().map_or("", |it| it.as_str())),
         };
         let at = |port: u16| {
             let uri = format!("{scheme}://{host}:{port}{path}");
@@ -76,11 +74,7 @@ impl FromStr for Endpoint {
             (None, "https") => (at(443)?, Some(at(collector_port)?)),
             (None, _) => (at(80)?, Some(at(collector_port)?)),
         };
-        Ok(Self {
-            protocol,
-            uri,
-            collector_uri,
-        })
+        Ok(Self { protocol, uri, collector_uri })
     }
 }
 
@@ -110,11 +104,7 @@ mod tests {
             ("https://h/", Grpc, "https://h:4317/"),
             ("https://h/a/", Grpc, "https://h:4317/a"),
             ("otlp+http://h", HttpProtobuf, "http://h:4318/"),
-            (
-                "otlp+https://h:443/t?a=b",
-                HttpProtobuf,
-                "https://h:443/t?a=b",
-            ),
+            ("otlp+https://h:443/t?a=b", HttpProtobuf, "https://h:443/t?a=b"),
             ("otlp+http+json://[::1]:9/t", HttpJson, "http://[::1]:9/t"),
             ("otlp+https+json://h/t", HttpJson, "https://h:4318/t"),
         ] {
@@ -123,10 +113,7 @@ mod tests {
             let first = endpoint.collector_uri.unwrap_or(endpoint.uri);
             assert_eq!(first.to_string(), uri, "{text}");
         }
-        assert_eq!(
-            "otlp+http://[::1]:9/".parse::<Endpoint>().unwrap().host(),
-            "::1"
-        );
+        assert_eq!("otlp+http://[::1]:9/".parse::<Endpoint>().unwrap().host(), "::1");
     }
 
     #[test]

@@ -29,9 +29,7 @@ impl SpanExporter for Exporter {
         let count = batch.len();
         self.room.add_permits(count);
         let receiver = self.receiver.clone();
-        let task = self
-            .runtime
-            .spawn(async move { receiver.send(batch).await });
+        let task = self.runtime.spawn(async move { receiver.send(batch).await });
         let count = count as u64;
         let (dropped, error) = match task.await.unwrap_or_else(|error| Err(error.into())) {
             Ok(rejected) => {
@@ -43,10 +41,7 @@ impl SpanExporter for Exporter {
         self.sent.increment(count - dropped);
         self.dropped.increment(dropped);
         let is_failing = dropped > 0;
-        match (
-            self.is_failing.swap(is_failing, Ordering::Relaxed),
-            is_failing,
-        ) {
+        match (self.is_failing.swap(is_failing, Ordering::Relaxed), is_failing) {
             (false, true) => {
                 tracing::warn!(%error, spans = dropped, "cannot send spans; dropping them")
             }

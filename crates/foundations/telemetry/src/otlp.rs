@@ -48,11 +48,7 @@ pub(crate) enum Client {
 
 impl Client {
     /// Does not connect yet.
-    pub(crate) fn new(
-        endpoint: &Endpoint,
-        headers: HeaderMap,
-        resource: &Resource,
-    ) -> Result<Self, Error> {
+    pub(crate) fn new(endpoint: &Endpoint, headers: HeaderMap, resource: &Resource) -> Result<Self, Error> {
         let protocol = match endpoint.protocol {
             Protocol::Grpc => {
                 let origin = endpoint.uri.clone();
@@ -93,10 +89,8 @@ fn channel(endpoint: &Endpoint) -> Result<Channel, Error> {
         .http2_keep_alive_interval(REQUEST_TIMEOUT)
         .keep_alive_timeout(REQUEST_TIMEOUT);
     if endpoint.has_tls() {
-        let tls = ClientTlsConfig::new()
-            .domain_name(endpoint.host())
-            .trust_anchors(roots(endpoint).roots)
-            .assume_http2(true);
+        let tls =
+            ClientTlsConfig::new().domain_name(endpoint.host()).trust_anchors(roots(endpoint).roots).assume_http2(true);
         channel = channel.tls_config(tls)?;
     }
     Ok(channel.connect_lazy())
@@ -123,11 +117,7 @@ fn http(
         .with_http()
         .with_protocol(protocol)
         .with_endpoint(endpoint.uri.to_string())
-        .with_http_client(ClientWithHeaders {
-            client,
-            headers,
-            rejected,
-        })
+        .with_http_client(ClientWithHeaders { client, headers, rejected })
         .with_timeout(BATCH_TIMEOUT)
         .with_retry_policy(retry_policy());
     Ok(builder.build()?)
@@ -143,9 +133,7 @@ fn roots(endpoint: &Endpoint) -> RootCertStore {
 }
 
 fn retry_policy() -> RetryPolicy {
-    RetryPolicy::recommended()
-        .with_max_retries(RETRIES)
-        .with_initial_delay(FIRST_DELAY)
+    RetryPolicy::recommended().with_max_retries(RETRIES).with_initial_delay(FIRST_DELAY)
 }
 
 /// An HTTP client that sends only the configured headers and the content type.
@@ -183,9 +171,8 @@ pub(crate) struct Grpc {
 
 impl Grpc {
     async fn export(&self, batch: Vec<SpanData>) -> Result<Rejected, tonic::Status> {
-        let message = ExportTraceServiceRequest {
-            resource_spans: group_spans_by_resource_and_scope(batch, &self.resource),
-        };
+        let message =
+            ExportTraceServiceRequest { resource_spans: group_spans_by_resource_and_scope(batch, &self.resource) };
         let mut retries = 0;
         loop {
             let mut request = tonic::Request::new(message.clone());
@@ -204,15 +191,11 @@ impl Grpc {
 fn retry_delay(status: &tonic::Status, retries: usize) -> Option<Duration> {
     use Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
     let backoff = FIRST_DELAY * (1 << retries);
-    let wanted = status
-        .get_details_retry_info()
-        .and_then(|it| it.retry_delay);
+    let wanted = status.get_details_retry_info().and_then(|it| it.retry_delay);
     let wanted = wanted.map(|wanted| wanted.clamp(backoff, BATCH_TIMEOUT));
     match status.code() {
         _ if RETRIES <= retries => None,
-        Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss => {
-            Some(wanted.unwrap_or(backoff))
-        }
+        Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss => Some(wanted.unwrap_or(backoff)),
         Code::ResourceExhausted => wanted,
         _ => None,
     }

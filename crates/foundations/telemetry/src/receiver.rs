@@ -45,22 +45,12 @@ enum State {
 
 impl Receiver {
     /// Does not connect yet.
-    pub(crate) fn new(
-        endpoint: &Endpoint,
-        headers: &HeaderMap,
-        resource: &Resource,
-    ) -> Result<Self, Error> {
+    pub(crate) fn new(endpoint: &Endpoint, headers: &HeaderMap, resource: &Resource) -> Result<Self, Error> {
         let client = |endpoint: &Endpoint| Client::new(endpoint, headers.clone(), resource);
         let collector = match endpoint.collector_uri.clone() {
             Some(uri) => Some(Collector {
-                address: (
-                    endpoint.host().to_owned(),
-                    uri.port_u16().unwrap_or_default(),
-                ),
-                client: client(&Endpoint {
-                    uri,
-                    ..endpoint.clone()
-                })?,
+                address: (endpoint.host().to_owned(), uri.port_u16().unwrap_or_default()),
+                client: client(&Endpoint { uri, ..endpoint.clone() })?,
                 state: Mutex::new(State::SkippedUntil(Instant::now())),
             }),
             None => None,

@@ -15,9 +15,7 @@ impl Rejected {
     /// Reads a response over HTTP, in JSON or Protobuf. Other bodies reject nothing.
     pub(crate) fn in_body(body: &[u8]) -> Self {
         let Ok(json) = serde_json::from_slice::<Value>(body) else {
-            return ExportTraceServiceResponse::decode(body)
-                .unwrap_or_default()
-                .into();
+            return ExportTraceServiceResponse::decode(body).unwrap_or_default().into();
         };
         let partial = &json["partialSuccess"];
         let spans = match &partial["rejectedSpans"] {
@@ -27,10 +25,7 @@ impl Rejected {
         };
         Self {
             spans: spans.unwrap_or_default(),
-            reason: partial["errorMessage"]
-                .as_str()
-                .unwrap_or_default()
-                .to_owned(),
+            reason: partial["errorMessage"].as_str().unwrap_or_default().to_owned(),
         }
     }
 }
@@ -38,9 +33,6 @@ impl Rejected {
 impl From<ExportTraceServiceResponse> for Rejected {
     fn from(response: ExportTraceServiceResponse) -> Self {
         let partial = response.partial_success.unwrap_or_default();
-        Self {
-            spans: u64::try_from(partial.rejected_spans).unwrap_or_default(),
-            reason: partial.error_message,
-        }
+        Self { spans: u64::try_from(partial.rejected_spans).unwrap_or_default(), reason: partial.error_message }
     }
 }

@@ -75,21 +75,10 @@ pub struct Span(pub(crate) Box<SpanData>);
 impl Span {
     /// Creates a span that ends now. `context` identifies it. `parent` is 0 for the root of a
     /// trace.
-    pub fn new(
-        stage: Stage,
-        subject: Subject<'_>,
-        context: &TraceContext,
-        parent: u64,
-        from: SystemTime,
-    ) -> Self {
+    pub fn new(stage: Stage, subject: Subject<'_>, context: &TraceContext, parent: u64, from: SystemTime) -> Self {
         let target = subject.target;
         let keyed = if target.key.is_some() { "{key}/" } else { "" };
-        let name = format!(
-            "{} {}/{keyed}{}",
-            stage.name(),
-            target.service,
-            target.handler
-        );
+        let name = format!("{} {}/{keyed}{}", stage.name(), target.service, target.handler);
         let span = Self(Box::new(SpanData {
             // The W3C specification allows to discard an invalid state.
             span_context: span_context(context, context.state.parse().unwrap_or_default()),

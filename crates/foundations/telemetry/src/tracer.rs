@@ -78,11 +78,7 @@ impl Tracer {
 
 impl fmt::Debug for Tracer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.is_on() {
-            "Tracer(on)"
-        } else {
-            "Tracer(off)"
-        })
+        f.write_str(if self.is_on() { "Tracer(on)" } else { "Tracer(off)" })
     }
 }
 
@@ -139,11 +135,7 @@ pub fn start(options: TelemetryOptions) -> Result<(Tracer, Exporting), EndpointE
         .with_max_queue_size(QUEUE_MAX)
         .with_max_export_batch_size(BATCH_MAX)
         .with_scheduled_delay(BATCH_INTERVAL);
-    let queue = Arc::new(Queue {
-        processor: BatchSpanProcessor::new(exporter, batches.build()),
-        room,
-        dropped,
-    });
+    let queue = Arc::new(Queue { processor: BatchSpanProcessor::new(exporter, batches.build()), room, dropped });
     Ok((Tracer(Some(queue.clone())), Exporting(queue)))
 }
 

@@ -20,10 +20,7 @@ fn with_groups(mut error: Error, program: &Command) -> Error {
         .map(|group| format!("{} {} {word}", program.get_name(), group.get_name()))
         .collect();
     if !commands.is_empty() {
-        error.insert(
-            ContextKind::SuggestedSubcommand,
-            ContextValue::Strings(commands),
-        );
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(commands));
     }
     error
 }

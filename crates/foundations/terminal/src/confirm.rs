@@ -1,7 +1,7 @@
 //! Shows the plan of a change and asks for confirmation.
 //!
-//! Start at [`confirm`]. The plan and the question go to stderr, because stdout is for data. `--yes` skips the question.
-//! The end of the input counts as no.
+//! Start at [`confirm`]. The plan and the question go to stderr, because stdout is for data. `--yes` skips the
+//! question. The end of the input counts as no.
 
 use std::io::{self, BufRead, Write};
 
@@ -23,13 +23,7 @@ pub fn confirm(plan: &[String], answer: &Answer, yes: bool) -> bool {
     ask(plan, answer, yes, &mut stdin.lock(), &mut stderr.lock())
 }
 
-fn ask(
-    plan: &[String],
-    answer: &Answer,
-    yes: bool,
-    input: &mut dyn BufRead,
-    output: &mut dyn Write,
-) -> bool {
+fn ask(plan: &[String], answer: &Answer, yes: bool, input: &mut dyn BufRead, output: &mut dyn Write) -> bool {
     // Errors on stderr cannot be reported anywhere.
     for line in plan {
         let _ = writeln!(output, "{}", one_line(line, LINE_CHARACTERS_MAX));
@@ -39,11 +33,7 @@ fn ask(
     }
     let _ = match answer {
         Answer::Yes => write!(output, "Continue? [y/N] "),
-        Answer::Word(word) => write!(
-            output,
-            "This cannot be undone. Type {} to confirm: ",
-            escape(word)
-        ),
+        Answer::Word(word) => write!(output, "This cannot be undone. Type {} to confirm: ", escape(word)),
     };
     let _ = output.flush();
     let mut typed = String::new();

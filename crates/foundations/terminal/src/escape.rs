@@ -28,10 +28,7 @@ pub(crate) fn message(text: &str) -> String {
 /// Leaves out the middle of a long text, because its end tells keys apart and names the handler of a target.
 fn cut(text: &str, length: usize) -> Cow<'_, str> {
     let mut starts = text.char_indices().map(|(at, _)| at);
-    let (head, tail) = (
-        starts.nth(length - length / 3),
-        starts.nth_back(length / 3 - 1),
-    );
+    let (head, tail) = (starts.nth(length - length / 3), starts.nth_back(length / 3 - 1));
     match head.zip(tail) {
         Some((head, tail)) => Cow::Owned(format!("{}…{}", &text[..head], &text[tail..])),
         None => Cow::Borrowed(text),
@@ -60,9 +57,7 @@ fn is_control(character: char) -> bool {
     match character {
         '\n' | '\t' => false,
         // Unicode's separators of lines and paragraphs, and its controls for bidirectional text.
-        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
-            true
-        }
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
         _ => character.is_control(),
     }
 }

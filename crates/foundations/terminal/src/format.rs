@@ -87,9 +87,7 @@ fn at(then: Result<Timestamp, jiff::Error>, millis: u64, format: TimeFormat) -> 
     let then = then.map(|then| then.to_zoned(TimeZone::UTC));
     match (format, then) {
         (TimeFormat::Iso8601, Ok(then)) => then.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
-        (TimeFormat::Rfc2822, Ok(then)) => {
-            rfc2822::to_string(&then).unwrap_or_else(|_| duration(millis))
-        }
+        (TimeFormat::Rfc2822, Ok(then)) => rfc2822::to_string(&then).unwrap_or_else(|_| duration(millis)),
         (TimeFormat::Human, _) | (_, Err(_)) => duration(millis),
     }
 }
@@ -129,10 +127,7 @@ mod tests {
             at(then, millis, format)
         };
         assert_eq!(at(3_600_000, TimeFormat::Iso8601), "2023-11-14T21:13:20Z");
-        assert_eq!(
-            at(3_600_000, TimeFormat::Rfc2822),
-            "Tue, 14 Nov 2023 21:13:20 +0000"
-        );
+        assert_eq!(at(3_600_000, TimeFormat::Rfc2822), "Tue, 14 Nov 2023 21:13:20 +0000");
         assert_eq!(at(3_600_000, TimeFormat::Human), "1h 0m");
     }
 

@@ -86,9 +86,7 @@ fn payload_text(text: &str, is_terminal: bool) -> Cow<'_, str> {
 
 fn write(text: &str) -> io::Result<bool> {
     let mut stdout = io::stdout().lock();
-    let written = stdout
-        .write_all(text.as_bytes())
-        .and_then(|()| stdout.flush());
+    let written = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
     match written {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
@@ -108,13 +106,8 @@ pub fn root_cause(error: &dyn Error) -> String {
 /// Prints an error and its hint to stderr.
 pub fn report(error: &dyn Display, hint: Option<&str>) {
     let mut stderr = io::stderr().lock();
-    let colour =
-        stderr.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let (red, plain) = if colour {
-        ("\x1b[31m", "\x1b[0m")
-    } else {
-        ("", "")
-    };
+    let colour = stderr.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let (red, plain) = if colour { ("\x1b[31m", "\x1b[0m") } else { ("", "") };
     // Errors on stderr cannot be reported anywhere.
     let _ = writeln!(stderr, "{red}error:{plain} {}", message(&error.to_string()));
     if let Some(hint) = hint {
@@ -148,18 +141,11 @@ mod tests {
             piece(text).unwrap();
             note!("{text}");
             report(&text, Some(text));
-            crate::confirm(
-                &[text.to_owned()],
-                &crate::Answer::Word(text.to_owned()),
-                false,
-            );
+            crate::confirm(&[text.to_owned()], &crate::Answer::Word(text.to_owned()), false);
             return;
         }
         let output = Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--exact",
-                "streams::tests::no_stream_receives_control_characters",
-            ])
+            .args(["--exact", "streams::tests::no_stream_receives_control_characters"])
             .env(MARKER, "1")
             .output()
             .unwrap();

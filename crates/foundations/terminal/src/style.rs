@@ -45,13 +45,9 @@ pub fn use_style(style: Style) {
 }
 
 pub(crate) fn has_borders() -> bool {
-    STYLE
-        .get()
-        .is_some_and(|style| style.table_style == TableStyle::Borders)
+    STYLE.get().is_some_and(|style| style.table_style == TableStyle::Borders)
 }
 
 pub(crate) fn time_format() -> TimeFormat {
-    STYLE
-        .get()
-        .map_or(TimeFormat::Human, |style| style.time_format)
+    STYLE.get().map_or(TimeFormat::Human, |style| style.time_format)
 }

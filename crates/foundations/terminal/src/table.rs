@@ -72,10 +72,7 @@ mod tests {
     #[test]
     fn a_row_is_one_short_line() {
         let row = |key: String| vec![key, "x".to_owned()];
-        let text = table(
-            &["KEY", "B"],
-            ["a\nb".to_owned(), "k".repeat(60_000)].map(row),
-        );
+        let text = table(&["KEY", "B"], ["a\nb".to_owned(), "k".repeat(60_000)].map(row));
         let widths: Vec<usize> = text.lines().map(|line| line.chars().count()).collect();
         assert_eq!(widths, [NAME_CHARACTERS_MAX + 4; 3]);
     }

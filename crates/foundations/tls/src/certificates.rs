@@ -92,10 +92,7 @@ impl Certificates {
     pub async fn load(files: CertificateFiles) -> Result<Self, CertificateError> {
         let content = read(&files).await?;
         let loaded = configure(&files, content)?;
-        Ok(Self {
-            files,
-            loaded: RwLock::new(loaded),
-        })
+        Ok(Self { files, loaded: RwLock::new(loaded) })
     }
 
     /// Reads the files again if they have changed. Returns whether they have.
@@ -130,10 +127,7 @@ impl Certificates {
             };
             // Once, because the files can stay invalid for a long time.
             if let Some(error) = found.as_ref().filter(|_| found != problem) {
-                tracing::error!(
-                    error,
-                    "cannot reload the certificates; the former ones stay in use"
-                );
+                tracing::error!(error, "cannot reload the certificates; the former ones stay in use");
             }
             problem = found;
         }
@@ -152,10 +146,7 @@ async fn read(files: &CertificateFiles) -> Result<Content, CertificateError> {
     let read = async |path: &Path| {
         let read = tokio::fs::read(path).await;
         let read = read.map(|bytes| abide_input::text::in_utf8(&bytes).into_owned());
-        read.map_err(|source| CertificateError::Unreadable {
-            path: path.to_owned(),
-            source,
-        })
+        read.map_err(|source| CertificateError::Unreadable { path: path.to_owned(), source })
     };
     Ok(Content {
         certificate: read(&files.certificate).await?,
@@ -166,11 +157,8 @@ async fn read(files: &CertificateFiles) -> Result<Content, CertificateError> {
 
 fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, CertificateError> {
     let chain = certificates(&files.certificate, &content.certificate)?;
-    let key =
-        PrivateKeyDer::from_pem_slice(&content.key).map_err(|_| CertificateError::Format {
-            path: files.key.clone(),
-            expected: "private key",
-        })?;
+    let key = PrivateKeyDer::from_pem_slice(&content.key)
+        .map_err(|_| CertificateError::Format { path: files.key.clone(), expected: "private key" })?;
     let unusable = |reason: &dyn std::fmt::Display| CertificateError::Unusable {
         path: files.certificate.clone(),
         reason: reason.to_string(),
@@ -182,11 +170,10 @@ fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, Certi
     let provider = Arc::new(provider());
     let roots = Arc::new(roots);
     // Clients of the ingress have no certificate.
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
-            .allow_unauthenticated()
-            .build()
-            .map_err(|error| unusable(&error))?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
+        .allow_unauthenticated()
+        .build()
+        .map_err(|error| unusable(&error))?;
     let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(&error))?
@@ -203,11 +190,7 @@ fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, Certi
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)
         .map_err(|error| unusable(&error))?;
-    Ok(Loaded {
-        content,
-        server: Arc::new(server),
-        client: Arc::new(client),
-    })
+    Ok(Loaded { content, server: Arc::new(server), client: Arc::new(client) })
 }
 
 /// The algorithms, the fastest cipher for this processor first.
@@ -238,16 +221,10 @@ fn has_aes() -> bool {
     false
 }
 
-fn certificates(
-    path: &Path,
-    content: &[u8],
-) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
+fn certificates(path: &Path, content: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(content).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(CertificateError::Format {
-            path: path.to_owned(),
-            expected: "certificate",
-        }),
+        _ => Err(CertificateError::Format { path: path.to_owned(), expected: "certificate" }),
     }
 }

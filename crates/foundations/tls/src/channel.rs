@@ -38,19 +38,14 @@ pub async fn connect_channel(endpoint: &Endpoint, tls: Option<Arc<Tls>>) -> Resu
 ///
 /// # Errors
 /// The node does not respond, or has no valid certificate.
-pub async fn connect_channel_as_client(
-    endpoint: &Endpoint,
-    certificates: Arc<Certificates>,
-) -> Result<Channel, Error> {
+pub async fn connect_channel_as_client(endpoint: &Endpoint, certificates: Arc<Certificates>) -> Result<Channel, Error> {
     let connector = service_fn(move |uri: Uri| {
         let certificates = Arc::clone(&certificates);
         async move {
             let host = uri.host().unwrap_or_default();
             let host = host.trim_start_matches('[').trim_end_matches(']');
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-            let stream: io::Result<Stream<TcpStream>> = certificates
-                .connect(name, open(authority(&uri)).await?)
-                .await;
+            let stream: io::Result<Stream<TcpStream>> = certificates.connect(name, open(authority(&uri)).await?).await;
             stream.map(TokioIo::new)
         }
     });

@@ -43,8 +43,7 @@ pub struct PeerIdentity {
 impl PeerIdentity {
     /// Whether the owner may be the node with this name. `None` is a node that is not known yet.
     pub fn may_be(&self, node: Option<&str>) -> bool {
-        self.nodes.is_empty()
-            || node.is_some_and(|node| self.nodes.contains(&node.to_ascii_lowercase()))
+        self.nodes.is_empty() || node.is_some_and(|node| self.nodes.contains(&node.to_ascii_lowercase()))
     }
 }
 
@@ -79,9 +78,6 @@ impl Names {
             let name = name.to_ascii_lowercase();
             name.strip_suffix(&suffix).map(str::to_owned)
         });
-        Some(PeerIdentity {
-            role,
-            nodes: nodes.collect(),
-        })
+        Some(PeerIdentity { role, nodes: nodes.collect() })
     }
 }

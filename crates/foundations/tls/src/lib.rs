@@ -1,8 +1,8 @@
 //! TLS on the ports of a node.
 //!
-//! A port recognizes TLS by the first byte of a connection, so that a running cluster can switch it
-//! on: see [`TlsMode`]. Nodes and operators identify themselves with certificates. [`Certificates`]
-//! reads the files again when they change. [`open`] opens the TCP connections to other nodes. Start at [`Tls::accept`] and [`Tls::connect`].
+//! A port recognizes TLS by the first byte of a connection, so that a running cluster can switch it on: see
+//! [`TlsMode`]. Nodes and operators identify themselves with certificates. [`Certificates`] reads the files again when
+//! they change. [`open`] opens the TCP connections to other nodes. Start at [`Tls::accept`] and [`Tls::connect`].
 
 mod certificates;
 mod channel;

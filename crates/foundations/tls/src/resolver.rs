@@ -26,9 +26,8 @@ const NAMES_MAX: usize = 4096;
 /// # Errors
 /// The name is unknown, or the node does not accept the connection.
 pub async fn open(address: &str) -> io::Result<TcpStream> {
-    static RESOLVER: LazyLock<Resolver> = LazyLock::new(|| {
-        Resolver::new(|name| Box::pin(async move { Ok(lookup_host(name).await?.collect()) }))
-    });
+    static RESOLVER: LazyLock<Resolver> =
+        LazyLock::new(|| Resolver::new(|name| Box::pin(async move { Ok(lookup_host(name).await?.collect()) })));
     let addresses = RESOLVER.resolve(address).await?;
     let stream = TcpStream::connect(&addresses[..]).await?;
     stream.set_nodelay(true)?;
@@ -57,10 +56,7 @@ struct Name {
 
 impl Resolver {
     fn new(look_up: impl Fn(String) -> Lookup + Send + Sync + 'static) -> Self {
-        Self(Arc::new(Inner {
-            look_up: Box::new(look_up),
-            names: Mutex::default(),
-        }))
+        Self(Arc::new(Inner { look_up: Box::new(look_up), names: Mutex::default() }))
     }
 
     async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {

@@ -60,19 +60,9 @@ impl Tls {
     ///
     /// # Errors
     /// The name of the cluster cannot be part of a certificate.
-    pub fn new(
-        mode: TlsMode,
-        cluster: &str,
-        certificates: Arc<Certificates>,
-    ) -> Result<Self, CertificateError> {
-        let names = Names::new(cluster).ok_or_else(|| CertificateError::Cluster {
-            name: cluster.to_owned(),
-        })?;
-        Ok(Self {
-            mode,
-            names,
-            certificates,
-        })
+    pub fn new(mode: TlsMode, cluster: &str, certificates: Arc<Certificates>) -> Result<Self, CertificateError> {
+        let names = Names::new(cluster).ok_or_else(|| CertificateError::Cluster { name: cluster.to_owned() })?;
+        Ok(Self { mode, names, certificates })
     }
 
     /// Whether connections without TLS are rejected.
@@ -108,22 +98,14 @@ impl Tls {
                 return Err(io::Error::other("the client does not use TLS"));
             }
             let stream = Stream::Plain(Rewound::new(Some(first), stream));
-            return Ok(Accepted {
-                stream,
-                client: None,
-            });
+            return Ok(Accepted { stream, client: None });
         }
         let acceptor = TlsAcceptor::from(self.certificates.server());
         let stream = acceptor.accept(Rewound::new(Some(first), stream).read_ahead());
         let stream = stream.await?;
         let presented = stream.get_ref().1.peer_certificates();
-        let client = presented
-            .and_then(<[_]>::first)
-            .and_then(|certificate| self.names.identify(certificate));
-        Ok(Accepted {
-            stream: Stream::Tls(Box::new(TlsStream::Server(stream))),
-            client,
-        })
+        let client = presented.and_then(<[_]>::first).and_then(|certificate| self.names.identify(certificate));
+        Ok(Accepted { stream: Stream::Tls(Box::new(TlsStream::Server(stream))), client })
     }
 
     /// Connects to another node. `open` opens a connection without TLS. It is called again if the other
@@ -136,9 +118,7 @@ impl Tls {
         S: AsyncRead + AsyncWrite + Unpin,
         F: Future<Output = io::Result<S>>,
     {
-        let wrapped = self
-            .certificates
-            .connect(self.names.node.clone(), open().await?);
+        let wrapped = self.certificates.connect(self.names.node.clone(), open().await?);
         match wrapped.await {
             Err(error) if !self.is_required() => {
                 tracing::debug!(%error, "connecting without TLS");
@@ -151,11 +131,7 @@ impl Tls {
 
 impl Certificates {
     /// Starts TLS on an open connection, whose other end must have a certificate for `name`.
-    pub(crate) async fn connect<S>(
-        &self,
-        name: ServerName<'static>,
-        stream: S,
-    ) -> io::Result<Stream<S>>
+    pub(crate) async fn connect<S>(&self, name: ServerName<'static>, stream: S) -> io::Result<Stream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {

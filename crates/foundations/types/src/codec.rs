@@ -70,10 +70,7 @@ fn parse_base62(text: &str) -> Result<u128, IdError> {
             b'A'..=b'Z' => byte - b'A' + 36,
             _ => return Err(IdError::BadDigits),
         };
-        value
-            .checked_mul(62)
-            .and_then(|value| value.checked_add(u128::from(digit)))
-            .ok_or(IdError::BadDigits)
+        value.checked_mul(62).and_then(|value| value.checked_add(u128::from(digit))).ok_or(IdError::BadDigits)
     })
 }
 
@@ -99,10 +96,7 @@ pub(crate) fn strip_prefix<'a>(text: &'a str, prefix: &'static str) -> Result<&'
         });
     }
     if rest.is_empty() {
-        return Err(IdError::BadLength {
-            expected: 1,
-            actual: 0,
-        });
+        return Err(IdError::BadLength { expected: 1, actual: 0 });
     }
     rest.strip_prefix('1').ok_or(IdError::UnknownVersion)
 }
@@ -114,10 +108,7 @@ pub(crate) fn check_length(text: &str, body: &str, expected: usize) -> Result<()
         return Err(IdError::BadDigits);
     }
     if body.len() != expected {
-        return Err(IdError::BadLength {
-            expected: text.len() - body.len() + expected,
-            actual: text.len(),
-        });
+        return Err(IdError::BadLength { expected: text.len() - body.len() + expected, actual: text.len() });
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! The scope of an invocation and the limit key within it: see `docs/interfaces/ingress-http.md`, "Scopes and limit keys".
+//! The scope of an invocation and the limit key within it: see `docs/interfaces/ingress-http.md`, "Scopes and limit
+//! keys".
 
 use xxhash_rust::xxh3::Xxh3;
 
@@ -89,18 +90,11 @@ impl ConcurrencyScope {
     pub fn queue(&self, service: &str) -> QueueId {
         let mut hash = Xxh3::new();
         // This byte cannot occur in any part.
-        for part in [
-            &self.scope,
-            service,
-            self.limit_key.as_deref().unwrap_or_default(),
-        ] {
+        for part in [&self.scope, service, self.limit_key.as_deref().unwrap_or_default()] {
             hash.update(part.as_bytes());
             hash.update(&[0xFF]);
         }
-        QueueId {
-            partition_key: PartitionKey::of_scope(&self.scope),
-            hash: hash.digest128(),
-        }
+        QueueId { partition_key: PartitionKey::of_scope(&self.scope), hash: hash.digest128() }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Behaviour and formats that a cluster uses only when the programs of all its nodes know them.
 //!
-//! Until then, an older program can still be started, and replicas in a rolling upgrade compute the same state. Start at
-//! [`Feature::is_in`].
+//! Until then, an older program can still be started, and replicas in a rolling upgrade compute the same state. Start
+//! at [`Feature::is_in`].
 
 /// How a cluster learns that all its nodes know a feature.
 enum Since {

@@ -1,7 +1,8 @@
 //! The idempotency keys that an ingress generates for calls without one.
 //!
-//! Such a key is a ULID with four letters in lower case. The UUID of its invocation begins with the time of the key, so that
-//! rows are stored in the order of their arrival, and a backlog is read block by block. Start at [`generated_key`].
+//! Such a key is a ULID with four letters in lower case. The UUID of its invocation begins with the time of the key, so
+//! that rows are stored in the order of their arrival, and a backlog is read block by block. Start at
+//! [`generated_key`].
 //!
 //! A key can also select its partition: see [`with_partition`].
 
@@ -17,8 +18,8 @@ const MARK_MASK: u128 = 0xF_FFFF << MARK_SHIFT;
 const MARK_PLACE: std::ops::Range<usize> = 10..14;
 /// The bytes of a ULID that are its time.
 pub(crate) const TIME_BYTES: usize = 6;
-/// The first five bits of a ULID, which its time leaves zero until the year 2248, state how many of the random bits after the
-/// mark are the beginning of the partition key.
+/// The first five bits of a ULID, which its time leaves zero until the year 2248, state how many of the random bits
+/// after the mark are the beginning of the partition key.
 const WIDTH_SHIFT: u32 = 123;
 
 /// Gives a ULID the mark, which leaves it 60 random bits, or ensures that it lacks the mark.
@@ -36,8 +37,8 @@ fn has_mark(ulid: u128) -> bool {
 
 /// Changes a marked ULID so that, as an idempotency key of `service`, it belongs to `partition` of `count`.
 ///
-/// It uses no more random bits than the number of a partition has. All such keys of a service and a partition have the same
-/// partition key, so that their rows are adjacent.
+/// It uses no more random bits than the number of a partition has. All such keys of a service and a partition have the
+/// same partition key, so that their rows are adjacent.
 pub fn with_partition(ulid: u128, service: &str, partition: PartitionId, count: u16) -> u128 {
     let width = u32::from(count).next_power_of_two().ilog2().max(1);
     // The keys of the service are this far apart, and no range is shorter.

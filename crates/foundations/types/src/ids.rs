@@ -11,17 +11,14 @@ use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 
 use crate::codec::{
-    IdError, U64_DIGITS, U128_DIGITS, check_length, parse_u64, parse_u128, push_u64, push_u128,
-    strip_prefix,
+    IdError, U64_DIGITS, U128_DIGITS, check_length, parse_u64, parse_u128, push_u64, push_u128, strip_prefix,
 };
 use crate::partitioning::PartitionKey;
 
 /// Base64url for awakeable IDs: written without padding, parsed with or without.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,
-    GeneralPurposeConfig::new()
-        .with_encode_padding(false)
-        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
+    GeneralPurposeConfig::new().with_encode_padding(false).with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
 macro_rules! into_bytes {
@@ -56,10 +53,7 @@ impl InvocationId {
 
     /// Creates an ID.
     pub const fn new(partition_key: PartitionKey, uuid: [u8; 16]) -> Self {
-        Self {
-            partition_key,
-            uuid,
-        }
+        Self { partition_key, uuid }
     }
 
     /// The key that determines the partition.
@@ -80,8 +74,8 @@ impl InvocationId {
         bytes
     }
 
-    /// The binary format followed by the tag of a run, if that has one. Used as `StartMessage.id`, from which SDKs build
-    /// the IDs of awakeables.
+    /// The binary format followed by the tag of a run, if that has one. Used as `StartMessage.id`, from which SDKs
+    /// build the IDs of awakeables.
     pub fn with_run(&self, run: RunTag) -> Bytes {
         match run {
             RunTag::NONE => self.into(),
@@ -123,10 +117,7 @@ impl FromStr for InvocationId {
         let body = strip_prefix(text, "inv")?;
         check_length(text, body, U64_DIGITS + U128_DIGITS)?;
         let (key, uuid) = body.split_at(U64_DIGITS);
-        Ok(Self {
-            partition_key: PartitionKey(u64::from_be_bytes(parse_u64(key)?)),
-            uuid: parse_u128(uuid)?,
-        })
+        Ok(Self { partition_key: PartitionKey(u64::from_be_bytes(parse_u64(key)?)), uuid: parse_u128(uuid)? })
     }
 }
 
@@ -186,8 +177,8 @@ ulid_id! {
     SubscriptionId, "sub"
 }
 
-/// Distinguishes successive invocations with the same ID, which a workflow key or an idempotency key gets when it is used
-/// again.
+/// Distinguishes successive invocations with the same ID, which a workflow key or an idempotency key gets when it is
+/// used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RunTag(pub u32);
 
@@ -242,14 +233,8 @@ impl FromStr for LegacyAwakeableId {
     fn from_str(text: &str) -> Result<Self, IdError> {
         let body = strip_prefix(text, "prom")?;
         let id = indexed(body).filter(|id| id.run == RunTag::NONE);
-        let id = id.ok_or(IdError::BadLength {
-            expected: 44,
-            actual: text.len(),
-        })?;
-        Ok(Self {
-            invocation: id.invocation,
-            entry: id.signal,
-        })
+        let id = id.ok_or(IdError::BadLength { expected: 44, actual: text.len() })?;
+        Ok(Self { invocation: id.invocation, entry: id.signal })
     }
 }
 
@@ -345,10 +330,7 @@ mod tests {
         assert_eq!(id.to_string().parse::<InvocationId>(), Ok(id));
         let deployment = DeploymentId(0x01a1_fbd9_2856_42b1_6038_b1d0_c7a3_2c81);
         assert_eq!(deployment.to_string(), "dp_13VKpsomPgapzK5FgRnd4Jz");
-        assert_eq!(
-            deployment.to_string().parse::<DeploymentId>(),
-            Ok(deployment)
-        );
+        assert_eq!(deployment.to_string().parse::<DeploymentId>(), Ok(deployment));
     }
 
     #[test]
@@ -356,10 +338,7 @@ mod tests {
         let text = "sign_1eaRiTPqek8UpHpn3cj0Z_A1CVeEonXbOAAAAEQ";
         let id: AwakeableId = text.parse().unwrap();
         assert_eq!(id.signal, 17);
-        assert_eq!(
-            id.invocation.partition_key(),
-            PartitionKey(0x79a4_624c_fa9e_93c5)
-        );
+        assert_eq!(id.invocation.partition_key(), PartitionKey(0x79a4_624c_fa9e_93c5));
         assert_eq!(id.to_string(), text);
     }
 
@@ -371,21 +350,9 @@ mod tests {
         assert_eq!(parse("foo_1x"), IdError::UnknownPrefix("foo".to_owned()));
         assert_eq!(parse("inv_").to_string(), "bad length");
         assert_eq!(parse("inv_2x"), IdError::UnknownVersion);
-        assert_eq!(
-            parse("inv_1abc"),
-            IdError::BadLength {
-                expected: 38,
-                actual: 8
-            }
-        );
-        assert_eq!(
-            parse(&format!("inv_1{}", "-".repeat(33))),
-            IdError::BadDigits
-        );
-        assert_eq!(
-            parse(&format!("inv_1{}", "Z".repeat(33))),
-            IdError::BadDigits
-        );
+        assert_eq!(parse("inv_1abc"), IdError::BadLength { expected: 38, actual: 8 });
+        assert_eq!(parse(&format!("inv_1{}", "-".repeat(33))), IdError::BadDigits);
+        assert_eq!(parse(&format!("inv_1{}", "Z".repeat(33))), IdError::BadDigits);
     }
 
     proptest! {

@@ -18,15 +18,11 @@ mod time;
 mod trace;
 
 pub use codec::IdError;
-pub use concurrency_scope::{
-    ConcurrencyScope, LimitKeyError, NameError, check_name, parse_limit_key,
-};
+pub use concurrency_scope::{ConcurrencyScope, LimitKeyError, NameError, check_name, parse_limit_key};
 pub use error_chain::error_chain;
 pub use feature::Feature;
 pub use generated_key::{generated_key, parse_generated_key, with_mark, with_partition};
-pub use ids::{
-    AwakeableId, DeploymentId, InvocationId, LegacyAwakeableId, QueueId, RunTag, SubscriptionId,
-};
+pub use ids::{AwakeableId, DeploymentId, InvocationId, LegacyAwakeableId, QueueId, RunTag, SubscriptionId};
 pub use partitioning::{PartitionId, PartitionKey, ServiceKeys, partition_of, partition_range};
 pub use position::{Epoch, Generation, Lsn, NodeId, NodeIncarnation};
 pub use replication::{ReplicationParseError, ReplicationSpec};

@@ -23,8 +23,8 @@ const MANY_KEYS_BITS: u32 = 14;
 /// Up to this number of partitions, a new cluster has [`ServiceKeys::Few`].
 const FEW_KEYS_PARTITIONS_MAX: u16 = 24;
 
-/// The partition keys of a plain service. Fixed when a cluster is provisioned, because idempotency keys and records of other
-/// systems have to reach the same partition each time.
+/// The partition keys of a plain service. Fixed when a cluster is provisioned, because idempotency keys and records of
+/// other systems have to reach the same partition each time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ServiceKeys {
     /// 512 hashes, which give the same ids as in Restate. They are too uneven for many partitions.
@@ -87,10 +87,7 @@ impl PartitionKey {
     }
 
     fn of_bucket(service: &str, random: u64) -> Self {
-        Self(hash_parts(
-            &[service, "unscoped/service"],
-            Some(random % SERVICE_BUCKETS),
-        ))
+        Self(hash_parts(&[service, "unscoped/service"], Some(random % SERVICE_BUCKETS)))
     }
 }
 
@@ -139,10 +136,7 @@ mod tests {
     #[test]
     fn hashes_match_the_reference() {
         assert_eq!(PartitionKey::of_key("k1").0, 0x548a_e3cb_a540_55b3);
-        assert_eq!(
-            ServiceKeys::Few.key("greeter", Some("k10"), 0).0,
-            0x38c3_2fd8_c406_c8f8
-        );
+        assert_eq!(ServiceKeys::Few.key("greeter", Some("k10"), 0).0, 0x38c3_2fd8_c406_c8f8);
         assert_eq!(PartitionKey::of_scope("tenA").0, 0x4fc3_ea43_0fc5_3530);
     }
 

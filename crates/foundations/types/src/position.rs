@@ -57,11 +57,7 @@ impl Epoch {
     /// The next epoch.
     #[must_use]
     pub fn next(self) -> Self {
-        Self(
-            self.0
-                .checked_add(1)
-                .expect("an epoch never exceeds 64 bits"),
-        )
+        Self(self.0.checked_add(1).expect("an epoch never exceeds 64 bits"))
     }
 
     /// The first epoch of a later range. A range has more epochs than a partition ever needs, so
@@ -102,11 +98,7 @@ impl Lsn {
     /// The position after `count` more records.
     #[must_use]
     pub fn advance(self, count: u64) -> Self {
-        Self(
-            self.0
-                .checked_add(count)
-                .expect("an LSN never exceeds 64 bits"),
-        )
+        Self(self.0.checked_add(count).expect("an LSN never exceeds 64 bits"))
     }
 
     /// The previous position, or [`Lsn::ZERO`] if there is none.

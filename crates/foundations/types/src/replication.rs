@@ -29,31 +29,18 @@ impl ReplicationSpec {
     /// The setting for this write quorum; `None` if it requires too many replicas.
     pub fn of_quorum(write_quorum: u8) -> Option<Self> {
         let replicas = write_quorum.checked_mul(2)?.saturating_sub(1);
-        (replicas <= REPLICAS_MAX).then_some(Self {
-            replicas,
-            write_quorum,
-            ..Self::default()
-        })
+        (replicas <= REPLICAS_MAX).then_some(Self { replicas, write_quorum, ..Self::default() })
     }
 
     fn of_fields(text: &str, inner: &str) -> Result<Self, ReplicationParseError> {
-        let error = |rule| ReplicationParseError {
-            text: text.to_owned(),
-            rule,
-        };
+        let error = |rule| ReplicationParseError { text: text.to_owned(), rule };
         let mut spec = Self::default();
-        for field in inner
-            .split(',')
-            .map(str::trim)
-            .filter(|field| !field.is_empty())
-        {
+        for field in inner.split(',').map(str::trim).filter(|field| !field.is_empty()) {
             let (name, value) = field
                 .split_once([':', '='])
                 .ok_or_else(|| error("a field consists of a name, a colon and a number"))?;
-            let value: u8 = value
-                .trim()
-                .parse()
-                .map_err(|_| error("the value of a field must be a number from 0 to 255"))?;
+            let value: u8 =
+                value.trim().parse().map_err(|_| error("the value of a field must be a number from 0 to 255"))?;
             match name.trim().trim_matches('"') {
                 "node" => spec.replicas = value,
                 "zone" => spec.zones = value,
@@ -69,9 +56,7 @@ impl ReplicationSpec {
             return Err(error("the maximum number of replicas is 17"));
         }
         if spec.replicas < spec.zones.max(spec.regions) {
-            return Err(error(
-                "the number of nodes must not be less than that of zones or regions",
-            ));
+            return Err(error("the number of nodes must not be less than that of zones or regions"));
         }
         if spec.replicas < spec.write_quorum {
             return Err(error("the quorum must not exceed the number of nodes"));
@@ -85,19 +70,15 @@ impl FromStr for ReplicationSpec {
 
     fn from_str(text: &str) -> Result<Self, ReplicationParseError> {
         let trimmed = text.trim();
-        let inner = trimmed
-            .strip_prefix('{')
-            .and_then(|rest| rest.strip_suffix('}'));
+        let inner = trimmed.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
         if let Some(inner) = inner {
             return Self::of_fields(text, inner);
         }
         let quorum = trimmed.parse().ok();
-        quorum
-            .and_then(Self::of_quorum)
-            .ok_or(ReplicationParseError {
-                text: text.to_owned(),
-                rule: "use a number from 0 to 9, or a form like {zone: 2, node: 3}",
-            })
+        quorum.and_then(Self::of_quorum).ok_or(ReplicationParseError {
+            text: text.to_owned(),
+            rule: "use a number from 0 to 9, or a form like {zone: 2, node: 3}",
+        })
     }
 }
 
@@ -108,11 +89,7 @@ impl fmt::Display for ReplicationSpec {
             return write!(f, "{}", self.write_quorum);
         }
         f.write_str("{")?;
-        for (name, value) in [
-            ("region", self.regions),
-            ("zone", self.zones),
-            ("quorum", self.write_quorum),
-        ] {
+        for (name, value) in [("region", self.regions), ("zone", self.zones), ("quorum", self.write_quorum)] {
             if value > 0 {
                 write!(f, "{name}: {value}, ")?;
             }
@@ -162,21 +139,12 @@ mod tests {
         );
         assert_eq!(wrong("10"), wrong("many").replace("many", "10"));
         for (text, rule) in [
-            (
-                "{zone: 4, node: 3}",
-                "the number of nodes must not be less than that of zones or regions",
-            ),
+            ("{zone: 4, node: 3}", "the number of nodes must not be less than that of zones or regions"),
             ("{rack: 2}", "the fields are region, zone, node and quorum"),
             ("{node: 18}", "the maximum number of replicas is 17"),
-            (
-                "{node: 3, quorum: 4}",
-                "the quorum must not exceed the number of nodes",
-            ),
+            ("{node: 3, quorum: 4}", "the quorum must not exceed the number of nodes"),
             ("{node}", "a field consists of a name, a colon and a number"),
-            (
-                "{node: x}",
-                "the value of a field must be a number from 0 to 255",
-            ),
+            ("{node: x}", "the value of a field must be a number from 0 to 255"),
         ] {
             assert_eq!(wrong(text), format!("invalid replication '{text}': {rule}"));
         }

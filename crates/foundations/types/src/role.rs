@@ -25,13 +25,7 @@ pub struct RoleError(pub String);
 
 impl Role {
     /// All roles, in display order.
-    pub const ALL: [Self; 5] = [
-        Self::MetadataServer,
-        Self::LogServer,
-        Self::Worker,
-        Self::HttpIngress,
-        Self::Admin,
-    ];
+    pub const ALL: [Self; 5] = [Self::MetadataServer, Self::LogServer, Self::Worker, Self::HttpIngress, Self::Admin];
 
     /// The name in the configuration and in command-line output.
     pub const fn name(self) -> &'static str {

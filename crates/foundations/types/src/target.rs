@@ -64,12 +64,12 @@ pub struct InvocationTarget {
 }
 
 impl InvocationTarget {
-    /// Creates the ID of an invocation of this target in a cluster with `keys`. Workflow runs and calls with an idempotency
-    /// key have deterministic IDs, so that a retry finds the existing invocation. For other calls, the last bits of `random`
-    /// select the partition key of a plain service, and all of it is the UUID.
+    /// Creates the ID of an invocation of this target in a cluster with `keys`. Workflow runs and calls with an
+    /// idempotency key have deterministic IDs, so that a retry finds the existing invocation. For other calls, the last
+    /// bits of `random` select the partition key of a plain service, and all of it is the UUID.
     ///
-    /// The same target and key identify different invocations in different scopes. All invocations of a scope belong to one
-    /// partition, which can therefore count them.
+    /// The same target and key identify different invocations in different scopes. All invocations of a scope belong to
+    /// one partition, which can therefore count them.
     pub fn id(
         &self,
         keys: ServiceKeys,
@@ -93,22 +93,12 @@ impl InvocationTarget {
     }
 
     /// As [`Self::id`] with [`ServiceKeys::Few`]. Right in each cluster if the invocation has a key or a scope.
-    pub fn scoped_id(
-        &self,
-        scope: Option<&str>,
-        idempotency_key: Option<&str>,
-        random: u128,
-    ) -> InvocationId {
+    pub fn scoped_id(&self, scope: Option<&str>, idempotency_key: Option<&str>, random: u128) -> InvocationId {
         self.id(ServiceKeys::Few, scope, idempotency_key, random)
     }
 
     /// As [`Self::scoped_id`] in the version in which no generated idempotency key selects its partition.
-    pub fn ordered_id(
-        &self,
-        scope: Option<&str>,
-        idempotency_key: Option<&str>,
-        random: u128,
-    ) -> InvocationId {
+    pub fn ordered_id(&self, scope: Option<&str>, idempotency_key: Option<&str>, random: u128) -> InvocationId {
         let id = self.hashed_id(scope, idempotency_key, random);
         let named = idempotency_key.filter(|_| self.handler_kind != HandlerKind::Workflow);
         let Some(ulid) = named.and_then(parse_generated_key) else {
@@ -120,12 +110,7 @@ impl InvocationTarget {
     }
 
     /// As [`Self::scoped_id`] in the versions that treat a generated idempotency key like any other.
-    pub fn hashed_id(
-        &self,
-        scope: Option<&str>,
-        idempotency_key: Option<&str>,
-        random: u128,
-    ) -> InvocationId {
+    pub fn hashed_id(&self, scope: Option<&str>, idempotency_key: Option<&str>, random: u128) -> InvocationId {
         let key = self.key.as_deref();
         let uuid = if self.handler_kind == HandlerKind::Workflow {
             let parts = [Some("wf"), scope, Some(&self.service), key.or(Some(""))];
@@ -165,12 +150,7 @@ impl fmt::Display for InvocationTarget {
 mod tests {
     use super::*;
 
-    fn target(
-        service: &str,
-        key: Option<&str>,
-        handler: &str,
-        kind: HandlerKind,
-    ) -> InvocationTarget {
+    fn target(service: &str, key: Option<&str>, handler: &str, kind: HandlerKind) -> InvocationTarget {
         InvocationTarget {
             service: service.into(),
             key: key.map(Into::into),
@@ -196,30 +176,15 @@ mod tests {
     #[test]
     fn deterministic_ids_match_the_reference() {
         let workflow = target("wf", Some("w1"), "run", HandlerKind::Workflow);
-        assert_eq!(
-            workflow.invocation_id(None, 7).to_string(),
-            "inv_12kpUQONmeFb3IK6RCJLdYH3vHXJkyyray"
-        );
+        assert_eq!(workflow.invocation_id(None, 7).to_string(), "inv_12kpUQONmeFb3IK6RCJLdYH3vHXJkyyray");
         let service = target("greeter", None, "greet", HandlerKind::Plain);
-        assert_eq!(
-            service.invocation_id(Some("k10"), 7).to_string(),
-            "inv_1lmfX5cbbSnS2DgKYygpElnlIRLYeqD5aQ"
-        );
+        assert_eq!(service.invocation_id(Some("k10"), 7).to_string(), "inv_1lmfX5cbbSnS2DgKYygpElnlIRLYeqD5aQ");
         let scoped = target("Callee", None, "echo", HandlerKind::Plain);
-        assert_eq!(
-            scoped.scoped_id(Some("tenA"), Some("q1"), 7).to_string(),
-            "inv_148CuKhhIMaj4sk2S8oZNbd6PR2JINOV9N"
-        );
+        assert_eq!(scoped.scoped_id(Some("tenA"), Some("q1"), 7).to_string(), "inv_148CuKhhIMaj4sk2S8oZNbd6PR2JINOV9N");
         let scoped = target("Wf", Some("wk"), "run", HandlerKind::Workflow);
-        assert_eq!(
-            scoped.scoped_id(Some("tenA"), None, 7).to_string(),
-            "inv_148CuKhhIMaj0S2V0zH4gCUtpBWNlh9TLG"
-        );
+        assert_eq!(scoped.scoped_id(Some("tenA"), None, 7).to_string(), "inv_148CuKhhIMaj0S2V0zH4gCUtpBWNlh9TLG");
         let object = target("counter", Some("k1"), "add", HandlerKind::Exclusive);
-        assert_eq!(
-            object.invocation_id(Some("k10"), 7).to_string(),
-            "inv_1foAirY4KKzi2z575de9oJaWADn6BWZ4Kk"
-        );
+        assert_eq!(object.invocation_id(Some("k10"), 7).to_string(), "inv_1foAirY4KKzi2z575de9oJaWADn6BWZ4Kk");
     }
 
     #[test]

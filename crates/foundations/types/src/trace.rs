@@ -33,9 +33,7 @@ impl TraceContext {
     pub fn read(parent: &str, state: &str) -> Option<Self> {
         let parent = parent.trim();
         let version = hex(parent.get(..2)?)?;
-        let is_separated = [2, 35, 52]
-            .iter()
-            .all(|at| parent.as_bytes().get(*at) == Some(&b'-'));
+        let is_separated = [2, 35, 52].iter().all(|at| parent.as_bytes().get(*at) == Some(&b'-'));
         // Later versions may append fields after another dash.
         let fits = match version {
             0 => parent.len() == 55,
@@ -48,37 +46,24 @@ impl TraceContext {
         let trace_id = hex(&parent[3..35])?;
         let span_id = u64::try_from(hex(&parent[36..52])?).ok()?;
         let flags = hex(&parent[53..55])?;
-        let passes =
-            state.len() <= STATE_MAX && state.bytes().all(|byte| (0x20..0x7f).contains(&byte));
+        let passes = state.len() <= STATE_MAX && state.bytes().all(|byte| (0x20..0x7f).contains(&byte));
         (trace_id != 0).then(|| Self {
             trace_id,
             span_id,
             sampled: flags & 1 == 1,
-            state: if passes {
-                state.to_owned()
-            } else {
-                String::new()
-            },
+            state: if passes { state.to_owned() } else { String::new() },
         })
     }
 
     /// Formats the `traceparent` header, which is also the stored format.
     pub fn parent(&self) -> String {
-        format!(
-            "00-{:032x}-{:016x}-{:02x}",
-            self.trace_id,
-            self.span_id,
-            u8::from(self.sampled)
-        )
+        format!("00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.sampled))
     }
 
     /// Creates a context for another span of the same trace.
     #[must_use]
     pub fn with_span(&self, span_id: u64) -> Self {
-        Self {
-            span_id,
-            ..self.clone()
-        }
+        Self { span_id, ..self.clone() }
     }
 
     /// The ID of the span for the start of an invocation. The spans of its attempts and of its end
@@ -100,10 +85,7 @@ impl fmt::Display for TraceContext {
 /// Parses lower-case hexadecimal digits.
 fn hex(text: &str) -> Option<u128> {
     let digits = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    text.bytes()
-        .all(digits)
-        .then(|| u128::from_str_radix(text, 16).ok())
-        .flatten()
+    text.bytes().all(digits).then(|| u128::from_str_radix(text, 16).ok()).flatten()
 }
 
 #[cfg(test)]

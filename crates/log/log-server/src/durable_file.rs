@@ -1,7 +1,7 @@
 //! Files whose writes are on the disk when they return.
 //!
-//! Linux has flags for that, and can bypass the page cache. On macOS, only `F_FULLFSYNC` empties the cache of the drive, and
-//! [`File::sync_data`] uses it.
+//! Linux has flags for that, and can bypass the page cache. On macOS, only `F_FULLFSYNC` empties the cache of the
+//! drive, and [`File::sync_data`] uses it.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -32,11 +32,7 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt as _;
     let open = |flags: OFlags| {
         let mut options = OpenOptions::new();
-        options
-            .read(true)
-            .write(true)
-            .custom_flags(flags.bits().cast_signed())
-            .open(path)
+        options.read(true).write(true).custom_flags(flags.bits().cast_signed()).open(path)
     };
     let file = match open(OFlags::DSYNC | OFlags::DIRECT) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => open(OFlags::DSYNC),

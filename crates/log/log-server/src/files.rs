@@ -15,15 +15,15 @@ use crate::platform::{Database, Disk};
 use crate::retained::{FEW_DIVISOR, Retained, Retired, Sealing};
 use crate::space::FreeSpace;
 
-/// Without room for this many files, space counts more than writes: new records go to the database, which compresses them,
-/// half-empty files are copied, and no spare files are kept.
+/// Without room for this many files, space counts more than writes: new records go to the database, which compresses
+/// them, half-empty files are copied, and no spare files are kept.
 const ROOM_FILES_MIN: u64 = 128;
 /// Without room for this many files, no records of sealed files are copied, because the flush could fail.
 const COPY_FILES_MIN: u64 = 4;
 /// The number of files that are kept open for the writer.
 const FREE_FILES_MAX: usize = 2;
-/// Up to one spare file is kept for each sealed file, because a log grows again by what a trim has freed. While files are
-/// filled within [`BUSY_WITHIN`], at least this many are kept.
+/// Up to one spare file is kept for each sealed file, because a log grows again by what a trim has freed. While files
+/// are filled within [`BUSY_WITHIN`], at least this many are kept.
 const BUSY_SPARE_FILES: usize = 8;
 const BUSY_WITHIN: Duration = Duration::from_secs(2);
 
@@ -125,7 +125,8 @@ impl Files {
         }
     }
 
-    /// Empties the sealed files with few records, until it has copied the size of a file. Returns whether more are left.
+    /// Empties the sealed files with few records, until it has copied the size of a file. Returns whether more are
+    /// left.
     fn empty_sparse(&self, room: u64, retired: &mut Vec<Retired>) -> bool {
         let bytes_max = match room {
             ..COPY_FILES_MIN => 0,

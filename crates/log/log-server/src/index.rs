@@ -1,8 +1,8 @@
 //! Describes where records are in journal files, and encodes that for the database.
 //!
-//! A [`Run`] has the position of each record, in about four bytes. Those of sealed files stay on disk until a reader needs
-//! them. An [`Extent`] summarizes a run, and stays in memory. Each value is a checksum over its key and its content (4),
-//! followed by numbers of variable length.
+//! A [`Run`] has the position of each record, in about four bytes. Those of sealed files stay on disk until a reader
+//! needs them. An [`Extent`] summarizes a run, and stays in memory. Each value is a checksum over its key and its
+//! content (4), followed by numbers of variable length.
 
 use std::ops::Range;
 
@@ -89,7 +89,8 @@ impl Run {
         }
     }
 
-    /// The rows of [`Key::Run`]: file, commit position, and for each record the distance from the previous one and its size.
+    /// The rows of [`Key::Run`]: file, commit position, and for each record the distance from the previous one and its
+    /// size.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (Key, Vec<u8>)> {
         let mut end = self.first;
         self.values.chunks(ROW_RECORDS_MAX).map(move |values| {

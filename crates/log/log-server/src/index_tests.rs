@@ -19,13 +19,7 @@ fn run(first: u64, values: &[(u64, u64)]) -> Run {
         end += distance + size;
         end - size..end
     });
-    Run {
-        segment: SEGMENT,
-        file: 3,
-        first: Lsn(first),
-        committed: Lsn(first),
-        values: values.collect(),
-    }
+    Run { segment: SEGMENT, file: 3, first: Lsn(first), committed: Lsn(first), values: values.collect() }
 }
 
 /// Small numbers, and those near the limits of their types.
@@ -48,9 +42,7 @@ fn the_format_of_the_index_is_stable() {
 #[test]
 fn a_long_run_has_several_rows() {
     let run = run(7, &[(23, 100); 2 * ROW_RECORDS_MAX + 1]);
-    let rows = run
-        .rows()
-        .map(|(key, value)| Run::from_row(key, &value).unwrap());
+    let rows = run.rows().map(|(key, value)| Run::from_row(key, &value).unwrap());
     let rows: Vec<Run> = rows.collect();
     let ends: Vec<_> = rows.iter().map(|row| (row.first.0, row.end().0)).collect();
     assert_eq!(ends, [(7, 1031), (1031, 2055), (2055, 2056)]);

@@ -150,8 +150,8 @@ pub(crate) struct Start {
     pub applied: u64,
     /// Lower numbers can belong to sealed files.
     pub file_min: u32,
-    /// A file must begin with this frame or a later one; 0 if the journal may be new. Without such a file, the journal would
-    /// end early and the log server would forget records that it has acknowledged.
+    /// A file must begin with this frame or a later one; 0 if the journal may be new. Without such a file, the journal
+    /// would end early and the log server would forget records that it has acknowledged.
     pub first_min: u64,
 }
 
@@ -182,8 +182,7 @@ impl Journal {
         }
         let Some(end) = replay_all(&**disk, &files, applied, &mut replay)? else {
             if applied != 0 {
-                let problem =
-                    format!("the journal is empty, but the database contains frame {applied}");
+                let problem = format!("the journal is empty, but the database contains frame {applied}");
                 return Err(damaged(directory, problem).into());
             }
             return Ok(Self::begin(platform, directory, options, files, file_next).await?);
@@ -218,11 +217,7 @@ impl Journal {
             mean_bytes: 0,
             buffer: AlignedBuffer::default(),
         };
-        Ok(OpenedJournal {
-            journal,
-            free,
-            replayed,
-        })
+        Ok(OpenedJournal { journal, free, replayed })
     }
 
     /// Begins an empty journal in one of the files.
@@ -240,10 +235,7 @@ impl Journal {
         }
         let mut current = match free.pop() {
             Some(file) => file,
-            None => {
-                JournalFile::make(&**disk, directory, file_next, options.first_bytes, &options)
-                    .await?
-            }
+            None => JournalFile::make(&**disk, directory, file_next, options.first_bytes, &options).await?,
         };
         current.begin(1, options.salt(platform)).await?;
         let journal = Self {
@@ -258,17 +250,12 @@ impl Journal {
             mean_bytes: 0,
             buffer: AlignedBuffer::default(),
         };
-        Ok(OpenedJournal {
-            journal,
-            free,
-            replayed: Vec::new(),
-        })
+        Ok(OpenedJournal { journal, free, replayed: Vec::new() })
     }
 
     /// Whether a payload of this size requires another file.
     pub(crate) fn is_full(&self, payload: usize) -> bool {
-        self.current.block < self.sector
-            || self.current.bytes < self.position + self.frame_bytes(payload)
+        self.current.block < self.sector || self.current.bytes < self.position + self.frame_bytes(payload)
     }
 
     /// The file that gets the next frame.
@@ -287,11 +274,7 @@ impl Journal {
     }
 
     /// Continues in `file`, or in a new one. Returns the previous file.
-    pub(crate) async fn rotate(
-        &mut self,
-        file: Option<JournalFile>,
-        payload: usize,
-    ) -> Result<FullFile, JournalError> {
+    pub(crate) async fn rotate(&mut self, file: Option<JournalFile>, payload: usize) -> Result<FullFile, JournalError> {
         let needed = HEAD as u64 + self.frame_bytes(payload);
         // Frames that are written to a deleted file would be lost at the next start.
         let exists = |it: &JournalFile| self.platform.disk.size(&it.path).ok() == Some(it.bytes);
@@ -306,13 +289,9 @@ impl Journal {
             }
         };
         file.block = file.block.max(self.sector);
-        file.begin(self.next, self.options.salt(&self.platform))
-            .await?;
+        file.begin(self.next, self.options.salt(&self.platform)).await?;
         self.position = HEAD as u64;
-        Ok(FullFile {
-            file: std::mem::replace(&mut self.current, file),
-            last: self.next - 1,
-        })
+        Ok(FullFile { file: std::mem::replace(&mut self.current, file), last: self.next - 1 })
     }
 
     /// Creates a file. The future is independent of the journal and can run on another thread.
@@ -332,18 +311,13 @@ impl Journal {
 
     /// Writes a frame durably. After an error, the content of the disk is unknown and the journal must
     /// not be used again.
-    pub(crate) async fn append<'a>(
-        &mut self,
-        payload: &'a [u8],
-    ) -> Result<Frame<'a>, JournalError> {
+    pub(crate) async fn append<'a>(&mut self, payload: &'a [u8]) -> Result<Frame<'a>, JournalError> {
         assert!(!self.is_full(payload.len()), "the writer must rotate first");
         let bytes = self.frame_bytes(payload.len());
         self.mean_bytes = (self.mean_bytes * (MEAN_FRAMES - 1) + bytes) / MEAN_FRAMES;
         let mut end = self.position + bytes;
         if self.current.written < end && self.mean_bytes < LARGE_FRAME_BYTES {
-            end = (end + FILL_BYTES)
-                .next_multiple_of(HEAD as u64)
-                .min(self.current.bytes);
+            end = (end + FILL_BYTES).next_multiple_of(HEAD as u64).min(self.current.bytes);
         }
         let frame = self.buffer.take((end - self.position) as usize);
         let length = (payload.len() as u32).to_le_bytes();
@@ -399,18 +373,11 @@ fn frame_checksum(salt: Salt, length: [u8; 4], number: [u8; 8], payload: &[u8]) 
 }
 
 pub(crate) fn error(doing: &'static str, file: &Path, source: io::Error) -> JournalError {
-    JournalError::Io {
-        doing,
-        file: file.to_path_buf(),
-        source,
-    }
+    JournalError::Io { doing, file: file.to_path_buf(), source }
 }
 
 fn damaged(file: &Path, problem: String) -> JournalError {
-    JournalError::Damaged {
-        file: file.to_path_buf(),
-        problem,
-    }
+    JournalError::Damaged { file: file.to_path_buf(), problem }
 }
 
 pub(crate) fn path_of(directory: &Path, number: u32) -> PathBuf {
@@ -448,14 +415,7 @@ impl JournalFile {
             disk.sync_directory(directory)
         };
         (create.await).map_err(|source| error("create", &path, source))?;
-        let found = Found {
-            number,
-            path,
-            bytes,
-            block: SECTOR_MIN,
-            salt: None,
-            first: 0,
-        };
+        let found = Found { number, path, bytes, block: SECTOR_MIN, salt: None, first: 0 };
         let mut file = found.open(disk)?;
         if spare.is_none() {
             // Some file systems do not report unwritten blocks.
@@ -465,7 +425,8 @@ impl JournalFile {
         Ok(file)
     }
 
-    /// Finds the size of the disk's sectors, because it rejects smaller direct writes. Overwrites unused zeros of the header.
+    /// Finds the size of the disk's sectors, because it rejects smaller direct writes. Overwrites unused zeros of the
+    /// header.
     async fn probe_sector(&mut self) -> usize {
         let mut buffer = AlignedBuffer::default();
         let zeros = buffer.take_zeroed(SECTOR_MIN);
@@ -571,11 +532,7 @@ fn replay_all<E: From<JournalError>>(
         if following.is_some_and(|following| next < following) {
             return Err(damaged(&found.path, format!("frame {next} is invalid")).into());
         }
-        end = Some(End {
-            file,
-            position,
-            next,
-        });
+        end = Some(End { file, position, next });
     }
     Ok(end)
 }
@@ -589,8 +546,7 @@ impl Found {
         for path in paths.map_err(|source| error("list", directory, source))? {
             if path.extension().is_some_and(|end| end == "new") {
                 // The process ended before the file was completely initialized.
-                disk.remove(&path)
-                    .map_err(|source| error("remove", &path, source))?;
+                disk.remove(&path).map_err(|source| error("remove", &path, source))?;
             } else if let Some(number) = number_of(&path, EXTENSION) {
                 file_next = file_next.max(number + 1);
                 files.push(Self::read(disk, number, path)?);
@@ -623,14 +579,7 @@ impl Found {
             return Err(damaged(&path, format!("it has only {bytes} bytes")));
         }
         if head == [0; HEAD_USED] {
-            return Ok(Self {
-                number,
-                path,
-                bytes,
-                block: SECTOR_MAX,
-                salt: None,
-                first: 0,
-            });
+            return Ok(Self { number, path, bytes, block: SECTOR_MAX, salt: None, first: 0 });
         }
         let number_at = |at: usize| {
             let number: Option<&[u8; 8]> = head[at..].first_chunk();
@@ -651,14 +600,7 @@ impl Found {
             let problem = format!("expected {} bytes, found {bytes}", number_at(8));
             return Err(damaged(&path, problem));
         }
-        Ok(Self {
-            number,
-            first: number_at(20),
-            path,
-            bytes,
-            block,
-            salt,
-        })
+        Ok(Self { number, first: number_at(20), path, bytes, block, salt })
     }
 
     /// Returns the frames from `next` on, the end position, and the number after the last frame.
@@ -672,10 +614,7 @@ impl Found {
         let contents = contents.map_err(|source| error("read", &self.path, source))?;
         let mut position = HEAD;
         let mut number = self.first;
-        while let Some(frame) = self
-            .frame_at(&contents, position)
-            .filter(|frame| frame.number == number)
-        {
+        while let Some(frame) = self.frame_at(&contents, position).filter(|frame| frame.number == number) {
             position += (FRAME_HEAD + frame.payload.len()).next_multiple_of(self.block);
             number += 1;
             if next < number {
@@ -683,15 +622,9 @@ impl Found {
             }
         }
         let mut behind = (position..contents.len()).step_by(self.block).skip(1);
-        let later = behind.find_map(|at| {
-            self.frame_at(&contents, at)
-                .filter(|frame| number < frame.number)
-        });
+        let later = behind.find_map(|at| self.frame_at(&contents, at).filter(|frame| number < frame.number));
         if let Some(later) = later {
-            let problem = format!(
-                "frame {number} at byte {position} is invalid, but frame {} follows",
-                later.number
-            );
+            let problem = format!("frame {number} at byte {position} is invalid, but frame {} follows", later.number);
             return Err(damaged(&self.path, problem).into());
         }
         if number < next {

@@ -21,22 +21,14 @@ fn open(directory: &Path, applied: u64) -> Result<(Journal, Vec<Vec<u8>>), Journ
     open_with(directory, applied, true)
 }
 
-fn open_with(
-    directory: &Path,
-    applied: u64,
-    is_salted: bool,
-) -> Result<(Journal, Vec<Vec<u8>>), JournalError> {
+fn open_with(directory: &Path, applied: u64, is_salted: bool) -> Result<(Journal, Vec<Vec<u8>>), JournalError> {
     let mut frames = Vec::new();
     let replay = |frame: Frame<'_>| -> Result<(), JournalError> {
         frames.push(frame.payload.to_vec());
         Ok(())
     };
     let platform = Platform::default();
-    let start = Start {
-        applied,
-        file_min: 1,
-        first_min: 0,
-    };
+    let start = Start { applied, file_min: 1, first_min: 0 };
     let opened = Journal::open(&platform, directory, options(is_salted), start, replay);
     Ok((block_on(opened)?.journal, frames))
 }
@@ -54,11 +46,7 @@ fn only_file(directory: &Path) -> PathBuf {
 }
 
 fn flip(file: &Path, at: u64) {
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(file)
-        .unwrap();
+    let file = OpenOptions::new().read(true).write(true).open(file).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).unwrap();
     file.write_all_at(&[byte[0] ^ 1], at).unwrap();
@@ -190,14 +178,7 @@ fn damage_is_reported_with_the_name_of_the_file() {
 fn forged_frame(number: u64) -> Vec<u8> {
     let (length, number) = (0_u32.to_le_bytes(), number.to_le_bytes());
     let checksum = frame_checksum(None, length, number, &[]);
-    [
-        &FRAME_MAGIC.to_le_bytes()[..],
-        &checksum.to_le_bytes(),
-        &length,
-        &[0; 4],
-        &number,
-    ]
-    .concat()
+    [&FRAME_MAGIC.to_le_bytes()[..], &checksum.to_le_bytes(), &length, &[0; 4], &number].concat()
 }
 
 #[test]
@@ -236,10 +217,7 @@ fn journals_of_the_previous_version_are_continued_and_replaced() {
     append(&mut journal, b"three");
     drop(journal);
     let (_, frames) = open_with(directory.path(), 0, false).unwrap();
-    assert_eq!(
-        frames,
-        [b"one".to_vec(), b"two".to_vec(), b"three".to_vec()]
-    );
+    assert_eq!(frames, [b"one".to_vec(), b"two".to_vec(), b"three".to_vec()]);
 }
 
 proptest! {

@@ -8,8 +8,8 @@ use abide_log::{LogChain, PublishedChain, Record, StorageId};
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::{BufMut, Bytes};
 
-/// Versions of the disk format. Directories with another version are rejected. A directory has the first one until a file
-/// is sealed, so that earlier versions can open it.
+/// Versions of the disk format. Directories with another version are rejected. A directory has the first one until a
+/// file is sealed, so that earlier versions can open it.
 pub(crate) const FORMAT_PLAIN: u32 = 1;
 pub(crate) const FORMAT_SEALED: u32 = 2;
 
@@ -40,8 +40,8 @@ pub(crate) enum Key {
     Chain(PartitionId) = 7,
     /// `8 file(4)` → the extents of a sealed file, see [`crate::index`].
     Sealed(u32) = 8,
-    /// `6 partition(2) epoch(8) lsn(8) 0` → where the records up to this one are in a sealed file, see [`crate::index`].
-    /// It is among the records, so that one scan finds both, and one trim deletes both.
+    /// `6 partition(2) epoch(8) lsn(8) 0` → where the records up to this one are in a sealed file, see
+    /// [`crate::index`]. It is among the records, so that one scan finds both, and one trim deletes both.
     Run(PartitionId, Epoch, Lsn),
 }
 
@@ -161,10 +161,7 @@ pub(crate) fn chain_value(published: &PublishedChain) -> Vec<u8> {
 /// Decodes the value of [`Key::Chain`].
 pub(crate) fn read_chain(value: &[u8]) -> Option<PublishedChain> {
     let (version, chain) = value.split_first_chunk()?;
-    Some(PublishedChain {
-        version: u64::from_le_bytes(*version),
-        chain: LogChain::from_json(chain).ok()?,
-    })
+    Some(PublishedChain { version: u64::from_le_bytes(*version), chain: LogChain::from_json(chain).ok()? })
 }
 
 /// Appends the value of [`Key::Record`].
@@ -182,12 +179,7 @@ pub(crate) fn read_committed(value: &[u8]) -> Option<Lsn> {
 
 /// Decodes the value of [`Key::Record`]: the record and the commit position stored with it. `None`
 /// if it is corrupt.
-pub(crate) fn read_record(
-    partition: PartitionId,
-    epoch: Epoch,
-    lsn: Lsn,
-    value: &[u8],
-) -> Option<(Record, Lsn)> {
+pub(crate) fn read_record(partition: PartitionId, epoch: Epoch, lsn: Lsn, value: &[u8]) -> Option<(Record, Lsn)> {
     let (head, payload) = value.split_at_checked(RECORD_HEAD)?;
     let (checksum, committed) = head.split_first_chunk()?;
     let record = Record::new(partition, epoch, lsn, Bytes::copy_from_slice(payload));
@@ -202,11 +194,7 @@ mod tests {
     use expect_test::expect;
 
     fn hex(bytes: impl AsRef<[u8]>) -> String {
-        bytes
-            .as_ref()
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
+        bytes.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     #[test]
@@ -243,10 +231,7 @@ mod tests {
             "#]]
         .assert_eq(&(lines[..10].join("\n") + "\n"));
         assert_eq!(lines[10], "66efddb90505000000000000706179");
-        let published = PublishedChain {
-            version: 0x0708,
-            chain: LogChain::default(),
-        };
+        let published = PublishedChain { version: 0x0708, chain: LogChain::default() };
         let chain = chain_value(&published);
         assert_eq!(hex(&chain[..8]), "0807000000000000");
         assert_eq!(read_chain(&chain), Some(published));
@@ -254,10 +239,7 @@ mod tests {
             assert_eq!(Key::decode(key.encode().as_ref()), Some(key));
         }
         assert_eq!(Key::decode(&[6, 0, 1]), None);
-        assert_eq!(
-            read_record(partition, epoch, lsn, &value).unwrap(),
-            (record, Lsn(0x0505))
-        );
+        assert_eq!(read_record(partition, epoch, lsn, &value).unwrap(), (record, Lsn(0x0505)));
         for index in 0..value.len() {
             let mut flipped = value.clone();
             flipped[index] ^= 1;

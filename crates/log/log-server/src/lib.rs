@@ -37,9 +37,7 @@ mod view;
 mod writer;
 
 pub use journal::JournalError;
-pub use platform::{
-    Database, DatabaseError, Disk, DiskFile, Entry, Join, Platform, Threads, Visitor,
-};
+pub use platform::{Database, DatabaseError, Disk, DiskFile, Entry, Join, Platform, Threads, Visitor};
 pub use repair::ChainOf;
 pub use request_check::GrantedEpoch;
 pub use scrubber::Scrubber;

@@ -72,11 +72,7 @@ pub trait Disk: Send + Sync + 'static {
     fn sync_directory(&self, directory: &Path) -> io::Result<()>;
 
     /// Opens the database in `directory`. Creates the directory and its parents if they do not exist.
-    fn open_database(
-        &self,
-        directory: &Path,
-        memory_bytes: usize,
-    ) -> Result<Arc<dyn Database>, DatabaseError>;
+    fn open_database(&self, directory: &Path, memory_bytes: usize) -> Result<Arc<dyn Database>, DatabaseError>;
 }
 
 /// A file that is open for writing.
@@ -106,8 +102,7 @@ pub trait Database: Send + Sync + 'static {
     fn flush(&self) -> BoxFuture<'_, Result<(), DatabaseError>>;
 
     /// Passes the entries in `[from, until)` to `visit`, in order, until it breaks.
-    fn scan(&self, from: &[u8], until: &[u8], visit: &mut Visitor<'_>)
-    -> Result<(), DatabaseError>;
+    fn scan(&self, from: &[u8], until: &[u8], visit: &mut Visitor<'_>) -> Result<(), DatabaseError>;
 
     /// The last entry whose key is at most `key`.
     fn last_until(&self, key: &[u8]) -> Result<Option<Entry>, DatabaseError>;
@@ -137,10 +132,7 @@ pub trait Threads: Send + Sync + 'static {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> io::Result<Box<dyn Join>>;
 
     /// Runs a read from the disk. Returns `None` if the process is shutting down.
-    fn read(
-        &self,
-        read: Box<dyn FnOnce() -> ReadReply + Send>,
-    ) -> BoxFuture<'static, Option<ReadReply>>;
+    fn read(&self, read: Box<dyn FnOnce() -> ReadReply + Send>) -> BoxFuture<'static, Option<ReadReply>>;
 
     /// Runs other short work that blocks. The work is dropped if the process is shutting down.
     fn run(&self, work: Box<dyn FnOnce() + Send>) {

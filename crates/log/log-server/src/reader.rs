@@ -68,14 +68,8 @@ impl Reader {
     }
 
     /// The same for a range of records in each of the segments.
-    pub(crate) fn segment_bytes(
-        &self,
-        log: PartitionId,
-        segments: &[Epoch],
-        records: &Range<Lsn>,
-    ) -> u64 {
-        let bytes =
-            |epoch: &Epoch| self.file_bytes(log, (*epoch, records.start)..(*epoch, records.end));
+    pub(crate) fn segment_bytes(&self, log: PartitionId, segments: &[Epoch], records: &Range<Lsn>) -> u64 {
+        let bytes = |epoch: &Epoch| self.file_bytes(log, (*epoch, records.start)..(*epoch, records.end));
         segments.iter().map(bytes).sum()
     }
 
@@ -94,32 +88,25 @@ impl Reader {
                     let segment = self.segment(partition, epoch, Lsn(number))?;
                     logs.entry(partition).or_default().2.insert(epoch, segment);
                 }
-                Key::Storage
-                | Key::Applied
-                | Key::Record(..)
-                | Key::Chain(_)
-                | Key::Sealed(_)
-                | Key::Run(..) => {
+                Key::Storage | Key::Applied | Key::Record(..) | Key::Chain(_) | Key::Sealed(_) | Key::Run(..) => {
                     return Err(damaged());
                 }
             }
             Ok(())
         };
         let (first, end) = ([kind::PROMISED], [kind::RECORD]);
-        self.db
-            .scan(&first, &end, &mut |key, value| match visit(key, value) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(found) => {
-                    problem = Some(found);
-                    ControlFlow::Break(())
-                }
-            })?;
+        self.db.scan(&first, &end, &mut |key, value| match visit(key, value) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(found) => {
+                problem = Some(found);
+                ControlFlow::Break(())
+            }
+        })?;
         if let Some(problem) = problem {
             return Err(problem);
         }
-        let restored = |(partition, (promised, trimmed, segments))| {
-            (partition, ReplicaLog::restored(promised, trimmed, segments))
-        };
+        let restored =
+            |(partition, (promised, trimmed, segments))| (partition, ReplicaLog::restored(promised, trimmed, segments));
         Ok(logs.into_iter().map(restored).collect())
     }
 
@@ -129,8 +116,7 @@ impl Reader {
         let mut problem = None;
         let (first, end) = ([kind::CHAIN], [kind::CHAIN + 1]);
         self.db.scan(&first, &end, &mut |key, value| {
-            let Some((Key::Chain(partition), chain)) = Key::decode(key).zip(read_chain(value))
-            else {
+            let Some((Key::Chain(partition), chain)) = Key::decode(key).zip(read_chain(value)) else {
                 problem = Some(Problem::Damaged(format!("key {key:02x?}")));
                 return ControlFlow::Break(());
             };
@@ -141,12 +127,7 @@ impl Reader {
     }
 
     /// Returns the tail of a segment and the last commit position stored with a record.
-    fn segment(
-        &self,
-        partition: PartitionId,
-        epoch: Epoch,
-        base: Lsn,
-    ) -> Result<StoredSegment, Problem> {
+    fn segment(&self, partition: PartitionId, epoch: Epoch, base: Lsn) -> Result<StoredSegment, Problem> {
         let unsealed = self.retained.unsealed.lock();
         let runs = unsealed.of_segment((partition, epoch));
         let in_memory = runs.map(|run| (run.end().previous(), run.committed)).max();
@@ -164,15 +145,11 @@ impl Reader {
                 return Err(Problem::Damaged(record));
             }
         };
-        Ok(StoredSegment {
-            base,
-            tail,
-            committed,
-        })
+        Ok(StoredSegment { base, tail, committed })
     }
 
-    /// The last record of a segment that the database knows, and its commit position. A damaged row still counts as stored,
-    /// because it was acknowledged.
+    /// The last record of a segment that the database knows, and its commit position. A damaged row still counts as
+    /// stored, because it was acknowledged.
     fn last_row(&self, segment: SegmentId) -> Result<Option<(Lsn, Lsn)>, DatabaseError> {
         let end = Key::Record(segment.0, segment.1, Lsn(u64::MAX)).encode();
         let Some((key, value)) = self.db.last_until(end.as_ref())? else {
@@ -190,14 +167,9 @@ impl Reader {
         Ok(Some((lsn, committed.unwrap_or(Lsn::ZERO))))
     }
 
-    /// Reads the first of the `wanted` records of a segment: at least one, and no more after their size reaches `bytes_max`.
-    /// The intact records before a damaged one are returned first.
-    pub(crate) fn read(
-        &self,
-        segment: SegmentId,
-        wanted: Range<Lsn>,
-        bytes_max: usize,
-    ) -> DiskRead {
+    /// Reads the first of the `wanted` records of a segment: at least one, and no more after their size reaches
+    /// `bytes_max`. The intact records before a damaged one are returned first.
+    pub(crate) fn read(&self, segment: SegmentId, wanted: Range<Lsn>, bytes_max: usize) -> DiskRead {
         let from = wanted.start;
         let mut found = Selection::new(wanted.clone(), bytes_max);
         let _pinned = self.retained.pin();
@@ -231,7 +203,8 @@ impl Reader {
         }
     }
 
-    /// Looks up records by their keys. This finds restored ones whose file is not sealed, or next to which a scan fails.
+    /// Looks up records by their keys. This finds restored ones whose file is not sealed, or next to which a scan
+    /// fails.
     fn read_restored(&self, segment: SegmentId, mut found: Selection) -> Vec<Record> {
         while !found.is_full()
             && let Some(record) = self.retained.row(segment, found.wanted.start)
@@ -256,13 +229,7 @@ struct Selection {
 
 impl Selection {
     fn new(wanted: Range<Lsn>, bytes_max: usize) -> Self {
-        Self {
-            wanted,
-            bytes_left: bytes_max.max(1) as u64,
-            records: Vec::new(),
-            locations: Vec::new(),
-            skipped: 0,
-        }
+        Self { wanted, bytes_left: bytes_max.max(1) as u64, records: Vec::new(), locations: Vec::new(), skipped: 0 }
     }
 
     fn is_full(&self) -> bool {

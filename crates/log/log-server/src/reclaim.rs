@@ -1,7 +1,7 @@
 //! Frees the disk space of trimmed records in the database.
 //!
-//! A trim only marks records as deleted. RocksDB removes them in a compaction, which it starts only after further writes.
-//! The [`Reclaimer`] starts one when half of the files are garbage, so it never writes more than it frees.
+//! A trim only marks records as deleted. RocksDB removes them in a compaction, which it starts only after further
+//! writes. The [`Reclaimer`] starts one when half of the files are garbage, so it never writes more than it frees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

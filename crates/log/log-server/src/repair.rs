@@ -1,8 +1,8 @@
 //! Restores damaged records from other replicas.
 //!
-//! One leader writes all records of a segment, and the checksum of a record covers its log, epoch and position. Each intact
-//! copy is therefore the right one, and a repair needs no agreement with the leader. Start at [`Repair::add`] and
-//! [`Repair::restore`].
+//! One leader writes all records of a segment, and the checksum of a record covers its log, epoch and position. Each
+//! intact copy is therefore the right one, and a repair needs no agreement with the leader. Start at [`Repair::add`]
+//! and [`Repair::restore`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,13 +53,7 @@ enum Fetched {
 
 impl Repair {
     pub(crate) fn new(server: Arc<LogServer>, client: Arc<LogClient>, chain_of: ChainOf) -> Self {
-        Self {
-            server,
-            client,
-            chain_of,
-            damaged: Vec::new(),
-            silent: BTreeSet::new(),
-        }
+        Self { server, client, chain_of, damaged: Vec::new(), silent: BTreeSet::new() }
     }
 
     /// Whether no damage is known.
@@ -102,34 +96,25 @@ impl Repair {
     /// The part of a stretch that a reader can ask for. The chain excludes records that were never committed.
     pub(crate) fn needed(&self, stretch: &Stretch) -> Option<Stretch> {
         let (segment, records) = (self.segment(stretch.segment)?, &stretch.records);
-        let (trimmed, _) = self
-            .server
-            .views
-            .get(stretch.segment.0)?
-            .lock()
-            .stored_from();
+        let (trimmed, _) = self.server.views.get(stretch.segment.0)?.lock().stored_from();
         let start = records.start.max(trimmed).max(segment.base());
         let end = records.end.min(segment.end().unwrap_or(records.end));
-        (start < end).then_some(Stretch {
-            segment: stretch.segment,
-            records: start..end,
-        })
+        (start < end).then_some(Stretch { segment: stretch.segment, records: start..end })
     }
 
-    /// Reads the first records of a stretch from the local disk. Returns their number and size, which are 0 if the first one is
-    /// damaged, or `None` if the process is shutting down.
+    /// Reads the first records of a stretch from the local disk. Returns their number and size, which are 0 if the
+    /// first one is damaged, or `None` if the process is shutting down.
     pub(crate) async fn read_locally(&self, stretch: &Stretch) -> Option<(u64, usize)> {
         let Stretch { segment, records } = stretch.clone();
-        let read = move |server: &LogServer| match server.reader.read(segment, records, READ_BYTES)
-        {
+        let read = move |server: &LogServer| match server.reader.read(segment, records, READ_BYTES) {
             DiskRead::Records(records) => (records.len() as u64, weight(&records)),
             DiskRead::Corrupt(_) => (0, 0),
         };
         self.server.blocking(read).await
     }
 
-    /// Removes the records at the beginning of each stretch that can be read. They were moved to the database during the
-    /// check, or restored earlier, or their file has returned.
+    /// Removes the records at the beginning of each stretch that can be read. They were moved to the database during
+    /// the check, or restored earlier, or their file has returned.
     async fn confirm(&self, stretches: Vec<Stretch>) -> Vec<Stretch> {
         let mut confirmed = Vec::new();
         for mut stretch in stretches {
@@ -201,11 +186,7 @@ impl Repair {
         let mut fetched = Fetched::Nothing;
         for source in sources {
             match self.ask(source, request).await {
-                Some(ReadOutcome::Records {
-                    mut records,
-                    committed,
-                    ..
-                }) if !records.is_empty() => {
+                Some(ReadOutcome::Records { mut records, committed, .. }) if !records.is_empty() => {
                     // The client has verified that they continue from the requested position.
                     records.retain(|record| stretch.records.contains(&record.lsn()));
                     return Fetched::Records(records, committed);

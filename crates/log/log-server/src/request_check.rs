@@ -20,19 +20,11 @@ const LSN_MAX: Lsn = Lsn(1 << 60);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidRequest {
     #[error("invalid epoch {epoch} of log {partition}: the latest one is {latest}")]
-    Epoch {
-        partition: PartitionId,
-        epoch: Epoch,
-        latest: Epoch,
-    },
+    Epoch { partition: PartitionId, epoch: Epoch, latest: Epoch },
     #[error("invalid position {lsn} in log {partition}")]
     Position { partition: PartitionId, lsn: Lsn },
     #[error("cannot trim log {partition} to {trimmed}: its committed records end at {committed}")]
-    Trim {
-        partition: PartitionId,
-        trimmed: Lsn,
-        committed: Lsn,
-    },
+    Trim { partition: PartitionId, trimmed: Lsn, committed: Lsn },
 }
 
 /// Checks requests from the network.
@@ -58,11 +50,7 @@ impl RequestCheck {
         }
         let latest = granted(partition);
         if latest.0.saturating_add(EPOCHS_AHEAD_MAX) < epoch.0 {
-            return Err(InvalidRequest::Epoch {
-                partition,
-                epoch,
-                latest,
-            });
+            return Err(InvalidRequest::Epoch { partition, epoch, latest });
         }
         self.accepted.fetch_max(epoch.0, Ordering::Relaxed);
         Ok(())
@@ -79,17 +67,9 @@ impl RequestCheck {
     }
 
     /// Checks that a trim deletes only committed records.
-    pub(crate) fn trim(
-        partition: PartitionId,
-        trimmed: Lsn,
-        committed: Lsn,
-    ) -> Result<(), InvalidRequest> {
+    pub(crate) fn trim(partition: PartitionId, trimmed: Lsn, committed: Lsn) -> Result<(), InvalidRequest> {
         if committed < trimmed {
-            return Err(InvalidRequest::Trim {
-                partition,
-                trimmed,
-                committed,
-            });
+            return Err(InvalidRequest::Trim { partition, trimmed, committed });
         }
         Ok(())
     }

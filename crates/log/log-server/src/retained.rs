@@ -1,10 +1,10 @@
 //! The records that are in journal files.
 //!
 //! A record stays where it was written until it is trimmed. Its position is in memory ([`crate::unsealed`]) until its
-//! file is full, and then in the database ([`crate::sealed`]). The last records of a nearly empty file are copied to the
-//! database, so that one quiet log cannot keep all files. A record that was restored from another replica is in the database
-//! too, and hides the damaged one. A file is released only when the database has an intact copy of each of its records. Start at
-//! [`Retained::apply`] and [`Retained::retire`].
+//! file is full, and then in the database ([`crate::sealed`]). The last records of a nearly empty file are copied to
+//! the database, so that one quiet log cannot keep all files. A record that was restored from another replica is in the
+//! database too, and hides the damaged one. A file is released only when the database has an intact copy of each of its
+//! records. Start at [`Retained::apply`] and [`Retained::retire`].
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -22,8 +22,7 @@ use crate::changes::{self, Change};
 use crate::index::{Extent, Location, Run, SegmentId, Stretch};
 use crate::journal::{Frame, FullFile, JournalFile, JournalOptions};
 use crate::keys::{
-    FORMAT_SEALED, Key, put_record, read_committed, read_number, read_record, read_storage,
-    storage_value,
+    FORMAT_SEALED, Key, put_record, read_committed, read_number, read_record, read_storage, storage_value,
 };
 use crate::metrics::Metrics;
 use crate::platform::{Database, DatabaseError, Disk};
@@ -101,12 +100,7 @@ pub(crate) struct FileContent {
 type Visit<'a, 'b> = dyn FnMut(&'a Location, Option<&[u8]>) -> ControlFlow<()> + 'b;
 
 impl Retained {
-    pub(crate) fn new(
-        disk: Arc<dyn Disk>,
-        db: Arc<dyn Database>,
-        sealed: SealedFiles,
-        metrics: Arc<Metrics>,
-    ) -> Self {
+    pub(crate) fn new(disk: Arc<dyn Disk>, db: Arc<dyn Database>, sealed: SealedFiles, metrics: Arc<Metrics>) -> Self {
         Self {
             disk,
             db,
@@ -119,7 +113,8 @@ impl Retained {
         }
     }
 
-    /// Notes the records of a durable frame, and writes its other changes to the database. Returns whether it trims a log.
+    /// Notes the records of a durable frame, and writes its other changes to the database. Returns whether it trims a
+    /// log.
     pub(crate) fn apply(&self, frame: &Frame<'_>) -> Result<bool, DatabaseError> {
         let invalid = || format!("invalid content in frame {} of the journal", frame.number);
         let (mut batch, mut trims) = (None::<WriteBatch>, false);
@@ -215,12 +210,7 @@ impl Retained {
     }
 
     /// Stores records of a segment in place of damaged ones. They are durable after the next flush of the database.
-    pub(crate) fn restore(
-        &self,
-        segment: SegmentId,
-        records: &[Record],
-        committed: Lsn,
-    ) -> Result<(), DatabaseError> {
+    pub(crate) fn restore(&self, segment: SegmentId, records: &[Record], committed: Lsn) -> Result<(), DatabaseError> {
         // A copy of the file could otherwise overwrite them with the damaged ones.
         let _retiring = self.retiring.lock();
         let rows = records.iter().map(|record| {
@@ -318,10 +308,7 @@ impl Retained {
         let mut content = FileContent::default();
         let mut runs: Vec<Run> = self.unsealed.lock().of_file(file).cloned().collect();
         let extents = self.sealed.lock().extents(file);
-        for Extent {
-            segment, records, ..
-        } in extents
-        {
+        for Extent { segment, records, .. } in extents {
             let stretch = Stretch { segment, records };
             let indexed = self.runs_of(file, &stretch, &mut content.index);
             let ranges = indexed.iter().map(|run| run.first..run.end());
@@ -350,10 +337,7 @@ impl Retained {
         let storage = stored.as_deref().and_then(read_storage);
         let (storage, _) = storage.ok_or("invalid storage id")?;
         batch.put(Key::Storage.encode(), storage_value(storage, FORMAT_SEALED));
-        batch.put(
-            Key::Sealed(file).encode(),
-            Extent::encode_all(file, &extents),
-        );
+        batch.put(Key::Sealed(file).encode(), Extent::encode_all(file, &extents));
         for (key, value) in runs.iter().flat_map(Run::rows) {
             batch.put(key.encode(), value);
         }
@@ -421,13 +405,11 @@ impl Retained {
         self.db.write(batch).map(|()| bytes)
     }
 
-    /// Reads a span from the disk. A read that fails is repeated in halves, because a bad sector or an early end of the file
-    /// must not hide the records beside it.
+    /// Reads a span from the disk. A read that fails is repeated in halves, because a bad sector or an early end of the
+    /// file must not hide the records beside it.
     fn visit<'a>(&self, path: &Path, span: Span<'a>, visit: &mut Visit<'a, '_>) -> ControlFlow<()> {
         match (self.disk.read_range(path, span.bytes()), span.halves()) {
-            (Ok(content), _) => {
-                (span.values(&content)).try_for_each(|(it, value)| visit(it, Some(value)))
-            }
+            (Ok(content), _) => (span.values(&content)).try_for_each(|(it, value)| visit(it, Some(value))),
             (Err(error), Some(halves)) if error.kind() != ErrorKind::NotFound => {
                 (halves.into_iter()).try_for_each(|half| self.visit(path, half, visit))
             }

@@ -1,9 +1,9 @@
 //! Finds damaged records in the background.
 //!
-//! A log can keep records for days without reading them. Damage would then be noticed only when the other copies are gone.
-//! The scrubber therefore reads all records again and again at a low rate, and passes the damaged ones to [`crate::repair`].
-//! Every few seconds, it also looks for files that are missing or have another size, and for reads that have failed. Start at
-//! [`Scrubber::run`].
+//! A log can keep records for days without reading them. Damage would then be noticed only when the other copies are
+//! gone. The scrubber therefore reads all records again and again at a low rate, and passes the damaged ones to
+//! [`crate::repair`]. Every few seconds, it also looks for files that are missing or have another size, and for reads
+//! that have failed. Start at [`Scrubber::run`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -65,15 +65,10 @@ impl Scrubber {
     pub async fn look(&mut self) {
         let mut files = self.resized_files().await;
         let (suspects, mut others) = (self.server.damage.take_suspects(), Vec::new());
-        let stored = if suspects.is_empty() {
-            Vec::new()
-        } else {
-            self.in_files()
-        };
+        let stored = if suspects.is_empty() { Vec::new() } else { self.in_files() };
         for (segment, lsn) in suspects {
             if !self.repair.knows(segment, lsn) {
-                let has =
-                    |it: &&(u32, Stretch)| it.1.segment == segment && it.1.records.contains(&lsn);
+                let has = |it: &&(u32, Stretch)| it.1.segment == segment && it.1.records.contains(&lsn);
                 files.extend(stored.iter().find(has).map(|(file, _)| *file));
                 others.push(Stretch::of(segment, lsn));
             }
@@ -124,8 +119,7 @@ impl Scrubber {
         let sizes = self.server.blocking(measure).await.unwrap_or_default();
         let before = std::mem::replace(&mut self.sizes, sizes);
         let usual = Some(self.server.journal.file_bytes);
-        let resized =
-            (self.sizes.iter()).filter(|(file, size)| before.get(file).unwrap_or(&usual) != *size);
+        let resized = (self.sizes.iter()).filter(|(file, size)| before.get(file).unwrap_or(&usual) != *size);
         resized.map(|(file, _)| *file).collect()
     }
 
@@ -134,10 +128,7 @@ impl Scrubber {
             if self.has_intact_frames(file, pace).await {
                 return;
             }
-            tracing::error!(
-                file,
-                "the current file of the log journal is damaged; continuing in another one"
-            );
+            tracing::error!(file, "the current file of the log journal is damaged; continuing in another one");
             self.server.leave_file(file);
         }
         let list = move |server: &LogServer| server.reader.retained.content_of(file);
@@ -147,9 +138,7 @@ impl Scrubber {
             let records = span.locations().to_vec();
             let verify = move |server: &LogServer| -> Vec<Stretch> {
                 let spans = Span::split(&records);
-                spans
-                    .flat_map(|it| server.reader.retained.verify(it))
-                    .collect()
+                spans.flat_map(|it| server.reader.retained.verify(it)).collect()
             };
             found.extend(self.server.blocking(verify).await.unwrap_or_default());
             self.pay(span.bytes().end - span.bytes().start, pace).await;
@@ -220,8 +209,7 @@ impl Scrubber {
         let retained = &self.server.reader.retained;
         let stretch = |segment: SegmentId, records| Stretch { segment, records };
         let unsealed = retained.unsealed.lock();
-        let runs =
-            (unsealed.runs()).map(|run| (run.file, stretch(run.segment, run.first..run.end())));
+        let runs = (unsealed.runs()).map(|run| (run.file, stretch(run.segment, run.first..run.end())));
         let mut found: Vec<_> = runs.collect();
         drop(unsealed);
         for (file, extents) in retained.sealed.lock().iter() {
@@ -235,10 +223,13 @@ impl Scrubber {
     fn in_database(&self) -> Vec<Stretch> {
         let mut stored = Vec::new();
         for log in self.server.partitions() {
-            stored.extend(self.server.tail(log).segments.iter().map(|it| Stretch {
-                segment: (log, it.epoch),
-                records: it.base..it.tail,
-            }));
+            stored.extend(
+                self.server
+                    .tail(log)
+                    .segments
+                    .iter()
+                    .map(|it| Stretch { segment: (log, it.epoch), records: it.base..it.tail }),
+            );
         }
         let mut in_files: Vec<Stretch> = self.in_files().into_iter().map(|it| it.1).collect();
         Stretch::merge(&mut in_files);
@@ -256,10 +247,7 @@ impl Scrubber {
             Pace::Slow => BYTES_PER_SECOND,
             Pace::Fast => 8 * BYTES_PER_SECOND,
         };
-        sleep(Duration::from_micros(
-            bytes.max(READ_BYTES_MIN) * 1_000_000 / rate,
-        ))
-        .await;
+        sleep(Duration::from_micros(bytes.max(READ_BYTES_MIN) * 1_000_000 / rate)).await;
     }
 }
 

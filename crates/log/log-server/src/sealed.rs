@@ -74,10 +74,7 @@ impl SealedFiles {
     ) -> Result<OpenedFiles, JournalError> {
         let failed = |doing| move |source| journal::error(doing, directory, source);
         disk.create_directory(directory).map_err(failed("create"))?;
-        let mut sealed = Self {
-            directory: directory.to_path_buf(),
-            files: BTreeMap::new(),
-        };
+        let mut sealed = Self { directory: directory.to_path_buf(), files: BTreeMap::new() };
         let mut last = stored.last_key_value().map_or(0, |(file, _)| *file);
         for (file, extents) in stored {
             probe::reached(Probe::StartedWithSealedFiles);
@@ -97,11 +94,7 @@ impl SealedFiles {
                 spare.push(path);
             }
         }
-        Ok(OpenedFiles {
-            sealed,
-            spare,
-            file_next: last + 1,
-        })
+        Ok(OpenedFiles { sealed, spare, file_next: last + 1 })
     }
 
     /// Adds a file whose index was written to the database.
@@ -150,11 +143,7 @@ impl SealedFiles {
 
     /// Lets [`Self::sparse`] return the damaged files, because some records were restored.
     pub(crate) fn retry_damaged(&mut self) {
-        for file in self
-            .files
-            .values_mut()
-            .filter(|it| it.health == Health::Damaged)
-        {
+        for file in self.files.values_mut().filter(|it| it.health == Health::Damaged) {
             file.health = Health::Restored;
         }
     }
@@ -168,21 +157,15 @@ impl SealedFiles {
         (self.files.iter()).map(|(file, sealed)| (*file, &sealed.extents[..]))
     }
 
-    /// The files with at most `bytes_max` of records that are not `trimmed`, and restored ones, as that size and the file.
-    /// The emptiest is first.
-    pub(crate) fn sparse(
-        &mut self,
-        trimmed: &BTreeMap<PartitionId, Lsn>,
-        bytes_max: u64,
-    ) -> Vec<(u64, u32)> {
+    /// The files with at most `bytes_max` of records that are not `trimmed`, and restored ones, as that size and the
+    /// file. The emptiest is first.
+    pub(crate) fn sparse(&mut self, trimmed: &BTreeMap<PartitionId, Lsn>, bytes_max: u64) -> Vec<(u64, u32)> {
         let mut found = Vec::new();
         for (file, sealed) in &mut self.files {
             let mut bytes = 0;
             sealed.extents.retain(|extent| {
                 let first = trimmed.get(&extent.segment.0).copied().unwrap_or(Lsn::ZERO);
-                bytes = extent
-                    .bytes_in(&(first..extent.records.end))
-                    .saturating_add(bytes);
+                bytes = extent.bytes_in(&(first..extent.records.end)).saturating_add(bytes);
                 first < extent.records.end
             });
             let may_copy = match sealed.health {
@@ -209,10 +192,6 @@ impl SealedFiles {
     }
 
     fn insert(&mut self, file: u32, extents: Vec<Extent>) -> &mut SealedFile {
-        self.files.entry(file).or_insert(SealedFile {
-            extents,
-            is_renamed: false,
-            health: Health::Intact,
-        })
+        self.files.entry(file).or_insert(SealedFile { extents, is_renamed: false, health: Health::Intact })
     }
 }

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use abide_log::{
-    Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, FenceReply, FenceRequest,
-    LocalLog, PublishedChain, ReadOutcome, ReadReply, ReadRequest, Refusal, StorageId, TailReply,
+    Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, FenceReply, FenceRequest, LocalLog, PublishedChain,
+    ReadOutcome, ReadReply, ReadRequest, Refusal, StorageId, TailReply,
 };
 use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::cluster::{LogStatus, SegmentStatus};
@@ -61,10 +61,7 @@ impl Default for LogServerOptions {
             free_bytes_min: 512 << 20,
             journal_file_bytes: 32 << 20,
             fatal: Arc::new(|error| {
-                tracing::error!(
-                    error = error as &dyn std::error::Error,
-                    "cannot write to the log"
-                );
+                tracing::error!(error = error as &dyn std::error::Error, "cannot write to the log");
                 std::process::abort();
             }),
             free_space: free_space(),
@@ -76,12 +73,7 @@ impl Default for LogServerOptions {
 impl LogServerOptions {
     fn space(&self, directory: &Path) -> Arc<Space> {
         let (free, reserve) = (self.free_space.clone(), self.free_bytes_min);
-        Arc::new(Space::new(
-            directory.into(),
-            free,
-            reserve,
-            self.journal_file_bytes,
-        ))
+        Arc::new(Space::new(directory.into(), free, reserve, self.journal_file_bytes))
     }
 
     fn store(&self) -> StoreOptions {
@@ -137,20 +129,12 @@ impl LogServer {
     }
 
     /// As [`Self::open`]. Waits only where the disk of [`LogServerOptions::platform`] does.
-    pub async fn start(
-        directory: &Path,
-        options: LogServerOptions,
-    ) -> Result<Arc<Self>, StoreError> {
+    pub async fn start(directory: &Path, options: LogServerOptions) -> Result<Arc<Self>, StoreError> {
         let metrics = Arc::new(Metrics::new());
         let store_options = options.store();
         let journal = store_options.journal.clone();
-        let Opened {
-            store,
-            reader,
-            storage,
-            logs,
-            chains,
-        } = Store::open(directory, &options.platform, store_options, metrics.clone()).await?;
+        let Opened { store, reader, storage, logs, chains } =
+            Store::open(directory, &options.platform, store_options, metrics.clone()).await?;
         let views = Views::new(logs, chains);
         let queue = Arc::new(Queue::new(options.queue_bytes_max));
         let peers = Arc::new(OnceLock::new());
@@ -212,19 +196,15 @@ impl LogServer {
         self.journal.is_salted.store(true, Ordering::Relaxed);
     }
 
-    /// Keeps records in journal files from now on, as `Feature::SealedJournal` allows. Until then, those of each full file
-    /// are copied to the database. Earlier versions reject the directory after the first file is sealed.
+    /// Keeps records in journal files from now on, as `Feature::SealedJournal` allows. Until then, those of each full
+    /// file are copied to the database. Earlier versions reject the directory after the first file is sealed.
     pub fn seal_journal(&self) {
         self.journal.allow_sealing();
     }
 
     /// Returns the overall state.
     pub fn status(&self) -> LogServerStatus {
-        LogServerStatus {
-            storage: self.storage,
-            is_full: self.is_full(),
-            logs: self.views.partitions().len(),
-        }
+        LogServerStatus { storage: self.storage, is_full: self.is_full(), logs: self.views.partitions().len() }
     }
 
     /// Whether only the reserve of the disk was free at the last check.
@@ -239,8 +219,8 @@ impl LogServer {
 
     /// Whether the followers on this node may apply records.
     ///
-    /// A follower must apply deletions to free its disk, but the records before them can add data. It therefore stops when
-    /// half of the reserve is used. It continues below that while the leaders accept only deletions.
+    /// A follower must apply deletions to free its disk, but the records before them can add data. It therefore stops
+    /// when half of the reserve is used. It continues below that while the leaders accept only deletions.
     pub fn has_room_to_apply(&self) -> bool {
         self.space.has_room_to_apply()
     }
@@ -324,11 +304,7 @@ impl LogServer {
         let segment = (request.partition, request.epoch);
         let found = (self.reader).read(segment, request.from..end, request.bytes_max);
         let outcome = match found {
-            DiskRead::Records(records) => ReadOutcome::Records {
-                records,
-                tail,
-                committed,
-            },
+            DiskRead::Records(records) => ReadOutcome::Records { records, tail, committed },
             // The record may have been trimmed in the meantime.
             DiskRead::Corrupt(lsn) => match self.outcome(request) {
                 Ok(trimmed @ ReadOutcome::Trimmed { .. }) => trimmed,
@@ -376,9 +352,7 @@ impl LogServer {
             return;
         }
         let (partition, epoch) = (request.partition, request.epoch);
-        if let Err((Job::Append(_, reply), overloaded)) =
-            self.queue.push(Job::Append(request, reply))
-        {
+        if let Err((Job::Append(_, reply), overloaded)) = self.queue.push(Job::Append(request, reply)) {
             if !overloaded {
                 // The writer has stopped and the process is about to end. Equivalent to a lost
                 // message.
@@ -420,19 +394,12 @@ impl LogServer {
         let lookup = view.lock().lookup(request);
         match lookup {
             Lookup::Answer(outcome) => Ok(outcome),
-            Lookup::Disk {
-                end,
-                tail,
-                committed,
-            } => Err((end, tail, committed)),
+            Lookup::Disk { end, tail, committed } => Err((end, tail, committed)),
         }
     }
 
     fn reply(&self, outcome: ReadOutcome) -> ReadReply {
-        ReadReply {
-            storage: self.storage,
-            outcome,
-        }
+        ReadReply { storage: self.storage, outcome }
     }
 }
 
@@ -475,12 +442,8 @@ impl LocalLog for LogServer {
         let state = view.as_ref().map(|view| view.lock());
         TailReply {
             storage: self.storage,
-            promised: state
-                .as_ref()
-                .map_or_else(Default::default, |log| log.replica.promised()),
-            trimmed: state
-                .as_ref()
-                .map_or(Lsn::ZERO, |log| log.replica.trim_point()),
+            promised: state.as_ref().map_or_else(Default::default, |log| log.replica.promised()),
+            trimmed: state.as_ref().map_or(Lsn::ZERO, |log| log.replica.trim_point()),
             chain: state.as_ref().and_then(|log| log.chain().cloned()),
             segments: state.map_or_else(Vec::new, |log| log.segments()),
         }
@@ -506,9 +469,7 @@ impl LocalLog for LogServer {
 
     fn store_chain(&self, partition: PartitionId, chain: PublishedChain, reply: Answer<StorageId>) {
         // If the writer has stopped, the reply is dropped, which informs the caller.
-        let _ = self
-            .queue
-            .push(Job::StoreChain(partition, Box::new(chain), reply));
+        let _ = self.queue.push(Job::StoreChain(partition, Box::new(chain), reply));
     }
 
     fn subscribe(&self, partition: PartitionId) -> watch::Receiver<Lsn> {

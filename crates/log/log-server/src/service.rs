@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_log::{
-    AppendOutcome, AppendReply, Incoming, IncomingCall, LocalLog as _, LogClient, LogTransport,
-    ReadOutcome, ReadReply, ReadRequest, Refusal, decode_call, decode_message, encode_fence_reply,
-    encode_read_reply, encode_replies, encode_store_chain_reply, encode_tail_reply,
-    encode_trim_reply,
+    AppendOutcome, AppendReply, Incoming, IncomingCall, LocalLog as _, LogClient, LogTransport, ReadOutcome, ReadReply,
+    ReadRequest, Refusal, decode_call, decode_message, encode_fence_reply, encode_read_reply, encode_replies,
+    encode_store_chain_reply, encode_tail_reply, encode_trim_reply,
 };
 use abide_rpc::{Handler, Reply};
 use abide_types::{Lsn, NodeId};
@@ -30,11 +29,7 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 impl LogService {
     /// Creates the service of a node. `server` is `None` on nodes without the role. Replies are
     /// sent through `transport`.
-    pub fn new(
-        client: Arc<LogClient>,
-        server: Option<Arc<LogServer>>,
-        transport: Arc<dyn LogTransport>,
-    ) -> Arc<Self> {
+    pub fn new(client: Arc<LogClient>, server: Option<Arc<LogServer>>, transport: Arc<dyn LogTransport>) -> Arc<Self> {
         if let Some(server) = &server {
             server.answer_peers(Arc::new(move |node, replies| {
                 // An unsent reply is equivalent to a lost one: the sequencer repeats the append.
@@ -44,11 +39,7 @@ impl LogService {
             }));
         }
         let check = RequestCheck::default();
-        Arc::new(Self {
-            client,
-            server,
-            check,
-        })
+        Arc::new(Self { client, server, check })
     }
 
     /// Rejects epochs from now on that the metadata cannot have granted.
@@ -104,9 +95,7 @@ impl LogService {
         };
         let checked = match &call {
             IncomingCall::Fence(request) => self.check.epoch(request.partition, request.epoch),
-            IncomingCall::StoreChain(partition, published) => {
-                self.check.epoch(*partition, published.chain.epoch())
-            }
+            IncomingCall::StoreChain(partition, published) => self.check.epoch(*partition, published.chain.epoch()),
             IncomingCall::Trim(partition, trimmed) => {
                 let committed = *server.subscribe(*partition).borrow();
                 RequestCheck::trim(*partition, *trimmed, committed)
@@ -118,15 +107,12 @@ impl LogService {
             return reply(Err(error.to_string()));
         }
         match call {
-            IncomingCall::Fence(request) => server.fence(
-                request,
-                Box::new(move |promise| reply(Ok(encode_fence_reply(&promise)))),
-            ),
-            IncomingCall::Trim(partition, trimmed) => server.trim(
-                partition,
-                trimmed,
-                Box::new(move |point| reply(Ok(encode_trim_reply(point)))),
-            ),
+            IncomingCall::Fence(request) => {
+                server.fence(request, Box::new(move |promise| reply(Ok(encode_fence_reply(&promise)))))
+            }
+            IncomingCall::Trim(partition, trimmed) => {
+                server.trim(partition, trimmed, Box::new(move |point| reply(Ok(encode_trim_reply(point)))))
+            }
             IncomingCall::StoreChain(partition, chain) => server.store_chain(
                 partition,
                 chain,
@@ -158,8 +144,7 @@ async fn read(server: Arc<LogServer>, request: ReadRequest, wait: Duration) -> O
             Some(reply) => reply,
             None => server.clone().read(request).await?,
         };
-        let nothing =
-            matches!(&reply.outcome, ReadOutcome::Records { records, .. } if records.is_empty());
+        let nothing = matches!(&reply.outcome, ReadOutcome::Records { records, .. } if records.is_empty());
         // Records of other segments do not help. The caller must check the chain.
         let hopeless = request.from < seen;
         if !nothing || hopeless {

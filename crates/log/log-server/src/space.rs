@@ -1,9 +1,9 @@
 //! Decides what may be written when the disk is nearly full.
 //!
-//! The last `min-free-space` bytes are a *reserve*. Ordinary records are rejected before they reach it. Deleting data takes
-//! space too, for a record and for a compaction, so these may use the reserve. A *floor* at its end stays free for the
-//! metadata and for the next journal file. With the defaults, the reserve is 512 MiB and the floor 64 MiB. Start at
-//! [`Space::admits`].
+//! The last `min-free-space` bytes are a *reserve*. Ordinary records are rejected before they reach it. Deleting data
+//! takes space too, for a record and for a compaction, so these may use the reserve. A *floor* at its end stays free
+//! for the metadata and for the next journal file. With the defaults, the reserve is 512 MiB and the floor 64 MiB.
+//! Start at [`Space::admits`].
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -87,8 +87,7 @@ impl Space {
     /// Whether only the reserve is left. Checks the disk once per second and after every 64 MiB.
     pub(crate) fn refresh(&self) -> bool {
         let last = self.last.lock();
-        let is_stale = last.at.is_none_or(|at| CHECK_INTERVAL <= now() - at)
-            || CHECK_BYTES <= last.written_since;
+        let is_stale = last.at.is_none_or(|at| CHECK_INTERVAL <= now() - at) || CHECK_BYTES <= last.written_since;
         drop(last);
         if is_stale {
             self.check();
@@ -98,8 +97,7 @@ impl Space {
 
     /// The bytes above the floor, according to a new check.
     pub(crate) fn room(&self) -> u64 {
-        self.check()
-            .map_or(u64::MAX, |free| free.saturating_sub(self.floor))
+        self.check().map_or(u64::MAX, |free| free.saturating_sub(self.floor))
     }
 
     /// See [`crate::LogServer::has_room_to_apply`].
@@ -121,11 +119,8 @@ impl Space {
         let mut last = self.last.lock();
         (last.at, last.written_since) = (Some(now()), 0);
         let directory = self.directory.display();
-        let free = free
-            .inspect_err(
-                |error| tracing::warn!(%directory, %error, "cannot determine free disk space"),
-            )
-            .ok()?;
+        let free =
+            free.inspect_err(|error| tracing::warn!(%directory, %error, "cannot determine free disk space")).ok()?;
         last.free = free;
         let (is_full, needed) = (free < self.reserve, self.reserve);
         match (self.is_full.swap(is_full, Ordering::Relaxed), is_full) {
@@ -162,10 +157,7 @@ mod tests {
         set(511);
         assert!(!space.admits(false, 1) && space.has_room_to_apply());
         set(100);
-        assert!(
-            !space.has_room_to_apply(),
-            "other nodes add data without limit"
-        );
+        assert!(!space.has_room_to_apply(), "other nodes add data without limit");
         assert!(!space.admits(true, 37) && space.admits(true, 36));
         assert!(space.has_room_to_apply(), "the leaders only delete");
         assert_eq!(set(64), 0);

@@ -64,9 +64,6 @@ impl<'a> Span<'a> {
 
     /// The records in `content` before the first damaged one.
     pub(crate) fn records(self, content: &[u8]) -> Vec<Record> {
-        (self
-            .values(content)
-            .map_while(|(it, value)| it.record(value)))
-        .collect()
+        (self.values(content).map_while(|(it, value)| it.record(value))).collect()
     }
 }

@@ -17,8 +17,7 @@ use tokio::sync::mpsc::{UnboundedSender, WeakUnboundedSender, unbounded_channel}
 use crate::files::{FileTask, Files};
 use crate::journal::{FullFile, Journal, JournalError, JournalFile, JournalOptions, Start};
 use crate::keys::{
-    FORMAT_PLAIN, FORMAT_SEALED, Key, chain_value, put_record, read_number, read_storage,
-    storage_value,
+    FORMAT_PLAIN, FORMAT_SEALED, Key, chain_value, put_record, read_number, read_storage, storage_value,
 };
 use crate::metrics::Metrics;
 use crate::platform::{Database, DatabaseError, Join, Platform};
@@ -170,13 +169,7 @@ impl Store {
             Some((storage, _)) => storage,
             None => store.create_identity((platform.random)()).await?,
         };
-        Ok(Opened {
-            store,
-            reader,
-            storage,
-            logs,
-            chains,
-        })
+        Ok(Opened { store, reader, storage, logs, chains })
     }
 
     async fn create_identity(&mut self, random: u64) -> Result<StorageId, StoreError> {
@@ -302,9 +295,7 @@ impl Store {
         let is_behind = FULL_FILES_MAX < unsealed.full.len();
         drop(unsealed);
         if is_behind {
-            let retired = self
-                .retained
-                .retire(Sealing::of(self.journal.options(), true));
+            let retired = self.retained.retire(Sealing::of(self.journal.options(), true));
             if let Some(file) = retired.map_err(|source| database_error(&self.directory, source))? {
                 self.manage(FileTask::Flush(file));
             }
@@ -321,11 +312,7 @@ impl Store {
 }
 
 /// What the database knows about the journal.
-fn start_of(
-    db: &dyn Database,
-    identity: Option<(StorageId, u32)>,
-    files: &OpenedFiles,
-) -> Result<Start, Problem> {
+fn start_of(db: &dyn Database, identity: Option<(StorageId, u32)>, files: &OpenedFiles) -> Result<Start, Problem> {
     let applied = db.get(Key::Applied.encode().as_ref())?;
     let applied = applied.as_deref().and_then(read_number).unwrap_or(0);
     let first_min = match identity {
@@ -340,11 +327,7 @@ fn start_of(
             return Err(Problem::Damaged(at.to_owned()));
         }
     };
-    Ok(Start {
-        applied,
-        file_min: files.file_next,
-        first_min,
-    })
+    Ok(Start { applied, file_min: files.file_next, first_min })
 }
 
 fn database_error(directory: &Path, source: DatabaseError) -> StoreError {
@@ -363,10 +346,7 @@ fn found_in(directory: &Path, problem: Problem) -> StoreError {
 }
 
 /// The identity and the format of the directory, if the database has them.
-fn read_identity(
-    db: &dyn Database,
-    directory: &Path,
-) -> Result<Option<(StorageId, u32)>, StoreError> {
+fn read_identity(db: &dyn Database, directory: &Path) -> Result<Option<(StorageId, u32)>, StoreError> {
     let stored = db.get(Key::Storage.encode().as_ref());
     let Some(stored) = stored.map_err(|source| database_error(directory, source))? else {
         return Ok(None);
@@ -375,9 +355,6 @@ fn read_identity(
     match read_storage(&stored) {
         Some(known @ (_, FORMAT_PLAIN | FORMAT_SEALED)) => Ok(Some(known)),
         Some((_, found)) => Err(StoreError::Format { directory, found }),
-        None => Err(StoreError::Damaged {
-            directory,
-            at: "its storage id".to_owned(),
-        }),
+        None => Err(StoreError::Damaged { directory, at: "its storage id".to_owned() }),
     }
 }

@@ -14,8 +14,8 @@ use std::time::Duration;
 use abide_log::{BoxFuture, ReadReply};
 use futures::executor::block_on;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, Direction, IteratorMode, Options, Range,
-    ReadOptions, UniversalCompactOptions, WriteBatch, WriteOptions,
+    BlockBasedOptions, Cache, DB, DBCompressionType, Direction, IteratorMode, Options, Range, ReadOptions,
+    UniversalCompactOptions, WriteBatch, WriteOptions,
 };
 use rustix::fs::SeekFrom;
 use rustix::io::Errno;
@@ -23,9 +23,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use crate::durable_file;
-use crate::platform::{
-    Database, DatabaseError, Disk, DiskFile, Entry, Join, Platform, Threads, Visitor,
-};
+use crate::platform::{Database, DatabaseError, Disk, DiskFile, Entry, Join, Platform, Threads, Visitor};
 
 /// How long an operation waits for free file descriptors. Then it fails, which ends the process.
 const DESCRIPTORS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,7 +33,8 @@ const DESCRIPTORS_INTERVAL: Duration = Duration::from_millis(50);
 const DESCRIPTORS_MIN: usize = 4;
 
 impl Platform {
-    /// The operating system. The database keeps at most `open_files_max` files open, and `readers_max` threads read records.
+    /// The operating system. The database keeps at most `open_files_max` files open, and `readers_max` threads read
+    /// records.
     pub fn system(open_files_max: usize, readers_max: NonZeroUsize) -> Self {
         Self {
             disk: Arc::new(SystemDisk { open_files_max }),
@@ -52,15 +51,10 @@ impl Default for Platform {
     }
 }
 
-/// Waits while the process or the machine has no file descriptors left. Such a shortage usually passes, but after a failed
-/// write neither the journal nor RocksDB can continue.
+/// Waits while the process or the machine has no file descriptors left. Such a shortage usually passes, but after a
+/// failed write neither the journal nor RocksDB can continue.
 fn wait_for_descriptors() {
-    let is_shortage = |error: &io::Error| {
-        matches!(
-            Errno::from_io_error(error),
-            Some(Errno::MFILE | Errno::NFILE)
-        )
-    };
+    let is_shortage = |error: &io::Error| matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE));
     for _ in 0..DESCRIPTORS_TIMEOUT.as_millis() / DESCRIPTORS_INTERVAL.as_millis() {
         let opened = (0..DESCRIPTORS_MIN).map(|_| File::open("/dev/null"));
         match opened.collect::<io::Result<Vec<File>>>() {
@@ -130,11 +124,7 @@ impl Disk for SystemDisk {
         File::open(directory)?.sync_all()
     }
 
-    fn open_database(
-        &self,
-        directory: &Path,
-        memory_bytes: usize,
-    ) -> Result<Arc<dyn Database>, DatabaseError> {
+    fn open_database(&self, directory: &Path, memory_bytes: usize) -> Result<Arc<dyn Database>, DatabaseError> {
         fs::create_dir_all(directory)?;
         let mut options = options(memory_bytes, self.open_files_max);
         // Without its file `CURRENT`, RocksDB would begin an empty database and delete the tables.
@@ -211,12 +201,7 @@ impl Database for SystemDatabase {
         Box::pin(ready(flush()))
     }
 
-    fn scan(
-        &self,
-        from: &[u8],
-        until: &[u8],
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), DatabaseError> {
+    fn scan(&self, from: &[u8], until: &[u8], visit: &mut Visitor<'_>) -> Result<(), DatabaseError> {
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(until);
         let start = IteratorMode::From(from, Direction::Forward);
@@ -285,16 +270,14 @@ fn options(memory_bytes: usize, open_files_max: usize) -> Options {
 /// Each long-lived task has its own thread, because it blocks while it waits for the disk.
 struct SystemThreads {
     readers_max: NonZeroUsize,
-    /// The threads that read records. They are few and do not end, because the allocators keep many megabytes for each thread.
+    /// The threads that read records. They are few and do not end, because the allocators keep many megabytes for each
+    /// thread.
     readers: OnceLock<Runtime>,
 }
 
 impl SystemThreads {
     fn new(readers_max: NonZeroUsize) -> Self {
-        Self {
-            readers_max,
-            readers: OnceLock::new(),
-        }
+        Self { readers_max, readers: OnceLock::new() }
     }
 
     fn readers(&self) -> &Runtime {
@@ -321,16 +304,10 @@ impl Drop for SystemThreads {
 impl Threads for SystemThreads {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> io::Result<Box<dyn Join>> {
         let thread = abide_supervisor::spawn_thread(name, move || block_on(task))?;
-        Ok(Box::new(Thread {
-            name,
-            thread: Some(thread),
-        }))
+        Ok(Box::new(Thread { name, thread: Some(thread) }))
     }
 
-    fn read(
-        &self,
-        read: Box<dyn FnOnce() -> ReadReply + Send>,
-    ) -> BoxFuture<'static, Option<ReadReply>> {
+    fn read(&self, read: Box<dyn FnOnce() -> ReadReply + Send>) -> BoxFuture<'static, Option<ReadReply>> {
         let readers = self.readers().handle().clone();
         Box::pin(async move {
             let (reply, replied) = oneshot::channel();
@@ -389,10 +366,7 @@ mod tests {
             threads.read(Box::new(move || {
                 sender.send(thread::current().id()).expect("the test waits");
                 thread::sleep(Duration::from_millis(10));
-                ReadReply {
-                    storage: StorageId(1),
-                    outcome: ReadOutcome::Unknown,
-                }
+                ReadReply { storage: StorageId(1), outcome: ReadOutcome::Unknown }
             }))
         });
         assert!(join_all(reads).await.iter().all(Option::is_some));

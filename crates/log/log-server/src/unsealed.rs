@@ -22,13 +22,8 @@ pub(crate) struct Unsealed {
 impl Unsealed {
     /// Adds the last record of its segment, which was stored with the commit position `committed`.
     pub(crate) fn add(&mut self, record: Location, committed: Lsn) {
-        let empty = || Run {
-            segment: record.segment,
-            file: record.file,
-            first: record.lsn,
-            committed,
-            values: Vec::new(),
-        };
+        let empty =
+            || Run { segment: record.segment, file: record.file, first: record.lsn, committed, values: Vec::new() };
         let run = (self.runs.entry((record.segment, record.file))).or_insert_with(empty);
         if run.end() != record.lsn {
             // A segment skips positions only after its earlier records were trimmed.

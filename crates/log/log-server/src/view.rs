@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use abide_log::{
-    FenceOutcome, FenceRequest, PublishedChain, ReadOutcome, ReadRequest, Record, ReplicaLog,
-    SegmentStatus,
+    FenceOutcome, FenceRequest, PublishedChain, ReadOutcome, ReadRequest, Record, ReplicaLog, SegmentStatus,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -23,9 +22,7 @@ impl Views {
         logs: impl IntoIterator<Item = (PartitionId, ReplicaLog)>,
         chains: impl IntoIterator<Item = (PartitionId, PublishedChain)>,
     ) -> Self {
-        let views = logs
-            .into_iter()
-            .map(|(partition, log)| (partition, Arc::new(LogView::new(log))));
+        let views = logs.into_iter().map(|(partition, log)| (partition, Arc::new(LogView::new(log))));
         let views = Self(Arc::new(RwLock::new(views.collect())));
         for (partition, chain) in chains {
             views.get_or_create(partition).lock().store_chain(&chain);
@@ -56,11 +53,7 @@ impl Views {
             let state = view.lock();
             let replica = &state.replica;
             replica.check_invariants();
-            assert_eq!(
-                state.trimmed,
-                replica.trim_point(),
-                "the trim point of log {partition} is on disk"
-            );
+            assert_eq!(state.trimmed, replica.trim_point(), "the trim point of log {partition} is on disk");
             for epoch in replica.segments().keys().chain(state.durable.keys()) {
                 assert_eq!(
                     state.durable_tail(*epoch),
@@ -119,9 +112,7 @@ pub(crate) enum Lookup {
 impl LogView {
     pub(crate) fn new(replica: ReplicaLog) -> Self {
         let tails = replica.segments().iter();
-        let durable = tails
-            .map(|(epoch, segment)| (*epoch, segment.tail))
-            .collect();
+        let durable = tails.map(|(epoch, segment)| (*epoch, segment.tail)).collect();
         let trimmed = replica.trim_point();
         let state = ViewState {
             replica,
@@ -132,10 +123,7 @@ impl LogView {
             chain: None,
         };
         let readable = watch::Sender::new(state.readable());
-        Self {
-            state: Mutex::new(state),
-            readable,
-        }
+        Self { state: Mutex::new(state), readable }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, ViewState> {
@@ -266,25 +254,15 @@ impl ViewState {
         let Some(tail) = self.durable_tail(epoch) else {
             return Lookup::Answer(ReadOutcome::Unknown);
         };
-        let base = self
-            .replica
-            .segments()
-            .get(&epoch)
-            .map_or(from, |segment| segment.base);
+        let base = self.replica.segments().get(&epoch).map_or(from, |segment| segment.base);
         let committed = self.replica.committed(epoch);
         let end = request.end.unwrap_or(committed).min(tail);
         let mut found = Vec::new();
         if from < end && base <= from {
-            let recent = self
-                .recent
-                .get(&epoch)
-                .filter(|recent| recent.front().is_some_and(|first| first.lsn() <= from));
+            let recent =
+                self.recent.get(&epoch).filter(|recent| recent.front().is_some_and(|first| first.lsn() <= from));
             let Some(recent) = recent else {
-                return Lookup::Disk {
-                    end,
-                    tail,
-                    committed,
-                };
+                return Lookup::Disk { end, tail, committed };
             };
             let skip = recent.front().map_or(0, |first| first.lsn().until(from));
             let skip = usize::try_from(skip).unwrap_or(usize::MAX);
@@ -297,11 +275,7 @@ impl ViewState {
                 found.push(record.clone());
             }
         }
-        Lookup::Answer(ReadOutcome::Records {
-            records: found,
-            tail,
-            committed,
-        })
+        Lookup::Answer(ReadOutcome::Records { records: found, tail, committed })
     }
 
     pub(crate) fn segments(&self) -> Vec<SegmentStatus> {

@@ -11,8 +11,8 @@ use std::task::{Context, Poll, Waker};
 
 use abide_clock::now;
 use abide_log::{
-    Admission, Answer, AppendOutcome, AppendReply, AppendRequest, FenceReply, FenceRequest,
-    PublishedChain, Record, Refusal, Salvaged, StorageId,
+    Admission, Answer, AppendOutcome, AppendReply, AppendRequest, FenceReply, FenceRequest, PublishedChain, Record,
+    Refusal, Salvaged, StorageId,
 };
 use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
@@ -64,10 +64,7 @@ struct QueueState {
 
 impl Queue {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self {
-            state: Mutex::default(),
-            bytes_max,
-        }
+        Self { state: Mutex::default(), bytes_max }
     }
 
     /// Returns the job if the queue is full (appends only) or the writer has stopped.
@@ -119,12 +116,7 @@ impl Queue {
         poll_fn(|context| self.poll_take(context, jobs, batch_bytes_max)).await
     }
 
-    fn poll_take(
-        &self,
-        context: &Context<'_>,
-        jobs: &mut VecDeque<Job>,
-        batch_bytes_max: usize,
-    ) -> Poll<bool> {
+    fn poll_take(&self, context: &Context<'_>, jobs: &mut VecDeque<Job>, batch_bytes_max: usize) -> Poll<bool> {
         let mut state = self.state.lock();
         if !state.urgent.is_empty() {
             mem::swap(&mut state.urgent, jobs);
@@ -213,10 +205,7 @@ impl Writer {
     pub(crate) async fn run(&mut self) -> Result<(), StoreError> {
         let mut jobs = VecDeque::new();
         let mut after = AfterCommit::default();
-        while (self.queue)
-            .take(&mut jobs, self.limits.batch_bytes_max)
-            .await
-        {
+        while (self.queue).take(&mut jobs, self.limits.batch_bytes_max).await {
             for job in jobs.drain(..) {
                 self.admit(job, &mut after);
             }
@@ -271,13 +260,7 @@ impl Writer {
         let view = self.views.get_or_create(partition);
         let count = request.records.len();
         let (storage, is_full) = (self.storage, self.space.refresh());
-        let answer = |outcome| AppendReply {
-            partition,
-            epoch,
-            storage,
-            is_full,
-            outcome,
-        };
+        let answer = |outcome| AppendReply { partition, epoch, storage, is_full, outcome };
         if let Some(recovery) = missed(&view, request.recovery) {
             // Until then, another takeover can still keep all records.
             if request.published_recovery().is_none() {
@@ -299,21 +282,14 @@ impl Writer {
         }
         let mut state = view.lock();
         let (base, first) = (request.base, request.first);
-        let admission = state
-            .replica
-            .append(epoch, base, first, count, request.committed);
+        let admission = state.replica.append(epoch, base, first, count, request.committed);
         drop(state);
         let (skip, tail, opens) = match admission {
             Admission::Answer(outcome) => {
                 after.appends.push((reply, answer(outcome)));
                 return;
             }
-            Admission::Store {
-                skip,
-                tail,
-                promise,
-                opens,
-            } => {
+            Admission::Store { skip, tail, promise, opens } => {
                 if promise {
                     self.store.put_promise(partition, epoch);
                 }
@@ -324,20 +300,10 @@ impl Writer {
             }
         };
         for record in &request.records[skip..] {
-            self.store
-                .put_record(partition, record, request.committed.min(tail));
+            self.store.put_record(partition, record, request.committed.min(tail));
         }
-        after
-            .appends
-            .push((reply, answer(AppendOutcome::Stored { tail })));
-        after.stored.push(Stored {
-            view,
-            epoch,
-            tail,
-            records: request.records,
-            skip,
-            opens,
-        });
+        after.appends.push((reply, answer(AppendOutcome::Stored { tail })));
+        after.stored.push(Stored { view, epoch, tail, records: request.records, skip, opens });
     }
 
     /// Whether the disk is too full for an append.
@@ -353,13 +319,7 @@ impl Writer {
         refuses
     }
 
-    fn trim(
-        &mut self,
-        partition: PartitionId,
-        view: &Arc<LogView>,
-        trimmed: Lsn,
-        after: &mut AfterCommit,
-    ) -> Lsn {
+    fn trim(&mut self, partition: PartitionId, view: &Arc<LogView>, trimmed: Lsn, after: &mut AfterCommit) -> Lsn {
         let mut state = view.lock();
         let (changed, dead) = state.replica.trim(trimmed);
         let point = state.replica.trim_point();
@@ -373,13 +333,7 @@ impl Writer {
         point
     }
 
-    fn rewind(
-        &mut self,
-        partition: PartitionId,
-        view: &Arc<LogView>,
-        recovery: Salvaged,
-        after: &mut AfterCommit,
-    ) {
+    fn rewind(&mut self, partition: PartitionId, view: &Arc<LogView>, recovery: Salvaged, after: &mut AfterCommit) {
         let at = recovery.at;
         tracing::warn!(%partition, %at, "the log was recovered without this node; lowering its trim point");
         view.lock().replica.rewind(recovery);
@@ -414,8 +368,7 @@ impl Writer {
             if let Some(last) = records.last() {
                 let end = last.lsn().next();
                 self.recent_bytes += weight;
-                self.recent
-                    .push_back((stored.view, stored.epoch, end, weight));
+                self.recent.push_back((stored.view, stored.epoch, end, weight));
             }
         }
         for (partition, view, trimmed, dead) in after.trims.drain(..) {
@@ -514,12 +467,7 @@ mod tests {
             assert!(queue.push(append(lsn)).is_ok());
         }
         assert_eq!(next_batch(&queue), ["append 1", "append 2"]);
-        let fence = FenceRequest {
-            partition: PartitionId(1),
-            epoch: Epoch(2),
-            segment: Epoch(1),
-            recovery: None,
-        };
+        let fence = FenceRequest { partition: PartitionId(1), epoch: Epoch(2), segment: Epoch(1), recovery: None };
         assert!(queue.push(Job::Fence(fence, Box::new(|_| ()))).is_ok());
         assert_eq!(next_batch(&queue), ["fence e2"]);
         assert_eq!(next_batch(&queue), ["append 3", "append 4"]);

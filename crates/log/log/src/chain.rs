@@ -67,15 +67,13 @@ impl PublishedChain {
         other.order() < self.order()
     }
 
-    /// Whether the metadata plane has lost this chain, if it contains `chain` at `version` now. A recovery of the log by
-    /// an operator replaces this chain.
+    /// Whether the metadata plane has lost this chain, if it contains `chain` at `version` now. A recovery of the log
+    /// by an operator replaces this chain.
     pub fn is_lost(&self, version: u64, chain: &LogChain) -> bool {
         match chain.epoch().cmp(&self.chain.epoch()) {
             Ordering::Less => true,
             // Only the voters of the last segment can differ.
-            Ordering::Equal => {
-                version < self.version && chain.salvage().is_none() && !self.chain.same_end(chain)
-            }
+            Ordering::Equal => version < self.version && chain.salvage().is_none() && !self.chain.same_end(chain),
             Ordering::Greater => false,
         }
     }
@@ -103,30 +101,14 @@ pub enum ChainError {
 
 impl Segment {
     /// A new open segment.
-    pub fn open(
-        epoch: Epoch,
-        base: Lsn,
-        members: Vec<Member>,
-        write_quorum: usize,
-    ) -> Result<Self, ChainError> {
-        let segment = Self {
-            epoch,
-            base,
-            end: None,
-            members,
-            write_quorum,
-        };
+    pub fn open(epoch: Epoch, base: Lsn, members: Vec<Member>, write_quorum: usize) -> Result<Self, ChainError> {
+        let segment = Self { epoch, base, end: None, members, write_quorum };
         segment.check()?;
         Ok(segment)
     }
 
     fn check(&self) -> Result<(), ChainError> {
-        let broken = |rule| {
-            Err(ChainError::Broken {
-                epoch: self.epoch,
-                rule,
-            })
-        };
+        let broken = |rule| Err(ChainError::Broken { epoch: self.epoch, rule });
         let mut nodes: Vec<NodeId> = self.members.iter().map(|member| member.node).collect();
         nodes.sort_unstable();
         nodes.dedup();
@@ -177,10 +159,7 @@ impl Segment {
 
     /// The recorded storage of a replica.
     pub fn storage(&self, node: NodeId) -> Option<StorageId> {
-        self.members
-            .iter()
-            .find(|member| member.node == node)?
-            .storage
+        self.members.iter().find(|member| member.node == node)?.storage
     }
 
     /// The number of replicas that count toward quorums.
@@ -297,10 +276,7 @@ impl LogChain {
         assert!(segment.end.is_none(), "a new segment is open");
         if let Some(last) = segments.last_mut() {
             assert!(last.epoch < segment.epoch, "epochs must increase");
-            assert!(
-                last.base <= segment.base,
-                "the commit position never decreases"
-            );
+            assert!(last.base <= segment.base, "the commit position never decreases");
             if last.base < segment.base {
                 last.end = Some(segment.base);
             } else {
@@ -308,11 +284,7 @@ impl LogChain {
             }
         }
         segments.push(segment);
-        Self {
-            segments,
-            salvage: None,
-            salvaged: self.salvaged.clone(),
-        }
+        Self { segments, salvage: None, salvaged: self.salvaged.clone() }
     }
 
     /// The chain after a takeover without a fence quorum that kept the records below `at`. With
@@ -322,10 +294,7 @@ impl LogChain {
     /// As [`Self::extended`].
     #[must_use]
     pub fn salvaged_with(&self, segment: Segment, at: Lsn, restart: bool) -> Self {
-        let mark = Salvaged {
-            epoch: segment.epoch,
-            at,
-        };
+        let mark = Salvaged { epoch: segment.epoch, at };
         assert!(self.epoch() < segment.epoch, "epochs must increase");
         let mut chain = self.clone();
         if restart {
@@ -387,10 +356,7 @@ impl LogChain {
             let segment = Segment::try_from(segment)?;
             segment.check()?;
             if let Some(before) = segments.last() {
-                let broken = |rule| ChainError::Broken {
-                    epoch: segment.epoch,
-                    rule,
-                };
+                let broken = |rule| ChainError::Broken { epoch: segment.epoch, rule };
                 if segment.epoch <= before.epoch {
                     return Err(broken("epochs must increase"));
                 }
@@ -401,14 +367,9 @@ impl LogChain {
             segments.push(segment);
         }
         match segments.last() {
-            Some(Segment {
-                end: Some(_),
-                epoch,
-                ..
-            }) => Err(ChainError::Broken {
-                epoch: *epoch,
-                rule: "the last segment must be open",
-            }),
+            Some(Segment { end: Some(_), epoch, .. }) => {
+                Err(ChainError::Broken { epoch: *epoch, rule: "the last segment must be open" })
+            }
             _ => Ok(Self {
                 segments,
                 salvage: document.salvage.map(Salvage::try_from).transpose()?,
@@ -464,35 +425,25 @@ struct MemberDocument {
 
 impl From<&Member> for MemberDocument {
     fn from(member: &Member) -> Self {
-        Self {
-            node: member.node.0,
-            storage: member.storage.map(|storage| storage.to_string()),
-        }
+        Self { node: member.node.0, storage: member.storage.map(|storage| storage.to_string()) }
     }
 }
 
 impl MemberDocument {
     fn member(self, epoch: Epoch) -> Result<Member, ChainError> {
         let hexadecimal = |text: String| {
-            u64::from_str_radix(&text, 16).map_err(|_| ChainError::Broken {
-                epoch,
-                rule: "storage IDs must be hexadecimal",
-            })
+            u64::from_str_radix(&text, 16)
+                .map_err(|_| ChainError::Broken { epoch, rule: "storage IDs must be hexadecimal" })
         };
         let storage = self.storage.map(hexadecimal).transpose()?;
-        Ok(Member {
-            node: NodeId(self.node),
-            storage: storage.map(StorageId),
-        })
+        Ok(Member { node: NodeId(self.node), storage: storage.map(StorageId) })
     }
 }
 
 impl From<&Salvage> for SalvageDocument {
     fn from(salvage: &Salvage) -> Self {
-        let lost = |(node, storage): &(NodeId, StorageId)| MemberDocument {
-            node: node.0,
-            storage: Some(storage.to_string()),
-        };
+        let lost =
+            |(node, storage): &(NodeId, StorageId)| MemberDocument { node: node.0, storage: Some(storage.to_string()) };
         Self {
             segment: salvage.segment.0,
             lost: salvage.lost.iter().map(lost).collect(),
@@ -509,19 +460,14 @@ impl TryFrom<SalvageDocument> for Salvage {
         let segment = Epoch(document.segment);
         let lost = |found: MemberDocument| {
             let member = found.member(segment)?;
-            let storage = member.storage.ok_or(ChainError::Broken {
-                epoch: segment,
-                rule: "lost replicas must have a storage ID",
-            })?;
+            let storage = member
+                .storage
+                .ok_or(ChainError::Broken { epoch: segment, rule: "lost replicas must have a storage ID" })?;
             Ok((member.node, storage))
         };
         Ok(Self {
             segment,
-            lost: document
-                .lost
-                .into_iter()
-                .map(lost)
-                .collect::<Result<_, ChainError>>()?,
+            lost: document.lost.into_iter().map(lost).collect::<Result<_, ChainError>>()?,
             floor: Lsn(document.floor),
             has_gap: document.has_gap,
         })
@@ -530,19 +476,13 @@ impl TryFrom<SalvageDocument> for Salvage {
 
 impl From<&Salvaged> for SalvagedDocument {
     fn from(mark: &Salvaged) -> Self {
-        Self {
-            epoch: mark.epoch.0,
-            at: mark.at.0,
-        }
+        Self { epoch: mark.epoch.0, at: mark.at.0 }
     }
 }
 
 impl From<SalvagedDocument> for Salvaged {
     fn from(document: SalvagedDocument) -> Self {
-        Self {
-            epoch: Epoch(document.epoch),
-            at: Lsn(document.at),
-        }
+        Self { epoch: Epoch(document.epoch), at: Lsn(document.at) }
     }
 }
 
@@ -563,9 +503,8 @@ impl TryFrom<SegmentDocument> for Segment {
 
     fn try_from(document: SegmentDocument) -> Result<Self, ChainError> {
         let epoch = Epoch(document.epoch);
-        let members: Result<Vec<Member>, ChainError> = (document.replicas.into_iter())
-            .map(|found| found.member(epoch))
-            .collect();
+        let members: Result<Vec<Member>, ChainError> =
+            (document.replicas.into_iter()).map(|found| found.member(epoch)).collect();
         Ok(Self {
             epoch,
             base: Lsn(document.base),
@@ -582,49 +521,32 @@ mod tests {
     use super::*;
 
     fn member(node: u32) -> Member {
-        Member {
-            node: NodeId(node),
-            storage: (node != 3).then_some(StorageId(u64::from(node) << 60)),
-        }
+        Member { node: NodeId(node), storage: (node != 3).then_some(StorageId(u64::from(node) << 60)) }
     }
 
     fn segment(epoch: u64, base: u64) -> Segment {
-        Segment::open(
-            Epoch(epoch),
-            Lsn(base),
-            vec![member(1), member(2), member(3)],
-            2,
-        )
-        .unwrap()
+        Segment::open(Epoch(epoch), Lsn(base), vec![member(1), member(2), member(3)], 2).unwrap()
     }
 
     #[test]
     fn a_published_chain_can_be_lost() {
         let before = LogChain::default().extended(segment(1, 1));
-        let chain = before
-            .enrolled(Epoch(1), &[(NodeId(3), StorageId(5))])
-            .unwrap();
+        let chain = before.enrolled(Epoch(1), &[(NodeId(3), StorageId(5))]).unwrap();
         let published = PublishedChain { version: 2, chain };
         assert!(published.is_lost(1, &before), "a voter is missing");
         assert!(published.is_lost(7, &LogChain::default()));
         assert!(!published.is_lost(2, &published.chain));
         assert!(!published.is_lost(3, &before), "this change is later");
         assert!(!published.is_lost(1, &before.extended(segment(4, 10))));
-        let order = Salvage {
-            segment: Epoch(1),
-            lost: vec![(NodeId(1), StorageId(1 << 60))],
-            floor: Lsn(1),
-            has_gap: false,
-        };
+        let order =
+            Salvage { segment: Epoch(1), lost: vec![(NodeId(1), StorageId(1 << 60))], floor: Lsn(1), has_gap: false };
         let ordered = before.with_salvage(order).unwrap();
         assert!(!published.is_lost(1, &ordered), "an operator decided");
     }
 
     #[test]
     fn a_chain_survives_encoding() {
-        let chain = LogChain::default()
-            .extended(segment(1, 1))
-            .extended(segment(4, 10));
+        let chain = LogChain::default().extended(segment(1, 1)).extended(segment(4, 10));
         expect_test::expect![[r#"{"segments":[{"epoch":1,"base":1,"end":10,"replicas":[{"node":1,"storage":"1000000000000000"},{"node":2,"storage":"2000000000000000"},{"node":3}],"write_quorum":2},{"epoch":4,"base":10,"replicas":[{"node":1,"storage":"1000000000000000"},{"node":2,"storage":"2000000000000000"},{"node":3}],"write_quorum":2}]}"#]]
         .assert_eq(std::str::from_utf8(&chain.to_json()).unwrap());
         assert_eq!(LogChain::from_json(&chain.to_json()).unwrap(), chain);
@@ -632,9 +554,7 @@ mod tests {
 
     #[test]
     fn a_salvage_order_applies_to_one_segment() {
-        let chain = LogChain::default()
-            .extended(segment(1, 1))
-            .extended(segment(4, 10));
+        let chain = LogChain::default().extended(segment(1, 1)).extended(segment(4, 10));
         let order = |segment| Salvage {
             segment: Epoch(segment),
             lost: vec![(NodeId(2), StorageId(2 << 60))],
@@ -650,24 +570,15 @@ mod tests {
         let begun_anew = ordered.salvaged_with(segment(6, 20), Lsn(20), true);
         expect_test::expect![[r#"{"segments":[{"epoch":6,"base":20,"replicas":[{"node":1,"storage":"1000000000000000"},{"node":2,"storage":"2000000000000000"},{"node":3}],"write_quorum":2}],"salvaged":[{"epoch":6,"at":20}]}"#]]
         .assert_eq(std::str::from_utf8(&begun_anew.to_json()).unwrap());
-        assert_eq!(
-            LogChain::from_json(&begun_anew.to_json()).unwrap(),
-            begun_anew
-        );
+        assert_eq!(LogChain::from_json(&begun_anew.to_json()).unwrap(), begun_anew);
         let later = begun_anew.extended(segment(7, 30)).trimmed(Lsn(30));
-        let mark = Salvaged {
-            epoch: Epoch(6),
-            at: Lsn(20),
-        };
+        let mark = Salvaged { epoch: Epoch(6), at: Lsn(20) };
         assert_eq!(later.salvaged(), [mark], "the mark outlives its segment");
     }
 
     #[test]
     fn lookups_find_the_segment_of_an_lsn() {
-        let chain = LogChain::default()
-            .extended(segment(1, 1))
-            .extended(segment(4, 10))
-            .extended(segment(5, 10));
+        let chain = LogChain::default().extended(segment(1, 1)).extended(segment(4, 10)).extended(segment(5, 10));
         let epochs: Vec<u64> = chain.segments().iter().map(|s| s.epoch().0).collect();
         assert_eq!(epochs, [1, 5], "the empty segment is removed");
         assert_eq!(chain.segment_at(Lsn(9)).unwrap().epoch(), Epoch(1));
@@ -675,10 +586,7 @@ mod tests {
         assert_eq!(chain.segment_at(Lsn::ZERO), None);
         assert_eq!(chain.trimmed(Lsn(9)), chain);
         assert_eq!(chain.trimmed(Lsn(10)).first_lsn(), Lsn(10));
-        assert_eq!(
-            chain.known_storage(NodeId(2)),
-            Some(StorageId(0x2000_0000_0000_0000))
-        );
+        assert_eq!(chain.known_storage(NodeId(2)), Some(StorageId(0x2000_0000_0000_0000)));
         assert_eq!(chain.known_storage(NodeId(3)), None);
         let voters = [(NodeId(3), StorageId(9))];
         assert!(chain.enrolled(Epoch(1), &voters).is_none());
@@ -688,11 +596,7 @@ mod tests {
 
     #[test]
     fn invalid_documents_name_the_violated_invariant() {
-        let error = |json: &str| {
-            LogChain::from_json(json.as_bytes())
-                .unwrap_err()
-                .to_string()
-        };
+        let error = |json: &str| LogChain::from_json(json.as_bytes()).unwrap_err().to_string();
         let replicas = r#""replicas":[{"node":1},{"node":2}],"write_quorum""#;
         assert_eq!(error("{"), "cannot parse the log chain");
         expect_test::expect![[r#"

@@ -19,14 +19,12 @@ use tokio::sync::{Notify, oneshot, watch};
 
 use crate::chain::{PublishedChain, StorageId};
 use crate::message::{
-    AppendOutcome, AppendReply, AppendRequest, FenceReply, FenceRequest, ReadReply, ReadRequest,
-    TailReply,
+    AppendOutcome, AppendReply, AppendRequest, FenceReply, FenceRequest, ReadReply, ReadRequest, TailReply,
 };
 use crate::sequencer::Sequencer;
 use crate::wire::{
-    DecodeError, decode_fence_reply, decode_read_reply, decode_store_chain_reply,
-    decode_tail_reply, decode_trim_reply, encode_append, encode_fence, encode_read,
-    encode_store_chain, encode_tail, encode_trim,
+    DecodeError, decode_fence_reply, decode_read_reply, decode_store_chain_reply, decode_tail_reply, decode_trim_reply,
+    encode_append, encode_fence, encode_read, encode_store_chain, encode_tail, encode_trim,
 };
 
 /// A boxed future.
@@ -162,18 +160,8 @@ impl Callbacks {
 
 impl LogClient {
     /// The client of `node`, with its own log server if it has one.
-    pub fn new(
-        node: NodeId,
-        conduit: Arc<dyn LogTransport>,
-        local: Option<Arc<dyn LocalLog>>,
-    ) -> Arc<Self> {
-        Arc::new(Self {
-            node,
-            conduit,
-            local,
-            callbacks: Arc::default(),
-            attempted: Mutex::default(),
-        })
+    pub fn new(node: NodeId, conduit: Arc<dyn LogTransport>, local: Option<Arc<dyn LocalLog>>) -> Arc<Self> {
+        Arc::new(Self { node, conduit, local, callbacks: Arc::default(), attempted: Mutex::default() })
     }
 
     /// This node.
@@ -273,10 +261,7 @@ impl LogClient {
     fn append_locally(&self, request: AppendRequest) {
         if let Some(local) = &self.local {
             let (callbacks, node) = (self.callbacks.clone(), self.node);
-            local.append(
-                request,
-                Box::new(move |reply| callbacks.deliver(node, reply)),
-            );
+            local.append(request, Box::new(move |reply| callbacks.deliver(node, reply)));
         }
     }
 
@@ -343,19 +328,12 @@ impl LogClient {
             );
             return answer.await.map_err(|_| CallError::Gone);
         }
-        let bytes = self
-            .call(node, encode_trim(partition, trimmed), deadline)
-            .await?;
+        let bytes = self.call(node, encode_trim(partition, trimmed), deadline).await?;
         decode_trim_reply(bytes).map_err(|source| CallError::Decode { node, source })
     }
 
     /// Returns the state of a log on `node`.
-    pub async fn tail(
-        &self,
-        node: NodeId,
-        partition: PartitionId,
-        deadline: Duration,
-    ) -> Result<TailReply, CallError> {
+    pub async fn tail(&self, node: NodeId, partition: PartitionId, deadline: Duration) -> Result<TailReply, CallError> {
         if let Some(local) = self.local_of(node) {
             return Ok(local.tail(partition));
         }
@@ -383,9 +361,7 @@ impl LogClient {
             );
             return answer.await.map_err(|_| CallError::Gone);
         }
-        let bytes = self
-            .call(node, encode_store_chain(partition, &chain), deadline)
-            .await?;
+        let bytes = self.call(node, encode_store_chain(partition, &chain), deadline).await?;
         decode_store_chain_reply(bytes).map_err(|source| CallError::Decode { node, source })
     }
 
@@ -403,20 +379,14 @@ impl LogClient {
         self.local.as_ref().filter(|_| node == self.node)
     }
 
-    async fn call(
-        &self,
-        node: NodeId,
-        payload: Bytes,
-        deadline: Duration,
-    ) -> Result<Bytes, CallError> {
+    async fn call(&self, node: NodeId, payload: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
         let answer = self.conduit.call(node, payload, deadline).await;
         answer.map_err(|source| CallError::Call { node, source })
     }
 }
 
 fn is_same(a: &AppendRequest, b: &AppendRequest) -> bool {
-    let same_records =
-        Arc::ptr_eq(&a.records, &b.records) || (a.records.is_empty() && b.records.is_empty());
+    let same_records = Arc::ptr_eq(&a.records, &b.records) || (a.records.is_empty() && b.records.is_empty());
     same_records
         && (a.partition, a.epoch, a.base, a.first) == (b.partition, b.epoch, b.base, b.first)
         && (a.committed, a.trimmed) == (b.committed, b.trimmed)

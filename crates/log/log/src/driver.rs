@@ -26,10 +26,7 @@ use crate::takeover::{Refused, Takeover, Wants};
 pub trait ChainStore: Send + Sync + 'static {
     /// Loads the chain and its version with a linearizable read. A missing chain has version 0 and
     /// no segments.
-    fn load(
-        &self,
-        partition: PartitionId,
-    ) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>>;
+    fn load(&self, partition: PartitionId) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>>;
 
     /// Replaces the chain if its version is `expected`; returns the new version.
     fn publish<'a>(
@@ -78,12 +75,7 @@ pub struct TakeOverRequest {
 
 impl TakeOverRequest {
     /// A request with the default limits.
-    pub fn new(
-        partition: PartitionId,
-        epoch: Epoch,
-        nodes: Vec<NodeId>,
-        write_quorum: usize,
-    ) -> Self {
+    pub fn new(partition: PartitionId, epoch: Epoch, nodes: Vec<NodeId>, write_quorum: usize) -> Self {
         Self {
             partition,
             epoch,
@@ -140,7 +132,8 @@ pub enum TakeOverError {
     },
 }
 
-/// The pauses before an unanswered request is repeated. They grow, so that many takeovers do not overload a slow machine.
+/// The pauses before an unanswered request is repeated. They grow, so that many takeovers do not overload a slow
+/// machine.
 const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(400));
 /// Interval of checks for lost appends.
 const TICK: Duration = Duration::from_millis(50);
@@ -165,22 +158,12 @@ pub async fn take_over(
     }
     let mut wanted = "the log chain";
     let until = now() + request.deadline;
-    let drive = Drive {
-        client,
-        store,
-        request: &request,
-        wanted: &mut wanted,
-        pauses: Mutex::new(RETRY_AFTER),
-    };
+    let drive = Drive { client, store, request: &request, wanted: &mut wanted, pauses: Mutex::new(RETRY_AFTER) };
     match timeout_at(until, drive.run()).await {
         Ok(outcome) => outcome,
         Err(_) => {
             client.unregister(partition);
-            Err(TakeOverError::TimedOut {
-                partition,
-                epoch,
-                wanted,
-            })
+            Err(TakeOverError::TimedOut { partition, epoch, wanted })
         }
     }
 }
@@ -223,13 +206,7 @@ impl Drive<'_> {
                     *self.wanted = "the log chain";
                     self.reload(&mut takeover).await?;
                 }
-                Wants::Read {
-                    segment,
-                    from,
-                    end,
-                    silent,
-                    sources,
-                } => {
+                Wants::Read { segment, from, end, silent, sources } => {
                     *self.wanted = "an intact copy of the suffix";
                     let read = ReadRequest {
                         partition: request.partition,
@@ -311,9 +288,7 @@ impl Drive<'_> {
 
     /// Asks log servers for the newest chain that was published.
     async fn ask_for_chain(&self, nodes: &[NodeId]) -> Known {
-        let Self {
-            client, request, ..
-        } = self;
+        let Self { client, request, .. } = self;
         published::newest(client, request.partition, nodes, request.call_timeout).await
     }
 
@@ -343,9 +318,7 @@ impl Drive<'_> {
                 %partition, known = %chain.epoch(), restored = %lost.chain.epoch(),
                 "the metadata has lost segments or voters of the log; restoring them from the log servers"
             );
-            if let Err(ChainStoreError::Unavailable(_)) =
-                self.store.publish(partition, version, &lost.chain).await
-            {
+            if let Err(ChainStoreError::Unavailable(_)) = self.store.publish(partition, version, &lost.chain).await {
                 sleep(self.next_pause()).await;
             }
             (version, chain) = self.load().await;
@@ -382,10 +355,7 @@ impl Drive<'_> {
                 }
             }
             match takeover.wants() {
-                Wants::Fence {
-                    segment: same,
-                    nodes,
-                } if same == segment => {
+                Wants::Fence { segment: same, nodes } if same == segment => {
                     if nodes.contains(&node) {
                         ask(&mut calls, node, self.next_pause());
                     }
@@ -399,11 +369,7 @@ impl Drive<'_> {
     }
 
     /// Fences the remaining voters, in case their tails prove that a record was never committed.
-    async fn fence_silent(
-        &self,
-        takeover: &mut Takeover,
-        nodes: Vec<NodeId>,
-    ) -> Result<(), Refused> {
+    async fn fence_silent(&self, takeover: &mut Takeover, nodes: Vec<NodeId>) -> Result<(), Refused> {
         let fence = takeover.fence_request();
         let mut calls = JoinSet::new();
         for node in nodes {
@@ -419,20 +385,11 @@ impl Drive<'_> {
     }
 
     /// Reads the next records of the suffix. Returns false if no source returned any.
-    async fn read(
-        &self,
-        takeover: &mut Takeover,
-        read: ReadRequest,
-        sources: &[NodeId],
-    ) -> Result<bool, Refused> {
+    async fn read(&self, takeover: &mut Takeover, read: ReadRequest, sources: &[NodeId]) -> Result<bool, Refused> {
         let deadline = self.request.call_timeout;
         for node in sources {
             let partition = read.partition;
-            match self
-                .client
-                .read(*node, read, Duration::ZERO, deadline)
-                .await
-            {
+            match self.client.read(*node, read, Duration::ZERO, deadline).await {
                 Ok(reply) => match reply.outcome {
                     ReadOutcome::Records { records, .. } if !records.is_empty() => {
                         return takeover.on_records(records).map(|()| true);
@@ -514,11 +471,7 @@ impl Drive<'_> {
                     }
                 }
             }
-            if let Wants::Publish {
-                expected: version,
-                chain: wanted,
-            } = takeover.wants()
-            {
+            if let Wants::Publish { expected: version, chain: wanted } = takeover.wants() {
                 (expected, chain) = (version, wanted);
             }
         };
@@ -526,15 +479,9 @@ impl Drive<'_> {
         while !published::store(self.client, partition, &copy, self.request.call_timeout).await {
             sleep(self.next_pause()).await;
         }
-        let suffix = takeover
-            .sequencer()
-            .map(|writer| writer.held().cloned().collect());
+        let suffix = takeover.sequencer().map(|writer| writer.held().cloned().collect());
         let Some((chain, sequencer)) = takeover.on_published() else {
-            return Err(TakeOverError::TimedOut {
-                partition,
-                epoch: self.request.epoch,
-                wanted: "nothing",
-            });
+            return Err(TakeOverError::TimedOut { partition, epoch: self.request.epoch, wanted: "nothing" });
         };
         if sequencer.base() < sequencer.next() {
             probe::reached(Probe::SuffixCopied);
@@ -543,13 +490,7 @@ impl Drive<'_> {
             %partition, epoch = %sequencer.epoch(), base = %sequencer.base(), tail = %sequencer.next(),
             "log taken over"
         );
-        Ok(Taken {
-            chain,
-            suffix: suffix.unwrap_or_default(),
-            tail: sequencer.committed(),
-            sequencer,
-            mailbox,
-        })
+        Ok(Taken { chain, suffix: suffix.unwrap_or_default(), tail: sequencer.committed(), sequencer, mailbox })
     }
 }
 

@@ -36,19 +36,14 @@ mod sequencer;
 mod takeover;
 mod wire;
 
-pub use chain::{
-    ChainError, LogChain, Member, PublishedChain, Salvage, Salvaged, Segment, StorageId,
-};
-pub use client::{
-    Answer, BoxFuture, CallError, LocalLog, LogClient, LogTransport, Mailbox, ReplyCallback,
-};
+pub use chain::{ChainError, LogChain, Member, PublishedChain, Salvage, Salvaged, Segment, StorageId};
+pub use client::{Answer, BoxFuture, CallError, LocalLog, LogClient, LogTransport, Mailbox, ReplyCallback};
 pub use driver::{
-    ChainStore, ChainStoreError, Promotion, TakeOverError, TakeOverRequest, Taken, promote_voters,
-    take_over,
+    ChainStore, ChainStoreError, Promotion, TakeOverError, TakeOverRequest, Taken, promote_voters, take_over,
 };
 pub use message::{
-    AppendOutcome, AppendReply, AppendRequest, FenceOutcome, FenceReply, FenceRequest, ReadOutcome,
-    ReadReply, ReadRequest, Refusal, SegmentStatus, TailReply,
+    AppendOutcome, AppendReply, AppendRequest, FenceOutcome, FenceReply, FenceRequest, ReadOutcome, ReadReply,
+    ReadRequest, Refusal, SegmentStatus, TailReply,
 };
 pub use quorum::{fence_quorum, quorum_tail};
 pub use reader::{Found, LogReader, ReadError};
@@ -58,7 +53,6 @@ pub use segment_writer::SegmentWriter;
 pub use sequencer::{CatchUp, Fenced, Sequencer, SequencerLimits};
 pub use takeover::{Refused, Takeover, Wants};
 pub use wire::{
-    DecodeError, Incoming, IncomingCall, decode_call, decode_message, encode_fence_reply,
-    encode_read_reply, encode_replies, encode_store_chain_reply, encode_tail_reply,
-    encode_trim_reply,
+    DecodeError, Incoming, IncomingCall, decode_call, decode_message, encode_fence_reply, encode_read_reply,
+    encode_replies, encode_store_chain_reply, encode_tail_reply, encode_trim_reply,
 };

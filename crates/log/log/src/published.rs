@@ -45,10 +45,7 @@ pub(crate) async fn store(
         let counts = match answer {
             Ok(storage) => last.storage(node) == Some(storage),
             // Earlier versions do not store chains.
-            Err(CallError::Call {
-                source: abide_rpc::CallError::Refused(_),
-                ..
-            }) => last.storage(node).is_some(),
+            Err(CallError::Call { source: abide_rpc::CallError::Refused(_), .. }) => last.storage(node).is_some(),
             Err(error) => {
                 tracing::debug!(%partition, %node, %error, "cannot store the log chain on a replica");
                 false
@@ -82,10 +79,7 @@ pub(crate) async fn newest(
         let client = client.clone();
         calls.spawn(async move { (node, client.tail(node, partition, deadline).await) });
     }
-    let mut known = Known {
-        newest: None,
-        silent: nodes.to_vec(),
-    };
+    let mut known = Known { newest: None, silent: nodes.to_vec() };
     while let Some(call) = calls.join_next().await {
         let Ok((node, Ok(tail))) = call else {
             continue;

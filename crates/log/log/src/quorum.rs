@@ -25,10 +25,7 @@ mod tests {
     fn every_fence_quorum_intersects_every_write_quorum() {
         for voters in 1..8 {
             for write_quorum in 1..=voters {
-                assert_eq!(
-                    fence_quorum(voters, write_quorum) + write_quorum,
-                    voters + 1
-                );
+                assert_eq!(fence_quorum(voters, write_quorum) + write_quorum, voters + 1);
             }
         }
     }

@@ -103,36 +103,22 @@ enum Fetched {
 
 impl LogReader {
     /// Creates a reader of `partition`; `chains` is [`crate::ChainStore::subscribe`].
-    pub fn new(
-        client: Arc<LogClient>,
-        partition: PartitionId,
-        chains: watch::Receiver<Arc<LogChain>>,
-    ) -> Self {
+    pub fn new(client: Arc<LogClient>, partition: PartitionId, chains: watch::Receiver<Arc<LogChain>>) -> Self {
         let commits = client.local().map(|local| local.subscribe(partition));
-        Self {
-            client,
-            partition,
-            chains,
-            commits,
-            is_removed: Box::new(|_| false),
-            missing: None,
-            preferred: None,
-        }
+        Self { client, partition, chains, commits, is_removed: Box::new(|_| false), missing: None, preferred: None }
     }
 
-    /// Does not wait for nodes that were removed from the cluster. Otherwise, records that only they had would never count
-    /// as lost.
+    /// Does not wait for nodes that were removed from the cluster. Otherwise, records that only they had would never
+    /// count as lost.
     #[must_use]
-    pub fn without_removed(
-        self,
-        is_removed: impl Fn(NodeId) -> bool + Send + Sync + 'static,
-    ) -> Self {
+    pub fn without_removed(self, is_removed: impl Fn(NodeId) -> bool + Send + Sync + 'static) -> Self {
         let is_removed = Box::new(is_removed);
         Self { is_removed, ..self }
     }
 
-    /// Asks `node` first for records of the open segment, unless the local log server stores that segment. A replica that has
-    /// lost contact with the leader keeps a reader waiting for seconds, so the caller names one that is up to date.
+    /// Asks `node` first for records of the open segment, unless the local log server stores that segment. A replica
+    /// that has lost contact with the leader keeps a reader waiting for seconds, so the caller names one that is up to
+    /// date.
     pub fn prefer(&mut self, node: Option<NodeId>) {
         self.preferred = node;
     }
@@ -157,20 +143,12 @@ impl LogReader {
             let mut sources = self.sources(segment, from);
             let fetched = if follows && !silent {
                 // The leader sends commit notices to the local server. The others do not know more.
-                self.fetch(segment, from, bytes_max, &sources[..1], Duration::ZERO)
-                    .await
+                self.fetch(segment, from, bytes_max, &sources[..1], Duration::ZERO).await
             } else if is_open && !follows {
                 sources.sort_by_key(|node| Some(*node) != self.preferred);
                 let chains = &mut self.chains;
-                let fetch = Self::fetch_from(
-                    &self.client,
-                    self.partition,
-                    segment,
-                    from,
-                    bytes_max,
-                    &sources,
-                    REMOTE_WAIT,
-                );
+                let fetch =
+                    Self::fetch_from(&self.client, self.partition, segment, from, bytes_max, &sources, REMOTE_WAIT);
                 tokio::select! {
                     fetched = fetch => fetched,
                     changed = chains.changed() => {
@@ -179,8 +157,7 @@ impl LogReader {
                     }
                 }
             } else {
-                self.fetch(segment, from, bytes_max, &sources, Duration::ZERO)
-                    .await
+                self.fetch(segment, from, bytes_max, &sources, Duration::ZERO).await
             };
             match fetched {
                 Fetched::Records(found) => return Ok(found),
@@ -209,8 +186,9 @@ impl LogReader {
         }
     }
 
-    /// Whether the local log server receives the records of an open segment. With a full disk, it rejects those that the
-    /// others can commit without it. The reader needs them anyway, because they can be the deletions that free the disk.
+    /// Whether the local log server receives the records of an open segment. With a full disk, it rejects those that
+    /// the others can commit without it. The reader needs them anyway, because they can be the deletions that free the
+    /// disk.
     fn arrives_locally(&self, segment: &Segment) -> bool {
         let is_member = segment.nodes().any(|node| node == self.client.node());
         let is_alone = segment.members().len() == 1;
@@ -225,10 +203,7 @@ impl LogReader {
 
     fn trimmed(&self, first: Lsn) -> ReadError {
         probe::reached(Probe::ReaderMetTrim);
-        ReadError::Trimmed {
-            partition: self.partition,
-            first,
-        }
+        ReadError::Trimmed { partition: self.partition, first }
     }
 
     /// Reads committed records of the closed segments of `chain`: at least one, about `bytes_max`
@@ -244,10 +219,7 @@ impl LogReader {
         is_removed: impl Fn(NodeId) -> bool,
     ) -> Result<Found, ReadError> {
         let Some(segment) = chain.segment_at(from) else {
-            return Err(ReadError::Trimmed {
-                partition,
-                first: chain.first_lsn(),
-            });
+            return Err(ReadError::Trimmed { partition, first: chain.first_lsn() });
         };
         let replicas = segment.nodes().filter(|node| !is_removed(*node)).collect();
         match Self::fetch_now(client, partition, segment, from, bytes_max, replicas).await {
@@ -256,15 +228,8 @@ impl LogReader {
                 Ok(found)
             }
             Fetched::Trimmed(first) => Err(ReadError::Trimmed { partition, first }),
-            Fetched::Nothing => Err(ReadError::Lost {
-                partition,
-                lsn: from,
-                next: segment.end().unwrap_or(from),
-            }),
-            Fetched::Failed => Err(ReadError::Unreachable {
-                partition,
-                lsn: from,
-            }),
+            Fetched::Nothing => Err(ReadError::Lost { partition, lsn: from, next: segment.end().unwrap_or(from) }),
+            Fetched::Failed => Err(ReadError::Unreachable { partition, lsn: from }),
         }
     }
 
@@ -306,10 +271,7 @@ impl LogReader {
             Fetched::Records(found) => Ok(found.records),
             Fetched::Nothing if segment.end().is_none() => Ok(Vec::new()),
             Fetched::Trimmed(first) => Err(ReadError::Trimmed { partition, first }),
-            Fetched::Nothing | Fetched::Failed => Err(ReadError::Unreachable {
-                partition,
-                lsn: from,
-            }),
+            Fetched::Nothing | Fetched::Failed => Err(ReadError::Unreachable { partition, lsn: from }),
         }
     }
 
@@ -325,10 +287,7 @@ impl LogReader {
         match Self::ask(client, request, &sources, Duration::ZERO).await {
             Fetched::Records(found) => Ok(found.records),
             Fetched::Trimmed(first) => Err(ReadError::Trimmed { partition, first }),
-            Fetched::Nothing | Fetched::Failed => Err(ReadError::Unreachable {
-                partition,
-                lsn: from,
-            }),
+            Fetched::Nothing | Fetched::Failed => Err(ReadError::Unreachable { partition, lsn: from }),
         }
     }
 
@@ -342,9 +301,7 @@ impl LogReader {
     fn check_gone(&self, alive: bool) -> Result<(), ReadError> {
         match alive {
             true => Ok(()),
-            false => Err(ReadError::Gone {
-                partition: self.partition,
-            }),
+            false => Err(ReadError::Gone { partition: self.partition }),
         }
     }
 
@@ -401,23 +358,12 @@ impl LogReader {
         sources: &[NodeId],
         wait: Duration,
     ) -> Fetched {
-        let request = ReadRequest {
-            partition,
-            epoch: segment.epoch(),
-            from,
-            end: segment.end(),
-            bytes_max,
-        };
+        let request = ReadRequest { partition, epoch: segment.epoch(), from, end: segment.end(), bytes_max };
         Self::ask(client, request, sources, wait).await
     }
 
     /// Asks one replica after another until one returns records.
-    async fn ask(
-        client: &Arc<LogClient>,
-        request: ReadRequest,
-        sources: &[NodeId],
-        wait: Duration,
-    ) -> Fetched {
+    async fn ask(client: &Arc<LogClient>, request: ReadRequest, sources: &[NodeId], wait: Duration) -> Fetched {
         let (partition, from) = (request.partition, request.from);
         let mut failed = false;
         let mut forgotten: Option<Lsn> = None;
@@ -472,9 +418,7 @@ fn order(client: &LogClient, mut nodes: Vec<NodeId>, from: Lsn) -> Vec<NodeId> {
 fn matching(request: &ReadRequest, mut records: Vec<Record>) -> Vec<Record> {
     let expected = |(index, record): &(usize, &Record)| {
         let lsn = request.from.advance(*index as u64);
-        record.lsn() == lsn
-            && record.epoch() == request.epoch
-            && request.end.is_none_or(|end| lsn < end)
+        record.lsn() == lsn && record.epoch() == request.epoch && request.end.is_none_or(|end| lsn < end)
     };
     let fitting = records.iter().enumerate().take_while(expected).count();
     records.truncate(fitting);

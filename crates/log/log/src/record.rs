@@ -32,12 +32,7 @@ impl Record {
     /// Creates a record of `partition`.
     pub fn new(partition: PartitionId, epoch: Epoch, lsn: Lsn, payload: Bytes) -> Self {
         let checksum = checksum(partition, epoch, lsn, &payload);
-        Self {
-            epoch,
-            lsn,
-            checksum,
-            payload,
-        }
+        Self { epoch, lsn, checksum, payload }
     }
 
     /// Checks a record that was read from a disk or received from a peer.
@@ -50,11 +45,7 @@ impl Record {
     ) -> Result<Self, CorruptRecord> {
         let record = Self::new(partition, epoch, lsn, payload);
         if record.checksum != stored_checksum {
-            return Err(CorruptRecord {
-                partition,
-                epoch,
-                lsn,
-            });
+            return Err(CorruptRecord { partition, epoch, lsn });
         }
         Ok(record)
     }
@@ -113,22 +104,13 @@ mod tests {
     fn a_record_is_valid_only_at_its_own_position() {
         let record = Record::new(PartitionId(3), Epoch(2), Lsn(7), "pay".into());
         let read = |partition, epoch, lsn, payload: &'static str| {
-            Record::verified(
-                PartitionId(partition),
-                Epoch(epoch),
-                Lsn(lsn),
-                record.checksum(),
-                payload.into(),
-            )
+            Record::verified(PartitionId(partition), Epoch(epoch), Lsn(lsn), record.checksum(), payload.into())
         };
         assert_eq!(read(3, 2, 7, "pay").unwrap(), record);
         assert!(read(4, 2, 7, "pay").is_err());
         assert!(read(3, 3, 7, "pay").is_err());
         assert!(read(3, 2, 8, "pay").is_err());
         assert!(read(3, 2, 7, "pax").is_err());
-        assert_eq!(
-            record.under(PartitionId(3), Epoch(3)),
-            Record::new(PartitionId(3), Epoch(3), Lsn(7), "pay".into())
-        );
+        assert_eq!(record.under(PartitionId(3), Epoch(3)), Record::new(PartitionId(3), Epoch(3), Lsn(7), "pay".into()));
     }
 }

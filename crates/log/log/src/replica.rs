@@ -54,16 +54,8 @@ pub enum Admission {
 
 impl ReplicaLog {
     /// Restores the state from disk. The caller has checked that `base <= tail` for each segment.
-    pub fn restored(
-        promised: Epoch,
-        trimmed: Lsn,
-        segments: BTreeMap<Epoch, StoredSegment>,
-    ) -> Self {
-        Self {
-            promised,
-            trimmed,
-            segments,
-        }
+    pub fn restored(promised: Epoch, trimmed: Lsn, segments: BTreeMap<Epoch, StoredSegment>) -> Self {
+        Self { promised, trimmed, segments }
     }
 
     /// Appends below this epoch are rejected.
@@ -95,29 +87,16 @@ impl ReplicaLog {
     }
 
     /// Decides on an append of `count` records from `first` on.
-    pub fn append(
-        &mut self,
-        epoch: Epoch,
-        base: Lsn,
-        first: Lsn,
-        count: usize,
-        committed: Lsn,
-    ) -> Admission {
+    pub fn append(&mut self, epoch: Epoch, base: Lsn, first: Lsn, count: usize, committed: Lsn) -> Admission {
         if epoch < self.promised {
-            return Admission::Answer(AppendOutcome::Fenced {
-                promised: self.promised,
-            });
+            return Admission::Answer(AppendOutcome::Fenced { promised: self.promised });
         }
         let known = self.segments.get(&epoch).copied();
         if known.is_some_and(|segment| segment.base != base) || base < Lsn::FIRST || first < base {
             return Admission::Answer(AppendOutcome::Refused(Refusal::BaseConflict));
         }
         let opens = known.is_none();
-        let mut segment = known.unwrap_or(StoredSegment {
-            base,
-            tail: base,
-            committed: Lsn::ZERO,
-        });
+        let mut segment = known.unwrap_or(StoredSegment { base, tail: base, committed: Lsn::ZERO });
         let tail = segment.tail.max(self.trimmed);
         // A probe without records claims the position after the last sent record, so it also
         // detects losses.
@@ -153,18 +132,14 @@ impl ReplicaLog {
     /// replacements would count as stored here, so [`Self::rewind`] must precede any other request.
     pub fn has_missed(&self, recovery: Salvaged) -> bool {
         // The segment of the promised epoch is never deleted.
-        let has_joined =
-            recovery.epoch < self.promised || self.segments.contains_key(&recovery.epoch);
+        let has_joined = recovery.epoch < self.promised || self.segments.contains_key(&recovery.epoch);
         !has_joined && recovery.at < self.trimmed
     }
 
     /// Lowers the trim point to where a published recovery began. The chain ends the older segments
     /// there, so their deleted records are never read.
     pub fn rewind(&mut self, recovery: Salvaged) {
-        assert!(
-            self.has_missed(recovery),
-            "other trim points stand for acknowledged records"
-        );
+        assert!(self.has_missed(recovery), "other trim points stand for acknowledged records");
         self.trimmed = recovery.at;
     }
 
@@ -172,9 +147,7 @@ impl ReplicaLog {
     /// replies.
     pub fn fence(&mut self, epoch: Epoch, segment: Epoch) -> FenceOutcome {
         if epoch < self.promised {
-            return FenceOutcome::Refused {
-                promised: self.promised,
-            };
+            return FenceOutcome::Refused { promised: self.promised };
         }
         self.promised = epoch;
         let newest = self.segments.range(..epoch).next_back();
@@ -212,14 +185,8 @@ impl ReplicaLog {
     /// If an invariant does not hold.
     pub fn check_invariants(&self) {
         for (epoch, segment) in &self.segments {
-            assert!(
-                *epoch <= self.promised,
-                "storing a segment promises its epoch: {self:?}"
-            );
-            assert!(
-                [Lsn::FIRST, segment.base, segment.tail].is_sorted(),
-                "a segment grows from its base: {self:?}"
-            );
+            assert!(*epoch <= self.promised, "storing a segment promises its epoch: {self:?}");
+            assert!([Lsn::FIRST, segment.base, segment.tail].is_sorted(), "a segment grows from its base: {self:?}");
         }
     }
 }
@@ -248,10 +215,7 @@ mod tests {
         assert_eq!(append(&mut log, 1, 1, 5, 0), "skip 0, tail 5");
         assert_eq!(append(&mut log, 1, 2, 5, 1), "Refused(BaseConflict)");
         assert_eq!(append(&mut log, 3, 4, 4, 1), "skip 0, tail 5");
-        assert_eq!(
-            append(&mut log, 1, 1, 5, 1),
-            "Fenced { promised: Epoch(3) }"
-        );
+        assert_eq!(append(&mut log, 1, 1, 5, 1), "Fenced { promised: Epoch(3) }");
         assert_eq!(log.tail(Epoch(1)), Some(Lsn(5)));
     }
 
@@ -267,17 +231,10 @@ mod tests {
             newest: Epoch(newest),
         };
         assert_eq!(log.fence(Epoch(4), Epoch(1)), promised(1));
-        assert_eq!(
-            log.fence(Epoch(4), Epoch(1)),
-            promised(1),
-            "a repeated fence"
-        );
+        assert_eq!(log.fence(Epoch(4), Epoch(1)), promised(1), "a repeated fence");
         let refused = FenceOutcome::Refused { promised: Epoch(4) };
         assert_eq!(log.fence(Epoch(3), Epoch(1)), refused);
-        assert_eq!(
-            append(&mut log, 1, 1, 5, 1),
-            "Fenced { promised: Epoch(4) }"
-        );
+        assert_eq!(append(&mut log, 1, 1, 5, 1), "Fenced { promised: Epoch(4) }");
         assert_eq!(append(&mut log, 4, 3, 3, 2), "skip 0, tail 5");
         assert_eq!(log.fence(Epoch(6), Epoch(1)), promised(4));
     }

@@ -50,8 +50,8 @@ pub struct SegmentWriter {
     /// The other remote replicas, while their records wait for `next_batch`.
     delayed: Vec<NodeId>,
     next_batch: Instant,
-    /// When to check that the records below an LSN are committed. It outlasts their commit, because each new timer costs a
-    /// wake-up.
+    /// When to check that the records below an LSN are committed. It outlasts their commit, because each new timer
+    /// costs a wake-up.
     next_check: Option<(Instant, Lsn)>,
     next_tick: Instant,
     replies: Vec<(NodeId, AppendReply)>,
@@ -121,8 +121,7 @@ impl SegmentWriter {
         for (from, reply) in self.replies.drain(..) {
             if self.sequencer.on_ack(from, reply)? {
                 let committed = self.sequencer.committed();
-                let stored = (self.sequencer.replicas())
-                    .filter(|(_, _, votes, acked)| *votes && committed <= *acked);
+                let stored = (self.sequencer.replicas()).filter(|(_, _, votes, acked)| *votes && committed <= *acked);
                 self.quorum.clear();
                 self.quorum.extend(stored.map(|(node, ..)| node));
             }
@@ -134,8 +133,7 @@ impl SegmentWriter {
     /// periodically; call it when a connection changes to resume sooner.
     pub fn follow_connections(&mut self) {
         let client = &self.client;
-        self.sequencer
-            .follow_connections(|node| client.connection(node));
+        self.sequencer.follow_connections(|node| client.connection(node));
     }
 
     /// Sends the replicas what they lack.
@@ -171,10 +169,7 @@ impl SegmentWriter {
     /// When [`Self::send`] has something to do although no reply arrives.
     pub fn next_wake(&self) -> Option<Instant> {
         let batch = self.has_batch().then_some(self.next_batch);
-        let is_cut_off = self
-            .sequencer
-            .replicas()
-            .any(|(_, connected, ..)| !connected);
+        let is_cut_off = self.sequencer.replicas().any(|(_, connected, ..)| !connected);
         let tick = (is_cut_off || !self.sequencer.is_settled()).then_some(self.next_tick);
         let check = self.next_check.map(|(at, _)| at);
         [batch, check, tick].into_iter().flatten().min()
@@ -186,8 +181,8 @@ impl SegmentWriter {
         due.is_some_and(|(_, end)| self.sequencer.committed() < end)
     }
 
-    /// This node, if its acknowledgement can neither commit a record nor release one for sending. The first reply of another
-    /// replica then wakes the leader for both.
+    /// This node, if its acknowledgement can neither commit a record nor release one for sending. The first reply of
+    /// another replica then wakes the leader for both.
     fn insufficient_node(&self) -> Option<NodeId> {
         let (sequencer, own) = (&self.sequencer, self.client.node());
         let committed = sequencer.committed();
@@ -244,10 +239,7 @@ impl SegmentWriter {
             let replicas = self.sequencer.replicas().map(|found| found.0).collect();
             self.tasks.spawn(async move {
                 let read = LogReader::read_own(&client, request, replicas);
-                let late = ReadError::Unreachable {
-                    partition,
-                    lsn: from,
-                };
+                let late = ReadError::Unreachable { partition, lsn: from };
                 let records = timeout(READ_WITHIN, read).await.unwrap_or(Err(late));
                 Outcome::Read(node, records)
             });

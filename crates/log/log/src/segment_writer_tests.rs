@@ -47,12 +47,7 @@ impl ChainStore for Surroundings {
         Box::pin(std::future::pending())
     }
 
-    fn publish<'a>(
-        &'a self,
-        _: PartitionId,
-        _: u64,
-        _: &'a LogChain,
-    ) -> BoxFuture<'a, Result<u64, ChainStoreError>> {
+    fn publish<'a>(&'a self, _: PartitionId, _: u64, _: &'a LogChain) -> BoxFuture<'a, Result<u64, ChainStoreError>> {
         Box::pin(std::future::pending())
     }
 
@@ -80,10 +75,7 @@ impl Leader {
     /// Nodes 1 and 2 have committed the last record, and node 3 has just received its batch.
     fn new() -> Self {
         let clock = Simulated::begin();
-        let member = |node: u32| Member {
-            node: NodeId(node),
-            storage: Some(StorageId(node.into())),
-        };
+        let member = |node: u32| Member { node: NodeId(node), storage: Some(StorageId(node.into())) };
         let segment = Segment::open(EPOCH, Lsn(1), (1..=3).map(member).collect(), 2).unwrap();
         let mut sequencer = Sequencer::new(LOG, &segment, Vec::new(), SequencerLimits::default());
         for node in 1..=3 {
@@ -93,11 +85,7 @@ impl Leader {
         let surroundings = Arc::<Surroundings>::default();
         let client = LogClient::new(NodeId(1), surroundings.clone(), None);
         let writer = SegmentWriter::new(client, surroundings.clone(), sequencer, Mailbox::new());
-        let mut leader = Self {
-            writer,
-            surroundings,
-            _clock: clock,
-        };
+        let mut leader = Self { writer, surroundings, _clock: clock };
         leader.append();
         leader.acknowledge(&[1, 2, 3]);
         leader.messages();
@@ -201,9 +189,6 @@ fn a_fence_on_the_own_node_wakes_the_leader() {
     let mut leader = Leader::new();
     leader.append();
     let promised = EPOCH.next();
-    let fenced = AppendReply {
-        outcome: AppendOutcome::Fenced { promised },
-        ..stored(1, Lsn(3))
-    };
+    let fenced = AppendReply { outcome: AppendOutcome::Fenced { promised }, ..stored(1, Lsn(3)) };
     assert!(leader.is_woken_by(1, fenced));
 }

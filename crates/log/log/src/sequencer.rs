@@ -37,11 +37,7 @@ pub struct SequencerLimits {
 
 impl Default for SequencerLimits {
     fn default() -> Self {
-        Self {
-            flight_bytes_max: 8 << 20,
-            append_bytes_max: 1 << 20,
-            window_bytes_max: 16 << 20,
-        }
+        Self { flight_bytes_max: 8 << 20, append_bytes_max: 1 << 20, window_bytes_max: 16 << 20 }
     }
 }
 
@@ -144,12 +140,7 @@ impl Sequencer {
     ///
     /// # Panics
     /// If the suffix is not contiguous from the base.
-    pub fn new(
-        partition: PartitionId,
-        segment: &Segment,
-        suffix: Vec<Record>,
-        limits: SequencerLimits,
-    ) -> Self {
+    pub fn new(partition: PartitionId, segment: &Segment, suffix: Vec<Record>, limits: SequencerLimits) -> Self {
         let base = segment.base();
         let replica = |member: &Member| Replica {
             node: member.node,
@@ -185,16 +176,8 @@ impl Sequencer {
             limits,
         };
         for record in suffix {
-            assert_eq!(
-                record.epoch(),
-                sequencer.epoch,
-                "the caller checks the suffix"
-            );
-            assert_eq!(
-                record.lsn(),
-                sequencer.next(),
-                "the suffix must be contiguous"
-            );
+            assert_eq!(record.epoch(), sequencer.epoch, "the caller checks the suffix");
+            assert_eq!(record.lsn(), sequencer.next(), "the suffix must be contiguous");
             sequencer.hold(record);
         }
         sequencer
@@ -248,10 +231,7 @@ impl Sequencer {
 
     /// Appends a record and returns its LSN. The next [`Self::poll_send`] sends it.
     pub fn append(&mut self, payload: Bytes) -> Lsn {
-        assert!(
-            self.published,
-            "the segment must be published before records are appended"
-        );
+        assert!(self.published, "the segment must be published before records are appended");
         let lsn = self.next();
         self.hold(Record::new(self.partition, self.epoch, lsn, payload));
         lsn
@@ -335,8 +315,7 @@ impl Sequencer {
     /// Whether a replica does not know the current commit position. The leader waits briefly for a
     /// record that can carry it, then calls [`Self::poll_commit`].
     pub fn owes_commit(&self) -> bool {
-        let owed =
-            |replica: &Replica| replica.link == Link::Up && replica.sent_commit < self.committed;
+        let owed = |replica: &Replica| replica.link == Link::Up && replica.sent_commit < self.committed;
         self.published && self.replicas.iter().any(owed)
     }
 
@@ -364,11 +343,7 @@ impl Sequencer {
             // One chunk at a time, so that the replica's acknowledgements set the pace.
             if replica.link == Link::Up && behind && replica.sent <= replica.acked {
                 replica.link = Link::Reading;
-                out.push(CatchUp {
-                    node: replica.node,
-                    from: replica.sent,
-                    end: self.window_first,
-                });
+                out.push(CatchUp { node: replica.node, from: replica.sent, end: self.window_first });
             }
         }
     }
@@ -450,15 +425,11 @@ impl Sequencer {
         }
         // If the probe is not sent yet, this is a reply to the stream before the restart.
         replica.confirmed |= !replica.probe;
-        replica.is_full =
-            reply.is_full || reply.outcome == AppendOutcome::Refused(Refusal::DiskFull);
+        replica.is_full = reply.is_full || reply.outcome == AppendOutcome::Refused(Refusal::DiskFull);
         match reply.outcome {
             AppendOutcome::Fenced { promised } if epoch < promised => {
                 probe::reached(Probe::SequencerFenced);
-                return Err(Fenced {
-                    partition,
-                    promised,
-                });
+                return Err(Fenced { partition, promised });
             }
             // A correct log server rejects an append only if it has promised a higher epoch.
             AppendOutcome::Fenced { .. } => return Ok(false),
@@ -577,13 +548,10 @@ impl Sequencer {
     /// The replicas that have all committed records but no recorded storage, so that they can become
     /// voters. Call [`crate::promote_voters`], then [`Self::on_enrolled`].
     pub fn enrollable(&self) -> Vec<(NodeId, StorageId)> {
-        let ready = |replica: &&Replica| {
-            self.published && replica.met != replica.voter && self.committed <= replica.acked
-        };
+        let ready =
+            |replica: &&Replica| self.published && replica.met != replica.voter && self.committed <= replica.acked;
         let ready = self.replicas.iter().filter(ready);
-        ready
-            .filter_map(|replica| Some((replica.node, replica.met?)))
-            .collect()
+        ready.filter_map(|replica| Some((replica.node, replica.met?))).collect()
     }
 
     /// Reports that the chain records these storages, so that their acknowledgements count. Returns
@@ -605,26 +573,17 @@ impl Sequencer {
 
     /// The replicas to record in the chain.
     pub fn members(&self) -> Vec<Member> {
-        let member = |replica: &Replica| Member {
-            node: replica.node,
-            storage: replica.voter,
-        };
+        let member = |replica: &Replica| Member { node: replica.node, storage: replica.voter };
         self.replicas.iter().map(member).collect()
     }
 
     /// Reports that the chain contains the segment. Records on a write quorum are committed from
     /// now on.
     pub fn on_published(&mut self) {
-        assert!(
-            self.is_safe_to_publish(),
-            "the suffix must be on a write quorum before it is published"
-        );
+        assert!(self.is_safe_to_publish(), "the suffix must be on a write quorum before it is published");
         self.published = true;
         self.advance();
-        assert!(
-            self.committed == self.next(),
-            "publishing commits the suffix"
-        );
+        assert!(self.committed == self.next(), "publishing commits the suffix");
     }
 
     /// The progress of each replica: node, whether it is connected, whether it is a voter, and its
@@ -637,10 +596,7 @@ impl Sequencer {
     }
 
     fn hold(&mut self, record: Record) {
-        let before = self
-            .window
-            .back()
-            .map_or(self.dropped_bytes, |held| held.bytes);
+        let before = self.window.back().map_or(self.dropped_bytes, |held| held.bytes);
         let bytes = before + record.weight() as u64;
         self.window.push_back(Held { record, bytes });
     }
@@ -654,11 +610,8 @@ impl Sequencer {
         let Some(last) = lsn.0.checked_sub(self.window_first.0 + 1) else {
             return self.dropped_bytes;
         };
-        let held = usize::try_from(last)
-            .ok()
-            .and_then(|last| self.window.get(last));
-        held.or(self.window.back())
-            .map_or(self.dropped_bytes, |held| held.bytes)
+        let held = usize::try_from(last).ok().and_then(|last| self.window.get(last));
+        held.or(self.window.back()).map_or(self.dropped_bytes, |held| held.bytes)
     }
 
     fn sendable(&self, replica: &Replica) -> Arc<[Record]> {
@@ -702,20 +655,14 @@ impl Sequencer {
         {
             self.committed = before.max(tail);
         }
-        assert!(
-            self.committed <= self.next(),
-            "only what exists is committed"
-        );
+        assert!(self.committed <= self.next(), "only what exists is committed");
         self.shrink();
         before < self.committed
     }
 
     /// Drops committed records that no connected replica needs, or that exceed the limit.
     fn shrink(&mut self) {
-        let connected = self
-            .replicas
-            .iter()
-            .filter(|replica| replica.link != Link::Down);
+        let connected = self.replicas.iter().filter(|replica| replica.link != Link::Down);
         let slowest = connected.map(|replica| replica.acked).min();
         let slowest = slowest.unwrap_or(self.committed).min(self.committed);
         while self.window_first < self.committed {

@@ -15,28 +15,13 @@ fn storage(node: NodeId) -> StorageId {
 }
 
 fn segment(nodes: u32, write_quorum: usize) -> Segment {
-    let member = |node| Member {
-        node: NodeId(node),
-        storage: Some(storage(NodeId(node))),
-    };
-    Segment::open(
-        EPOCH,
-        Lsn(5),
-        (1..=nodes).map(member).collect(),
-        write_quorum,
-    )
-    .unwrap()
+    let member = |node| Member { node: NodeId(node), storage: Some(storage(NodeId(node))) };
+    Segment::open(EPOCH, Lsn(5), (1..=nodes).map(member).collect(), write_quorum).unwrap()
 }
 
 fn reply(node: u32, outcome: AppendOutcome) -> (NodeId, AppendReply) {
     let node = NodeId(node);
-    let reply = AppendReply {
-        partition: LOG,
-        epoch: EPOCH,
-        storage: storage(node),
-        is_full: false,
-        outcome,
-    };
+    let reply = AppendReply { partition: LOG, epoch: EPOCH, storage: storage(node), is_full: false, outcome };
     (node, reply)
 }
 
@@ -66,16 +51,7 @@ fn sent(sequencer: &mut Sequencer) -> Vec<(u32, u64, usize, u64)> {
     let mut out = Vec::new();
     sequencer.poll_send(&mut out);
     sequencer.check_invariants();
-    out.iter()
-        .map(|(node, append)| {
-            (
-                node.0,
-                append.first.0,
-                append.records.len(),
-                append.committed.0,
-            )
-        })
-        .collect()
+    out.iter().map(|(node, append)| (node.0, append.first.0, append.records.len(), append.committed.0)).collect()
 }
 
 #[test]
@@ -83,29 +59,20 @@ fn a_write_quorum_commits() {
     let mut sequencer = leader(SequencerLimits::default());
     assert_eq!(sequencer.append("a".into()), Lsn(5));
     assert_eq!(sequencer.append("b".into()), Lsn(6));
-    assert_eq!(
-        sent(&mut sequencer),
-        [(1, 5, 2, 5), (2, 5, 2, 5), (3, 5, 2, 5)]
-    );
+    assert_eq!(sent(&mut sequencer), [(1, 5, 2, 5), (2, 5, 2, 5), (3, 5, 2, 5)]);
     assert_eq!(sent(&mut sequencer), []);
     assert!(!ack(&mut sequencer, stored(1, 7)));
     assert!(ack(&mut sequencer, stored(2, 6)));
     assert_eq!(sequencer.committed(), Lsn(6));
     assert!(sequencer.owes_commit());
     sequencer.append("c".into());
-    assert_eq!(
-        sent(&mut sequencer),
-        [(1, 7, 1, 6), (2, 7, 1, 6), (3, 7, 1, 6)]
-    );
+    assert_eq!(sent(&mut sequencer), [(1, 7, 1, 6), (2, 7, 1, 6), (3, 7, 1, 6)]);
     assert!(!sequencer.owes_commit(), "the record carried it");
     assert!(ack(&mut sequencer, stored(3, 8)));
     assert_eq!(sequencer.committed(), Lsn(7));
     let mut out = Vec::new();
     sequencer.poll_commit(&mut out);
-    assert!(
-        out.iter()
-            .all(|(_, notice)| notice.records.is_empty() && !notice.probe)
-    );
+    assert!(out.iter().all(|(_, notice)| notice.records.is_empty() && !notice.probe));
     assert_eq!(out.len(), 3);
     assert!(!sequencer.owes_commit());
 }
@@ -115,10 +82,7 @@ fn nothing_is_committed_before_the_segment_is_published() {
     let record = |lsn| Record::new(LOG, EPOCH, Lsn(lsn), "x".into());
     let suffix = vec![record(5), record(6)];
     let mut sequencer = Sequencer::new(LOG, &segment(3, 2), suffix, SequencerLimits::default());
-    assert_eq!(
-        sent(&mut sequencer),
-        [(1, 5, 2, 5), (2, 5, 2, 5), (3, 5, 2, 5)]
-    );
+    assert_eq!(sent(&mut sequencer), [(1, 5, 2, 5), (2, 5, 2, 5), (3, 5, 2, 5)]);
     assert!(!ack(&mut sequencer, stored(1, 7)));
     assert!(!sequencer.is_safe_to_publish());
     assert!(!ack(&mut sequencer, stored(2, 7)));
@@ -133,10 +97,7 @@ fn a_fenced_leader_steps_down() {
     let mut sequencer = leader(SequencerLimits::default());
     let fenced = |promised| reply(2, AppendOutcome::Fenced { promised });
     let (node, lower) = fenced(Epoch(2));
-    assert!(
-        sequencer.on_ack(node, lower).is_ok(),
-        "a lower promised epoch has no effect"
-    );
+    assert!(sequencer.on_ack(node, lower).is_ok(), "a lower promised epoch has no effect");
     let (node, higher) = fenced(Epoch(9));
     let deposed = sequencer.on_ack(node, higher).unwrap_err();
     assert_eq!(deposed.to_string(), "log 7 was fenced by e9");
@@ -156,23 +117,14 @@ fn gaps_and_reconnections_restart_the_stream() {
     assert_eq!(sent(&mut sequencer), [], "a loss is handled once");
     sequencer.on_disconnected(NodeId(3));
     sequencer.append("y".into());
-    assert_eq!(
-        sent(&mut sequencer),
-        [(1, 9, 1, 6), (2, 9, 1, 6)].map(|(n, f, c, _)| (n, f, c, 5))
-    );
+    assert_eq!(sent(&mut sequencer), [(1, 9, 1, 6), (2, 9, 1, 6)].map(|(n, f, c, _)| (n, f, c, 5)));
     sequencer.on_connected(NodeId(3));
     assert_eq!(sent(&mut sequencer), [(3, 5, 5, 5)]);
-    ack(
-        &mut sequencer,
-        reply(1, AppendOutcome::Refused(Refusal::DiskFull)),
-    );
+    ack(&mut sequencer, reply(1, AppendOutcome::Refused(Refusal::DiskFull)));
     sequencer.append("z".into());
     assert_eq!(sent(&mut sequencer), [(2, 10, 1, 5), (3, 10, 1, 5)]);
     sequencer.tick();
-    assert!(
-        sent(&mut sequencer).contains(&(1, 5, 6, 5)),
-        "retried after a tick"
-    );
+    assert!(sent(&mut sequencer).contains(&(1, 5, 6, 5)), "retried after a tick");
 }
 
 #[test]
@@ -210,10 +162,7 @@ fn a_probe_detects_lost_appends() {
     sequencer.poll_send(&mut out);
     assert_eq!(out.len(), 1);
     assert!(out[0].0 == NodeId(3) && out[0].1.probe && out[0].1.first == Lsn(6));
-    ack(
-        &mut sequencer,
-        reply(3, AppendOutcome::Gap { tail: Lsn(5) }),
-    );
+    ack(&mut sequencer, reply(3, AppendOutcome::Gap { tail: Lsn(5) }));
     assert_eq!(sent(&mut sequencer), [(3, 5, 1, 6)]);
     ack(&mut sequencer, stored(3, 6));
     assert!(sequencer.is_settled());
@@ -229,19 +178,12 @@ fn a_replica_below_the_window_is_served_from_a_log_server() {
     sent(&mut sequencer);
     ack(&mut sequencer, stored(1, 15));
     ack(&mut sequencer, stored(2, 15));
-    assert!(
-        sequencer.record(Lsn(14)).is_none(),
-        "no connected replica needs it"
-    );
+    assert!(sequencer.record(Lsn(14)).is_none(), "no connected replica needs it");
     sequencer.on_connected(NodeId(3));
     assert_eq!(sent(&mut sequencer), [(3, 5, 0, 15)], "only a probe");
     let mut reads = Vec::new();
     sequencer.poll_reads(&mut reads);
-    let lacking = CatchUp {
-        node: NodeId(3),
-        from: Lsn(5),
-        end: Lsn(15),
-    };
+    let lacking = CatchUp { node: NodeId(3), from: Lsn(5), end: Lsn(15) };
     assert_eq!(reads, [lacking]);
     let record = |lsn| Record::new(LOG, EPOCH, Lsn(lsn), "x".into());
     sequencer.on_read(NodeId(3), (5..9).map(record).collect());
@@ -301,11 +243,7 @@ fn a_new_disk_does_not_count_until_it_is_promoted() {
     other.storage = StorageId(999);
     assert!(!sequencer.on_ack(node, other).unwrap());
     ack(&mut sequencer, stored(1, 6));
-    assert_eq!(
-        sequencer.committed(),
-        lsn,
-        "a replica without a vote does not complete a quorum"
-    );
+    assert_eq!(sequencer.committed(), lsn, "a replica without a vote does not complete a quorum");
     assert_eq!(sequencer.enrollable(), [(node, StorageId(999))]);
     assert!(sequencer.on_enrolled(&[(node, StorageId(999))]));
     assert_eq!(sequencer.committed(), lsn.next());
@@ -401,8 +339,7 @@ impl Simulation {
                 for read in reads {
                     let lsns = read.from.0..read.end.0.min(read.from.0 + 3);
                     let record = |lsn| Record::new(LOG, EPOCH, Lsn(lsn), "payload".into());
-                    self.sequencer
-                        .on_read(read.node, lsns.map(record).collect());
+                    self.sequencer.on_read(read.node, lsns.map(record).collect());
                 }
             }
             Event::Deliver(which, again) => {
@@ -427,19 +364,14 @@ impl Simulation {
     /// Committed records are on two of three disks.
     fn check(&self) {
         self.sequencer.check_invariants();
-        self.replicas
-            .values()
-            .for_each(ReplicaLog::check_invariants);
+        self.replicas.values().for_each(ReplicaLog::check_invariants);
         let tails = self.replicas.values().filter_map(|log| log.tail(EPOCH));
         let mut tails: Vec<Lsn> = tails.collect();
         let safe = quorum_tail(&mut tails, 2).unwrap_or(Lsn(5));
         assert!(self.sequencer.committed() <= safe);
         let mut lsn = self.sequencer.committed();
         while lsn < self.sequencer.next() {
-            assert!(
-                self.sequencer.record(lsn).is_some(),
-                "uncommitted records stay in memory"
-            );
+            assert!(self.sequencer.record(lsn).is_some(), "uncommitted records stay in memory");
             lsn = lsn.next();
         }
     }

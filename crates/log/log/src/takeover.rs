@@ -181,12 +181,8 @@ impl Takeover {
         write_quorum: usize,
         limits: SequencerLimits,
     ) -> Result<Self, Refused> {
-        let members = nodes.iter().map(|node| Member {
-            node: *node,
-            storage: None,
-        });
-        Segment::open(epoch, Lsn::FIRST, members.collect(), write_quorum)
-            .map_err(Refused::Impossible)?;
+        let members = nodes.iter().map(|node| Member { node: *node, storage: None });
+        Segment::open(epoch, Lsn::FIRST, members.collect(), write_quorum).map_err(Refused::Impossible)?;
         let mut takeover = Self {
             partition,
             epoch,
@@ -225,10 +221,9 @@ impl Takeover {
     pub fn wants(&self) -> Wants {
         match &self.phase {
             Phase::Fencing { answers, .. } => match self.chain.last() {
-                Some(last) if self.stretch(last, answers).is_none() => Wants::Fence {
-                    segment: last.epoch(),
-                    nodes: self.silent(answers),
-                },
+                Some(last) if self.stretch(last, answers).is_none() => {
+                    Wants::Fence { segment: last.epoch(), nodes: self.silent(answers) }
+                }
                 _ => Wants::Reload,
             },
             Phase::Reading(suffix) => Wants::Read {
@@ -238,17 +233,12 @@ impl Takeover {
                 silent: self.silent(&suffix.answers),
                 sources: suffix.sources.clone(),
             },
-            Phase::Writing {
-                base,
-                loss,
-                sequencer,
-            } if sequencer.is_safe_to_publish() => match self.extended(*base, *loss, sequencer) {
-                Ok(chain) => Wants::Publish {
-                    expected: self.version,
-                    chain,
-                },
-                Err(_) => Wants::Nothing,
-            },
+            Phase::Writing { base, loss, sequencer } if sequencer.is_safe_to_publish() => {
+                match self.extended(*base, *loss, sequencer) {
+                    Ok(chain) => Wants::Publish { expected: self.version, chain },
+                    Err(_) => Wants::Nothing,
+                }
+            }
             Phase::Writing { .. } => Wants::Write,
             Phase::Done => Wants::Nothing,
         }
@@ -275,7 +265,8 @@ impl Takeover {
         ahead.map(|(node, _)| *node).collect()
     }
 
-    /// Reports that log servers which were [`Self::ahead`] no longer reply. A fence quorum of the others must reply instead.
+    /// Reports that log servers which were [`Self::ahead`] no longer reply. A fence quorum of the others must reply
+    /// instead.
     pub fn on_silent(&mut self, nodes: &[NodeId]) {
         if let Phase::Fencing { answers, .. } = &mut self.phase {
             answers.retain(|node, _| !nodes.contains(node));
@@ -288,12 +279,7 @@ impl Takeover {
     pub fn on_fenced(&mut self, from: NodeId, reply: FenceReply) -> Result<(), Refused> {
         let (promised_tail, committed, trimmed, newest) = match reply.outcome {
             FenceOutcome::Refused { promised } => return self.check_fenced(promised),
-            FenceOutcome::Promised {
-                tail,
-                committed,
-                trimmed,
-                newest,
-            } => (tail, committed, trimmed, newest),
+            FenceOutcome::Promised { tail, committed, trimmed, newest } => (tail, committed, trimmed, newest),
         };
         let Some(last) = self.chain.last() else {
             return Ok(());
@@ -355,13 +341,8 @@ impl Takeover {
             return Ok(());
         };
         for record in records {
-            if record.epoch() == fenced
-                && record.lsn() == suffix.next()
-                && record.lsn() < suffix.tail
-            {
-                suffix
-                    .records
-                    .push(record.under(self.partition, self.epoch));
+            if record.epoch() == fenced && record.lsn() == suffix.next() && record.lsn() < suffix.tail {
+                suffix.records.push(record.under(self.partition, self.epoch));
             }
         }
         self.progress()
@@ -416,9 +397,9 @@ impl Takeover {
         }
     }
 
-    /// Fixes the voters of the new segment by ignoring further replies. A replica whose first reply came later would count for
-    /// this writer, although the chain does not record it. The next takeover could then miss the records that it has helped to
-    /// commit. Such a replica becomes a voter through [`crate::promote_voters`] instead.
+    /// Fixes the voters of the new segment by ignoring further replies. A replica whose first reply came later would
+    /// count for this writer, although the chain does not record it. The next takeover could then miss the records that
+    /// it has helped to commit. Such a replica becomes a voter through [`crate::promote_voters`] instead.
     pub fn begin_publishing(&mut self) {
         self.is_publishing = true;
     }
@@ -429,8 +410,7 @@ impl Takeover {
         let Wants::Publish { chain, .. } = self.wants() else {
             return None;
         };
-        let Phase::Writing { mut sequencer, .. } = std::mem::replace(&mut self.phase, Phase::Done)
-        else {
+        let Phase::Writing { mut sequencer, .. } = std::mem::replace(&mut self.phase, Phase::Done) else {
             return None;
         };
         sequencer.on_published();
@@ -446,10 +426,7 @@ impl Takeover {
         }
         if !self.chain.same_end(&chain) {
             self.check_fenced(chain.epoch())?;
-            return Err(Refused::Overtaken {
-                partition: self.partition,
-                epoch: self.epoch,
-            });
+            return Err(Refused::Overtaken { partition: self.partition, epoch: self.epoch });
         }
         self.chain = chain;
         self.version = version;
@@ -459,16 +436,9 @@ impl Takeover {
     fn begin(&mut self) -> Result<(), Refused> {
         let winner = self.chain.epoch();
         if self.epoch <= winner {
-            return Err(Refused::Deposed {
-                partition: self.partition,
-                epoch: self.epoch,
-                winner,
-            });
+            return Err(Refused::Deposed { partition: self.partition, epoch: self.epoch, winner });
         }
-        self.phase = Phase::Fencing {
-            answers: BTreeMap::new(),
-            confirmed: false,
-        };
+        self.phase = Phase::Fencing { answers: BTreeMap::new(), confirmed: false };
         self.progress()
     }
 
@@ -496,38 +466,23 @@ impl Takeover {
         }
         let salvage = self.chain.salvage()?;
         let lost = |member: &&Member| is_lost(salvage, member);
-        let voters = last
-            .members()
-            .iter()
-            .filter(|found| found.storage.is_some());
+        let voters = last.members().iter().filter(|found| found.storage.is_some());
         let mut left = voters.filter(|member| !lost(member));
         if !left.all(|member| answers.contains_key(&member.node)) {
             return None;
         }
         let tail = tail.unwrap_or(last.base());
         if tail < salvage.floor || salvage.has_gap {
-            return Some(Stretch {
-                base: salvage.floor,
-                tail: salvage.floor,
-                loss: Loss::AllBefore(salvage.floor),
-            });
+            return Some(Stretch { base: salvage.floor, tail: salvage.floor, loss: Loss::AllBefore(salvage.floor) });
         }
-        Some(Stretch {
-            base: committed.unwrap_or(last.base()).min(tail),
-            tail,
-            loss: Loss::From(tail),
-        })
+        Some(Stretch { base: committed.unwrap_or(last.base()).min(tail), tail, loss: Loss::From(tail) })
     }
 
     /// Enters the next phase when the current one is complete.
     fn progress(&mut self) -> Result<(), Refused> {
         if let Phase::Fencing { answers, confirmed } = &self.phase {
             let stretch = match self.chain.last() {
-                None => Some(Stretch {
-                    base: self.origin,
-                    tail: self.origin,
-                    loss: Loss::Nothing,
-                }),
+                None => Some(Stretch { base: self.origin, tail: self.origin, loss: Loss::Nothing }),
                 Some(last) => self.stretch(last, answers),
             };
             let Some(Stretch { base, tail, loss }) = stretch else {
@@ -539,10 +494,7 @@ impl Takeover {
             if !confirmed && answers.values().any(|answer| fenced < answer.newest) {
                 return Ok(());
             }
-            let mut sources: Vec<(Lsn, NodeId)> = answers
-                .iter()
-                .map(|(node, answer)| (answer.tail, *node))
-                .collect();
+            let mut sources: Vec<(Lsn, NodeId)> = answers.iter().map(|(node, answer)| (answer.tail, *node)).collect();
             sources.sort_unstable_by(|a, b| b.cmp(a));
             let mut sources: Vec<NodeId> = sources.into_iter().map(|(_, node)| node).collect();
             // Other replicas may have an intact copy of a record that is corrupt on those that
@@ -550,14 +502,8 @@ impl Takeover {
             let others = self.chain.last().into_iter().flat_map(Segment::nodes);
             let others: Vec<NodeId> = others.filter(|node| !sources.contains(node)).collect();
             sources.extend(others);
-            self.phase = Phase::Reading(Suffix {
-                base,
-                tail,
-                loss,
-                records: Vec::new(),
-                sources,
-                answers: answers.clone(),
-            });
+            self.phase =
+                Phase::Reading(Suffix { base, tail, loss, records: Vec::new(), sources, answers: answers.clone() });
         }
         if let Phase::Reading(suffix) = &mut self.phase
             && suffix.next() == suffix.tail
@@ -567,18 +513,10 @@ impl Takeover {
             let segment = self.segment(base, loss, None)?;
             let recovery = match loss {
                 Loss::Nothing => self.chain.salvaged().last().copied(),
-                Loss::From(at) | Loss::AllBefore(at) => Some(Salvaged {
-                    epoch: self.epoch,
-                    at,
-                }),
+                Loss::From(at) | Loss::AllBefore(at) => Some(Salvaged { epoch: self.epoch, at }),
             };
-            let sequencer =
-                Sequencer::new(self.partition, &segment, records, self.limits).after(recovery);
-            self.phase = Phase::Writing {
-                base,
-                loss,
-                sequencer: Box::new(sequencer),
-            };
+            let sequencer = Sequencer::new(self.partition, &segment, records, self.limits).after(recovery);
+            self.phase = Phase::Writing { base, loss, sequencer: Box::new(sequencer) };
         }
         Ok(())
     }
@@ -586,22 +524,11 @@ impl Takeover {
     /// The new segment. Replicas that have not replied are recorded with their last known storage.
     /// If that storage no longer exists, their acknowledgements do not count. A replica declared
     /// lost starts without a vote.
-    fn segment(
-        &self,
-        base: Lsn,
-        loss: Loss,
-        members: Option<Vec<Member>>,
-    ) -> Result<Segment, Refused> {
+    fn segment(&self, base: Lsn, loss: Loss, members: Option<Vec<Member>>) -> Result<Segment, Refused> {
         let known = |node: &NodeId| {
-            let known = Member {
-                node: *node,
-                storage: self.chain.known_storage(*node),
-            };
+            let known = Member { node: *node, storage: self.chain.known_storage(*node) };
             match self.chain.salvage() {
-                Some(salvage) if loss != Loss::Nothing && is_lost(salvage, &known) => Member {
-                    storage: None,
-                    ..known
-                },
+                Some(salvage) if loss != Loss::Nothing && is_lost(salvage, &known) => Member { storage: None, ..known },
                 _ => known,
             }
         };
@@ -622,11 +549,7 @@ impl Takeover {
         if promised <= self.epoch {
             return Ok(());
         }
-        Err(Refused::Deposed {
-            partition: self.partition,
-            epoch: self.epoch,
-            winner: promised,
-        })
+        Err(Refused::Deposed { partition: self.partition, epoch: self.epoch, winner: promised })
     }
 }
 
@@ -642,8 +565,7 @@ fn committed_end(last: &Segment, answers: &BTreeMap<NodeId, Answer>) -> Lsn {
 /// Whether an operator has declared this disk lost.
 fn is_lost(salvage: &Salvage, member: &Member) -> bool {
     let lost = salvage.lost.iter();
-    lost.copied()
-        .any(|(node, storage)| node == member.node && Some(storage) == member.storage)
+    lost.copied().any(|(node, storage)| node == member.node && Some(storage) == member.storage)
 }
 
 impl Suffix {

@@ -24,10 +24,7 @@ fn lsn(word: &str) -> Option<Lsn> {
 fn segment(words: &[&str]) -> Segment {
     let member = |word: &str| {
         let (node, storage) = replica(word.trim_end_matches('?'));
-        Member {
-            node,
-            storage: (!word.ends_with('?')).then_some(storage),
-        }
+        Member { node, storage: (!word.ends_with('?')).then_some(storage) }
     };
     let members: Vec<Member> = words[2].split(',').map(member).collect();
     let write_quorum = members.len() / 2 + 1;
@@ -55,14 +52,7 @@ fn show_chain(chain: &LogChain) -> String {
                 format!("{}{known}", member.node.0)
             })
             .collect();
-        write!(
-            out,
-            " {}[{}..{end}]@{}",
-            segment.epoch(),
-            segment.base(),
-            voters.join(",")
-        )
-        .unwrap();
+        write!(out, " {}[{}..{end}]@{}", segment.epoch(), segment.base(), voters.join(",")).unwrap();
     }
     for mark in chain.salvaged() {
         write!(out, " salvaged by {} at {}", mark.epoch, mark.at).unwrap();
@@ -72,18 +62,11 @@ fn show_chain(chain: &LogChain) -> String {
 
 fn show(takeover: &mut Takeover) -> String {
     match takeover.wants() {
-        Wants::Fence {
-            segment,
-            nodes: silent,
-        } => format!("fence {segment} at {}", nodes(&silent)),
+        Wants::Fence { segment, nodes: silent } => format!("fence {segment} at {}", nodes(&silent)),
         Wants::Reload => "reload".to_owned(),
-        Wants::Read {
-            segment,
-            from,
-            end,
-            sources,
-            ..
-        } => format!("read {segment} [{from}..{end}) from {}", nodes(&sources)),
+        Wants::Read { segment, from, end, sources, .. } => {
+            format!("read {segment} [{from}..{end}) from {}", nodes(&sources))
+        }
         Wants::Write => {
             let sequencer = takeover.sequencer().unwrap();
             let (base, next) = (sequencer.base(), sequencer.next());
@@ -102,11 +85,7 @@ fn check(script: &str, transcript: Expect) {
     let mut out = String::new();
     let mut chain = LogChain::default();
     let mut takeover: Option<Takeover> = None;
-    for line in script
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
-    {
+    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let outcome = match words[0] {
             "segment" => {
@@ -177,9 +156,7 @@ fn check(script: &str, transcript: Expect) {
                             is_full: false,
                             outcome: match word {
                                 "stored" => AppendOutcome::Stored { tail: Lsn(number) },
-                                _ => AppendOutcome::Fenced {
-                                    promised: Epoch(number),
-                                },
+                                _ => AppendOutcome::Fenced { promised: Epoch(number) },
                             },
                         };
                         found.on_append_reply(node, reply)
@@ -194,8 +171,7 @@ fn check(script: &str, transcript: Expect) {
                     "conflict" => {
                         let version = words[1].parse().unwrap();
                         found.on_conflict(version, chain.clone()).map(|won| {
-                            writeln!(out, "{line} -> {}", if won { "won" } else { "again" })
-                                .unwrap();
+                            writeln!(out, "{line} -> {}", if won { "won" } else { "again" }).unwrap();
                         })
                     }
                     "drop" => {

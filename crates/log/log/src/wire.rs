@@ -12,8 +12,8 @@ use prost::Message as _;
 
 use crate::chain::{LogChain, PublishedChain, Salvaged, StorageId};
 use crate::message::{
-    AppendOutcome, AppendReply, AppendRequest, FenceOutcome, FenceReply, FenceRequest, ReadOutcome,
-    ReadReply, ReadRequest, Refusal, SegmentStatus, TailReply,
+    AppendOutcome, AppendReply, AppendRequest, FenceOutcome, FenceReply, FenceRequest, ReadOutcome, ReadReply,
+    ReadRequest, Refusal, SegmentStatus, TailReply,
 };
 use crate::record::{CorruptRecord, Record};
 
@@ -78,14 +78,9 @@ pub(crate) fn encode_append(request: &AppendRequest) -> Bytes {
         reserve: request.reserve,
         recovery: request.recovery.map(recovery_to),
         checksums: records.iter().map(Record::checksum).collect(),
-        payloads: records
-            .iter()
-            .map(|record| record.payload().clone())
-            .collect(),
+        payloads: records.iter().map(|record| record.payload().clone()).collect(),
     };
-    encode(&pb::Message {
-        body: Some(pb::message::Body::Append(append)),
-    })
+    encode(&pb::Message { body: Some(pb::message::Body::Append(append)) })
 }
 
 /// Encodes a log server's replies to one node.
@@ -111,9 +106,7 @@ pub fn encode_replies(replies: &[AppendReply]) -> Bytes {
         }
     };
     encode(&pb::Message {
-        body: Some(pb::message::Body::Replies(pb::AppendReplies {
-            replies: replies.iter().map(reply).collect(),
-        })),
+        body: Some(pb::message::Body::Replies(pb::AppendReplies { replies: replies.iter().map(reply).collect() })),
     })
 }
 
@@ -154,9 +147,7 @@ fn append_reply(reply: pb::AppendReply) -> Result<AppendReply, DecodeError> {
     let outcome = match reply.outcome.ok_or(DecodeError::Field("outcome"))? {
         Outcome::Stored(tail) => AppendOutcome::Stored { tail: Lsn(tail) },
         Outcome::Gap(tail) => AppendOutcome::Gap { tail: Lsn(tail) },
-        Outcome::Fenced(promised) => AppendOutcome::Fenced {
-            promised: Epoch(promised),
-        },
+        Outcome::Fenced(promised) => AppendOutcome::Fenced { promised: Epoch(promised) },
         Outcome::Refused(refusal) => AppendOutcome::Refused(match pb::Refusal::try_from(refusal) {
             Ok(pb::Refusal::DiskFull) => Refusal::DiskFull,
             Ok(pb::Refusal::Overloaded) => Refusal::Overloaded,
@@ -179,8 +170,8 @@ fn partition(partition: u32) -> Result<PartitionId, DecodeError> {
     Ok(PartitionId(partition))
 }
 
-/// Smaller payloads are copied. The cache of recent records counts their length, but a slice would keep the read buffer of the
-/// connection with all its other messages.
+/// Smaller payloads are copied. The cache of recent records counts their length, but a slice would keep the read buffer
+/// of the connection with all its other messages.
 const SLICE_BYTES_MIN: usize = 32 << 10;
 
 fn records(
@@ -223,17 +214,11 @@ pub(crate) fn encode_fence(request: &FenceRequest) -> Bytes {
 }
 
 fn recovery_to(recovery: Salvaged) -> pb::Recovery {
-    pb::Recovery {
-        epoch: recovery.epoch.0,
-        at: recovery.at.0,
-    }
+    pb::Recovery { epoch: recovery.epoch.0, at: recovery.at.0 }
 }
 
 fn recovery(recovery: pb::Recovery) -> Salvaged {
-    Salvaged {
-        epoch: Epoch(recovery.epoch),
-        at: Lsn(recovery.at),
-    }
+    Salvaged { epoch: Epoch(recovery.epoch), at: Lsn(recovery.at) }
 }
 
 pub(crate) fn encode_read(request: &ReadRequest, wait_ms: u32) -> Bytes {
@@ -248,16 +233,11 @@ pub(crate) fn encode_read(request: &ReadRequest, wait_ms: u32) -> Bytes {
 }
 
 pub(crate) fn encode_trim(partition: PartitionId, trimmed: Lsn) -> Bytes {
-    call(pb::call::Body::Trim(pb::Trim {
-        partition: partition.0.into(),
-        trimmed: trimmed.0,
-    }))
+    call(pb::call::Body::Trim(pb::Trim { partition: partition.0.into(), trimmed: trimmed.0 }))
 }
 
 pub(crate) fn encode_tail(partition: PartitionId) -> Bytes {
-    call(pb::call::Body::Tail(pb::Tail {
-        partition: partition.0.into(),
-    }))
+    call(pb::call::Body::Tail(pb::Tail { partition: partition.0.into() }))
 }
 
 pub(crate) fn encode_store_chain(partition: PartitionId, chain: &PublishedChain) -> Bytes {
@@ -268,10 +248,7 @@ pub(crate) fn encode_store_chain(partition: PartitionId, chain: &PublishedChain)
 }
 
 fn published_chain_to(published: &PublishedChain) -> pb::PublishedChain {
-    pb::PublishedChain {
-        version: published.version,
-        document: published.chain.to_json().into(),
-    }
+    pb::PublishedChain { version: published.version, document: published.chain.to_json().into() }
 }
 
 fn published_chain(published: pb::PublishedChain) -> Result<PublishedChain, DecodeError> {
@@ -279,10 +256,7 @@ fn published_chain(published: pb::PublishedChain) -> Result<PublishedChain, Deco
         true => LogChain::from_json(&published.document).ok(),
         false => None,
     };
-    Ok(PublishedChain {
-        version: published.version,
-        chain: chain.ok_or(DecodeError::Field("chain"))?,
-    })
+    Ok(PublishedChain { version: published.version, chain: chain.ok_or(DecodeError::Field("chain"))? })
 }
 
 fn call(body: pb::call::Body) -> Bytes {
@@ -292,35 +266,30 @@ fn call(body: pb::call::Body) -> Bytes {
 /// Decodes a call.
 pub fn decode_call(bytes: Bytes) -> Result<IncomingCall, DecodeError> {
     use pb::call::Body;
-    Ok(
-        match pb::Call::decode(bytes)?
-            .body
-            .ok_or(DecodeError::Field("body"))?
-        {
-            Body::Fence(fence) => IncomingCall::Fence(FenceRequest {
-                partition: partition(fence.partition)?,
-                epoch: Epoch(fence.epoch),
-                segment: Epoch(fence.segment),
-                recovery: fence.recovery.map(recovery),
-            }),
-            Body::Read(read) => IncomingCall::Read(
-                ReadRequest {
-                    partition: partition(read.partition)?,
-                    epoch: Epoch(read.epoch),
-                    from: Lsn(read.from),
-                    end: read.end.map(Lsn),
-                    bytes_max: usize::try_from(read.bytes_max).unwrap_or(usize::MAX),
-                },
-                read.wait_ms,
-            ),
-            Body::Trim(trim) => IncomingCall::Trim(partition(trim.partition)?, Lsn(trim.trimmed)),
-            Body::Tail(tail) => IncomingCall::Tail(partition(tail.partition)?),
-            Body::StoreChain(store) => {
-                let chain = store.chain.ok_or(DecodeError::Field("chain"))?;
-                IncomingCall::StoreChain(partition(store.partition)?, published_chain(chain)?)
-            }
-        },
-    )
+    Ok(match pb::Call::decode(bytes)?.body.ok_or(DecodeError::Field("body"))? {
+        Body::Fence(fence) => IncomingCall::Fence(FenceRequest {
+            partition: partition(fence.partition)?,
+            epoch: Epoch(fence.epoch),
+            segment: Epoch(fence.segment),
+            recovery: fence.recovery.map(recovery),
+        }),
+        Body::Read(read) => IncomingCall::Read(
+            ReadRequest {
+                partition: partition(read.partition)?,
+                epoch: Epoch(read.epoch),
+                from: Lsn(read.from),
+                end: read.end.map(Lsn),
+                bytes_max: usize::try_from(read.bytes_max).unwrap_or(usize::MAX),
+            },
+            read.wait_ms,
+        ),
+        Body::Trim(trim) => IncomingCall::Trim(partition(trim.partition)?, Lsn(trim.trimmed)),
+        Body::Tail(tail) => IncomingCall::Tail(partition(tail.partition)?),
+        Body::StoreChain(store) => {
+            let chain = store.chain.ok_or(DecodeError::Field("chain"))?;
+            IncomingCall::StoreChain(partition(store.partition)?, published_chain(chain)?)
+        }
+    })
 }
 
 fn answer(body: pb::answer::Body) -> Bytes {
@@ -336,17 +305,10 @@ fn decode_answer(bytes: Bytes) -> Result<pb::answer::Body, DecodeError> {
 pub fn encode_fence_reply(reply: &FenceReply) -> Bytes {
     let storage = reply.storage.0;
     answer(pb::answer::Body::Fence(match reply.outcome {
-        FenceOutcome::Refused { promised } => pb::FenceAnswer {
-            storage,
-            refused: Some(promised.0),
-            ..Default::default()
-        },
-        FenceOutcome::Promised {
-            tail,
-            committed,
-            trimmed,
-            newest,
-        } => pb::FenceAnswer {
+        FenceOutcome::Refused { promised } => {
+            pb::FenceAnswer { storage, refused: Some(promised.0), ..Default::default() }
+        }
+        FenceOutcome::Promised { tail, committed, trimmed, newest } => pb::FenceAnswer {
             storage,
             refused: None,
             tail: tail.map(|tail| tail.0),
@@ -364,9 +326,7 @@ pub(crate) fn decode_fence_reply(bytes: Bytes) -> Result<FenceReply, DecodeError
     Ok(FenceReply {
         storage: StorageId(fence.storage),
         outcome: match fence.refused {
-            Some(promised) => FenceOutcome::Refused {
-                promised: Epoch(promised),
-            },
+            Some(promised) => FenceOutcome::Refused { promised: Epoch(promised) },
             None => FenceOutcome::Promised {
                 tail: fence.tail.map(Lsn),
                 committed: Lsn(fence.committed),
@@ -381,34 +341,21 @@ pub(crate) fn decode_fence_reply(bytes: Bytes) -> Result<FenceReply, DecodeError
 pub fn encode_read_reply(from: Lsn, reply: &ReadReply) -> Bytes {
     use pb::read_answer::Outcome;
     let outcome = match &reply.outcome {
-        ReadOutcome::Records {
-            records,
-            tail,
-            committed,
-        } => Outcome::Records(pb::Records {
+        ReadOutcome::Records { records, tail, committed } => Outcome::Records(pb::Records {
             first: from.0,
             tail: tail.0,
             committed: committed.0,
             checksums: records.iter().map(Record::checksum).collect(),
-            payloads: records
-                .iter()
-                .map(|record| record.payload().clone())
-                .collect(),
+            payloads: records.iter().map(|record| record.payload().clone()).collect(),
         }),
         ReadOutcome::Trimmed { trimmed } => Outcome::Trimmed(trimmed.0),
         ReadOutcome::Corrupt { lsn } => Outcome::Corrupt(lsn.0),
         ReadOutcome::Unknown => Outcome::Unknown(true),
     };
-    answer(pb::answer::Body::Read(pb::ReadAnswer {
-        storage: reply.storage.0,
-        outcome: Some(outcome),
-    }))
+    answer(pb::answer::Body::Read(pb::ReadAnswer { storage: reply.storage.0, outcome: Some(outcome) }))
 }
 
-pub(crate) fn decode_read_reply(
-    request: &ReadRequest,
-    bytes: Bytes,
-) -> Result<ReadReply, DecodeError> {
+pub(crate) fn decode_read_reply(request: &ReadRequest, bytes: Bytes) -> Result<ReadReply, DecodeError> {
     use pb::read_answer::Outcome;
     let pb::answer::Body::Read(read) = decode_answer(bytes)? else {
         return Err(DecodeError::Field("body"));
@@ -419,34 +366,21 @@ pub(crate) fn decode_read_reply(
                 return Err(DecodeError::Field("first"));
             }
             ReadOutcome::Records {
-                records: records(
-                    request.partition,
-                    request.epoch,
-                    request.from,
-                    &found.checksums,
-                    found.payloads,
-                )?,
+                records: records(request.partition, request.epoch, request.from, &found.checksums, found.payloads)?,
                 tail: Lsn(found.tail),
                 committed: Lsn(found.committed),
             }
         }
-        Outcome::Trimmed(trimmed) => ReadOutcome::Trimmed {
-            trimmed: Lsn(trimmed),
-        },
+        Outcome::Trimmed(trimmed) => ReadOutcome::Trimmed { trimmed: Lsn(trimmed) },
         Outcome::Corrupt(lsn) => ReadOutcome::Corrupt { lsn: Lsn(lsn) },
         Outcome::Unknown(_) => ReadOutcome::Unknown,
     };
-    Ok(ReadReply {
-        storage: StorageId(read.storage),
-        outcome,
-    })
+    Ok(ReadReply { storage: StorageId(read.storage), outcome })
 }
 
 /// Encodes the reply to a trim.
 pub fn encode_trim_reply(trimmed: Lsn) -> Bytes {
-    answer(pb::answer::Body::Trim(pb::TrimAnswer {
-        trimmed: trimmed.0,
-    }))
+    answer(pb::answer::Body::Trim(pb::TrimAnswer { trimmed: trimmed.0 }))
 }
 
 pub(crate) fn decode_trim_reply(bytes: Bytes) -> Result<Lsn, DecodeError> {
@@ -458,9 +392,7 @@ pub(crate) fn decode_trim_reply(bytes: Bytes) -> Result<Lsn, DecodeError> {
 
 /// Encodes the reply to a chain that was stored.
 pub fn encode_store_chain_reply(storage: StorageId) -> Bytes {
-    answer(pb::answer::Body::StoreChain(pb::StoreChainAnswer {
-        storage: storage.0,
-    }))
+    answer(pb::answer::Body::StoreChain(pb::StoreChainAnswer { storage: storage.0 }))
 }
 
 pub(crate) fn decode_store_chain_reply(bytes: Bytes) -> Result<StorageId, DecodeError> {
@@ -516,16 +448,8 @@ mod tests {
     /// Mutated encodings of valid messages.
     fn near_messages() -> impl Strategy<Value = Bytes> {
         let partition = PartitionId(3);
-        let records: Arc<[Record]> = (1..4)
-            .map(|lsn| {
-                Record::new(
-                    partition,
-                    Epoch(2),
-                    Lsn(lsn),
-                    Bytes::from_static(b"payload"),
-                )
-            })
-            .collect();
+        let records: Arc<[Record]> =
+            (1..4).map(|lsn| Record::new(partition, Epoch(2), Lsn(lsn), Bytes::from_static(b"payload"))).collect();
         let append = AppendRequest {
             partition,
             epoch: Epoch(2),
@@ -535,10 +459,7 @@ mod tests {
             trimmed: Lsn(0),
             probe: false,
             reserve: true,
-            recovery: Some(Salvaged {
-                epoch: Epoch(2),
-                at: Lsn(1),
-            }),
+            recovery: Some(Salvaged { epoch: Epoch(2), at: Lsn(1) }),
             records,
         };
         let replies = [AppendReply {
@@ -548,10 +469,7 @@ mod tests {
             is_full: true,
             outcome: AppendOutcome::Stored { tail: Lsn(4) },
         }];
-        let chain = PublishedChain {
-            version: 5,
-            chain: LogChain::default(),
-        };
+        let chain = PublishedChain { version: 5, chain: LogChain::default() };
         let messages = vec![
             encode_append(&append),
             encode_replies(&replies),

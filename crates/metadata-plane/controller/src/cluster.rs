@@ -148,11 +148,7 @@ pub struct Placement {
 impl Placement {
     /// The replicas after the current change.
     pub fn goal(&self) -> &[NodeId] {
-        if self.next.is_empty() {
-            &self.replicas
-        } else {
-            &self.next
-        }
+        if self.next.is_empty() { &self.replicas } else { &self.next }
     }
 
     /// The nodes that copy the partition and do not vote yet.
@@ -177,10 +173,7 @@ pub struct MoveLimits {
 
 impl Default for MoveLimits {
     fn default() -> Self {
-        Self {
-            copies: 8,
-            takeovers: 4,
-        }
+        Self { copies: 8, takeovers: 4 }
     }
 }
 
@@ -197,16 +190,12 @@ impl Cluster {
 
     /// Whether `node` can receive a new replica.
     pub fn takes_replicas(&self, node: NodeId) -> bool {
-        self.nodes
-            .get(&node)
-            .is_some_and(|member| member.eligible && !member.leaving && member.health.answers())
+        self.nodes.get(&node).is_some_and(|member| member.eligible && !member.leaving && member.health.answers())
     }
 
     /// Whether `node` can keep its replicas.
     pub fn keeps_replicas(&self, node: NodeId) -> bool {
-        self.nodes
-            .get(&node)
-            .is_some_and(|member| member.eligible && member.health != Health::Lost)
+        self.nodes.get(&node).is_some_and(|member| member.eligible && member.health != Health::Lost)
     }
 
     /// Whether `node` has announced that it is stopping.
@@ -235,19 +224,13 @@ impl Cluster {
     /// Whether `leader` can remain the leader.
     pub fn leads(&self, leader: NodeIncarnation) -> bool {
         self.nodes.get(&leader.node).is_some_and(|member| {
-            member.generation == leader.generation
-                && member.eligible
-                && !member.leaving
-                && !member.health.is_dead()
+            member.generation == leader.generation && member.eligible && !member.leaving && !member.health.is_dead()
         })
     }
 
     /// Whether `node` is a voter or a learner of `partition` in the table and has caught up.
     pub fn is_settled(&self, partition: PartitionId, node: NodeId) -> bool {
-        let placed = self
-            .table
-            .get(&partition)
-            .is_some_and(|placement| placement.holds(node));
+        let placed = self.table.get(&partition).is_some_and(|placement| placement.holds(node));
         placed
             && self.health(node).answers()
             && self.caught_up.contains(&(partition, node))
@@ -288,11 +271,7 @@ impl Cluster {
 
     /// The number of replicas that each partition should have now.
     pub fn replicas_wanted(&self) -> usize {
-        let homes = self
-            .nodes
-            .keys()
-            .filter(|node| self.keeps_replicas(**node))
-            .count();
+        let homes = self.nodes.keys().filter(|node| self.keeps_replicas(**node)).count();
         self.replicas_configured().min(homes)
     }
 }

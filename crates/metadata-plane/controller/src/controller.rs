@@ -36,14 +36,7 @@ impl Controller {
         let own = parts.peers.identity().node;
         let driver = Driver::new(parts, options, monitor);
         let task = abide_supervisor::spawn("controller", &stop, driver.run(heard, stop.clone()));
-        Self {
-            own,
-            reports,
-            health,
-            connectivity,
-            stop,
-            task: Mutex::new(Some(task)),
-        }
+        Self { own, reports, health, connectivity, stop, task: Mutex::new(Some(task)) }
     }
 
     /// Reports that a node is about to stop, so that its leaders are moved.
@@ -99,11 +92,7 @@ impl Controller {
     /// Stops the controller and waits for its task.
     pub async fn stop(&self) {
         self.stop.cancel();
-        let task = self
-            .task
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(task) = task {
             // The runtime has already reported a panic.
             let _ = task.await;

@@ -18,11 +18,7 @@ pub(crate) struct Copies<'a> {
 impl<'a> Copies<'a> {
     /// The replicas that changes wait for. Those on dead and drained nodes do not hold up other changes.
     pub(crate) fn of(cluster: &'a Cluster) -> Self {
-        let mut copies = Self {
-            cluster,
-            sent: BTreeMap::new(),
-            received: BTreeMap::new(),
-        };
+        let mut copies = Self { cluster, sent: BTreeMap::new(), received: BTreeMap::new() };
         for (partition, placement) in &cluster.table {
             let is_copying = |node: &&NodeId| {
                 !cluster.health(**node).is_dead()
@@ -37,8 +33,8 @@ impl<'a> Copies<'a> {
         copies
     }
 
-    /// Whether the leader of `partition` can send `count` more copies. An idle one can send any number, because a change
-    /// could never start otherwise.
+    /// Whether the leader of `partition` can send `count` more copies. An idle one can send any number, because a
+    /// change could never start otherwise.
     pub(crate) fn can_send(&self, partition: PartitionId, count: usize) -> bool {
         let sent = (self.cluster.leader_node(partition)).and_then(|node| self.sent.get(&node));
         count == 0 || sent.is_none_or(|sent| sent + count <= self.cluster.limits.copies)

@@ -31,8 +31,8 @@ use crate::takeovers::{LogEpochs, Takeovers};
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The round trips between nodes that a takeover needs at most.
 const TAKEOVER_ROUND_TRIPS: u32 = 10;
-/// Copies start this long after the last node began to drain. Nodes are drained one after the other, and the replicas of the
-/// first must not move to the next.
+/// Copies start this long after the last node began to drain. Nodes are drained one after the other, and the replicas
+/// of the first must not move to the next.
 const DRAIN_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Driver {
@@ -68,18 +68,11 @@ struct Term {
 }
 
 impl Driver {
-    pub(crate) fn new(
-        parts: ControllerParts,
-        options: ControllerOptions,
-        monitor: Monitor,
-    ) -> Self {
+    pub(crate) fn new(parts: ControllerParts, options: ControllerOptions, monitor: Monitor) -> Self {
         let now = abide_clock::now();
         let identity = parts.peers.identity();
         Self {
-            own: NodeIncarnation {
-                node: identity.node,
-                generation: identity.generation,
-            },
+            own: NodeIncarnation { node: identity.node, generation: identity.generation },
             options,
             born: now,
             metadata: parts.metadata,
@@ -93,11 +86,7 @@ impl Driver {
         }
     }
 
-    pub(crate) async fn run(
-        mut self,
-        mut reports: watch::Receiver<Reports>,
-        stop: CancellationToken,
-    ) {
+    pub(crate) async fn run(mut self, mut reports: watch::Receiver<Reports>, stop: CancellationToken) {
         let mut views = self.metadata.watch();
         let mut peers = self.peers.peers();
         let mut leader = match &self.server {
@@ -161,8 +150,7 @@ impl Driver {
         }
         let term = self.term.as_mut()?;
         let leaders = self.log_epochs.leaders(view);
-        let timeout =
-            self.options.takeover_timeout + self.peers.longest_round_trip() * TAKEOVER_ROUND_TRIPS;
+        let timeout = self.options.takeover_timeout + self.peers.longest_round_trip() * TAKEOVER_ROUND_TRIPS;
         let (overdue, due) = term.takeovers.overdue(now, &leaders, timeout);
         cluster.overdue = overdue;
         let taking_over = leaders.iter().filter(|(_, leader)| !leader.has_taken_over);
@@ -185,7 +173,8 @@ impl Driver {
 
     /// Moves replicas and leaders to reliable nodes that have too few. Returns when to try again.
     ///
-    /// It does not wait for the other nodes: in a large or overloaded cluster, there is always one that has just failed.
+    /// It does not wait for the other nodes: in a large or overloaded cluster, there is always one that has just
+    /// failed.
     fn balance(&mut self, now: Instant, view: &View, mut cluster: Cluster) -> Option<Instant> {
         let term = self.term.as_mut()?;
         if term.job.is_some() || has_leaving_node(&cluster) {
@@ -236,25 +225,13 @@ impl Driver {
     /// Waits for the expected nodes of a new cluster. Otherwise all partitions would be placed on
     /// the first node and moved a moment later. Returns `None` when the wait is over, else the time
     /// of the next check, if any.
-    fn waits_for_nodes(
-        &mut self,
-        now: Instant,
-        cluster: &Cluster,
-        view: &View,
-    ) -> Option<Option<Instant>> {
+    fn waits_for_nodes(&mut self, now: Instant, cluster: &Cluster, view: &View) -> Option<Option<Instant>> {
         // A recovery of the metadata leaves entries without replicas.
-        let placed = cluster
-            .table
-            .values()
-            .filter(|placement| !placement.replicas.is_empty());
+        let placed = cluster.table.values().filter(|placement| !placement.replicas.is_empty());
         if placed.count() >= usize::from(cluster.partitions) {
             return None;
         }
-        let there = cluster
-            .nodes
-            .keys()
-            .filter(|node| cluster.takes_replicas(**node))
-            .count();
+        let there = cluster.nodes.keys().filter(|node| cluster.takes_replicas(**node)).count();
         let term = self.term.as_mut()?;
         // On a busy machine, nodes arrive one after the other.
         let arrived = cluster.nodes.len() + there;
@@ -269,11 +246,7 @@ impl Driver {
         };
         if there < quorum {
             if since == now {
-                tracing::info!(
-                    there,
-                    quorum,
-                    "waiting for more nodes before placing partitions"
-                );
+                tracing::info!(there, quorum, "waiting for more nodes before placing partitions");
             }
             return Some(None);
         }
@@ -284,11 +257,7 @@ impl Driver {
     /// Waits for connections after this process has started. Otherwise, after a restart of the
     /// whole cluster, the first node would receive all leaders and lose most of them a moment
     /// later.
-    fn waits_for_connections(
-        &self,
-        now: Instant,
-        health: &BTreeMap<NodeId, Health>,
-    ) -> Option<Instant> {
+    fn waits_for_connections(&self, now: Instant, health: &BTreeMap<NodeId, Health>) -> Option<Instant> {
         let until = self.born + self.options.liveness.boot_grace;
         let unsure = health.values().any(|health| *health == Health::Suspect);
         (unsure && now < until).then_some(until)
@@ -322,10 +291,7 @@ impl Term {
 }
 
 fn has_leaving_node(cluster: &Cluster) -> bool {
-    cluster
-        .nodes
-        .values()
-        .any(|member| member.leaving && !member.health.is_dead())
+    cluster.nodes.values().any(|member| member.leaving && !member.health.is_dead())
 }
 
 fn earliest(left: Option<Instant>, right: Option<Instant>) -> Option<Instant> {

@@ -1,7 +1,7 @@
 //! Changes the leader of the metadata plane sooner than raft would, or where raft sees no reason.
 //!
-//! Raft's timeouts are long enough for round trips between continents. The failure detector knows earlier that a leader is
-//! dead, and also that other nodes cannot connect to it. Start at [`Elections::update`].
+//! Raft's timeouts are long enough for round trips between continents. The failure detector knows earlier that a leader
+//! is dead, and also that other nodes cannot connect to it. Start at [`Elections::update`].
 
 use std::time::Duration;
 
@@ -93,9 +93,7 @@ impl Elections {
         let health = monitor.health();
         let voters = server.status().voters.into_iter();
         let voters = voters.filter(|node| health.get(node).is_some_and(|it| it.answers()));
-        let best = voters
-            .map(|node| (monitor.broken_links_of(node, Duration::ZERO, now), node))
-            .min();
+        let best = voters.map(|node| (monitor.broken_links_of(node, Duration::ZERO, now), node)).min();
         if let Some((_, successor)) = best.filter(|(broken, _)| *broken < own) {
             tracing::info!(%successor, "another metadata server reaches more nodes; handing over");
             self.handed_over_at = Some(now);

@@ -8,10 +8,7 @@ use abide_metadata::{ClusterDocument, Nodes};
 
 /// Returns the cluster document with newly supported features enabled; `None` if there are none.
 pub(crate) fn due(cluster: &ClusterDocument, nodes: &Nodes) -> Option<ClusterDocument> {
-    let oldest = nodes
-        .members()
-        .map(|(_, entry)| entry.supports.state_machine.max(1))
-        .min()?;
+    let oldest = nodes.members().map(|(_, entry)| entry.supports.state_machine.max(1)).min()?;
     let mut members = nodes.members();
     let (_, first) = members.next()?;
     let mut known = first.supports.features.clone();
@@ -84,11 +81,8 @@ mod tests {
 
     #[test]
     fn features_are_never_disabled() {
-        let cluster = ClusterDocument {
-            state_machine: 4,
-            features: ["a".to_owned()].into(),
-            ..ClusterDocument::default()
-        };
+        let cluster =
+            ClusterDocument { state_machine: 4, features: ["a".to_owned()].into(), ..ClusterDocument::default() };
         assert_eq!(due(&cluster, &members(&[(3, "")])), None);
     }
 }

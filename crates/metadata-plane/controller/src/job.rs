@@ -5,9 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use abide_metadata::{
-    ClusterDocument, CommitError, Document as _, Metadata, MetadataServer, Nodes, Txn, View,
-};
+use abide_metadata::{ClusterDocument, CommitError, Document as _, Metadata, MetadataServer, Nodes, Txn, View};
 use abide_types::PartitionId;
 
 use crate::cluster::Placement;
@@ -42,12 +40,8 @@ impl Job {
         within: Duration,
     ) -> Self {
         let txn = match &change {
-            Change::Features(document) => Txn::new()
-                .expect(Nodes::KEY, view.nodes.version)
-                .replace(document),
-            Change::Placements(placements) => {
-                Txn::new().replace(&observed::changed(&view.partition_table, placements))
-            }
+            Change::Features(document) => Txn::new().expect(Nodes::KEY, view.nodes.version).replace(document),
+            Change::Placements(placements) => Txn::new().replace(&observed::changed(&view.partition_table, placements)),
         };
         let (server, metadata, description) = (server.clone(), metadata.clone(), change.clone());
         let run = async move {
@@ -64,10 +58,7 @@ impl Job {
                 false
             })
         };
-        Self {
-            change,
-            run: Box::pin(run),
-        }
+        Self { change, run: Box::pin(run) }
     }
 }
 
@@ -113,11 +104,7 @@ fn log(change: &Change, took: Duration) {
                     "partition placed"
                 );
             }
-            tracing::info!(
-                partitions = placements.len(),
-                ?took,
-                "changed the partition table"
-            );
+            tracing::info!(partitions = placements.len(), ?took, "changed the partition table");
         }
     }
 }

@@ -59,8 +59,7 @@ impl<'a> Leadership<'a> {
         let leader = self.incarnation(node)?;
         let current = self.cluster.table.get(&partition)?.leader;
         let leads = current == Some(leader) && self.current_leader(partition).is_some();
-        let takes_over =
-            self.steps[&partition].replicas.contains(&node) && self.takes_over(partition, node);
+        let takes_over = self.steps[&partition].replicas.contains(&node) && self.takes_over(partition, node);
         (leads || takes_over).then_some(leader)
     }
 
@@ -112,34 +111,27 @@ impl<'a> Leadership<'a> {
         let current = self.cluster.table.get(&partition);
         let current = current.and_then(|placement| placement.leader);
         // If no replica has taken over in time, another change does not help.
-        let overdue = |node| {
-            self.is_overdue(partition, node)
-                .then_some(current.map(|leader| leader.node) != Some(node))
-        };
-        let best = set
-            .iter()
-            .copied()
-            .filter(|node| self.cluster.takes_replicas(*node))
-            .min_by_key(|node| {
-                (
-                    self.is_fresh(partition, *node),
-                    overdue(*node),
-                    self.unfit(*node) == Some(Unfit::CutOff),
-                    self.cluster.behind.contains(&(partition, *node)),
-                    !self.cluster.is_settled(partition, *node),
-                    self.unfit(*node),
-                    self.has_failed_to_lead(*node),
-                    Some(*node) != pinned,
-                    self.load[node],
-                    *node,
-                )
-            });
+        let overdue =
+            |node| self.is_overdue(partition, node).then_some(current.map(|leader| leader.node) != Some(node));
+        let best = set.iter().copied().filter(|node| self.cluster.takes_replicas(*node)).min_by_key(|node| {
+            (
+                self.is_fresh(partition, *node),
+                overdue(*node),
+                self.unfit(*node) == Some(Unfit::CutOff),
+                self.cluster.behind.contains(&(partition, *node)),
+                !self.cluster.is_settled(partition, *node),
+                self.unfit(*node),
+                self.has_failed_to_lead(*node),
+                Some(*node) != pinned,
+                self.load[node],
+                *node,
+            )
+        });
         let ready = best.is_some_and(|node| self.cluster.is_settled(partition, node));
         if !ready && let Some(leader) = self.drained_leader(partition) {
             return Some(leader);
         }
-        best.or_else(|| self.fallback(partition))
-            .and_then(|node| self.incarnation(node))
+        best.or_else(|| self.fallback(partition)).and_then(|node| self.incarnation(node))
     }
 
     /// The leader on a node that is being drained and does not stop by itself. It leads until
@@ -158,17 +150,8 @@ impl<'a> Leadership<'a> {
     /// The fallback if no suitable replica is available. Nodes that are stopping or draining can
     /// still lead until then. Prefers the current leader, because nothing changes for it.
     fn fallback(&self, partition: PartitionId) -> Option<NodeId> {
-        let leader = self
-            .cluster
-            .table
-            .get(&partition)
-            .and_then(|placement| placement.leader);
-        let serves = |node: &NodeId| {
-            self.cluster
-                .nodes
-                .get(node)
-                .is_some_and(|member| member.health.answers())
-        };
+        let leader = self.cluster.table.get(&partition).and_then(|placement| placement.leader);
+        let serves = |node: &NodeId| self.cluster.nodes.get(node).is_some_and(|member| member.health.answers());
         let current = leader.filter(|leader| self.incarnation(leader.node) == Some(*leader));
         let set = &self.steps[&partition].replicas;
         current
@@ -198,19 +181,17 @@ impl<'a> Leadership<'a> {
     fn improvement(&self, touched: &BTreeSet<PartitionId>) -> Option<Vec<(PartitionId, NodeId)>> {
         let loads = self.load.iter().map(|(node, load)| (*load, *node));
         // Nodes that are not ready yet count, so that their share does not go to others first.
-        let expected = self.cluster.nodes.iter().filter(|(node, member)| {
-            member.eligible && !member.health.is_dead() && self.unfit(**node).is_none()
-        });
+        let expected = self
+            .cluster
+            .nodes
+            .iter()
+            .filter(|(node, member)| member.eligible && !member.health.is_dead() && self.unfit(**node).is_none());
         let share = self.leaders.len().div_ceil(expected.count().max(1));
-        let takers = loads
-            .clone()
-            .filter(|it| it.0 < share && self.has_room(it.1));
+        let takers = loads.clone().filter(|it| it.0 < share && self.has_room(it.1));
         let (least, _) = takers.min()?;
         let mut busiest: Vec<(usize, NodeId)> = loads.filter(|it| least + 2 <= it.0).collect();
         busiest.sort_unstable_by(|left, right| right.cmp(left));
-        busiest
-            .into_iter()
-            .find_map(|(load, node)| self.relief(node, share.min(load - 1), touched))
+        busiest.into_iter().find_map(|(load, node)| self.relief(node, share.min(load - 1), touched))
     }
 
     /// The shortest chain from `from` to a node that leads fewer than `load_max` partitions.
@@ -220,8 +201,7 @@ impl<'a> Leadership<'a> {
         load_max: usize,
         touched: &BTreeSet<PartitionId>,
     ) -> Option<Vec<(PartitionId, NodeId)>> {
-        let mut reached: BTreeMap<NodeId, Option<(NodeId, PartitionId)>> =
-            BTreeMap::from([(from, None)]);
+        let mut reached: BTreeMap<NodeId, Option<(NodeId, PartitionId)>> = BTreeMap::from([(from, None)]);
         let mut distance = vec![from];
         while !distance.is_empty() {
             let relieved = distance
@@ -273,15 +253,11 @@ impl<'a> Leadership<'a> {
     /// Whether `node` can take over another partition only to improve the balance.
     fn has_room(&self, node: NodeId) -> bool {
         let takeovers = self.takeovers.get(&node).copied().unwrap_or_default();
-        self.is_reliable(node)
-            && !self.has_failed_to_lead(node)
-            && takeovers < self.cluster.limits.takeovers
+        self.is_reliable(node) && !self.has_failed_to_lead(node) && takeovers < self.cluster.limits.takeovers
     }
 
     fn is_reliable(&self, node: NodeId) -> bool {
-        self.cluster.takes_replicas(node)
-            && self.cluster.health(node) == Health::Stable
-            && self.unfit(node).is_none()
+        self.cluster.takes_replicas(node) && self.cluster.health(node) == Health::Stable && self.unfit(node).is_none()
     }
 
     /// Whether the partition waits for a takeover or for a new replica.
@@ -289,8 +265,7 @@ impl<'a> Leadership<'a> {
         let placement = self.cluster.table.get(&partition);
         self.cluster.taking_over.contains(&partition)
             || !self.steps[&partition].next.is_empty()
-            || placement
-                .is_some_and(|placement| placement.goal() != self.steps[&partition].replicas)
+            || placement.is_some_and(|placement| placement.goal() != self.steps[&partition].replicas)
     }
 
     /// Whether `node` can lead `partition` without a delay.
@@ -314,10 +289,7 @@ impl<'a> Leadership<'a> {
             && !self.cluster.is_settled(partition, node)
     }
 
-    fn unwind(
-        reached: &BTreeMap<NodeId, Option<(NodeId, PartitionId)>>,
-        end: NodeId,
-    ) -> Vec<(PartitionId, NodeId)> {
+    fn unwind(reached: &BTreeMap<NodeId, Option<(NodeId, PartitionId)>>, end: NodeId) -> Vec<(PartitionId, NodeId)> {
         let mut path = Vec::new();
         let mut node = end;
         while let Some(Some((from, partition))) = reached.get(&node) {
@@ -346,9 +318,6 @@ impl<'a> Leadership<'a> {
 
     fn incarnation(&self, node: NodeId) -> Option<NodeIncarnation> {
         let member = self.cluster.nodes.get(&node)?;
-        Some(NodeIncarnation {
-            node,
-            generation: member.generation,
-        })
+        Some(NodeIncarnation { node, generation: member.generation })
     }
 }

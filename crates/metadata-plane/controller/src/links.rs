@@ -1,7 +1,7 @@
 //! Finds broken links between nodes that run, and decides which nodes must not lead because of them.
 //!
-//! Leaders have to reach each other, because they exchange messages. The nodes that remain after [`unfit`] has removed those
-//! with the most broken links can do that. Start at [`Links::assess`].
+//! Leaders have to reach each other, because they exchange messages. The nodes that remain after [`unfit`] has removed
+//! those with the most broken links can do that. Start at [`Links::assess`].
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,12 +58,10 @@ impl Links {
         self.alive_since.retain(|node, _| living.contains(node));
         let stayed: BTreeSet<NodeId> = self.alive_since.keys().map(|it| it.node).collect();
         self.outages.retain(|(one, other), outage| {
-            let is_over =
-                outage.last_down + RECOVERY_TIME <= now && !down.contains(&(*one, *other));
+            let is_over = outage.last_down + RECOVERY_TIME <= now && !down.contains(&(*one, *other));
             stayed.contains(one) && stayed.contains(other) && !is_over
         });
-        let since =
-            |node: &NodeIncarnation| (node.node, *self.alive_since.entry(*node).or_insert(now));
+        let since = |node: &NodeIncarnation| (node.node, *self.alive_since.entry(*node).or_insert(now));
         let since: BTreeMap<NodeId, Instant> = living.iter().map(since).collect();
         let mut next: Option<Instant> = None;
         for link in down {
@@ -71,10 +69,10 @@ impl Links {
                 continue;
             };
             let connected_at = (now + RECONNECT_TIME).max(*one.max(other) + CONNECT_TIME);
-            let outage = self.outages.entry(*link).or_insert(Outage {
-                broken_at: connected_at + round_trip * CONNECT_ROUND_TRIPS,
-                last_down: now,
-            });
+            let outage = self
+                .outages
+                .entry(*link)
+                .or_insert(Outage { broken_at: connected_at + round_trip * CONNECT_ROUND_TRIPS, last_down: now });
             outage.last_down = now;
             if now < outage.broken_at {
                 next = Some(next.map_or(outage.broken_at, |next| next.min(outage.broken_at)));
@@ -92,8 +90,7 @@ impl Links {
         let is_affected = |node| unlinked(broken, node).next().is_some();
         let outages = self.outages.iter();
         let near = outages.filter(|(link, _)| is_affected(link.0) || is_affected(link.1));
-        near.map(|(link, outage)| (*link, outage.broken_at))
-            .collect()
+        near.map(|(link, outage)| (*link, outage.broken_at)).collect()
     }
 }
 
@@ -120,10 +117,7 @@ pub(crate) struct Candidates<'a> {
 pub(crate) fn unfit(broken: &BrokenLinks, nodes: &Candidates<'_>) -> BTreeMap<NodeId, Unfit> {
     let mut cut_off = BTreeSet::new();
     loop {
-        let remaining = nodes
-            .led
-            .iter()
-            .filter(|(node, _)| !cut_off.contains(*node));
+        let remaining = nodes.led.iter().filter(|(node, _)| !cut_off.contains(*node));
         let ranked = remaining.map(|(node, led)| {
             let lacks = unlinked(broken, *node).filter(|other| !cut_off.contains(other));
             // A node that has lost its leaders is selected again, so that the decision lasts.
@@ -136,10 +130,7 @@ pub(crate) fn unfit(broken: &BrokenLinks, nodes: &Candidates<'_>) -> BTreeMap<No
     }
     let mut unfit = BTreeMap::new();
     for node in &cut_off {
-        let reached = nodes
-            .led
-            .len()
-            .saturating_sub(unlinked(broken, *node).count());
+        let reached = nodes.led.len().saturating_sub(unlinked(broken, *node).count());
         if nodes.members < 2 * reached {
             unfit.extend(unlinked(broken, *node).map(|other| (other, Unfit::PartlyReachable)));
         }
@@ -156,8 +147,7 @@ mod tests {
 
     /// The nodes that node 1 finds unfit if all lead equally much.
     fn unfit_with(members: u32, broken: &[(u32, u32)]) -> Vec<(u32, Unfit)> {
-        let since =
-            |(one, other): &(u32, u32)| (link(NodeId(*one), NodeId(*other)), Instant::now());
+        let since = |(one, other): &(u32, u32)| (link(NodeId(*one), NodeId(*other)), Instant::now());
         let nodes = Candidates {
             own: NodeId(1),
             led: &(1..=members).map(|node| (NodeId(node), 8)).collect(),
@@ -184,10 +174,7 @@ mod tests {
     fn the_remaining_nodes_reach_each_other_whatever_is_broken() {
         let all: Vec<(u32, u32)> = (1..=5).flat_map(|a| (1..a).map(move |b| (b, a))).collect();
         for selected in 0..1 << all.len() {
-            let broken = all
-                .iter()
-                .enumerate()
-                .filter(|(at, _)| selected >> at & 1 == 1);
+            let broken = all.iter().enumerate().filter(|(at, _)| selected >> at & 1 == 1);
             let broken: Vec<(u32, u32)> = broken.map(|(_, link)| *link).collect();
             let unfit = unfit_with(5, &broken);
             let is_cut_off = |node| unfit.contains(&(node, Unfit::CutOff));
@@ -199,10 +186,7 @@ mod tests {
     /// The times at which a link is broken, in tenths of a second.
     fn broken_at(is_down: impl Fn(u64) -> bool) -> Vec<u64> {
         let (start, mut links) = (Instant::now(), Links::default());
-        let living = [1, 2].map(|node| NodeIncarnation {
-            node: NodeId(node),
-            generation: Generation(1),
-        });
+        let living = [1, 2].map(|node| NodeIncarnation { node: NodeId(node), generation: Generation(1) });
         let mut is_broken = |tenth: &u64| {
             let now = start + Duration::from_millis(100 * tenth);
             let down = is_down(*tenth).then_some((NodeId(1), NodeId(2)));

@@ -63,7 +63,8 @@ struct Track {
     unheard: Option<Duration>,
     answers_since: Option<Instant>,
     refused_since: Option<Instant>,
-    /// When it failed, and in which generation. That is `None` if it had not answered yet, like a node that is slow to start.
+    /// When it failed, and in which generation. That is `None` if it had not answered yet, like a node that is slow to
+    /// start.
     dead: Option<(Instant, Option<Generation>)>,
     /// The number of failures since the node was last reliable.
     failures: u32,
@@ -97,11 +98,7 @@ enum Verdict {
 impl Detector {
     /// Creates a detector without known nodes.
     pub fn new(options: LivenessOptions, now: Instant) -> Self {
-        Self {
-            options,
-            born: now,
-            nodes: BTreeMap::new(),
-        }
+        Self { options, born: now, nodes: BTreeMap::new() }
     }
 
     /// Returns the health of all nodes in `contacts`, and when to check again without an event.
@@ -154,12 +151,7 @@ impl Detector {
     }
 
     /// Checks whether a node has sent anything since the last look.
-    fn look(
-        &mut self,
-        now: Instant,
-        node: NodeId,
-        contact: &Contact,
-    ) -> (Verdict, Option<Instant>) {
+    fn look(&mut self, now: Instant, node: NodeId, contact: &Contact) -> (Verdict, Option<Instant>) {
         let timeout = self.options.failure_timeout;
         let last_heard = contact.last_heard.unwrap_or(self.born);
         let known = self.nodes.get(&node).copied();
@@ -188,8 +180,7 @@ impl Detector {
             track.unheard = Some(track.unheard.map_or(Duration::ZERO, |since| since + looked));
         }
         track.looked_at = now;
-        let silent =
-            (track.unheard).is_some_and(|unheard| timeout - timeout / LOOK_AFTER <= unheard);
+        let silent = (track.unheard).is_some_and(|unheard| timeout - timeout / LOOK_AFTER <= unheard);
         track.met |= contact.connected && !silent;
         let refuses = contact.refused && !contact.connected;
         track.refused_since = refuses.then(|| track.refused_since.unwrap_or(now));
@@ -332,13 +323,8 @@ mod tests {
         /// The health at `at`, without the checks before.
         fn health_after_stall(&mut self, at: Instant) -> Health {
             // A witness that always answers.
-            let witness = Contact {
-                connected: true,
-                last_heard: Some(at),
-                ..self.contact.clone()
-            };
-            let contacts =
-                BTreeMap::from([(NodeId(2), self.contact.clone()), (NodeId(3), witness)]);
+            let witness = Contact { connected: true, last_heard: Some(at), ..self.contact.clone() };
+            let contacts = BTreeMap::from([(NodeId(2), self.contact.clone()), (NodeId(3), witness)]);
             let (health, due) = self.detector.assess(at, &contacts);
             self.due = due;
             health[&NodeId(2)]

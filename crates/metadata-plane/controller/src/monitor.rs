@@ -82,12 +82,7 @@ impl Monitor {
     }
 
     /// Looks at the connections and the reports. Returns when to look again without an event.
-    pub(crate) fn update(
-        &mut self,
-        now: Instant,
-        view: &View,
-        reports: &Reports,
-    ) -> Option<Instant> {
+    pub(crate) fn update(&mut self, now: Instant, view: &View, reports: &Reports) -> Option<Instant> {
         self.contacts = observed::contacts(&self.peers, now, view, reports, self.failure_timeout);
         let health_due = self.update_health(now);
         self.compare_clocks(now);
@@ -98,16 +93,11 @@ impl Monitor {
         let wrong = reports.iter().filter(|(_, report)| report.has_wrong_clock);
         self.wrong_clocks = wrong.map(|(node, _)| *node).collect();
         let links_due = self.update_links(now, &reports);
-        let connectivity = Connectivity {
-            broken: self.broken.keys().copied().collect(),
-            isolation: self.isolation(now, view),
-        };
+        let connectivity =
+            Connectivity { broken: self.broken.keys().copied().collect(), isolation: self.isolation(now, view) };
         self.connectivity.send_replace(connectivity);
         let report_due = self.send(now, own);
-        [health_due, links_due, report_due]
-            .into_iter()
-            .flatten()
-            .min()
+        [health_due, links_due, report_due].into_iter().flatten().min()
     }
 
     pub(crate) fn own(&self) -> NodeId {
@@ -145,11 +135,7 @@ impl Monitor {
         for leader in entries.filter_map(|entry| entry.leader) {
             led.entry(leader.node).and_modify(|count| *count += 1);
         }
-        let nodes = Candidates {
-            own: self.own(),
-            led: &led,
-            members: self.contacts.len(),
-        };
+        let nodes = Candidates { own: self.own(), led: &led, members: self.contacts.len() };
         let clocks = self.wrong_clocks.iter();
         let clocks = clocks.map(|node| (*node, Unfit::WrongClock));
         let broken = self.links.with_neighbours(&self.broken);
@@ -188,14 +174,12 @@ impl Monitor {
     fn own_report(&self, now: Instant) -> Heard {
         let health = self.health();
         let answering = health.iter().filter(|(_, health)| health.answers());
-        let is_linked =
-            |node: &NodeId| self.contacts[node].connected && self.peers.is_accepted(*node);
+        let is_linked = |node: &NodeId| self.contacts[node].connected && self.peers.is_accepted(*node);
         let unlinked = self.others().filter(|node| !is_linked(node));
         Heard {
             nodes: answering.map(|(node, _)| node.0).collect(),
             unlinked: unlinked.map(|node| node.0).collect(),
-            has_wrong_clock: (self.wrong_clock_since)
-                .is_some_and(|at| at + WRONG_CLOCK_AFTER <= now),
+            has_wrong_clock: (self.wrong_clock_since).is_some_and(|at| at + WRONG_CLOCK_AFTER <= now),
         }
     }
 
@@ -232,17 +216,13 @@ impl Monitor {
         let serves_none = unserved.len() == view.partition_table.partitions.len();
         let is_minority = 2 * reached < members || 2 * reached == members && serves_none;
         if is_minority && !unserved.is_empty() {
-            return Some(format!(
-                "the node reaches only {reached} of {members} nodes"
-            ));
+            return Some(format!("the node reaches only {reached} of {members} nodes"));
         }
         let leaders = unserved.iter().filter_map(|entry| entry.leader);
         let mut leaders = leaders.map(|leader| leader.node);
         let is_cut = |leader: &NodeId| match *leader == own {
             true => links::unlinked(&self.broken, own).next().is_some(),
-            false => {
-                (self.broken.get(&link(own, *leader))).is_some_and(|at| *at + UNREADY_AFTER <= now)
-            }
+            false => (self.broken.get(&link(own, *leader))).is_some_and(|at| *at + UNREADY_AFTER <= now),
         };
         leaders.find(is_cut).map(|leader| match leader == own {
             true => "the node cannot reach the replicas of partitions that it leads".to_owned(),
@@ -259,10 +239,8 @@ impl Monitor {
         {
             return Some(*at + self.failure_timeout);
         }
-        let notice = Notice {
-            generation: self.peers.identity().generation.0,
-            body: Some(notice::Body::Heard(report.clone())),
-        };
+        let notice =
+            Notice { generation: self.peers.identity().generation.0, body: Some(notice::Body::Heard(report.clone())) };
         let notice = Bytes::from(notice.encode_to_vec());
         for node in self.others() {
             // Notices are repeated.
@@ -280,11 +258,7 @@ impl Monitor {
     fn living(&self) -> impl Iterator<Item = NodeIncarnation> {
         let health = self.health();
         let contacts = self.contacts.iter();
-        let living =
-            contacts.filter(move |(node, _)| health.get(node).is_some_and(|it| !it.is_dead()));
-        living.map(|(node, contact)| NodeIncarnation {
-            node: *node,
-            generation: contact.generation,
-        })
+        let living = contacts.filter(move |(node, _)| health.get(node).is_some_and(|it| !it.is_dead()));
+        living.map(|(node, contact)| NodeIncarnation { node: *node, generation: contact.generation })
     }
 }

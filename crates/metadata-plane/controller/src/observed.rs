@@ -37,12 +37,9 @@ pub struct ReplicaReport {
 impl Reports {
     /// Removes the reports of other generations of the node.
     pub(crate) fn forget_others(&mut self, of: NodeIncarnation) {
-        self.leaving
-            .retain(|other| other.node != of.node || *other == of);
-        self.replicas
-            .retain(|other, _| other.node != of.node || *other == of);
-        self.heard
-            .retain(|other, _| other.node != of.node || *other == of);
+        self.leaving.retain(|other| other.node != of.node || *other == of);
+        self.replicas.retain(|other, _| other.node != of.node || *other == of);
+        self.heard.retain(|other, _| other.node != of.node || *other == of);
     }
 
     /// The nodes that have reported within `validity` that they receive data from `node`.
@@ -53,11 +50,7 @@ impl Reports {
     }
 
     /// The reports about connections that are not older than `validity`.
-    pub(crate) fn heard_within(
-        &self,
-        validity: Duration,
-        now: Instant,
-    ) -> impl Iterator<Item = (NodeId, &Heard)> {
+    pub(crate) fn heard_within(&self, validity: Duration, now: Instant) -> impl Iterator<Item = (NodeId, &Heard)> {
         let reports = self.heard.iter();
         let recent = reports.filter(move |(_, (at, _))| now < *at + validity);
         recent.map(|(witness, (_, report))| (witness.node, report))
@@ -83,35 +76,22 @@ pub(crate) fn contacts(
             generation: entry.generation,
             connected: is_own || peer.is_some_and(|peer| peer.connected),
             refused: !is_own && peer.is_some_and(|peer| peer.refused),
-            last_heard: if is_own {
-                Some(now)
-            } else {
-                own.last_heard(node).map(Instant::from_std)
-            },
+            last_heard: if is_own { Some(now) } else { own.last_heard(node).map(Instant::from_std) },
             heard_by: reports.heard_by(node, now, failure_timeout * WITNESS_VALIDITY),
         }
     };
-    view.nodes
-        .members()
-        .map(|(node, entry)| (node, of(node, entry)))
-        .collect()
+    view.nodes.members().map(|(node, entry)| (node, of(node, entry))).collect()
 }
 
 /// The input of the planner; `None` before the cluster is provisioned.
-pub(crate) fn cluster(
-    view: &View,
-    health: &BTreeMap<NodeId, Health>,
-    reports: &Reports,
-) -> Option<Cluster> {
+pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &Reports) -> Option<Cluster> {
     let document = view.cluster.as_ref()?;
     let mut nodes = BTreeMap::new();
     let mut behind = BTreeSet::new();
     let mut caught_up = BTreeSet::new();
     for (node, entry) in view.nodes.members() {
         let incarnation = entry.incarnation(node);
-        let hosts = [Role::Worker, Role::LogServer]
-            .iter()
-            .all(|role| entry.roles.contains(role));
+        let hosts = [Role::Worker, Role::LogServer].iter().all(|role| entry.roles.contains(role));
         nodes.insert(
             node,
             Member {
@@ -135,18 +115,11 @@ pub(crate) fn cluster(
     Some(Cluster {
         replicas: configured(replication.replicas),
         write_quorum: configured(replication.write_quorum),
-        spread: Spread {
-            zones: replication.zones.into(),
-            regions: replication.regions.into(),
-        },
-        rules: rules
-            .map(|(partition, wanted)| (*partition, rule(wanted)))
-            .collect(),
+        spread: Spread { zones: replication.zones.into(), regions: replication.regions.into() },
+        rules: rules.map(|(partition, wanted)| (*partition, rule(wanted))).collect(),
         partitions: document.partitions,
         nodes,
-        table: table
-            .map(|(partition, entry)| (*partition, placement(entry)))
-            .collect(),
+        table: table.map(|(partition, entry)| (*partition, placement(entry))).collect(),
         behind,
         caught_up,
         has_learners: document.has(Feature::Learners),
@@ -173,10 +146,7 @@ fn rule(wanted: &PartitionRule) -> Rule {
 }
 
 /// Returns `table` with the `changes` applied. Keeps the version that was read.
-pub(crate) fn changed(
-    table: &PartitionTable,
-    changes: &BTreeMap<PartitionId, Placement>,
-) -> PartitionTable {
+pub(crate) fn changed(table: &PartitionTable, changes: &BTreeMap<PartitionId, Placement>) -> PartitionTable {
     let mut table = table.clone();
     for (partition, placement) in changes {
         table.partitions.insert(

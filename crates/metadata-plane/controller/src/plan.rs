@@ -12,8 +12,8 @@ use crate::step::{Step, Steps};
 
 /// Returns the new placement of each partition that must change.
 ///
-/// A change of the voters requires a new epoch even if the leader stays, because an epoch has one segment, and a segment
-/// has one replica set. Learners come and go within an epoch.
+/// A change of the voters requires a new epoch even if the leader stays, because an epoch has one segment, and a
+/// segment has one replica set. Learners come and go within an epoch.
 pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
     let mut steps = Steps::of(cluster);
     let steps: BTreeMap<PartitionId, Step> = Replicas::of(cluster)
@@ -50,13 +50,14 @@ pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
     changes
 }
 
-/// Whether a new epoch would stop a partition that serves. A takeover can need more replicas than a write: with two replicas
-/// and a write quorum of one, the leader commits while the other replica is down, but no takeover succeeds.
+/// Whether a new epoch would stop a partition that serves. A takeover can need more replicas than a write: with two
+/// replicas and a write quorum of one, the leader commits while the other replica is down, but no takeover succeeds.
 fn would_stop(cluster: &Cluster, partition: PartitionId, current: &Placement) -> bool {
     let runs = |leader: NodeIncarnation| {
-        cluster.nodes.get(&leader.node).is_some_and(|member| {
-            member.generation == leader.generation && !member.leaving && !member.health.is_dead()
-        })
+        cluster
+            .nodes
+            .get(&leader.node)
+            .is_some_and(|member| member.generation == leader.generation && !member.leaving && !member.health.is_dead())
     };
     let live = cluster.live(&current.replicas);
     current.leader.is_some_and(runs)

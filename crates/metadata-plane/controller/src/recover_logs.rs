@@ -56,23 +56,13 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
     let stored = view.raw(&keys::log(partition))?;
     let chain = LogChain::from_json(&stored.value).ok()?;
     let last = chain.last()?;
-    let voters: Vec<LogVoter> = last
-        .members()
-        .iter()
-        .filter_map(|member| voter(partition, last, member, statuses))
-        .collect();
+    let voters: Vec<LogVoter> =
+        last.members().iter().filter_map(|member| voter(partition, last, member, statuses)).collect();
     let stores = stores(view, partition, statuses);
     let needed = fence_quorum(voters.len(), last.write_quorum());
-    let present = || {
-        voters
-            .iter()
-            .filter(|found| found.state() == State::Present)
-    };
+    let present = || voters.iter().filter(|found| found.state() == State::Present);
     let stuck = present().count() < needed;
-    let tail = present()
-        .map(|found| found.tail)
-        .max()
-        .unwrap_or(last.base().0);
+    let tail = present().map(|found| found.tail).max().unwrap_or(last.base().0);
     let floor = floor(&stores);
     let committed = voters.iter().map(|found| found.committed).max();
     let gap = gap(partition, &chain, floor, statuses).filter(|_| stuck);
@@ -90,27 +80,16 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
         known: tail.max(floor).max(committed.unwrap_or(0)),
         restarts_from_store: tail < floor,
         ordered: chain.salvage().is_some(),
-        obstacle: obstacle(view, partition, &stores, statuses)
-            .or(catches_up)
-            .unwrap_or_default(),
+        obstacle: obstacle(view, partition, &stores, statuses).or(catches_up).unwrap_or_default(),
         voters,
         stores,
     })
 }
 
-fn voter(
-    partition: PartitionId,
-    last: &Segment,
-    member: &LogMember,
-    statuses: &NodeStatuses,
-) -> Option<LogVoter> {
+fn voter(partition: PartitionId, last: &Segment, member: &LogMember, statuses: &NodeStatuses) -> Option<LogVoter> {
     // A member without a storage id never answered the leader, so it stores nothing.
     let storage = member.storage?;
-    let mut voter = LogVoter {
-        node: member.node.0,
-        storage: storage.0,
-        ..LogVoter::default()
-    };
+    let mut voter = LogVoter { node: member.node.0, storage: storage.0, ..LogVoter::default() };
     let status = match statuses.get(&member.node) {
         Some(Ok(status)) => status,
         Some(Err(error)) => {
@@ -131,10 +110,7 @@ fn voter(
         return Some(voter);
     }
     voter.set_state(State::Present);
-    let held = log
-        .segments
-        .iter()
-        .find(|held| held.epoch == last.epoch().0);
+    let held = log.segments.iter().find(|held| held.epoch == last.epoch().0);
     voter.tail = tail_in(log, last);
     voter.committed = held.map_or(0, |held| held.committed).max(log.trimmed);
     Some(voter)
@@ -142,19 +118,13 @@ fn voter(
 
 /// The first record of a closed segment that the best store needs and that no reachable log server has. This happens if
 /// the remaining replica has missed a change of the leader.
-fn gap(
-    partition: PartitionId,
-    chain: &LogChain,
-    floor: u64,
-    statuses: &NodeStatuses,
-) -> Option<u64> {
+fn gap(partition: PartitionId, chain: &LogChain, floor: u64, statuses: &NodeStatuses) -> Option<u64> {
     // Such a store is empty, or is about to be restored from a snapshot. It is not worth the later records.
     if floor <= Lsn::FIRST.0 || floor < chain.first_lsn().0 {
         return None;
     }
     chain.segments().iter().find_map(|segment| {
-        let logs = (segment.nodes())
-            .filter_map(|node| log_of(statuses.get(&node)?.as_ref().ok()?, partition));
+        let logs = (segment.nodes()).filter_map(|node| log_of(statuses.get(&node)?.as_ref().ok()?, partition));
         let tails = logs.map(|log| tail_in(log, segment));
         let missing = tails.fold(floor.max(segment.base().0), u64::max);
         (missing < segment.end()?.0).then_some(missing)
@@ -164,9 +134,7 @@ fn gap(
 /// The first record of a segment that a log server has not received.
 fn tail_in(log: &LogStatus, segment: &Segment) -> u64 {
     let held = (log.segments.iter()).find(|held| held.epoch == segment.epoch().0);
-    held.map_or(0, |held| held.tail)
-        .max(log.trimmed)
-        .max(segment.base().0)
+    held.map_or(0, |held| held.tail).max(log.trimmed).max(segment.base().0)
 }
 
 fn log_of(status: &NodeStatus, partition: PartitionId) -> Option<&LogStatus> {
@@ -184,11 +152,7 @@ fn stores(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> Vec<P
         .filter_map(|node| {
             let status = statuses.get(node)?.as_ref().ok()?;
             let replica = status.replicas.iter().find(of)?;
-            Some(PartitionStore {
-                node: node.0,
-                applied: replica.applied,
-                state: replica.state.clone(),
-            })
+            Some(PartitionStore { node: node.0, applied: replica.applied, state: replica.state.clone() })
         })
         .collect()
 }
@@ -205,12 +169,7 @@ fn floor(stores: &[PartitionStore]) -> u64 {
 }
 
 /// Why a recovery would fail. The new leader has to write to a quorum of the partition's current replicas.
-fn obstacle(
-    view: &View,
-    partition: PartitionId,
-    stores: &[PartitionStore],
-    statuses: &NodeStatuses,
-) -> Option<String> {
+fn obstacle(view: &View, partition: PartitionId, stores: &[PartitionStore], statuses: &NodeStatuses) -> Option<String> {
     let entry = view.partition_table.partitions.get(&partition)?;
     let cluster = view.cluster.as_ref()?;
     let wanted = entry.quorum(cluster.replication);
@@ -229,10 +188,7 @@ fn obstacle(
             replicas.join(" ")
         ));
     }
-    stores
-        .iter()
-        .all(|store| !is_complete(store))
-        .then(|| "no reachable replica can become the leader".to_owned())
+    stores.iter().all(|store| !is_complete(store)).then(|| "no reachable replica can become the leader".to_owned())
 }
 
 /// Lets the log continue without its unreachable voters, and makes the replica that has applied most the leader.
@@ -254,17 +210,10 @@ pub async fn order(
         return Err(RecoverLogError::NotStuck(number));
     }
     if found.version != request.version || found.kept != request.kept {
-        return Err(RecoverLogError::Changed {
-            partition: number,
-            version: found.version,
-            kept: found.kept,
-        });
+        return Err(RecoverLogError::Changed { partition: number, version: found.version, kept: found.kept });
     }
     if !found.obstacle.is_empty() {
-        return Err(RecoverLogError::Obstacle {
-            partition: number,
-            obstacle: found.obstacle,
-        });
+        return Err(RecoverLogError::Obstacle { partition: number, obstacle: found.obstacle });
     }
     let stored = view.raw(&keys::log(partition)).ok_or_else(unknown)?;
     let chain = LogChain::from_json(&stored.value).map_err(|_| unknown())?;
@@ -282,23 +231,15 @@ pub async fn order(
     let ordered = chain.with_salvage(salvage).ok_or_else(unknown)?;
     let mut table = PartitionTable::clone(&view.partition_table);
     let entry = table.partitions.get_mut(&partition).ok_or_else(unknown)?;
-    let leader =
-        successor(&view, &found.stores, is_alive).ok_or_else(|| RecoverLogError::Obstacle {
-            partition: number,
-            obstacle: "no reachable replica can become the leader".to_owned(),
-        })?;
+    let leader = successor(&view, &found.stores, is_alive).ok_or_else(|| RecoverLogError::Obstacle {
+        partition: number,
+        obstacle: "no reachable replica can become the leader".to_owned(),
+    })?;
     // The new epoch stops a running takeover, which does not know about the recovery.
-    *entry = PartitionEntry {
-        epoch: entry.epoch.next(),
-        leader: Some(leader),
-        ..entry.clone()
-    };
+    *entry = PartitionEntry { epoch: entry.epoch.next(), leader: Some(leader), ..entry.clone() };
     let epoch = entry.epoch;
     let key = keys::log(partition);
-    let txn = Txn::new()
-        .expect(&key, found.version)
-        .put(&key, ordered.to_json())
-        .replace(&table);
+    let txn = Txn::new().expect(&key, found.version).put(&key, ordered.to_json()).replace(&table);
     let commit: BoxFuture<'_, _> = Box::pin(metadata.commit(txn));
     commit.await.map_err(RecoverLogError::Commit)?;
     tracing::warn!(
@@ -308,11 +249,7 @@ pub async fn order(
     Ok((epoch, leader.node))
 }
 
-fn successor(
-    view: &View,
-    stores: &[PartitionStore],
-    is_alive: impl Fn(NodeId) -> bool,
-) -> Option<NodeIncarnation> {
+fn successor(view: &View, stores: &[PartitionStore], is_alive: impl Fn(NodeId) -> bool) -> Option<NodeIncarnation> {
     stores
         .iter()
         .filter(|store| is_complete(store) && is_alive(NodeId(store.node)))

@@ -31,10 +31,7 @@ impl<'a> Replicas<'a> {
             shared: BTreeMap::new(),
         };
         for partition in (0..cluster.partitions).map(PartitionId) {
-            let goal = cluster
-                .table
-                .get(&partition)
-                .map_or(&[][..], |it| it.goal());
+            let goal = cluster.table.get(&partition).map_or(&[][..], |it| it.goal());
             goal.iter().for_each(|node| replicas.add(partition, *node));
             // A different order would be a change.
             replicas.sets.insert(partition, goal.to_vec());
@@ -66,24 +63,21 @@ impl<'a> Replicas<'a> {
         self.cluster.rule(partition).placement_frozen && !self.sets[&partition].is_empty()
     }
 
-    /// Takes back the move to a learner that has died, is stopping or is drained. The voter that it should have replaced is
-    /// kept. If that voter has to leave, [`Self::fill`] finds another successor.
+    /// Takes back the move to a learner that has died, is stopping or is drained. The voter that it should have
+    /// replaced is kept. If that voter has to leave, [`Self::fill`] finds another successor.
     fn drop_failed_learners(&mut self, partition: PartitionId) {
         let cluster = self.cluster;
         let Some(placement) = cluster.table.get(&partition) else {
             return;
         };
         let has_failed = |node: &NodeId| {
-            !cluster.keeps_replicas(*node)
-                || cluster.is_leaving(*node)
-                || cluster.health(*node).is_dead()
+            !cluster.keeps_replicas(*node) || cluster.is_leaving(*node) || cluster.health(*node).is_dead()
         };
         for learner in placement.learners().filter(has_failed) {
             self.remove(partition, learner);
             let set = &self.sets[&partition];
             let departing = (placement.replicas.iter().copied()).filter(|node| !set.contains(node));
-            let replaced = departing
-                .min_by_key(|node| (cluster.health(*node).is_dead(), self.neighbours(set, *node)));
+            let replaced = departing.min_by_key(|node| (cluster.health(*node).is_dead(), self.neighbours(set, *node)));
             if let Some(voter) = replaced {
                 self.add(partition, voter);
             }
@@ -99,9 +93,10 @@ impl<'a> Replicas<'a> {
             if set.contains(departing) || !cluster.takes_replicas(*departing) {
                 continue;
             }
-            let dead = set.iter().copied().find(|node| {
-                cluster.health(*node).is_dead() && self.keeps_spread(set, *node, *departing)
-            });
+            let dead = set
+                .iter()
+                .copied()
+                .find(|node| cluster.health(*node).is_dead() && self.keeps_spread(set, *node, *departing));
             if let Some(dead) = dead {
                 self.remove(partition, dead);
                 self.add(partition, *departing);
@@ -109,8 +104,8 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// Replaces a learner if another node would spread the partition better. For example, the learner is in a crowded zone
-    /// because the only free node of another zone was down, and that node has returned.
+    /// Replaces a learner if another node would spread the partition better. For example, the learner is in a crowded
+    /// zone because the only free node of another zone was down, and that node has returned.
     fn redirect_learners(&mut self, partition: PartitionId) {
         let cluster = self.cluster;
         let pinned = cluster.rule(partition).pinned;
@@ -201,42 +196,29 @@ impl<'a> Replicas<'a> {
         let leader = self.leader(partition);
         let pinned = self.cluster.rule(partition).pinned;
         let set = &self.sets[&partition];
-        set.iter()
-            .copied()
-            .filter(|node| Some(*node) != pinned && self.cluster.keeps_replicas(*node))
-            .max_by_key(|node| {
-                let others: Vec<NodeId> =
-                    set.iter().copied().filter(|other| other != node).collect();
-                (
-                    self.neighbours(&others, *node),
-                    Some(*node) != leader,
-                    *node,
-                )
-            })
+        set.iter().copied().filter(|node| Some(*node) != pinned && self.cluster.keeps_replicas(*node)).max_by_key(
+            |node| {
+                let others: Vec<NodeId> = set.iter().copied().filter(|other| other != node).collect();
+                (self.neighbours(&others, *node), Some(*node) != leader, *node)
+            },
+        )
     }
 
     /// Removes replicas from drained nodes after others have replaced them, and surplus replicas.
     fn shrink(&mut self, partition: PartitionId) {
         loop {
             let set = &self.sets[&partition];
-            let kept = set
-                .iter()
-                .filter(|node| self.cluster.keeps_replicas(**node))
-                .count();
-            let outcast = set
-                .iter()
-                .copied()
-                .find(|node| !self.cluster.keeps_replicas(*node));
+            let kept = set.iter().filter(|node| self.cluster.keeps_replicas(**node)).count();
+            let outcast = set.iter().copied().find(|node| !self.cluster.keeps_replicas(*node));
             let gone = match outcast {
                 // Never remove the last replicas before there are others.
                 Some(node) if kept >= self.wanted && kept > 0 => node,
-                // Some successors are missing. Each of the others replaces one replica, because an additional voter would
-                // raise the write quorum.
+                // Some successors are missing. Each of the others replaces one replica, because an additional voter
+                // would raise the write quorum.
                 Some(node) if kept > 0 && set.len() > self.cluster.replicas_configured() => {
                     self.first_to_leave(set).unwrap_or(node)
                 }
-                None if kept > self.wanted && self.wanted > 0 => match self.least_useful(partition)
-                {
+                None if kept > self.wanted && self.wanted > 0 => match self.least_useful(partition) {
                     Some(node) => node,
                     None => return,
                 },
@@ -246,15 +228,13 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// Among the replicas that must leave `set`, a lost or dead one, then the one that shares its location with most others.
+    /// Among the replicas that must leave `set`, a lost or dead one, then the one that shares its location with most
+    /// others.
     fn first_to_leave(&self, set: &[NodeId]) -> Option<NodeId> {
         let leaving = (set.iter().copied()).filter(|node| !self.cluster.keeps_replicas(*node));
         leaving.max_by_key(|node| {
             let health = self.cluster.health(*node);
-            (
-                health.is_dead().then_some(health),
-                self.neighbours(set, *node),
-            )
+            (health.is_dead().then_some(health), self.neighbours(set, *node))
         })
     }
 
@@ -270,8 +250,8 @@ impl<'a> Replicas<'a> {
             .map(|(node, _)| *node)
     }
 
-    /// The number of replicas that `node` has beside the nodes of `set`. Fewer are better: the leaders of a node that fails
-    /// then go to many nodes, instead of adding half to the load of two.
+    /// The number of replicas that `node` has beside the nodes of `set`. Fewer are better: the leaders of a node that
+    /// fails then go to many nodes, instead of adding half to the load of two.
     fn shared_with(&self, set: &[NodeId], node: NodeId) -> usize {
         let shared = |other: &NodeId| self.shared.get(&(node, *other));
         set.iter().filter_map(shared).sum()
@@ -289,20 +269,16 @@ impl<'a> Replicas<'a> {
         let leader = self.leader(partition);
         let pinned = self.cluster.rule(partition).pinned;
         let set = &self.sets[&partition];
-        set.iter()
-            .copied()
-            .filter(|node| Some(*node) != leader && Some(*node) != pinned)
-            .max_by_key(|node| {
-                let others: Vec<NodeId> =
-                    set.iter().copied().filter(|other| other != node).collect();
-                (
-                    self.cluster.health(*node),
-                    self.neighbours(&others, *node),
-                    self.cluster.behind.contains(&(partition, *node)),
-                    self.load.get(node).copied(),
-                    *node,
-                )
-            })
+        set.iter().copied().filter(|node| Some(*node) != leader && Some(*node) != pinned).max_by_key(|node| {
+            let others: Vec<NodeId> = set.iter().copied().filter(|other| other != node).collect();
+            (
+                self.cluster.health(*node),
+                self.neighbours(&others, *node),
+                self.cluster.behind.contains(&(partition, *node)),
+                self.load.get(node).copied(),
+                *node,
+            )
+        })
     }
 
     /// How many nodes of `set` share the zone, then the region, of `node`. Fewer are better.
@@ -312,15 +288,8 @@ impl<'a> Replicas<'a> {
             return (0, 0);
         }
         let region = region_of(location);
-        let same = |near: &dyn Fn(&str) -> bool| {
-            set.iter()
-                .filter(|other| near(self.location(**other)))
-                .count()
-        };
-        (
-            same(&|other| other == location),
-            same(&|other| region_of(other) == region),
-        )
+        let same = |near: &dyn Fn(&str) -> bool| set.iter().filter(|other| near(self.location(**other))).count();
+        (same(&|other| other == location), same(&|other| region_of(other) == region))
     }
 
     fn add(&mut self, partition: PartitionId, node: NodeId) {
@@ -348,10 +317,7 @@ impl<'a> Replicas<'a> {
     }
 
     fn location(&self, node: NodeId) -> &str {
-        self.cluster
-            .nodes
-            .get(&node)
-            .map_or("", |member| member.location.as_str())
+        self.cluster.nodes.get(&node).map_or("", |member| member.location.as_str())
     }
 }
 

@@ -27,10 +27,7 @@ pub(crate) struct Steps<'a> {
 
 impl<'a> Steps<'a> {
     pub(crate) fn of(cluster: &'a Cluster) -> Self {
-        Self {
-            cluster,
-            copies: Copies::of(cluster),
-        }
+        Self { cluster, copies: Copies::of(cluster) }
     }
 
     /// The next step of `partition` toward `goal`.
@@ -51,23 +48,18 @@ impl<'a> Steps<'a> {
         let cluster = self.cluster;
         let (live, quorum) = (cluster.live(&current.replicas), cluster.quorum_in(current));
         let is_lost = |node: &NodeId| cluster.health(*node) == Health::Lost;
-        (cluster.fence_quorum_in(current)..quorum).contains(&live)
-            || current.replicas.iter().all(is_lost)
+        (cluster.fence_quorum_in(current)..quorum).contains(&live) || current.replicas.iter().all(is_lost)
     }
 
     /// The step that ends a move.
     fn last_step(&self, goal: Vec<NodeId>) -> Step {
-        Step {
-            write_quorum: self.cluster.quorum_of(goal.len()),
-            replicas: goal,
-            next: Vec::new(),
-        }
+        Step { write_quorum: self.cluster.quorum_of(goal.len()), replicas: goal, next: Vec::new() }
     }
 
     /// Counts the copies to the nodes of `new`, unless a node has too many already.
     fn try_start(&mut self, partition: PartitionId, new: &[NodeId]) -> bool {
-        let has_room = self.copies.can_send(partition, new.len())
-            && new.iter().all(|node| self.copies.can_receive(*node));
+        let has_room =
+            self.copies.can_send(partition, new.len()) && new.iter().all(|node| self.copies.can_receive(*node));
         if has_room {
             (new.iter()).for_each(|node| self.copies.start(partition, *node));
         }

@@ -9,8 +9,8 @@ use abide_log::LogChain;
 use abide_metadata::{View, keys};
 use abide_types::{Epoch, NodeIncarnation, PartitionId};
 
-/// After this time, a node that did not take over may lead again. The reason may have been that the log had no quorum, or
-/// that all cores were busy. The time doubles whenever the same process is too slow again.
+/// After this time, a node that did not take over may lead again. The reason may have been that the log had no quorum,
+/// or that all cores were busy. The time doubles whenever the same process is too slow again.
 const FAILURE_MEMORY: Duration = Duration::from_secs(20);
 const DOUBLINGS_MAX: u32 = 5;
 
@@ -73,10 +73,7 @@ impl Takeovers {
                 self.overdue.remove(&takeover);
                 continue;
             }
-            let begins = Begun {
-                at: now,
-                salvages: leader.salvages,
-            };
+            let begins = Begun { at: now, salvages: leader.salvages };
             let begun = self.begun.entry(takeover).or_insert(begins);
             if begun.salvages != leader.salvages {
                 // Before an operator ordered the recovery, the takeover could not succeed.
@@ -121,11 +118,7 @@ impl LogEpochs {
         let table = view.partition_table.partitions.iter();
         let leaders = table.filter_map(|(partition, entry)| {
             let (epoch, salvages) = self.of(view, *partition);
-            let leader = Leader {
-                node: entry.leader?,
-                has_taken_over: entry.epoch <= epoch,
-                salvages,
-            };
+            let leader = Leader { node: entry.leader?, has_taken_over: entry.epoch <= epoch, salvages };
             Some((*partition, leader))
         });
         leaders.collect()
@@ -140,9 +133,7 @@ impl LogEpochs {
             *version = stored.version;
             // The leader reports an invalid chain. Another leader could not read it either.
             (*epoch, *salvages) = LogChain::from_json(&stored.value)
-                .map_or((Epoch(u64::MAX), false), |log| {
-                    (log.epoch(), log.salvage().is_some())
-                });
+                .map_or((Epoch(u64::MAX), false), |log| (log.epoch(), log.salvage().is_some()));
         }
         (*epoch, *salvages)
     }
@@ -157,19 +148,12 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(5);
 
     fn node(node: u32) -> NodeIncarnation {
-        NodeIncarnation {
-            node: NodeId(node),
-            generation: Generation(1),
-        }
+        NodeIncarnation { node: NodeId(node), generation: Generation(1) }
     }
 
     fn led_by(leader: u32, has_taken_over: bool) -> BTreeMap<PartitionId, Leader> {
         let node = node(leader);
-        let leader = Leader {
-            node,
-            has_taken_over,
-            salvages: false,
-        };
+        let leader = Leader { node, has_taken_over, salvages: false };
         BTreeMap::from([(PartitionId(0), leader)])
     }
 

@@ -56,8 +56,7 @@ impl Connector for Http2 {
                 .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
                 .keep_alive_while_idle(true);
             let channel = connect_channel(&endpoint, tls).await;
-            let channel = channel
-                .map_err(|error| format!("cannot connect to {address}: {}", error_chain(&error)))?;
+            let channel = channel.map_err(|error| format!("cannot connect to {address}: {}", error_chain(&error)))?;
             Ok(Channel::new(channel.map_err(ChannelError::new)))
         }
         .boxed()

@@ -3,9 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_types::{
-    Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId, Role, partition_of,
-};
+use abide_types::{Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId, Role, partition_of};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -78,12 +76,11 @@ pub trait Document: Serialize + DeserializeOwned + Default {
 
     /// Parses the stored document.
     fn from_versioned(stored: &Versioned) -> Result<Self, DocumentError> {
-        let mut document: Self =
-            serde_json::from_slice(&stored.value).map_err(|source| DocumentError {
-                key: Self::KEY.to_owned(),
-                version: stored.version,
-                source,
-            })?;
+        let mut document: Self = serde_json::from_slice(&stored.value).map_err(|source| DocumentError {
+            key: Self::KEY.to_owned(),
+            version: stored.version,
+            source,
+        })?;
         document.set_version(stored.version);
         Ok(document)
     }
@@ -144,10 +141,7 @@ impl ClusterDocument {
 
     /// Whether all nodes support a feature.
     pub fn has(&self, feature: Feature) -> bool {
-        feature.is_in(self.state_machine_in_force())
-            || feature
-                .name()
-                .is_some_and(|name| self.features.contains(name))
+        feature.is_in(self.state_machine_in_force()) || feature.name().is_some_and(|name| self.features.contains(name))
     }
 }
 
@@ -212,23 +206,18 @@ document!(Nodes, keys::NODES);
 
 impl Default for Nodes {
     fn default() -> Self {
-        Self {
-            version: 0,
-            next_id: 1,
-            nodes: BTreeMap::new(),
-        }
+        Self { version: 0, next_id: 1, nodes: BTreeMap::new() }
     }
 }
 
 impl Nodes {
     /// The node, unless it does not exist or was removed.
     pub fn get(&self, node: NodeId) -> Option<&NodeEntry> {
-        self.nodes
-            .get(&node)
-            .filter(|entry| entry.state != NodeState::Removed)
+        self.nodes.get(&node).filter(|entry| entry.state != NodeState::Removed)
     }
 
-    /// Whether the node was removed. A node can also be missing, after metadata from before its first start was recovered.
+    /// Whether the node was removed. A node can also be missing, after metadata from before its first start was
+    /// recovered.
     pub fn is_removed(&self, node: NodeId) -> bool {
         let entry = self.nodes.get(&node);
         entry.is_some_and(|entry| entry.state == NodeState::Removed)
@@ -236,16 +225,12 @@ impl Nodes {
 
     /// The nodes that were not removed, ordered by ID.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, &NodeEntry)> {
-        self.nodes
-            .iter()
-            .filter(|(_, entry)| entry.state != NodeState::Removed)
-            .map(|(node, entry)| (*node, entry))
+        self.nodes.iter().filter(|(_, entry)| entry.state != NodeState::Removed).map(|(node, entry)| (*node, entry))
     }
 
     /// The nodes with a role that were not removed.
     pub fn with_role(&self, role: Role) -> impl Iterator<Item = (NodeId, &NodeEntry)> {
-        self.members()
-            .filter(move |(_, entry)| entry.roles.contains(&role))
+        self.members().filter(move |(_, entry)| entry.roles.contains(&role))
     }
 
     /// The node with this name that was not removed.
@@ -308,10 +293,7 @@ pub struct Supports {
 impl NodeEntry {
     /// Its last incarnation.
     pub fn incarnation(&self, node: NodeId) -> NodeIncarnation {
-        NodeIncarnation {
-            node,
-            generation: self.generation,
-        }
+        NodeIncarnation { node, generation: self.generation }
     }
 }
 
@@ -343,11 +325,7 @@ document!(PartitionTable, keys::PARTITION_TABLE);
 
 impl PartitionTable {
     /// The partition that owns `key`, and its entry if it has been assigned.
-    pub fn of_key(
-        &self,
-        key: abide_types::PartitionKey,
-        count: u16,
-    ) -> (PartitionId, Option<&PartitionEntry>) {
+    pub fn of_key(&self, key: abide_types::PartitionKey, count: u16) -> (PartitionId, Option<&PartitionEntry>) {
         let partition = partition_of(key, count);
         (partition, self.partitions.get(&partition))
     }
@@ -365,8 +343,8 @@ pub struct PartitionEntry {
     /// The voters: the nodes that store the segment of this epoch.
     #[serde(with = "json::numbers", default)]
     pub replicas: Vec<NodeId>,
-    /// The voters after the move that is in progress; empty without a move. With [`Feature::Learners`], it can name nodes
-    /// that do not vote yet, and it can change within an epoch.
+    /// The voters after the move that is in progress; empty without a move. With [`Feature::Learners`], it can name
+    /// nodes that do not vote yet, and it can change within an epoch.
     #[serde(with = "json::numbers", default, skip_serializing_if = "Vec::is_empty")]
     pub next: Vec<NodeId>,
     /// Number of disks that must store a record of this epoch; 0 selects the cluster's setting.
@@ -390,8 +368,8 @@ impl PartitionEntry {
         self.replicas.contains(&node) || self.next.contains(&node)
     }
 
-    /// Begins a move to the nodes of `goal`, which are sorted and distinct. The controller finishes it. The caller must start
-    /// a new epoch, because the new nodes vote at once in a cluster without [`Feature::Learners`].
+    /// Begins a move to the nodes of `goal`, which are sorted and distinct. The controller finishes it. The caller must
+    /// start a new epoch, because the new nodes vote at once in a cluster without [`Feature::Learners`].
     pub fn begin_move(&mut self, goal: &[NodeId], cluster: &ClusterDocument) {
         if !cluster.has(Feature::Learners) {
             let both: BTreeSet<NodeId> = self.replicas.iter().chain(goal).copied().collect();
@@ -432,11 +410,7 @@ document!(PartitionRules, keys::PARTITION_RULES);
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PartitionRule {
     /// The preferred leader.
-    #[serde(
-        with = "json::optional_number",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(with = "json::optional_number", default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<NodeId>,
     /// Why the leader must not be moved while it is available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -488,20 +462,14 @@ mod tests {
             PartitionId(7),
             PartitionEntry {
                 epoch: Epoch(4),
-                leader: Some(NodeIncarnation {
-                    node: NodeId(2),
-                    generation: Generation(1),
-                }),
+                leader: Some(NodeIncarnation { node: NodeId(2), generation: Generation(1) }),
                 replicas: vec![NodeId(1), NodeId(2)],
                 ..PartitionEntry::default()
             },
         );
         let text = r#"{"partitions":{"7":{"epoch":4,"leader":{"node":2,"generation":1},"replicas":[1,2]}}}"#;
         assert_eq!(table.to_bytes(), text);
-        let stored = Versioned {
-            version: 9,
-            value: table.to_bytes(),
-        };
+        let stored = Versioned { version: 9, value: table.to_bytes() };
         table.version = 9;
         assert_eq!(PartitionTable::from_versioned(&stored).unwrap(), table);
     }
@@ -513,10 +481,7 @@ mod tests {
                 features: features.iter().map(|name| (*name).to_owned()).collect(),
                 ..ClusterDocument::default()
             };
-            let mut entry = PartitionEntry {
-                replicas: vec![NodeId(1)],
-                ..PartitionEntry::default()
-            };
+            let mut entry = PartitionEntry { replicas: vec![NodeId(1)], ..PartitionEntry::default() };
             entry.begin_move(&[NodeId(2)], &cluster);
             assert_eq!(Vec::from_iter(entry.holders()), [NodeId(1), NodeId(2)]);
             assert_eq!(entry.next, [NodeId(2)]);
@@ -528,10 +493,7 @@ mod tests {
 
     #[test]
     fn errors_of_invalid_documents_name_the_key() {
-        let stored = Versioned {
-            version: 5,
-            value: Bytes::from_static(b"{\"next_id\":1,\"nodes\":{\"x\":{}}}"),
-        };
+        let stored = Versioned { version: 5, value: Bytes::from_static(b"{\"next_id\":1,\"nodes\":{\"x\":{}}}") };
         let error = Nodes::from_versioned(&stored).unwrap_err();
         assert_eq!(error.to_string(), "invalid document 'nodes' at version 5");
     }
@@ -540,20 +502,14 @@ mod tests {
     fn default_replication_depends_on_the_number_of_nodes() {
         assert_eq!(Replication::default().effective(1), (1, 1));
         assert_eq!(Replication::default().effective(3), (3, 2));
-        let five = Replication {
-            replicas: 5,
-            ..Replication::default()
-        };
+        let five = Replication { replicas: 5, ..Replication::default() };
         assert_eq!(five.effective(5), (5, 3));
     }
 
     #[test]
     fn fields_of_later_versions_are_preserved() {
         let text = r#"{"name":"a","fingerprint":"00000000000000ab","partitions":4,"replication":{"replicas":3,"write_quorum":2},"colour":"red"}"#;
-        let stored = Versioned {
-            version: 3,
-            value: Bytes::from(text),
-        };
+        let stored = Versioned { version: 3, value: Bytes::from(text) };
         let cluster = ClusterDocument::from_versioned(&stored).unwrap();
         assert_eq!(cluster.state_machine_in_force(), 1);
         assert_eq!(cluster.to_bytes(), text);
@@ -562,10 +518,7 @@ mod tests {
     #[test]
     fn the_json_format_of_rules_is_stable() {
         let text = r#"{"partitions":{"3":{"pinned":2,"placement_frozen":"audit","tint":1}}}"#;
-        let stored = Versioned {
-            version: 3,
-            value: Bytes::from(text),
-        };
+        let stored = Versioned { version: 3, value: Bytes::from(text) };
         let rules = PartitionRules::from_versioned(&stored).unwrap();
         let rule = &rules.partitions[&PartitionId(3)];
         assert_eq!(rule.pinned, Some(NodeId(2)));

@@ -173,9 +173,7 @@ pub enum JoinError {
         node: NodeId,
     },
     /// The node was removed. Its ID is never reused.
-    #[error(
-        "{node} was removed from the cluster; start with an empty data directory to join as a new node"
-    )]
+    #[error("{node} was removed from the cluster; start with an empty data directory to join as a new node")]
     Removed {
         /// The node.
         node: NodeId,
@@ -247,9 +245,7 @@ pub enum RecoveryError {
     #[error("cannot recover the metadata: this server does not belong to a cluster")]
     NoMember,
     /// A majority has changed the log since the operator saw it.
-    #[error(
-        "the last log entry is {actual}, not {expected}: the cluster has a leader; check its state again"
-    )]
+    #[error("the last log entry is {actual}, not {expected}: the cluster has a leader; check its state again")]
     Moved {
         /// The entry that the operator saw.
         expected: u64,

@@ -19,18 +19,16 @@ pub(crate) async fn identify_at(
     let target = host_and_port(address);
     let asked = async {
         let mut client = channels.metadata(target).await?;
-        client
-            .identify(request(message, fingerprint, timeout))
-            .await
-            .map(tonic::Response::into_inner)
-            .or_else(|status| {
+        client.identify(request(message, fingerprint, timeout)).await.map(tonic::Response::into_inner).or_else(
+            |status| {
                 // A node without a metadata server.
                 if status.code() == tonic::Code::Unimplemented && fingerprint == 0 {
                     return Ok(pb::IdentifyReply::default());
                 }
                 channels.forget_if_broken(target, &status);
                 Err(format!("{address}: {}", status.message()))
-            })
+            },
+        )
     };
     abide_clock::timeout(timeout, asked)
         .await

@@ -44,9 +44,7 @@ pub(crate) mod number {
         to.serialize_u64(value.to_number())
     }
 
-    pub(crate) fn deserialize<'de, T: Number, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<T, D::Error> {
+    pub(crate) fn deserialize<'de, T: Number, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
         checked(u64::deserialize(from)?)
     }
 }
@@ -55,16 +53,11 @@ pub(crate) mod number {
 pub(crate) mod optional_number {
     use super::*;
 
-    pub(crate) fn serialize<T: Number, S: Serializer>(
-        value: &Option<T>,
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<T: Number, S: Serializer>(value: &Option<T>, to: S) -> Result<S::Ok, S::Error> {
         value.map(Number::to_number).serialize(to)
     }
 
-    pub(crate) fn deserialize<'de, T: Number, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<Option<T>, D::Error> {
+    pub(crate) fn deserialize<'de, T: Number, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
         Option::<u64>::deserialize(from)?.map(checked).transpose()
     }
 }
@@ -73,20 +66,12 @@ pub(crate) mod optional_number {
 pub(crate) mod numbers {
     use super::*;
 
-    pub(crate) fn serialize<T: Number, S: Serializer>(
-        values: &[T],
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<T: Number, S: Serializer>(values: &[T], to: S) -> Result<S::Ok, S::Error> {
         to.collect_seq(values.iter().map(|value| value.to_number()))
     }
 
-    pub(crate) fn deserialize<'de, T: Number, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<Vec<T>, D::Error> {
-        Vec::<u64>::deserialize(from)?
-            .into_iter()
-            .map(checked)
-            .collect()
+    pub(crate) fn deserialize<'de, T: Number, D: Deserializer<'de>>(from: D) -> Result<Vec<T>, D::Error> {
+        Vec::<u64>::deserialize(from)?.into_iter().map(checked).collect()
     }
 }
 
@@ -98,11 +83,7 @@ pub(crate) mod by_number {
         values: &BTreeMap<K, V>,
         to: S,
     ) -> Result<S::Ok, S::Error> {
-        to.collect_map(
-            values
-                .iter()
-                .map(|(key, value)| (key.to_number().to_string(), value)),
-        )
+        to.collect_map(values.iter().map(|(key, value)| (key.to_number().to_string(), value)))
     }
 
     pub(crate) fn deserialize<'de, K: Number, V: Deserialize<'de>, D: Deserializer<'de>>(
@@ -111,9 +92,9 @@ pub(crate) mod by_number {
         BTreeMap::<String, V>::deserialize(from)?
             .into_iter()
             .map(|(key, value)| {
-                let number = key.parse().map_err(|_| {
-                    D::Error::custom(format_args!("invalid key {key:?}: expected a number"))
-                })?;
+                let number = key
+                    .parse()
+                    .map_err(|_| D::Error::custom(format_args!("invalid key {key:?}: expected a number")))?;
                 Ok((checked(number)?, value))
             })
             .collect()
@@ -130,11 +111,8 @@ pub(crate) mod hex {
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
         let text = String::deserialize(from)?;
-        u64::from_str_radix(&text, 16).map_err(|_| {
-            D::Error::custom(format_args!(
-                "invalid identifier {text:?}: expected hexadecimal digits"
-            ))
-        })
+        u64::from_str_radix(&text, 16)
+            .map_err(|_| D::Error::custom(format_args!("invalid identifier {text:?}: expected hexadecimal digits")))
     }
 }
 
@@ -150,27 +128,13 @@ pub(crate) mod incarnation {
         generation: Generation,
     }
 
-    pub(crate) fn serialize<S: Serializer>(
-        value: &Option<NodeIncarnation>,
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
-        value
-            .map(|value| Wire {
-                node: value.node,
-                generation: value.generation,
-            })
-            .serialize(to)
+    pub(crate) fn serialize<S: Serializer>(value: &Option<NodeIncarnation>, to: S) -> Result<S::Ok, S::Error> {
+        value.map(|value| Wire { node: value.node, generation: value.generation }).serialize(to)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<Option<NodeIncarnation>, D::Error> {
-        Ok(
-            Option::<Wire>::deserialize(from)?.map(|wire| NodeIncarnation {
-                node: wire.node,
-                generation: wire.generation,
-            }),
-        )
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NodeIncarnation>, D::Error> {
+        Ok(Option::<Wire>::deserialize(from)?
+            .map(|wire| NodeIncarnation { node: wire.node, generation: wire.generation }))
     }
 }
 
@@ -183,9 +147,6 @@ pub(crate) mod roles {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Role>, D::Error> {
-        Vec::<String>::deserialize(from)?
-            .iter()
-            .map(|name| name.parse().map_err(D::Error::custom))
-            .collect()
+        Vec::<String>::deserialize(from)?.iter().map(|name| name.parse().map_err(D::Error::custom)).collect()
     }
 }

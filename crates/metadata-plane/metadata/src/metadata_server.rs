@@ -9,13 +9,9 @@ use tokio::sync::watch;
 use tonic::service::Routes;
 
 use crate::client::{Joined, Metadata, join_until_stopped};
-use crate::errors::{
-    CommitError, JoinError, ProvisionError, RecoveryError, ServerFailure, StartError,
-};
+use crate::errors::{CommitError, JoinError, ProvisionError, RecoveryError, ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription, ProvisionSettings};
-use crate::server::{
-    Conflicts, Core, Holdings, LogPosition, ServerStatus, recovery, service, transaction,
-};
+use crate::server::{Conflicts, Core, Holdings, LogPosition, ServerStatus, recovery, service, transaction};
 use crate::txn::Txn;
 
 /// A metadata server. Cheap to clone.
@@ -28,11 +24,7 @@ impl MetadataServer {
     /// Opens the store in `directory` and, if it belongs to a cluster, starts raft. Serve
     /// [`Self::routes`] on the node port next, then call [`Self::join`]. If the cluster was
     /// recovered without this store, the store is renamed and the server joins as a new one.
-    pub async fn start(
-        directory: &Path,
-        node: NodeDescription,
-        options: MetadataOptions,
-    ) -> Result<Self, StartError> {
+    pub async fn start(directory: &Path, node: NodeDescription, options: MetadataOptions) -> Result<Self, StartError> {
         let core = Core::open(directory, node, options).await?;
         Ok(Self { core })
     }
@@ -102,18 +94,16 @@ impl MetadataServer {
         let reply = self.core.commit(transaction(txn)).await;
         match reply.outcome {
             Some(Outcome::Committed(version)) => Ok(version),
-            Some(Outcome::Conflict(conflict)) => Err(CommitError::Conflict {
-                key: conflict.key,
-                expected: conflict.expected,
-                actual: conflict.actual,
-            }),
+            Some(Outcome::Conflict(conflict)) => {
+                Err(CommitError::Conflict { key: conflict.key, expected: conflict.expected, actual: conflict.actual })
+            }
             Some(Outcome::Invalid(detail)) => Err(CommitError::Refused { detail }),
-            Some(Outcome::NotLeader(_)) => Err(CommitError::Unavailable {
-                detail: "this server is not the leader".into(),
-            }),
-            Some(Outcome::Undecided(_)) | None => Err(CommitError::Unknown {
-                detail: "the leader did not reach a quorum in time".into(),
-            }),
+            Some(Outcome::NotLeader(_)) => {
+                Err(CommitError::Unavailable { detail: "this server is not the leader".into() })
+            }
+            Some(Outcome::Undecided(_)) | None => {
+                Err(CommitError::Unknown { detail: "the leader did not reach a quorum in time".into() })
+            }
         }
     }
 
@@ -124,8 +114,8 @@ impl MetadataServer {
         self.core.trigger_election().await;
     }
 
-    /// How much longer than usual the caller should wait before it replaces a leader that does not answer. It is zero unless
-    /// this process has stalled repeatedly, which suggests that the leader is only overloaded as well.
+    /// How much longer than usual the caller should wait before it replaces a leader that does not answer. It is zero
+    /// unless this process has stalled repeatedly, which suggests that the leader is only overloaded as well.
     pub fn patience(&self) -> Duration {
         self.core.patience()
     }

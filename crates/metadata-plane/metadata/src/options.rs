@@ -25,7 +25,8 @@ pub struct MetadataOptions {
     pub auto_provision_timeout: Duration,
     /// The default settings for an operator who creates a cluster with this server.
     pub provision_defaults: ProvisionSettings,
-    /// The node has logs or stores of a cluster. It creates no new one, which would have other records at the same positions.
+    /// The node has logs or stores of a cluster. It creates no new one, which would have other records at the same
+    /// positions.
     pub has_joined_before: bool,
     /// The random number of an outdated directory of this node. The server takes its place in the cluster.
     pub former_directory: Option<u64>,
@@ -102,9 +103,7 @@ impl MetadataOptions {
             return Err("the minimum election timeout must be less than the maximum".into());
         }
         if self.heartbeat_interval * 2 > self.election_timeout_min {
-            return Err(
-                "the minimum election timeout must be at least twice the heartbeat interval".into(),
-            );
+            return Err("the minimum election timeout must be at least twice the heartbeat interval".into());
         }
         if self.heartbeat_interval < Duration::from_millis(5) {
             return Err("the heartbeat interval must be at least 5 ms".into());
@@ -119,9 +118,7 @@ impl MetadataOptions {
             return Err("the maximum message size must be at least 64 KiB".into());
         }
         if self.retry_pause_min.is_zero() || self.retry_pause_min > self.retry_pause_max {
-            return Err(
-                "the minimum retry pause must be greater than 0 and at most the maximum".into(),
-            );
+            return Err("the minimum retry pause must be greater than 0 and at most the maximum".into());
         }
         match &self.auto_provision {
             Some(settings) => settings.validate(),
@@ -142,10 +139,7 @@ pub struct ProvisionSettings {
 
 impl Default for ProvisionSettings {
     fn default() -> Self {
-        Self {
-            partitions: 24,
-            replication: ReplicationSpec::default(),
-        }
+        Self { partitions: 24, replication: ReplicationSpec::default() }
     }
 }
 
@@ -155,22 +149,14 @@ impl ProvisionSettings {
         if self.partitions == 0 {
             return Err("the number of partitions must be at least 1".into());
         }
-        let ReplicationSpec {
-            replicas,
-            write_quorum,
-            zones,
-            regions,
-        } = self.replication;
+        let ReplicationSpec { replicas, write_quorum, zones, regions } = self.replication;
         if write_quorum > 0 && write_quorum > replicas {
             return Err(format!(
                 "the write quorum ({write_quorum}) must not exceed the number of replicas ({replicas})"
             ));
         }
         if replicas > 0 && zones.max(regions) > replicas {
-            return Err(format!(
-                "{replicas} replicas cannot cover {} zones or regions",
-                zones.max(regions)
-            ));
+            return Err(format!("{replicas} replicas cannot cover {} zones or regions", zones.max(regions)));
         }
         Ok(())
     }

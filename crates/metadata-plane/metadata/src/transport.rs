@@ -24,10 +24,7 @@ pub(crate) const TARGET_HEADER: &str = "abide-target";
 
 /// Removes the scheme and everything after the port from an address.
 pub(crate) fn host_and_port(address: &str) -> &str {
-    let rest = address
-        .strip_prefix("http://")
-        .or_else(|| address.strip_prefix("https://"))
-        .unwrap_or(address);
+    let rest = address.strip_prefix("http://").or_else(|| address.strip_prefix("https://")).unwrap_or(address);
     rest.split('/').next().unwrap_or(rest)
 }
 
@@ -66,9 +63,7 @@ impl Channels {
             match connections.get(address) {
                 Some(Connection::Made(channel)) => return Ok(channel.clone()),
                 // An attempt that failed while no call was waiting for it is outdated.
-                Some(Connection::Connecting(connecting))
-                    if !matches!(connecting.peek(), Some(Err(_))) =>
-                {
+                Some(Connection::Connecting(connecting)) if !matches!(connecting.peek(), Some(Err(_))) => {
                     connecting.clone()
                 }
                 _ => {
@@ -103,8 +98,7 @@ impl Channels {
                 .unwrap_or_else(|_| Err(format!("cannot connect to {address}: timed out")))
         });
         let made = async move {
-            made.await
-                .unwrap_or_else(|error| Err(format!("the connection attempt was aborted: {error}")))
+            made.await.unwrap_or_else(|error| Err(format!("the connection attempt was aborted: {error}")))
         };
         made.boxed().shared()
     }
@@ -170,9 +164,7 @@ pub(crate) fn check_target<T>(request: &Request<T>, own: Option<NodeId>) -> Resu
     if target.map(NodeId) == own {
         return Ok(());
     }
-    Err(Status::failed_precondition(format!(
-        "the call is for the server {said:?}, but this is {own:?}"
-    )))
+    Err(Status::failed_precondition(format!("the call is for the server {said:?}, but this is {own:?}")))
 }
 
 /// Whether a call must contain a fingerprint.
@@ -186,11 +178,7 @@ pub(crate) enum Fingerprint {
 /// Rejects a call for another cluster than `own`; 0 means that this node does not belong to a
 /// cluster.
 #[allow(clippy::result_large_err, reason = "tonic's handlers return a Status")]
-pub(crate) fn check_fingerprint<T>(
-    request: &Request<T>,
-    own: u64,
-    fingerprint: Fingerprint,
-) -> Result<(), Status> {
+pub(crate) fn check_fingerprint<T>(request: &Request<T>, own: u64, fingerprint: Fingerprint) -> Result<(), Status> {
     let said = match request.metadata().get(FINGERPRINT_HEADER) {
         None if fingerprint == Fingerprint::Optional => return Ok(()),
         None => {
@@ -198,20 +186,12 @@ pub(crate) fn check_fingerprint<T>(
                 "the header '{FINGERPRINT_HEADER}' with the cluster's fingerprint is missing"
             )));
         }
-        Some(value) => value
-            .to_str()
-            .ok()
-            .and_then(|text| u64::from_str_radix(text, 16).ok())
-            .ok_or_else(|| {
-                Status::invalid_argument(format!(
-                    "invalid header '{FINGERPRINT_HEADER}': expected 16 hexadecimal digits"
-                ))
-            })?,
+        Some(value) => value.to_str().ok().and_then(|text| u64::from_str_radix(text, 16).ok()).ok_or_else(|| {
+            Status::invalid_argument(format!("invalid header '{FINGERPRINT_HEADER}': expected 16 hexadecimal digits"))
+        })?,
     };
     if own == 0 {
-        return Err(Status::unavailable(
-            "this node is not a member of a cluster yet",
-        ));
+        return Err(Status::unavailable("this node is not a member of a cluster yet"));
     }
     if said != own {
         return Err(Status::failed_precondition(format!(
@@ -246,10 +226,7 @@ mod tests {
         };
         let accepted = listener.accept().await.unwrap();
         assert!(channels.connect(&address).await.is_ok());
-        assert!(
-            connecting.peek().is_some(),
-            "expected the first connection attempt"
-        );
+        assert!(connecting.peek().is_some(), "expected the first connection attempt");
         drop(accepted);
         let late = Status::deadline_exceeded("late");
         channels.forget_if_broken(&address, &late);
@@ -284,29 +261,19 @@ mod tests {
         assert!(check(Some(3), Some(NodeId(3))));
         assert!(!check(Some(3), Some(NodeId(1))));
         assert!(!check(Some(3), None));
-        assert!(
-            check(None, Some(NodeId(1))),
-            "older versions do not set the header"
-        );
+        assert!(check(None, Some(NodeId(1))), "older versions do not set the header");
     }
 
     #[test]
     fn the_fingerprint_of_another_cluster_is_rejected() {
         let check = |own, said, mode| {
-            check_fingerprint(&request((), said, Duration::from_secs(1)), own, mode)
-                .map_err(|status| status.code())
+            check_fingerprint(&request((), said, Duration::from_secs(1)), own, mode).map_err(|status| status.code())
         };
         use tonic::Code;
         assert_eq!(check(7, 7, Fingerprint::Required), Ok(()));
         assert_eq!(check(7, 0, Fingerprint::Optional), Ok(()));
-        assert_eq!(
-            check(7, 0, Fingerprint::Required),
-            Err(Code::FailedPrecondition)
-        );
-        assert_eq!(
-            check(7, 8, Fingerprint::Optional),
-            Err(Code::FailedPrecondition)
-        );
+        assert_eq!(check(7, 0, Fingerprint::Required), Err(Code::FailedPrecondition));
+        assert_eq!(check(7, 8, Fingerprint::Optional), Err(Code::FailedPrecondition));
         assert_eq!(check(0, 8, Fingerprint::Required), Err(Code::Unavailable));
     }
 }

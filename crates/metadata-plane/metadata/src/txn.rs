@@ -42,8 +42,7 @@ impl Txn {
     /// Replaces a document, and requires that it still has the version that was read.
     #[must_use]
     pub fn replace<D: Document>(self, document: &D) -> Self {
-        self.expect(D::KEY, document.version())
-            .put(D::KEY, document.to_bytes())
+        self.expect(D::KEY, document.version()).put(D::KEY, document.to_bytes())
     }
 
     /// Whether it contains no writes.

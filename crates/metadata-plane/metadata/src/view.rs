@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use abide_types::{Feature, ServiceKeys};
 
-use crate::documents::{
-    ClusterDocument, Document, Nodes, PartitionRules, PartitionTable, Versioned, keys,
-};
+use crate::documents::{ClusterDocument, Document, Nodes, PartitionRules, PartitionTable, Versioned, keys};
 
 /// A consistent snapshot of all documents. It may be outdated, but its version never decreases.
 #[derive(Debug, Clone, Default)]
@@ -41,7 +39,8 @@ impl View {
         (self.raw(keys::MANY_SERVICE_KEYS)).map_or(ServiceKeys::Few, |_| ServiceKeys::Many)
     }
 
-    /// Whether the cluster was restored with `--paused` and not resumed yet. No job may then change the data of users by itself.
+    /// Whether the cluster was restored with `--paused` and not resumed yet. No job may then change the data of users
+    /// by itself.
     pub fn is_paused(&self) -> bool {
         self.raw(keys::PAUSED).is_some()
     }
@@ -144,19 +143,12 @@ mod tests {
     }
 
     fn change(version: u64, documents: Vec<(String, Versioned)>) -> Change {
-        Change {
-            version,
-            documents,
-            ..Change::default()
-        }
+        Change { version, documents, ..Change::default() }
     }
 
     #[test]
     fn typed_documents_are_parsed_once_and_carry_their_version() {
-        let first = View::default().with(&change(
-            3,
-            vec![put("nodes", 3, r#"{"next_id":4,"nodes":{}}"#)],
-        ));
+        let first = View::default().with(&change(3, vec![put("nodes", 3, r#"{"next_id":4,"nodes":{}}"#)]));
         assert_eq!((first.nodes.next_id, first.nodes.version), (4, 3));
         let second = first.with(&change(4, vec![put("schema", 4, "{}")]));
         assert!(Arc::ptr_eq(&first.nodes, &second.nodes));
@@ -166,10 +158,7 @@ mod tests {
 
     #[test]
     fn an_invalid_document_does_not_replace_the_previous_one() {
-        let first = View::default().with(&change(
-            3,
-            vec![put("nodes", 3, r#"{"next_id":4,"nodes":{}}"#)],
-        ));
+        let first = View::default().with(&change(3, vec![put("nodes", 3, r#"{"next_id":4,"nodes":{}}"#)]));
         let second = first.with(&change(5, vec![put("nodes", 5, "not json")]));
         assert_eq!(second.nodes.version, 3);
         assert_eq!(second.raw("nodes").unwrap().version, 5);
@@ -177,19 +166,9 @@ mod tests {
 
     #[test]
     fn a_complete_state_removes_missing_documents() {
-        let first = View::default().with(&change(
-            3,
-            vec![
-                put("nodes", 3, r#"{"next_id":4,"nodes":{}}"#),
-                put("a", 2, "1"),
-            ],
-        ));
-        let second = first.with(&Change {
-            version: 9,
-            full: true,
-            documents: vec![put("b", 8, "2")],
-            deleted: vec![],
-        });
+        let first =
+            View::default().with(&change(3, vec![put("nodes", 3, r#"{"next_id":4,"nodes":{}}"#), put("a", 2, "1")]));
+        let second = first.with(&Change { version: 9, full: true, documents: vec![put("b", 8, "2")], deleted: vec![] });
         assert_eq!(second.keys().collect::<Vec<_>>(), ["b"]);
         assert_eq!(second.nodes.version, 0);
     }

@@ -16,8 +16,8 @@ pub struct VoterSelection<'a> {
     pub nodes: &'a Nodes,
     /// The servers without a vote that answer and have nearly all log entries.
     pub caught_up: &'a BTreeSet<NodeId>,
-    /// The draining servers that answer and still have replicas of partitions. They keep their votes until their data has
-    /// moved. Otherwise the death of a successor during its copy would cost a vote, although all former nodes run.
+    /// The draining servers that answer and still have replicas of partitions. They keep their votes until their data
+    /// has moved. Otherwise the death of a successor during its copy would cost a vote, although all former nodes run.
     pub still_serving: &'a BTreeSet<NodeId>,
     /// The leader keeps its vote unless it must leave, so that no election is needed.
     pub leader: NodeId,
@@ -33,8 +33,7 @@ impl VoterSelection<'_> {
         let may_vote: BTreeSet<NodeId> = (self.nodes.with_role(Role::MetadataServer))
             .filter(|(_, entry)| !entry.never_votes)
             .filter(|(node, entry)| {
-                entry.state == NodeState::Active
-                    || voters.contains(node) && self.still_serving.contains(node)
+                entry.state == NodeState::Active || voters.contains(node) && self.still_serving.contains(node)
             })
             .map(|(node, _)| node)
             .collect();
@@ -61,11 +60,7 @@ impl VoterSelection<'_> {
     }
 
     /// Moves one vote to a location with fewer voters.
-    fn spread(
-        &self,
-        voters: &BTreeSet<NodeId>,
-        candidates: &BTreeSet<NodeId>,
-    ) -> Option<BTreeSet<NodeId>> {
+    fn spread(&self, voters: &BTreeSet<NodeId>, candidates: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
         let followers = voters.iter().filter(|node| **node != self.leader);
         let moves = followers.filter_map(|from| {
             let mut next = voters - &BTreeSet::from([*from]);
@@ -78,11 +73,7 @@ impl VoterSelection<'_> {
     }
 
     /// The candidate that has the fewest of `voters` near it, and is not one of them.
-    fn least_crowded(
-        &self,
-        voters: &BTreeSet<NodeId>,
-        candidates: &BTreeSet<NodeId>,
-    ) -> Option<NodeId> {
+    fn least_crowded(&self, voters: &BTreeSet<NodeId>, candidates: &BTreeSet<NodeId>) -> Option<NodeId> {
         let others = candidates.difference(voters).copied();
         others.min_by_key(|node| self.crowd(voters, *node))
     }
@@ -95,9 +86,6 @@ impl VoterSelection<'_> {
         };
         let (region, zone) = place(node);
         let places = || voters.iter().map(|voter| place(*voter));
-        (
-            places().filter(|it| it.0 == region).count(),
-            places().filter(|it| it.1 == zone).count(),
-        )
+        (places().filter(|it| it.0 == region).count(), places().filter(|it| it.1 == zone).count())
     }
 }

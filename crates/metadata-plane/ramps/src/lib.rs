@@ -1,7 +1,7 @@
 //! Advances ramps, and rolls them back when their candidates fail or hang.
 //!
-//! The metadata leader does this by compare-and-set on the schema, so any node can continue a ramp. Start at [`follow`].
-//! [`monitor`] gathers the evidence of one ramp, and [`pause`] finds the pauses that hold it.
+//! The metadata leader does this by compare-and-set on the schema, so any node can continue a ramp. Start at
+//! [`follow`]. [`monitor`] gathers the evidence of one ramp, and [`pause`] finds the pauses that hold it.
 
 mod monitor;
 mod pause;
@@ -22,11 +22,7 @@ pub use self::monitor::{Contact, Parts};
 use self::pause::Pauses;
 
 /// Looks after the ramps while `leads` returns true. Ends when the schema is no longer followed.
-pub async fn follow(
-    parts: Parts,
-    mut schema: watch::Receiver<Arc<Schema>>,
-    leads: impl Fn() -> bool + Send,
-) {
+pub async fn follow(parts: Parts, mut schema: watch::Receiver<Arc<Schema>>, leads: impl Fn() -> bool + Send) {
     let up_since = Timestamp::from_system(time_of_day());
     let mut monitors = BTreeMap::<_, Monitor>::new();
     let mut pauses = Pauses::default();
@@ -36,9 +32,8 @@ pub async fn follow(
         monitors.retain(|(id, at), _| known.ramp(*id).is_some_and(|it| it.started_at == *at));
         let mut reviews = Vec::new();
         for (id, ramp) in known.ramps() {
-            let monitor = monitors
-                .entry((id, ramp.started_at))
-                .or_insert_with(|| Monitor::new(&parts, id, ramp, up_since));
+            let monitor =
+                monitors.entry((id, ramp.started_at)).or_insert_with(|| Monitor::new(&parts, id, ramp, up_since));
             let now = Timestamp::from_system(time_of_day());
             monitor.enter(ramp, pauses.of(&known, id, now));
             if !leads() {
@@ -46,16 +41,7 @@ pub async fn follow(
                 continue;
             }
             if let Some(change) = monitor.decide(&parts, &known).boxed().await {
-                apply(
-                    &parts.metadata,
-                    pauses.unchanged(),
-                    &known,
-                    id,
-                    ramp,
-                    &change,
-                )
-                .boxed()
-                .await;
+                apply(&parts.metadata, pauses.unchanged(), &known, id, ramp, &change).boxed().await;
             }
             reviews.push(monitor.review());
         }
@@ -68,8 +54,8 @@ pub async fn follow(
     }
 }
 
-/// Changes the stored schema if it still has the ramp in this stage, and if the `preconditions` hold. After a failure, the next
-/// round decides again.
+/// Changes the stored schema if it still has the ramp in this stage, and if the `preconditions` hold. After a failure,
+/// the next round decides again.
 async fn apply(
     metadata: &Metadata,
     preconditions: Txn,
@@ -91,9 +77,7 @@ async fn apply(
         Change::RollBack(reason) => roll_back(&schema, id, now, reason),
     };
     let Ok(next) = next else { return };
-    let txn = preconditions
-        .expect(keys::SCHEMA, stored.version)
-        .put(keys::SCHEMA, next.to_json());
+    let txn = preconditions.expect(keys::SCHEMA, stored.version).put(keys::SCHEMA, next.to_json());
     if metadata.commit(txn).boxed().await.is_ok() {
         let percent = next.ramp(id).map_or(100, Ramp::percent);
         match change {

@@ -1,7 +1,8 @@
 //! Gathers the evidence of one ramp, and decides its next change. Start at [`Monitor::decide`].
 //!
-//! The counts of the nodes are cheap, and suffice to roll back. An *inspection* reads the stored invocations, which can take
-//! long, and contacts the candidate. A ramp advances only directly after an inspection that began after the end of the stage.
+//! The counts of the nodes are cheap, and suffice to roll back. An *inspection* reads the stored invocations, which can
+//! take long, and contacts the candidate. A ramp advances only directly after an inspection that began after the end of
+//! the stage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +25,7 @@ use crate::stored::{Request, stored_evidence};
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Checks that an endpoint answers.
-pub type Contact =
-    Box<dyn Fn(DiscoverRequest) -> BoxFuture<'static, Result<(), DiscoverError>> + Send + Sync>;
+pub type Contact = Box<dyn Fn(DiscoverRequest) -> BoxFuture<'static, Result<(), DiscoverError>> + Send + Sync>;
 
 /// The parts of a node that ramps need.
 pub struct Parts {
@@ -64,14 +64,15 @@ pub(super) struct Monitor {
     ramp: Ramp,
     /// When this node started.
     up_since: Timestamp,
-    /// When it first saw the stage. The stored time would count an outage of the cluster as time without failures. A pause
-    /// moves it forward for the same reason.
+    /// When it first saw the stage. The stored time would count an outage of the cluster as time without failures. A
+    /// pause moves it forward for the same reason.
     stage_since: Instant,
     /// The current pause, and when this node last saw it.
     pause: Option<(Pause, Instant)>,
     /// The time of day at which this node last saw a pause. Invocations do not age before it.
     paused_until: Timestamp,
-    /// The leaders when the ramp began, if this node saw that and all count by handler. While they remain, no count is lost.
+    /// The leaders when the ramp began, if this node saw that and all count by handler. While they remain, no count is
+    /// lost.
     first_leaders: Option<Leaders>,
     /// The last judged evidence, and its parts from the nodes and from the last inspection.
     evidence: Evidence,
@@ -102,12 +103,7 @@ struct Inspection {
 }
 
 impl Monitor {
-    pub(super) fn new(
-        parts: &Parts,
-        candidate: DeploymentId,
-        ramp: &Ramp,
-        up_since: Timestamp,
-    ) -> Self {
+    pub(super) fn new(parts: &Parts, candidate: DeploymentId, ramp: &Ramp, up_since: Timestamp) -> Self {
         let all_count = parts.metadata.view().has(Feature::RampEvidence);
         let saw_start = up_since < ramp.started_at && age(ramp) < NOTICE_MAX;
         Self {
@@ -159,36 +155,26 @@ impl Monitor {
         let inspection = self.end_inspection().await;
         // After the rows, so that an invocation that completes in between is in at least one account.
         let figures = abide_figures::collect(&parts.client, &Query::default()).await;
-        // Counts only grow, so the earlier ones are kept. Otherwise a node that stops answering would take its failures with it.
+        // Counts only grow, so the earlier ones are kept. Otherwise a node that stops answering would take its failures
+        // with it.
         (self.counted).complement(&figures.report.counted(self.candidate, &self.ramp));
         self.evidence.clone_from(&self.counted);
         self.evidence.complement(&self.stored);
         let may_lack_counts = self.may_lack_counts(parts);
-        let Inspections {
-            silent_since,
-            contacted_at,
-            ..
-        } = self.inspections;
+        let Inspections { silent_since, contacted_at, .. } = self.inspections;
         self.obstacle = self.find_obstacle(&figures, may_lack_counts && !self.retains_all(schema));
-        let is_inspected =
-            inspection.is_some_and(|it| it.was_due && (it.with_completed || !may_lack_counts));
-        let is_silent = silent_since
-            .zip(contacted_at)
-            .is_some_and(|(first, last)| first + SILENCE_MAX <= last);
+        let is_inspected = inspection.is_some_and(|it| it.was_due && (it.with_completed || !may_lack_counts));
+        let is_silent = silent_since.zip(contacted_at).is_some_and(|(first, last)| first + SILENCE_MAX <= last);
         match self.evidence.judge(&self.ramp) {
             Judgement::Worse(evidence) => Some(Change::RollBack(evidence)),
-            _ if is_silent => Some(Change::RollBack(format!(
-                "{UNANSWERED}: it has not answered for {SILENCE_MAX:?}"
-            ))),
-            Judgement::Sound(evidence) if is_inspected && self.obstacle.is_none() => {
-                Some(Change::Advance(evidence))
-            }
+            _ if is_silent => Some(Change::RollBack(format!("{UNANSWERED}: it has not answered for {SILENCE_MAX:?}"))),
+            Judgement::Sound(evidence) if is_inspected && self.obstacle.is_none() => Some(Change::Advance(evidence)),
             Judgement::Sound(_) | Judgement::Doubtful(_) => None,
         }
     }
 
-    /// What keeps the ramp from advancing even if its candidate looks sound. `depends_on_nodes` tells that leaders have changed,
-    /// and that the stored invocations cannot replace the counts of the former ones.
+    /// What keeps the ramp from advancing even if its candidate looks sound. `depends_on_nodes` tells that leaders have
+    /// changed, and that the stored invocations cannot replace the counts of the former ones.
     fn find_obstacle(&self, figures: &Collected, depends_on_nodes: bool) -> Option<&'static str> {
         let is_prolonged = self.ramp.next_at().is_some() && !self.is_due();
         if let Some((pause, _)) = self.pause {
@@ -200,9 +186,7 @@ impl Monitor {
         } else if depends_on_nodes && !figures.has_all_nodes {
             Some("a node does not report its counts, and completed invocations are not retained")
         } else if depends_on_nodes && self.evidence.succeeded_in(self.ramp.step) == 0 {
-            Some(
-                "a restart may have lost counts, and no invocation of this stage is known to have succeeded",
-            )
+            Some("a restart may have lost counts, and no invocation of this stage is known to have succeeded")
         } else if is_prolonged && self.ramp.step_at < self.paused_until {
             Some("the stage makes up for the time of a pause")
         } else if is_prolonged && self.ramp.step_at < self.up_since {
@@ -235,38 +219,22 @@ impl Monitor {
     /// Whether the partitions still have every invocation of the ramp.
     fn retains_all(&self, schema: &Schema) -> bool {
         // The current deployment decides the retention of the handlers that it has.
-        let services = schema
-            .services_of(self.candidate)
-            .flat_map(|it| [Some(it), schema.service(&it.name).ok()]);
+        let services = schema.services_of(self.candidate).flat_map(|it| [Some(it), schema.service(&it.name).ok()]);
         let mut handlers = services.flatten().flat_map(|it| it.handlers());
         handlers.all(|it| age(&self.ramp) < it.retention(false).completion)
     }
 
     fn begin_inspection(&mut self, parts: &Parts, schema: &Arc<Schema>) {
         let (was_due, with_completed) = (self.is_due(), self.may_lack_counts(parts));
-        let Inspections {
-            running,
-            next_at,
-            contacted_at,
-            ..
-        } = &mut self.inspections;
-        let may_begin =
-            running.is_none() && next_at[usize::from(was_due)].is_none_or(|at| at <= now());
-        let Some(candidate) = schema
-            .deployment(self.candidate)
-            .filter(|_| may_begin)
-            .cloned()
-        else {
+        let Inspections { running, next_at, contacted_at, .. } = &mut self.inspections;
+        let may_begin = running.is_none() && next_at[usize::from(was_due)].is_none_or(|at| at <= now());
+        let Some(candidate) = schema.deployment(self.candidate).filter(|_| may_begin).cloned() else {
             return;
         };
         let asks = was_due && contacted_at.is_none_or(|at| at + CONTACT_INTERVAL <= now());
         let contact = asks.then(|| (parts.contact)((&candidate).into()));
         let (client, schema) = (parts.client.clone(), schema.clone());
-        let request = Request {
-            known: self.evidence.clone(),
-            with_completed,
-            paused_until: self.paused_until,
-        };
+        let request = Request { known: self.evidence.clone(), with_completed, paused_until: self.paused_until };
         let inspect = async move {
             let mut has_answered = None;
             if let Some(contact) = contact {
@@ -277,18 +245,9 @@ impl Monitor {
                 has_answered = Some(matches!(answer, Ok(Ok(()))));
             }
             let began = now();
-            let stored = stored_evidence(&client, &schema, &candidate, &request)
-                .boxed()
-                .await;
-            let stored = stored
-                .ok()
-                .map(|it| (it, now().saturating_duration_since(began)));
-            Inspection {
-                was_due,
-                with_completed,
-                has_answered,
-                stored,
-            }
+            let stored = stored_evidence(&client, &schema, &candidate, &request).boxed().await;
+            let stored = stored.ok().map(|it| (it, now().saturating_duration_since(began)));
+            Inspection { was_due, with_completed, has_answered, stored }
         };
         *running = Some(AbortOnDropHandle::new(tokio::spawn(inspect)));
     }
@@ -301,18 +260,11 @@ impl Monitor {
         let mut inspection = ended.ok()?;
         if let Some(has_answered) = inspection.has_answered {
             all.contacted_at = Some(now());
-            all.silent_since = all
-                .silent_since
-                .or(all.contacted_at)
-                .filter(|_| !has_answered);
+            all.silent_since = all.silent_since.or(all.contacted_at).filter(|_| !has_answered);
         }
         let (stored, took) = inspection.stored.take()?;
         (self.stored, all.has_failed) = (stored, false);
-        let factor = if inspection.was_due {
-            REST_FACTOR_WHEN_DUE
-        } else {
-            REST_FACTOR
-        };
+        let factor = if inspection.was_due { REST_FACTOR_WHEN_DUE } else { REST_FACTOR };
         all.next_at[usize::from(inspection.was_due)] = Some(now() + took * factor);
         Some(inspection)
     }

@@ -38,12 +38,7 @@ impl Pauses {
     }
 
     /// The pause that applies to the ramp of a candidate at `now`.
-    pub(crate) fn of(
-        &self,
-        schema: &Schema,
-        candidate: DeploymentId,
-        now: Timestamp,
-    ) -> Option<Pause> {
+    pub(crate) fn of(&self, schema: &Schema, candidate: DeploymentId, now: Timestamp) -> Option<Pause> {
         match &self.rules {
             _ if self.is_cluster_paused => Some(Pause::Cluster),
             Some(rules) => rules.pause_of_ramp(schema, candidate, now).map(Pause::Rule),
@@ -51,11 +46,10 @@ impl Pauses {
         }
     }
 
-    /// A transaction that fails if the cluster is paused, or if an operator has changed the rules since the last update.
+    /// A transaction that fails if the cluster is paused, or if an operator has changed the rules since the last
+    /// update.
     pub(crate) fn unchanged(&self) -> Txn {
-        Txn::new()
-            .expect(keys::PAUSED, 0)
-            .expect(keys::LIMITS, self.rules_version)
+        Txn::new().expect(keys::PAUSED, 0).expect(keys::LIMITS, self.rules_version)
     }
 }
 

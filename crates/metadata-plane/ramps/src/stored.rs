@@ -1,7 +1,7 @@
 //! The evidence of a ramp that stored invocations show.
 //!
-//! Nodes count attempts and completions in memory. The partitions know which invocations are unfinished, and replace counts that
-//! a node has lost. Start at [`stored_evidence`].
+//! Nodes count attempts and completions in memory. The partitions know which invocations are unfinished, and replace
+//! counts that a node has lost. Start at [`stored_evidence`].
 
 use abide_inspection::dependents::for_each_invocation;
 use abide_partition_client::scan::ScanError;
@@ -19,25 +19,20 @@ pub(crate) struct Request {
     pub(crate) known: Evidence,
     /// Whether to count the completed invocations that are still stored.
     pub(crate) with_completed: bool,
-    /// The end of the last pause. The age of an invocation counts from then, so that the backlog of a pause does not look as
-    /// if it hung.
+    /// The end of the last pause. The age of an invocation counts from then, so that the backlog of a pause does not
+    /// look as if it hung.
     pub(crate) paused_until: Timestamp,
 }
 
-/// Counts the unfinished invocations of a candidate's ramp, and optionally the completed ones. This reads the invocations of all
-/// partitions.
+/// Counts the unfinished invocations of a candidate's ramp, and optionally the completed ones. This reads the
+/// invocations of all partitions.
 pub(crate) async fn stored_evidence(
     client: &PartitionClient,
     schema: &Schema,
     candidate: &Deployment,
     request: &Request,
 ) -> Result<Evidence, ScanError> {
-    let mut statuses = vec![
-        Status::Inboxed,
-        Status::Invoked,
-        Status::Suspended,
-        Status::Paused,
-    ];
+    let mut statuses = vec![Status::Inboxed, Status::Invoked, Status::Suspended, Status::Paused];
     statuses.extend(request.with_completed.then_some(Status::Completed));
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let mut evidence = Evidence::default();
@@ -70,19 +65,13 @@ fn begun_at(Stored { row, .. }: &Stored) -> u64 {
 
 fn tally_of(stored: &Stored, age_ms: u64) -> Tally {
     let Stored { row, info, .. } = stored;
-    let mut tally = Tally {
-        attempted: 1,
-        ..Tally::default()
-    };
+    let mut tally = Tally { attempted: 1, ..Tally::default() };
     match row.outcome.as_ref().and_then(|it| it.outcome.as_ref()) {
         _ if row.cancelled => tally.interrupted = 1,
-        Some(Outcome::Failure(it)) if INTERRUPTIONS.contains(&(it.code, &it.message)) => {
-            tally.interrupted = 1
-        }
+        Some(Outcome::Failure(it)) if INTERRUPTIONS.contains(&(it.code, &it.message)) => tally.interrupted = 1,
         Some(Outcome::Failure(_)) => (tally.failed, tally.failing) = (1, 1),
         Some(Outcome::Success(_)) => {
-            (tally.succeeded, tally.succeeded_ms) =
-                (1, row.completed_at.saturating_sub(row.running_at));
+            (tally.succeeded, tally.succeeded_ms) = (1, row.completed_at.saturating_sub(row.running_at));
         }
         None if row.status() == Status::Inboxed => (tally.attempted, tally.queued) = (0, 1),
         None if is_held(stored) => tally.held = 1,
@@ -94,12 +83,10 @@ fn tally_of(stored: &Stored, age_ms: u64) -> Tally {
     tally
 }
 
-/// Whether an operator or a rule keeps an unfinished invocation from running. A pause after failures is the fault of the handler.
+/// Whether an operator or a rule keeps an unfinished invocation from running. A pause after failures is the fault of
+/// the handler.
 fn is_held(Stored { row, attempt, info }: &Stored) -> bool {
-    let is_blocked = matches!(
-        attempt.blocked,
-        Some(Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule)
-    );
+    let is_blocked = matches!(attempt.blocked, Some(Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule));
     let is_paused = row.status() == Status::Paused && info.last_failure.is_none();
     is_blocked || is_paused || attempt.waits_for_rule.is_some()
 }
@@ -113,26 +100,15 @@ fn place_of<'a>(
 ) -> Option<(&'a Ramp, usize, Side)> {
     let Stored { row, info, .. } = stored;
     let (id, target) = (&info.id, &info.target);
-    let expected = || {
-        schema
-            .deployment_for(id, target)
-            .filter(|_| tally.interrupted == 0)
-    };
-    let (judged, ramp, side) =
-        schema.side_of(stored.deployment().or_else(expected)?, &target.service)?;
+    let expected = || schema.deployment_for(id, target).filter(|_| tally.interrupted == 0);
+    let (judged, ramp, side) = schema.side_of(stored.deployment().or_else(expected)?, &target.service)?;
     let stage = ramp.stage_at(Timestamp(row.created_at.max(row.execute_at)));
     // An invocation that is not pinned follows the growing share. It had failed or waited before the candidate got it.
     let has_changed_sides = row.pinned.is_none()
         && (0 < tally.failing || stored.deployment().is_none())
         && !ramp.includes(stage, candidate, id, target.key.as_deref())
-        && schema
-            .resolve(&target.service, &target.handler)
-            .is_ok_and(|it| it.deployment != candidate);
-    let side = if has_changed_sides {
-        Side::Current
-    } else {
-        side
-    };
+        && schema.resolve(&target.service, &target.handler).is_ok_and(|it| it.deployment != candidate);
+    let side = if has_changed_sides { Side::Current } else { side };
     // The ramp also distributes older invocations that have not had an attempt yet.
     let is_ahead = 0 < tally.held && stored.deployment().is_none();
     let is_in_ramp = is_ahead || ramp.started_at.0 <= begun_at(stored);

@@ -28,9 +28,7 @@ const FORMAT: u32 = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum DocumentError {
     /// The document was written by a newer version.
-    #[error(
-        "unsupported schema format {found}, this version supports up to {FORMAT}: upgrade this node"
-    )]
+    #[error("unsupported schema format {found}, this version supports up to {FORMAT}: upgrade this node")]
     Newer {
         /// The format of the document.
         found: u32,
@@ -267,8 +265,7 @@ impl Schema {
     pub fn to_json(&self) -> Vec<u8> {
         let kafka = self.kafka();
         // Write the oldest possible format, so that nodes of previous versions can read it.
-        let needs_three =
-            |deployment: &Deployment| deployment.is_function() || deployment.id_token.is_some();
+        let needs_three = |deployment: &Deployment| deployment.is_function() || deployment.id_token.is_some();
         let has_three = self.deployments().any(needs_three);
         let has_kafka = !kafka.clusters.is_empty() || !kafka.subscriptions.is_empty();
         let document = Document {
@@ -308,12 +305,7 @@ impl Schema {
             Ok((subscription.id, subscription))
         });
         let subscriptions = subscriptions.collect::<Result<_, DocumentError>>()?;
-        let schema = Self::indexed(
-            deployments,
-            Default::default(),
-            read_traffic(document.traffic)?,
-            defaults,
-        );
+        let schema = Self::indexed(deployments, Default::default(), read_traffic(document.traffic)?, defaults);
         Ok(schema.change_kafka(|kafka| {
             kafka.clusters = clusters.collect();
             kafka.subscriptions = subscriptions;
@@ -322,30 +314,19 @@ impl Schema {
 }
 
 fn read_traffic(doc: TrafficDoc) -> Result<Traffic, DocumentError> {
-    let invalid = |value| DocumentError::BadValue {
-        field: "traffic",
-        value,
-    };
+    let invalid = |value| DocumentError::BadValue { field: "traffic", value };
     Traffic::try_from(doc).map_err(invalid)
 }
 
 impl From<&KafkaCluster> for KafkaClusterDoc {
     fn from(cluster: &KafkaCluster) -> Self {
-        Self {
-            name: cluster.name.clone(),
-            properties: cluster.properties.clone(),
-            created_at_ms: cluster.created_at.0,
-        }
+        Self { name: cluster.name.clone(), properties: cluster.properties.clone(), created_at_ms: cluster.created_at.0 }
     }
 }
 
 impl From<KafkaClusterDoc> for KafkaCluster {
     fn from(doc: KafkaClusterDoc) -> Self {
-        Self {
-            name: doc.name,
-            properties: doc.properties,
-            created_at: Timestamp(doc.created_at_ms),
-        }
+        Self { name: doc.name, properties: doc.properties, created_at: Timestamp(doc.created_at_ms) }
     }
 }
 
@@ -371,10 +352,7 @@ impl TryFrom<SubscriptionDoc> for Subscription {
             id: doc
                 .id
                 .parse::<SubscriptionId>()
-                .map_err(|_| DocumentError::BadValue {
-                    field: "subscription id",
-                    value: doc.id,
-                })?,
+                .map_err(|_| DocumentError::BadValue { field: "subscription id", value: doc.id })?,
             cluster: doc.cluster,
             topic: doc.topic,
             service: doc.service,
@@ -423,16 +401,10 @@ impl TryFrom<DeploymentDoc> for Deployment {
             id: doc
                 .id
                 .parse::<DeploymentId>()
-                .map_err(|_| DocumentError::BadValue {
-                    field: "deployment id",
-                    value: doc.id,
-                })?,
+                .map_err(|_| DocumentError::BadValue { field: "deployment id", value: doc.id })?,
             uri: doc.uri,
             role: doc.role,
-            id_token: doc.id_token.map(|doc| IdToken {
-                audience: doc.audience,
-                service_account: doc.service_account,
-            }),
+            id_token: doc.id_token.map(|doc| IdToken { audience: doc.audience, service_account: doc.service_account }),
             protocol_type: match doc.protocol_type {
                 ProtocolTypeDoc::BidiStream => ProtocolType::BidiStream,
                 ProtocolTypeDoc::RequestResponse => ProtocolType::RequestResponse,
@@ -475,8 +447,7 @@ impl From<&ServiceRevision> for ServiceDoc {
             state_size_max: service.state_limits.size_max,
             streams: (service.streams != StreamSettings::default()).then(|| StreamsDoc {
                 enabled: service.streams.enabled,
-                retention_ms: u64::try_from(service.streams.retention.as_millis())
-                    .unwrap_or(u64::MAX),
+                retention_ms: u64::try_from(service.streams.retention.as_millis()).unwrap_or(u64::MAX),
                 size_max: service.streams.size_max,
             }),
             handlers: service.handlers.values().map(HandlerDoc::from).collect(),
@@ -508,13 +479,11 @@ impl TryFrom<ServiceDoc> for ServiceRevision {
                 }),
                 size_max: doc.state_size_max,
             },
-            streams: doc
-                .streams
-                .map_or_else(StreamSettings::default, |doc| StreamSettings {
-                    enabled: doc.enabled,
-                    retention: Duration::from_millis(doc.retention_ms),
-                    size_max: doc.size_max,
-                }),
+            streams: doc.streams.map_or_else(StreamSettings::default, |doc| StreamSettings {
+                enabled: doc.enabled,
+                retention: Duration::from_millis(doc.retention_ms),
+                size_max: doc.size_max,
+            }),
             handlers: handlers
                 .map(|handler| handler.map(|handler| (handler.name.clone(), handler)))
                 .collect::<Result<_, _>>()?,
@@ -536,12 +505,7 @@ impl From<&Handler> for HandlerDoc {
             documentation: handler.documentation.clone(),
             metadata: handler.metadata.clone(),
             overrides: (&handler.overrides).into(),
-            input: handler
-                .input
-                .rules()
-                .iter()
-                .map(InputRuleDoc::from)
-                .collect(),
+            input: handler.input.rules().iter().map(InputRuleDoc::from).collect(),
             output: OutputDoc {
                 content_type: handler.output.content_type.clone(),
                 set_if_empty: handler.output.set_if_empty,
@@ -555,11 +519,7 @@ impl TryFrom<HandlerDoc> for Handler {
     type Error = DocumentError;
 
     fn try_from(doc: HandlerDoc) -> Result<Self, DocumentError> {
-        let rules = doc
-            .input
-            .into_iter()
-            .map(InputRule::try_from)
-            .collect::<Result<_, _>>()?;
+        let rules = doc.input.into_iter().map(InputRule::try_from).collect::<Result<_, _>>()?;
         Ok(Self {
             name: doc.name,
             kind: match doc.kind {
@@ -587,13 +547,9 @@ impl From<&InputRule> for InputRuleDoc {
         match rule {
             InputRule::Empty => Self::Empty,
             InputRule::ContentType(rule) => Self::ContentType(rule.to_string()),
-            InputRule::Json {
-                content_type,
-                schema,
-            } => Self::Json {
-                content_type: content_type.to_string(),
-                schema: schema.clone(),
-            },
+            InputRule::Json { content_type, schema } => {
+                Self::Json { content_type: content_type.to_string(), schema: schema.clone() }
+            }
         }
     }
 }
@@ -603,22 +559,12 @@ impl TryFrom<InputRuleDoc> for InputRule {
 
     fn try_from(doc: InputRuleDoc) -> Result<Self, DocumentError> {
         let rule = |text: String| {
-            text.parse::<ContentTypeRule>()
-                .map_err(|_| DocumentError::BadValue {
-                    field: "content type",
-                    value: text,
-                })
+            text.parse::<ContentTypeRule>().map_err(|_| DocumentError::BadValue { field: "content type", value: text })
         };
         Ok(match doc {
             InputRuleDoc::Empty => Self::Empty,
             InputRuleDoc::ContentType(text) => Self::ContentType(rule(text)?),
-            InputRuleDoc::Json {
-                content_type,
-                schema,
-            } => Self::Json {
-                content_type: rule(content_type)?,
-                schema,
-            },
+            InputRuleDoc::Json { content_type, schema } => Self::Json { content_type: rule(content_type)?, schema },
         })
     }
 }

@@ -76,11 +76,8 @@ impl Evidence {
     pub fn tallies(&self) -> impl Iterator<Item = (&str, usize, Side, Tally)> {
         self.0.iter().flat_map(|(handler, stages)| {
             stages.iter().flat_map(move |(stage, both)| {
-                [
-                    (Side::Candidate, both.candidate),
-                    (Side::Current, both.current),
-                ]
-                .map(|(side, tally)| (handler.as_str(), *stage, side, tally))
+                [(Side::Candidate, both.candidate), (Side::Current, both.current)]
+                    .map(|(side, tally)| (handler.as_str(), *stage, side, tally))
             })
         })
     }
@@ -96,11 +93,7 @@ impl Evidence {
         if total.candidate.judged() == 0 {
             return "the candidate has had no invocations to judge, so it is untested".to_owned();
         }
-        match self
-            .handlers()
-            .filter(|(_, both)| both.candidate.succeeded == 0)
-            .count()
-        {
+        match self.handlers().filter(|(_, both)| both.candidate.succeeded == 0).count() {
             0 => total.to_string(),
             untested => format!(
                 "{total}; untested: {untested} of the {} called handlers had no success at the candidate",
@@ -121,10 +114,7 @@ impl Evidence {
 impl Tally {
     /// The invocations that have begun, and are neither interrupted nor held.
     pub(crate) fn judged(&self) -> u64 {
-        let known = self
-            .succeeded
-            .saturating_add(self.failed)
-            .saturating_add(self.unfinished);
+        let known = self.succeeded.saturating_add(self.failed).saturating_add(self.unfinished);
         let excused = self.interrupted.saturating_add(self.held);
         known.max(self.attempted.saturating_sub(excused))
     }
@@ -168,10 +158,7 @@ impl fmt::Display for Tally {
         write!(f, "{} of {} succeeded", self.succeeded, self.judged())?;
         let others = [
             (self.failed, "failed"),
-            (
-                self.failing.saturating_sub(self.failed),
-                "had failed attempts",
-            ),
+            (self.failing.saturating_sub(self.failed), "had failed attempts"),
             (self.hanging, "overdue"),
             (self.unfinished.saturating_sub(self.hanging), "in progress"),
             (self.interrupted, "more interrupted"),
@@ -185,10 +172,6 @@ impl fmt::Display for Tally {
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "candidate: {}; current deployment: {}",
-            self.candidate, self.current
-        )
+        write!(f, "candidate: {}; current deployment: {}", self.candidate, self.current)
     }
 }

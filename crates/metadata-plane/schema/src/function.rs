@@ -51,18 +51,8 @@ impl FromStr for FunctionArn {
             !part.is_empty() && part.bytes().all(valid)
         };
         match text.split(':').collect::<Vec<_>>()[..] {
-            [
-                "arn",
-                aws,
-                "lambda",
-                region,
-                account,
-                "function",
-                name,
-                version,
-            ] if [aws, region, account, name, version]
-                .into_iter()
-                .all(is_name) =>
+            ["arn", aws, "lambda", region, account, "function", name, version]
+                if [aws, region, account, name, version].into_iter().all(is_name) =>
             {
                 Ok(Self(text.to_owned()))
             }

@@ -1,9 +1,9 @@
 //! Decides whether a ramp may advance, must wait or rolls back. Start at [`Evidence::judge`].
 //!
-//! Each handler is compared alone, and all are compared together. Each comparison covers the whole ramp, and the current
-//! stage alone, so that good earlier stages cannot hide a bad one. A rollback needs a difference that chance hardly explains.
-//! Waiting costs little, so a suspicion suffices for it. Invocations that were kept from completing, for example by a pause, can
-//! hold a ramp but never roll it back.
+//! Each handler is compared alone, and all are compared together. Each comparison covers the whole ramp, and the
+//! current stage alone, so that good earlier stages cannot hide a bad one. A rollback needs a difference that chance
+//! hardly explains. Waiting costs little, so a suspicion suffices for it. Invocations that were kept from completing,
+//! for example by a pause, can hold a ramp but never roll it back.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::ramp::Ramp;
 
 /// A handler with this many invocations at the candidate needs a success there.
 const INVOCATIONS_MIN: u64 = 10;
-/// Fewer invocations at the candidate, or fewer bad ones, do not end a ramp. A few clients that all get stuck there send no more.
+/// Fewer invocations at the candidate, or fewer bad ones, do not end a ramp. A few clients that all get stuck there
+/// send no more.
 const INVOCATIONS_TO_ROLL_BACK: u64 = 5;
 const BAD_MIN: f64 = 3.0;
 /// The failures that end a ramp although the current deployment has nothing to compare with.
@@ -21,11 +22,13 @@ const UNCOMPARED_FAILURES_MIN: u64 = 20;
 const DIFFERENCE_MIN: f64 = 0.05 - 1e-9;
 /// A difference that is suspicious however many handlers there are.
 const DIFFERENCE_LARGE: f64 = 0.3;
-/// How many times better than chance a real difference must explain the counts, multiplied by the number of handlers. The
-/// factor for a rollback is high because a ramp is judged twice a second, and each look is another opportunity for chance.
+/// How many times better than chance a real difference must explain the counts, multiplied by the number of handlers.
+/// The factor for a rollback is high because a ramp is judged twice a second, and each look is another opportunity for
+/// chance.
 const ODDS_TO_ROLL_BACK: f64 = 3000.0;
 const ODDS_TO_WAIT: f64 = 5.0;
-/// The odds for [`Measure::Unsuccessful`]. They are higher because callers cancel invocations for many reasons of their own.
+/// The odds for [`Measure::Unsuccessful`]. They are higher because callers cancel invocations for many reasons of their
+/// own.
 const ODDS_TO_WAIT_FOR_COMPLETIONS: f64 = 100.0;
 /// An invocation hangs after the time of a stage, within these limits, unless its handler is usually slow.
 const PATIENCE_MIN: Duration = Duration::from_secs(10);
@@ -53,43 +56,27 @@ impl Evidence {
     pub fn judge(&self, ramp: &Ramp) -> Judgement {
         let mut pooled = Stages::new();
         // Handlers that only the candidate runs would distort the comparison.
-        let shared = self
-            .0
-            .values()
-            .filter(|it| it.values().any(|both| 0 < both.current.judged()));
+        let shared = self.0.values().filter(|it| it.values().any(|both| 0 < both.current.judged()));
         for (stage, both) in shared.flatten() {
             let sum = pooled.entry(*stage).or_default();
             *sum = [*sum, *both].into_iter().sum();
         }
         let named = self.0.iter().map(|(name, stages)| (name.as_str(), stages));
         let subjects = named.chain([(POOLED, &pooled)]).flat_map(|(name, stages)| {
-            let firsts = [Some(0), Some(ramp.step).filter(|it| 0 < *it)]
-                .into_iter()
-                .flatten();
+            let firsts = [Some(0), Some(ramp.step).filter(|it| 0 < *it)].into_iter().flatten();
             firsts.map(move |first| Subject::new(name, stages, first, ramp))
         });
         let subjects: Vec<_> = subjects.collect();
         let handlers = self.0.len().max(1) as f64;
-        if let Some((subject, defect)) = subjects
-            .iter()
-            .find_map(|it| Some((it, it.defect(handlers)?)))
-        {
-            let parts = subjects
-                .iter()
-                .filter(|it| it.name != POOLED && it.first == subject.first);
+        if let Some((subject, defect)) = subjects.iter().find_map(|it| Some((it, it.defect(handlers)?))) {
+            let parts = subjects.iter().filter(|it| it.name != POOLED && it.first == subject.first);
             let worst = parts.max_by(|one, other| one.excess().total_cmp(&other.excess()));
             return Judgement::Worse(match worst.filter(|_| subject.name == POOLED) {
-                Some(worst) => format!(
-                    "{}, and {}",
-                    worst.state("does worst"),
-                    subject.state(defect)
-                ),
+                Some(worst) => format!("{}, and {}", worst.state("does worst"), subject.state(defect)),
                 None => subject.state(defect),
             });
         }
-        let usual = Subject::new(POOLED, &pooled, 0, ramp)
-            .shares(Measure::Errors)
-            .current;
+        let usual = Subject::new(POOLED, &pooled, 0, ramp).shares(Measure::Errors).current;
         let doubt = subjects.iter().find_map(|it| {
             let finding = (it.hidden_results(handlers))
                 .or_else(|| it.missing_success())
@@ -109,28 +96,16 @@ impl Evidence {
 
     /// The invocations of a stage that have succeeded at the candidate.
     pub fn succeeded_in(&self, stage: usize) -> u64 {
-        let sum: Comparison = self
-            .0
-            .values()
-            .filter_map(|it| it.get(&stage).copied())
-            .sum();
+        let sum: Comparison = self.0.values().filter_map(|it| it.get(&stage).copied()).sum();
         sum.candidate.succeeded
     }
 
-    /// The age at which an unfinished invocation of `Service/handler` counts as hanging. It is the same on both sides, so
-    /// a handler that waits by design looks the same on both.
+    /// The age at which an unfinished invocation of `Service/handler` counts as hanging. It is the same on both sides,
+    /// so a handler that waits by design looks the same on both.
     pub fn patience(&self, handler: &str, ramp: &Ramp) -> Duration {
-        let sum: Comparison = self
-            .0
-            .get(handler)
-            .into_iter()
-            .flat_map(Stages::values)
-            .copied()
-            .sum();
+        let sum: Comparison = self.0.get(handler).into_iter().flat_map(Stages::values).copied().sum();
         let mean = |tally: Tally| tally.succeeded_ms / tally.succeeded.max(1);
-        let slow = mean(sum.candidate)
-            .max(mean(sum.current))
-            .saturating_mul(PATIENCE_IN_MEANS);
+        let slow = mean(sum.candidate).max(mean(sum.current)).saturating_mul(PATIENCE_IN_MEANS);
         Duration::from_millis(slow).max(ramp.plan.every.clamp(PATIENCE_MIN, PATIENCE_MAX))
     }
 }
@@ -147,21 +122,11 @@ struct Subject<'a> {
 impl<'a> Subject<'a> {
     fn new(name: &'a str, stages: &'a Stages, first: usize, ramp: &'a Ramp) -> Self {
         let sum = stages.range(first..=ramp.step).map(|(_, both)| *both).sum();
-        Self {
-            name,
-            stages,
-            first,
-            ramp,
-            sum,
-        }
+        Self { name, stages, first, ramp, sum }
     }
 
     fn state(&self, finding: &str) -> String {
-        let when = if self.first == 0 {
-            ""
-        } else {
-            " in this stage"
-        };
+        let when = if self.first == 0 { "" } else { " in this stage" };
         format!("{} {finding}{when} ({})", self.name, self.sum)
     }
 
@@ -172,8 +137,7 @@ impl<'a> Subject<'a> {
 
     /// The bad invocations at the candidate beyond those that the current deployment would have had.
     fn excess(&self) -> f64 {
-        let [errors, outcomes] =
-            [Measure::Errors, Measure::FailedOrHanging].map(|it| self.shares(it));
+        let [errors, outcomes] = [Measure::Errors, Measure::FailedOrHanging].map(|it| self.shares(it));
         errors.difference().max(outcomes.difference()) * errors.candidate.all
     }
 
@@ -184,24 +148,22 @@ impl<'a> Subject<'a> {
             return None;
         }
         if self.is_uncompared() {
-            let fails = UNCOMPARED_FAILURES_MIN <= candidate.failing
-                && candidate.judged() / 2 < candidate.failing;
+            let fails = UNCOMPARED_FAILURES_MIN <= candidate.failing && candidate.judged() / 2 < candidate.failing;
             return fails.then_some("fails in most invocations");
         }
         let comparisons = if self.name == POOLED { 1.0 } else { handlers };
-        let is_worse = [Measure::Errors, Measure::FailedOrHanging]
-            .into_iter()
-            .any(|measure| {
-                let shares = self.shares(measure);
-                BAD_MIN <= shares.candidate.bad && shares.differ(ODDS_TO_ROLL_BACK * comparisons)
-            });
+        let is_worse = [Measure::Errors, Measure::FailedOrHanging].into_iter().any(|measure| {
+            let shares = self.shares(measure);
+            BAD_MIN <= shares.candidate.bad && shares.differ(ODDS_TO_ROLL_BACK * comparisons)
+        });
         is_worse.then_some(match candidate.failing < candidate.hanging {
             true => "hangs more often",
             false => "fails more often",
         })
     }
 
-    /// A reason to wait until held invocations have run. The successes before a pause say nothing about the invocations behind it.
+    /// A reason to wait until held invocations have run. The successes before a pause say nothing about the invocations
+    /// behind it.
     fn hidden_results(&self, handlers: f64) -> Option<&'static str> {
         let candidate = self.sum.candidate;
         let is_unproven = candidate.succeeded == 0 || candidate.judged() < candidate.held;
@@ -227,16 +189,12 @@ impl<'a> Subject<'a> {
             let is_one_sided = INVOCATIONS_MIN <= candidate.interrupted && 0 < current.succeeded;
             return is_one_sided.then_some("was interrupted in every invocation at the candidate");
         }
-        let has_waited =
-            self.ramp.plan.every.max(LONG_WAIT_MIN) <= Duration::from_millis(current.oldest_ms);
+        let has_waited = self.ramp.plan.every.max(LONG_WAIT_MIN) <= Duration::from_millis(current.oldest_ms);
         let waits_by_design = current.succeeded == 0 && has_waited;
-        let is_unproven =
-            self.is_uncompared() || (INVOCATIONS_MIN <= candidate.judged() && !waits_by_design);
+        let is_unproven = self.is_uncompared() || (INVOCATIONS_MIN <= candidate.judged() && !waits_by_design);
         let is_behind = current.judged() / 2 < current.succeeded;
-        let only_fails =
-            INVOCATIONS_MIN <= candidate.judged() && candidate.judged() / 2 < candidate.failing;
-        (is_behind || only_fails || (self.first == 0 && is_unproven))
-            .then_some("has not succeeded at the candidate")
+        let only_fails = INVOCATIONS_MIN <= candidate.judged() && candidate.judged() / 2 < candidate.failing;
+        (is_behind || only_fails || (self.first == 0 && is_unproven)).then_some("has not succeeded at the candidate")
     }
 
     /// A reason to wait for more invocations. `usual` has the errors of all handlers at the current deployments.
@@ -245,23 +203,17 @@ impl<'a> Subject<'a> {
         let errors = self.shares(Measure::Errors);
         let is_doubtful = match self.is_uncompared() {
             true if usual.all == 0.0 => DIFFERENCE_MIN <= errors.difference(),
-            true => is_suspicious(Shares {
-                current: usual,
-                ..errors
-            }),
-            false => [
-                errors,
-                self.shares(Measure::FailedOrHanging),
-                self.shares(Measure::FailedOrUnfinished),
-            ]
-            .into_iter()
-            .any(is_suspicious),
+            true => is_suspicious(Shares { current: usual, ..errors }),
+            false => [errors, self.shares(Measure::FailedOrHanging), self.shares(Measure::FailedOrUnfinished)]
+                .into_iter()
+                .any(is_suspicious),
         };
         is_doubtful.then_some("may fail or hang more often")
     }
 
-    /// The candidate has had most of its invocations in late stages, and the current deployment in early ones. The latter are
-    /// weighted to the same proportions. Otherwise a late outage of a shared database would count against the candidate.
+    /// The candidate has had most of its invocations in late stages, and the current deployment in early ones. The
+    /// latter are weighted to the same proportions. Otherwise a late outage of a shared database would count against
+    /// the candidate.
     fn shares(&self, measure: Measure) -> Shares {
         let odds = |stage: usize| {
             let percent = f64::from(self.ramp.plan.steps[stage]);
@@ -272,11 +224,7 @@ impl<'a> Subject<'a> {
             candidate.add(measure, &both.candidate, 1.0);
             current.add(measure, &both.current, odds(*stage) / odds(self.ramp.step));
         }
-        Shares {
-            measure,
-            candidate,
-            current,
-        }
+        Shares { measure, candidate, current }
     }
 }
 
@@ -318,11 +266,7 @@ impl Share {
     }
 
     fn rate(self) -> f64 {
-        if 0.0 < self.all {
-            self.bad / self.all
-        } else {
-            0.0
-        }
+        if 0.0 < self.all { self.bad / self.all } else { 0.0 }
     }
 }
 
@@ -350,14 +294,9 @@ impl Shares {
         if self.difference() < DIFFERENCE_MIN {
             return false;
         }
-        let common =
-            (self.candidate.bad + self.current.bad) / (self.candidate.all + self.current.all);
+        let common = (self.candidate.bad + self.current.bad) / (self.candidate.all + self.current.all);
         let term = |seen: f64, expected: f64| {
-            if 0.0 < seen {
-                seen * (seen / expected).ln()
-            } else {
-                0.0
-            }
+            if 0.0 < seen { seen * (seen / expected).ln() } else { 0.0 }
         };
         let of_side = |Share { bad, all }| match self.measure {
             // An invocation can count several times, so these follow a Poisson distribution, not a binomial one.

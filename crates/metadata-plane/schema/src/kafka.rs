@@ -9,11 +9,7 @@ use crate::oauth::{self, MECHANISMS, OauthError};
 /// The client property for the connection security.
 const PROTOCOL: &str = "security.protocol";
 /// Client properties that load a library or run a command.
-const RUNS_CODE: [&str; 3] = [
-    "plugin.library.paths",
-    "ssl.engine.location",
-    "sasl.kerberos.kinit.cmd",
-];
+const RUNS_CODE: [&str; 3] = ["plugin.library.paths", "ssl.engine.location", "sasl.kerberos.kinit.cmd"];
 /// Properties that contain credentials, in addition to all whose name contains one of
 /// [`HIDDEN_WORDS`].
 const HIDDEN: [&str; 7] = [
@@ -119,16 +115,11 @@ pub(crate) fn check_properties(properties: &KafkaProperties) -> Result<(), Refus
     if !matches!(protocol.as_deref(), Some("sasl_plaintext" | "sasl_ssl")) {
         return Ok(());
     }
-    let given = MECHANISMS
-        .iter()
-        .find_map(|name| Some((*name, properties.get(*name)?.as_str())));
+    let given = MECHANISMS.iter().find_map(|name| Some((*name, properties.get(*name)?.as_str())));
     // The client has a default for the mechanism.
     match given.unwrap_or((MECHANISMS[0], "GSSAPI")) {
         (_, "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512") => Ok(()),
         (_, oauth::MECHANISM) => Ok(oauth::check(properties)?),
-        (property, value) => Err(RefusedProperty::Mechanism {
-            property,
-            value: value.to_owned(),
-        }),
+        (property, value) => Err(RefusedProperty::Mechanism { property, value: value.to_owned() }),
     }
 }

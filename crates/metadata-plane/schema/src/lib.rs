@@ -35,29 +35,23 @@ pub use id_token::IdToken;
 pub use judgement::Judgement;
 pub use kafka::{KafkaCluster, KafkaProperties, Subscription, is_secret_property};
 pub use limits::{
-    Limits, Pattern, PatternError, Precondition, PreconditionFailed, Rule, RuleBook, RuleBookError,
-    RuleChange, SubjectKind,
+    Limits, Pattern, PatternError, Precondition, PreconditionFailed, Rule, RuleBook, RuleBookError, RuleChange,
+    SubjectKind,
 };
 pub use notes::Note;
 pub use object_state::{StateExpiry, StateLimits};
-pub use payload::{
-    ContentTypeRule, ContentTypeRuleError, InputError, InputRule, InputRules, OutputRule,
-};
+pub use payload::{ContentTypeRule, ContentTypeRuleError, InputError, InputRule, InputRules, OutputRule};
 pub use ramp::{Ramp, RampPlan};
 pub use register::{
-    Discovered, RegisterError, RegisterOptions, Registered, ServiceChanges, UpdateDeploymentError,
-    UpdateServiceError, register, update_deployment, update_service,
+    Discovered, RegisterError, RegisterOptions, Registered, ServiceChanges, UpdateDeploymentError, UpdateServiceError,
+    register, update_deployment, update_service,
 };
-pub use release::{
-    TrafficError, advance_ramp, keep_restrictions, promote, register_standby, roll_back, start_ramp,
-};
+pub use release::{TrafficError, advance_ramp, keep_restrictions, promote, register_standby, roll_back, start_ramp};
 pub use schema::{
-    Deployment, Handler, HttpVersion, ProtocolType, ResolveError, ResolvedHandler, Schema,
-    ServiceRevision, ServiceView,
+    Deployment, Handler, HttpVersion, ProtocolType, ResolveError, ResolvedHandler, Schema, ServiceRevision, ServiceView,
 };
 pub use settings::{
-    Defaults, EagerState, HandlerSettings, OnMaxAttempts, Overrides, Retention, RetryOverrides,
-    RetryPolicy,
+    Defaults, EagerState, HandlerSettings, OnMaxAttempts, Overrides, Retention, RetryOverrides, RetryPolicy,
 };
 pub use streams::StreamSettings;
 pub use subscriptions::{KafkaClusterError, SubscriptionError};

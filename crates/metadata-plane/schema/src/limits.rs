@@ -1,7 +1,7 @@
 //! The rule book, which limits when attempts of invocations start: see `docs/limits.md`.
 //!
-//! A rule has a [`Pattern`]. Each subject that matches the pattern has counters of its own. An invocation counts for all of
-//! its subjects, and the most specific rule of each applies. Start at [`RuleBook::rule`].
+//! A rule has a [`Pattern`]. Each subject that matches the pattern has counters of its own. An invocation counts for
+//! all of its subjects, and the most specific rule of each applies. Start at [`RuleBook::rule`].
 
 mod pattern;
 mod settings;
@@ -35,9 +35,7 @@ pub struct Rule {
 
 impl Rule {
     fn has_settings_of(&self, other: &RuleChange) -> bool {
-        self.limits == other.limits
-            && self.description == other.description
-            && self.disabled == other.disabled
+        self.limits == other.limits && self.description == other.description && self.disabled == other.disabled
     }
 }
 
@@ -145,19 +143,13 @@ impl RuleBook {
             let parsed = parsed.map_err(|source| RuleBookError::Pattern { pattern, source })?;
             Ok((parsed, rule))
         });
-        Ok(Self {
-            version: doc.version,
-            rules: rules.collect::<Result<_, RuleBookError>>()?,
-        })
+        Ok(Self { version: doc.version, rules: rules.collect::<Result<_, RuleBookError>>()? })
     }
 
     /// Encodes the rule book.
     pub fn to_json(&self) -> Vec<u8> {
         let rules = (self.rules.iter()).map(|(pattern, rule)| (pattern.to_string(), rule.clone()));
-        let doc = BookDoc {
-            version: self.version,
-            rules: rules.collect(),
-        };
+        let doc = BookDoc { version: self.version, rules: rules.collect() };
         serde_json::to_vec(&doc).expect("strings and numbers always serialize")
     }
 
@@ -178,9 +170,9 @@ impl RuleBook {
 
     /// The rule that applies to a subject; see [`Pattern`]. Patterns with a name in an earlier part are more specific.
     pub fn rule(&self, subject: &str) -> Option<(&Pattern, &Rule)> {
-        Pattern::matching(subject).into_iter().find_map(|pattern| {
-            (self.rules.get_key_value(&pattern)).filter(|(_, rule)| !rule.disabled)
-        })
+        Pattern::matching(subject)
+            .into_iter()
+            .find_map(|pattern| (self.rules.get_key_value(&pattern)).filter(|(_, rule)| !rule.disabled))
     }
 
     /// Whether rules apply to other subjects than scopes.
@@ -201,16 +193,11 @@ impl RuleBook {
     /// The features without which a program cannot read or apply the rules.
     pub fn features(&self) -> impl Iterator<Item = Feature> {
         self.rules.iter().flat_map(|(pattern, rule)| {
-            let plain = Limits {
-                concurrency: rule.limits.concurrency,
-                ..Limits::default()
-            };
+            let plain = Limits { concurrency: rule.limits.concurrency, ..Limits::default() };
             let is_extended = pattern.kind() != SubjectKind::Scope || rule.limits != plain;
             let has_period = (rule.limits.rate).is_some_and(|rate| !rate.has_usual_period());
             let extended = is_extended.then_some(Feature::ExtendedRules);
-            extended
-                .into_iter()
-                .chain(has_period.then_some(Feature::RatePeriods))
+            extended.into_iter().chain(has_period.then_some(Feature::RatePeriods))
         })
     }
 
@@ -232,8 +219,8 @@ impl RuleBook {
                 Some(known) => *known = rule,
                 None => drop(next.rules.insert(change.pattern.clone(), rule)),
             }
-            // Resuming a service that has no other limits leaves nothing behind. An empty rule for a scope, key or client is
-            // different: it replaces less specific ones.
+            // Resuming a service that has no other limits leaves nothing behind. An empty rule for a scope, key or
+            // client is different: it replaces less specific ones.
             if !change.pattern.kind().has_wildcards() && change.limits == Limits::default() {
                 next.rules.remove(&change.pattern);
             }
@@ -243,10 +230,7 @@ impl RuleBook {
 
     /// Returns the rule book without the given rules, and the removed rules. A rule is only removed
     /// if it has the expected version.
-    pub fn without(
-        &self,
-        removals: &[(Pattern, Option<u64>)],
-    ) -> Result<(Self, Vec<Pattern>), PreconditionFailed> {
+    pub fn without(&self, removals: &[(Pattern, Option<u64>)]) -> Result<(Self, Vec<Pattern>), PreconditionFailed> {
         let mut next = self.clone();
         let mut removed = Vec::new();
         for (pattern, expected) in removals {
@@ -260,20 +244,12 @@ impl RuleBook {
         Ok((next.counted(self), removed))
     }
 
-    fn check(
-        &self,
-        pattern: &Pattern,
-        precondition: Precondition,
-    ) -> Result<(), PreconditionFailed> {
+    fn check(&self, pattern: &Pattern, precondition: Precondition) -> Result<(), PreconditionFailed> {
         let actual = self.rules.get(pattern).map(|rule| rule.version);
         if precondition.holds(actual) {
             return Ok(());
         }
-        Err(PreconditionFailed {
-            pattern: pattern.clone(),
-            precondition,
-            actual,
-        })
+        Err(PreconditionFailed { pattern: pattern.clone(), precondition, actual })
     }
 
     fn counted(mut self, before: &Self) -> Self {
@@ -294,10 +270,7 @@ mod tests {
     fn change(pattern: &str, limit: u32) -> RuleChange {
         RuleChange {
             pattern: pattern.parse().unwrap(),
-            limits: Limits {
-                concurrency: NonZeroU32::new(limit),
-                ..Limits::default()
-            },
+            limits: Limits { concurrency: NonZeroU32::new(limit), ..Limits::default() },
             description: None,
             disabled: false,
             precondition: Precondition::None,
@@ -305,9 +278,7 @@ mod tests {
     }
 
     fn book(rules: &[(&str, u32)]) -> RuleBook {
-        let changes: Vec<_> = (rules.iter())
-            .map(|(pattern, limit)| change(pattern, *limit))
-            .collect();
+        let changes: Vec<_> = (rules.iter()).map(|(pattern, limit)| change(pattern, *limit)).collect();
         RuleBook::default().with(&changes, Timestamp(5)).unwrap()
     }
 
@@ -353,26 +324,16 @@ mod tests {
         assert_eq!(same, first);
         let second = first.with(&[change("a", 2)], Timestamp(9)).unwrap();
         let rule = second.get(&"a".parse().unwrap()).unwrap();
-        assert_eq!(
-            (second.version(), rule.version, rule.modified_at),
-            (2, 2, 9)
-        );
+        assert_eq!((second.version(), rule.version, rule.modified_at), (2, 2, 9));
 
-        let refused = RuleChange {
-            precondition: Precondition::Matches(7),
-            ..change("b", 3)
-        };
+        let refused = RuleChange { precondition: Precondition::Matches(7), ..change("b", 3) };
         let refused = second.with(&[change("c", 1), refused], Timestamp(9));
         assert_eq!(
             refused.unwrap_err().to_string(),
             "rule precondition Matches(v7) for pattern b failed (actual version: Some(v1))"
         );
-        let (third, removed) = second
-            .without(&[
-                ("a".parse().unwrap(), Some(2)),
-                ("z".parse().unwrap(), None),
-            ])
-            .unwrap();
+        let (third, removed) =
+            second.without(&[("a".parse().unwrap(), Some(2)), ("z".parse().unwrap(), None)]).unwrap();
         assert_eq!(removed, ["a".parse().unwrap()]);
         assert_eq!(third.version(), 3);
         assert_eq!(RuleBook::from_json(&third.to_json()).unwrap(), third);

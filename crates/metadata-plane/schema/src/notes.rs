@@ -53,10 +53,8 @@ impl Note {
 impl Deployment {
     /// The notes about this deployment.
     pub fn notes(&self) -> Vec<Note> {
-        let deprecated = (!self.is_supported()).then_some(Note::DeprecatedProtocol {
-            min: self.min_protocol_version,
-            max: self.max_protocol_version,
-        });
+        let deprecated = (!self.is_supported())
+            .then_some(Note::DeprecatedProtocol { min: self.min_protocol_version, max: self.max_protocol_version });
         deprecated.into_iter().collect()
     }
 }
@@ -70,14 +68,10 @@ impl ServiceRevision {
                 .values()
                 .find(|handler| handler.kind == HandlerKind::Workflow)
                 .and_then(|run| run.overrides.workflow_completion_retention);
-            of_run
-                .or(self.overrides.workflow_completion_retention)
-                .unwrap_or(defaults.workflow_completion_retention)
+            of_run.or(self.overrides.workflow_completion_retention).unwrap_or(defaults.workflow_completion_retention)
         });
         let configured = ConfiguredRetention {
-            journal_retention: Some(
-                (self.overrides.journal_retention).unwrap_or(defaults.journal_retention),
-            ),
+            journal_retention: Some((self.overrides.journal_retention).unwrap_or(defaults.journal_retention)),
             idempotency_retention: Some(
                 (self.overrides.idempotency_retention).unwrap_or(defaults.idempotency_retention),
             ),
@@ -99,18 +93,11 @@ impl Handler {
             workflow_completion_retention: None,
         };
         let ignored = inactivity(&self.overrides, deployment, "handler");
-        ignored
-            .into_iter()
-            .chain(configured.clamped(defaults))
-            .collect()
+        ignored.into_iter().chain(configured.clamped(defaults)).collect()
     }
 }
 
-fn inactivity(
-    overrides: &Overrides,
-    deployment: &Deployment,
-    exposed: &'static str,
-) -> Option<Note> {
+fn inactivity(overrides: &Overrides, deployment: &Deployment, exposed: &'static str) -> Option<Note> {
     let timeout = overrides.inactivity_timeout?;
     (deployment.protocol_type == ProtocolType::RequestResponse)
         .then_some(Note::NoInactivityTimeout { timeout, exposed })
@@ -126,16 +113,8 @@ struct ConfiguredRetention {
 impl ConfiguredRetention {
     fn clamped(&self, defaults: &Defaults) -> impl Iterator<Item = Note> + use<> {
         let table = [
-            (
-                "journal_retention",
-                self.journal_retention,
-                defaults.journal_retention_max,
-            ),
-            (
-                "idempotency_retention",
-                self.idempotency_retention,
-                defaults.idempotency_retention_max,
-            ),
+            ("journal_retention", self.journal_retention, defaults.journal_retention_max),
+            ("idempotency_retention", self.idempotency_retention, defaults.idempotency_retention_max),
             (
                 "workflow_completion_retention",
                 self.workflow_completion_retention,
@@ -144,9 +123,7 @@ impl ConfiguredRetention {
         ];
         table
             .into_iter()
-            .filter(
-                |(_, value, max)| matches!((value, max), (Some(value), Some(max)) if value > max),
-            )
+            .filter(|(_, value, max)| matches!((value, max), (Some(value), Some(max)) if value > max))
             .map(|(name, _, _)| Note::Clamped(name))
     }
 }
@@ -161,10 +138,7 @@ impl Overrides {
         };
         Self {
             journal_retention: cut(self.journal_retention, defaults.journal_retention_max),
-            idempotency_retention: cut(
-                self.idempotency_retention,
-                defaults.idempotency_retention_max,
-            ),
+            idempotency_retention: cut(self.idempotency_retention, defaults.idempotency_retention_max),
             workflow_completion_retention: cut(
                 self.workflow_completion_retention,
                 defaults.workflow_completion_retention_max,

@@ -21,11 +21,8 @@ pub const CLIENT_SECRET: &str = "sasl.oauthbearer.client.secret";
 pub const SCOPE: &str = "sasl.oauthbearer.scope";
 
 /// Properties of librdkafka that the server does not implement.
-const UNSUPPORTED: [&str; 3] = [
-    "sasl.oauthbearer.config",
-    "sasl.oauthbearer.extensions",
-    "sasl.oauthbearer.grant.type",
-];
+const UNSUPPORTED: [&str; 3] =
+    ["sasl.oauthbearer.config", "sasl.oauthbearer.extensions", "sasl.oauthbearer.grant.type"];
 
 /// Why the properties for OAuth are rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -39,20 +39,8 @@ mod tests {
 
     #[test]
     fn nothing_expires_before_the_expiry_was_enabled_for_long_enough() {
-        let expiry = StateExpiry {
-            after: Duration::from_millis(100),
-            since: Timestamp(1_000),
-        };
+        let expiry = StateExpiry { after: Duration::from_millis(100), since: Timestamp(1_000) };
         let limits = [50, 1_000, 1_099, 1_100, 5_000].map(|now| expiry.used_before(Timestamp(now)));
-        assert_eq!(
-            limits,
-            [
-                None,
-                None,
-                None,
-                Some(Timestamp(1_000)),
-                Some(Timestamp(4_900))
-            ]
-        );
+        assert_eq!(limits, [None, None, None, Some(Timestamp(1_000)), Some(Timestamp(4_900))]);
     }
 }

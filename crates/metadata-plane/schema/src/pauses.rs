@@ -6,16 +6,12 @@ use crate::limits::RuleBook;
 use crate::schema::Schema;
 
 impl RuleBook {
-    /// Describes a pause that prevents the comparison of a ramp's candidate with the current deployments, if there is one.
+    /// Describes a pause that prevents the comparison of a ramp's candidate with the current deployments, if there is
+    /// one.
     ///
-    /// Rules for scopes, keys and clients are not considered. They stop only some invocations, which the evidence of the ramp
-    /// counts as held. The text names no service, because clients that may not read all services see it.
-    pub fn pause_of_ramp(
-        &self,
-        schema: &Schema,
-        candidate: DeploymentId,
-        now: Timestamp,
-    ) -> Option<&'static str> {
+    /// Rules for scopes, keys and clients are not considered. They stop only some invocations, which the evidence of
+    /// the ramp counts as held. The text names no service, because clients that may not read all services see it.
+    pub fn pause_of_ramp(&self, schema: &Schema, candidate: DeploymentId, now: Timestamp) -> Option<&'static str> {
         if self.pauses_deployment(candidate, now) {
             return Some("a rule pauses the candidate");
         }

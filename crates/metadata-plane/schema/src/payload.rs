@@ -45,20 +45,14 @@ impl FromStr for ContentTypeRule {
         let (major, minor) = rule.split_once('/').ok_or_else(error)?;
         let is_token = |part: &str| {
             !part.is_empty()
-                && part.bytes().all(|byte| {
-                    byte.is_ascii_graphic() && !matches!(byte, b'/' | b',' | b'"' | b'*')
-                })
+                && part.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'/' | b',' | b'"' | b'*'))
         };
         let good = match (major, minor) {
             ("*", "*") => true,
             (major, "*") => is_token(major),
             (major, minor) => is_token(major) && is_token(minor),
         };
-        if good {
-            Ok(Self(rule.to_owned()))
-        } else {
-            Err(error())
-        }
+        if good { Ok(Self(rule.to_owned())) } else { Err(error()) }
     }
 }
 
@@ -112,10 +106,7 @@ impl InputRule {
         let matching = |rule: &ContentTypeRule| match content_type {
             None => Err(InputError::NoContentType),
             Some(given) if rule.matches(given) => Ok(()),
-            Some(given) => Err(InputError::Mismatch {
-                given: given.to_owned(),
-                rule: rule.to_string(),
-            }),
+            Some(given) => Err(InputError::Mismatch { given: given.to_owned(), rule: rule.to_string() }),
         };
         match self {
             Self::Empty if body_empty && content_type.is_none() => Ok(()),
@@ -123,11 +114,7 @@ impl InputRule {
             Self::ContentType(rule) => matching(rule),
             Self::Json { content_type, .. } => {
                 matching(content_type)?;
-                if body_empty {
-                    Err(InputError::EmptyBody)
-                } else {
-                    Ok(())
-                }
+                if body_empty { Err(InputError::EmptyBody) } else { Ok(()) }
             }
         }
     }
@@ -140,28 +127,20 @@ pub struct InputRules(Vec<InputRule>);
 impl Default for InputRules {
     /// The default for handlers without input rules: any body with a content type, or no body.
     fn default() -> Self {
-        Self(vec![
-            InputRule::Empty,
-            InputRule::ContentType(ContentTypeRule::any()),
-        ])
+        Self(vec![InputRule::Empty, InputRule::ContentType(ContentTypeRule::any())])
     }
 }
 
 impl InputRules {
     /// Creates the rules for an input in a manifest.
-    pub fn of_manifest(
-        required: bool,
-        content_type: Option<ContentTypeRule>,
-        schema: Option<Value>,
-    ) -> Self {
+    pub fn of_manifest(required: bool, content_type: Option<ContentTypeRule>, schema: Option<Value>) -> Self {
         let mut rules = Vec::with_capacity(2);
         if !required {
             rules.push(InputRule::Empty);
         }
         match (content_type, schema) {
             (content_type, Some(schema)) => rules.push(InputRule::Json {
-                content_type: content_type
-                    .unwrap_or_else(|| ContentTypeRule("application/json".to_owned())),
+                content_type: content_type.unwrap_or_else(|| ContentTypeRule("application/json".to_owned())),
                 schema,
             }),
             (Some(rule), None) => rules.push(InputRule::ContentType(rule)),
@@ -177,11 +156,7 @@ impl InputRules {
     }
 
     pub(crate) fn from_rules(rules: Vec<InputRule>) -> Self {
-        if rules.is_empty() {
-            Self::default()
-        } else {
-            Self(rules)
-        }
+        if rules.is_empty() { Self::default() } else { Self(rules) }
     }
 
     /// Checks a request. The error is that of the last rule.
@@ -209,10 +184,9 @@ impl InputRules {
         let mut words = self.0.iter().filter_map(|rule| match rule {
             InputRule::Empty => None,
             InputRule::ContentType(rule) => Some(rule.to_string()),
-            InputRule::Json {
-                content_type,
-                schema,
-            } => Some(describe_schema(schema).unwrap_or_else(|| content_type.to_string())),
+            InputRule::Json { content_type, schema } => {
+                Some(describe_schema(schema).unwrap_or_else(|| content_type.to_string()))
+            }
         });
         words.next().unwrap_or_else(|| "none".to_owned())
     }
@@ -232,11 +206,7 @@ pub struct OutputRule {
 impl Default for OutputRule {
     /// The default for handlers without an output rule.
     fn default() -> Self {
-        Self {
-            content_type: Some("application/json".to_owned()),
-            set_if_empty: false,
-            schema: None,
-        }
+        Self { content_type: Some("application/json".to_owned()), set_if_empty: false, schema: None }
     }
 }
 
@@ -278,10 +248,7 @@ mod tests {
     fn rules(manifest: Value) -> InputRules {
         let text = |field: &str| manifest.get(field).and_then(Value::as_str);
         InputRules::of_manifest(
-            manifest
-                .get("required")
-                .and_then(Value::as_bool)
-                .unwrap_or(false),
+            manifest.get("required").and_then(Value::as_bool).unwrap_or(false),
             text("contentType").map(|rule| rule.parse().unwrap()),
             manifest.get("jsonSchema").cloned(),
         )
@@ -290,80 +257,35 @@ mod tests {
     #[test]
     fn requests_are_checked_as_documented() {
         let json = Some("application/json");
-        let mismatch =
-            "Content-type 'application/x-www-form-urlencoded' does not match 'application/json'";
+        let mismatch = "Content-type 'application/x-www-form-urlencoded' does not match 'application/json'";
         let table = [
             // The default of the TypeScript SDK.
-            (
-                rules(json!({"contentType": "application/json"})),
-                None,
-                "",
-                Ok(()),
-            ),
-            (
-                rules(json!({"contentType": "application/json"})),
-                json,
-                "{}",
-                Ok(()),
-            ),
-            (
-                rules(json!({"contentType": "application/json"})),
-                json,
-                "",
-                Ok(()),
-            ),
-            (
-                rules(json!({"contentType": "application/json"})),
-                Some("application/json; charset=utf-8"),
-                "{}",
-                Ok(()),
-            ),
+            (rules(json!({"contentType": "application/json"})), None, "", Ok(())),
+            (rules(json!({"contentType": "application/json"})), json, "{}", Ok(())),
+            (rules(json!({"contentType": "application/json"})), json, "", Ok(())),
+            (rules(json!({"contentType": "application/json"})), Some("application/json; charset=utf-8"), "{}", Ok(())),
             (
                 rules(json!({"contentType": "application/json"})),
                 Some("application/x-www-form-urlencoded"),
                 "x",
                 Err(mismatch),
             ),
-            (
-                rules(json!({"contentType": "application/json"})),
-                None,
-                "x",
-                Err("Empty content-type"),
-            ),
+            (rules(json!({"contentType": "application/json"})), None, "x", Err("Empty content-type")),
             // Default rules.
             (InputRules::default(), None, "", Ok(())),
             (InputRules::default(), Some("text/plain"), "x", Ok(())),
             (InputRules::default(), None, "x", Err("Empty content-type")),
             // A required body.
-            (
-                rules(json!({"required": true, "contentType": "text/*"})),
-                Some("text/plain"),
-                "",
-                Ok(()),
-            ),
-            (
-                rules(json!({"required": true, "contentType": "text/*"})),
-                None,
-                "",
-                Err("Empty content-type"),
-            ),
+            (rules(json!({"required": true, "contentType": "text/*"})), Some("text/plain"), "", Ok(())),
+            (rules(json!({"required": true, "contentType": "text/*"})), None, "", Err("Empty content-type")),
             // A JSON schema.
             (
-                rules(
-                    json!({"required": true, "contentType": "application/json", "jsonSchema": {}}),
-                ),
+                rules(json!({"required": true, "contentType": "application/json", "jsonSchema": {}})),
                 json,
                 "",
                 Err("Empty body not allowed"),
             ),
-            (
-                rules(
-                    json!({"required": false, "contentType": "application/json", "jsonSchema": {}}),
-                ),
-                None,
-                "",
-                Ok(()),
-            ),
+            (rules(json!({"required": false, "contentType": "application/json", "jsonSchema": {}})), None, "", Ok(())),
             // No body.
             (rules(json!({})), None, "", Ok(())),
             (
@@ -376,37 +298,17 @@ mod tests {
             ),
         ];
         for (rules, content_type, body, expected) in table {
-            let got = rules
-                .check(content_type, body.as_bytes())
-                .map_err(|error| error.to_string());
-            assert_eq!(
-                got,
-                expected.map_err(str::to_owned),
-                "{rules:?} {content_type:?} {body:?}"
-            );
+            let got = rules.check(content_type, body.as_bytes()).map_err(|error| error.to_string());
+            assert_eq!(got, expected.map_err(str::to_owned), "{rules:?} {content_type:?} {body:?}");
         }
     }
 
     #[test]
     fn invalid_content_types_are_rejected() {
-        for good in [
-            "*/*",
-            "text/*",
-            "application/json",
-            "application/vnd.x+json; charset=utf-8",
-        ] {
+        for good in ["*/*", "text/*", "application/json", "application/vnd.x+json; charset=utf-8"] {
             assert!(good.parse::<ContentTypeRule>().is_ok(), "{good}");
         }
-        for bad in [
-            "",
-            "json",
-            "*/json",
-            "a/b/c",
-            "/",
-            "text/",
-            "te xt/plain",
-            "*x/*",
-        ] {
+        for bad in ["", "json", "*/json", "a/b/c", "/", "text/", "te xt/plain", "*x/*"] {
             assert!(bad.parse::<ContentTypeRule>().is_err(), "{bad}");
         }
     }
@@ -416,15 +318,9 @@ mod tests {
         let rule = OutputRule::default();
         assert_eq!(rule.content_type(b"1"), Some("application/json"));
         assert_eq!(rule.content_type(b""), None);
-        let rule = OutputRule {
-            set_if_empty: true,
-            ..rule
-        };
+        let rule = OutputRule { set_if_empty: true, ..rule };
         assert_eq!(rule.content_type(b""), Some("application/json"));
-        let rule = OutputRule {
-            content_type: None,
-            ..rule
-        };
+        let rule = OutputRule { content_type: None, ..rule };
         assert_eq!(rule.content_type(b"1"), None);
     }
 
@@ -436,10 +332,7 @@ mod tests {
         assert_eq!(rules(json!({})).description(), "none");
         let titled = rules(json!({"jsonSchema": {"title": "In", "type": "object"}}));
         assert_eq!(titled.description(), "JSON 'In'");
-        let output = OutputRule {
-            schema: Some(json!({"type": "string"})),
-            ..OutputRule::default()
-        };
+        let output = OutputRule { schema: Some(json!({"type": "string"})), ..OutputRule::default() };
         assert_eq!(output.description(), "JSON string");
     }
 }

@@ -1,4 +1,5 @@
-//! A ramp gives a candidate a growing share of new invocations, in stages. [`crate::judgement`] decides whether it advances.
+//! A ramp gives a candidate a growing share of new invocations, in stages. [`crate::judgement`] decides whether it
+//! advances.
 
 use std::time::Duration;
 
@@ -50,18 +51,11 @@ impl Ramp {
     /// The stage at a time. Times before the ramp belong to the first one.
     pub fn stage_at(&self, at: Timestamp) -> usize {
         let starts = self.earlier_at.iter().chain([&self.step_at]);
-        self.step
-            .saturating_sub(starts.filter(|start| at < **start).count())
+        self.step.saturating_sub(starts.filter(|start| at < **start).count())
     }
 
     /// Whether the candidate gets an invocation in a stage. A key that it has stays with it in later stages.
-    pub fn includes(
-        &self,
-        stage: usize,
-        candidate: DeploymentId,
-        id: &InvocationId,
-        key: Option<&str>,
-    ) -> bool {
+    pub fn includes(&self, stage: usize, candidate: DeploymentId, id: &InvocationId, key: Option<&str>) -> bool {
         let fold = |wide: u128| (wide >> 64) as u64 ^ wide as u64;
         let subject = match key {
             Some(key) => PartitionKey::of_key(key).0,
@@ -80,20 +74,13 @@ mod tests {
     #[test]
     fn each_stage_has_its_share_and_keeps_the_keys_of_the_last_one() {
         let ramp = Ramp {
-            plan: RampPlan {
-                steps: vec![5, 25, 50],
-                every: Duration::ZERO,
-                invocations_min: 0,
-            },
+            plan: RampPlan { steps: vec![5, 25, 50], every: Duration::ZERO, invocations_min: 0 },
             step: 2,
             started_at: Timestamp(10),
             step_at: Timestamp(30),
             earlier_at: vec![Timestamp(10), Timestamp(20)],
         };
-        assert_eq!(
-            [0, 19, 20, 30].map(|at| ramp.stage_at(Timestamp(at))),
-            [0, 0, 1, 2]
-        );
+        assert_eq!([0, 19, 20, 30].map(|at| ramp.stage_at(Timestamp(at))), [0, 0, 1, 2]);
         for is_keyed in [false, true] {
             let chosen = |step| -> Vec<u128> {
                 let is_chosen = |number: &u128| {

@@ -82,9 +82,7 @@ pub enum RegisterError {
     )]
     KindChanged(String),
     /// A deployment that receives invocations cannot be replaced by one on standby.
-    #[error(
-        "cannot replace deployment {0} on standby, because it receives invocations: use another address"
-    )]
+    #[error("cannot replace deployment {0} on standby, because it receives invocations: use another address")]
     HasTraffic(DeploymentId),
     /// A content type is invalid.
     #[error("{service}/{handler}: {source}")]
@@ -196,9 +194,7 @@ pub enum UpdateServiceError {
     #[error("modifying retention time for service type {0:?} is unsupported")]
     NotAWorkflow(ServiceKind),
     /// Only virtual objects have limits for their state.
-    #[error(
-        "'state_retention' and 'state_size_limit' can only be set for virtual objects, but '{0}' is none"
-    )]
+    #[error("'state_retention' and 'state_size_limit' can only be set for virtual objects, but '{0}' is none")]
     NotAnObject(String),
 }
 
@@ -215,9 +211,9 @@ impl Schema {
         let newest_first = self.deployments().rev();
         let mut newest_first = newest_first.filter(|deployment| {
             abide_input::address::is_same(&deployment.uri, uri)
-                && routing_headers.iter().all(|header| {
-                    deployment.additional_headers.get(header) == additional_headers.get(header)
-                })
+                && routing_headers
+                    .iter()
+                    .all(|header| deployment.additional_headers.get(header) == additional_headers.get(header))
         });
         newest_first.next()
     }
@@ -229,11 +225,7 @@ pub fn register(
     discovered: Discovered,
     options: &RegisterOptions<'_>,
 ) -> Result<(Schema, Registered), RegisterError> {
-    let known = schema.deployment_at(
-        &discovered.uri,
-        &discovered.additional_headers,
-        options.routing_headers,
-    );
+    let known = schema.deployment_at(&discovered.uri, &discovered.additional_headers, options.routing_headers);
     let registered = match known {
         None => Registered::Created(options.id),
         Some(known) if options.force => Registered::Replaced(known.id),
@@ -269,13 +261,9 @@ pub fn update_deployment(
     discovered: Discovered,
     overwrite: bool,
 ) -> Result<Schema, UpdateDeploymentError> {
-    let old = schema
-        .deployment(id)
-        .ok_or(UpdateDeploymentError::NotFound(id))?;
+    let old = schema.deployment(id).ok_or(UpdateDeploymentError::NotFound(id))?;
     let manifest = &discovered.manifest;
-    if (old.min_protocol_version, old.max_protocol_version)
-        != (manifest.protocol_min, manifest.protocol_max)
-    {
+    if (old.min_protocol_version, old.max_protocol_version) != (manifest.protocol_min, manifest.protocol_max) {
         return Err(UpdateDeploymentError::ProtocolRange {
             min: old.min_protocol_version,
             max: old.max_protocol_version,
@@ -325,16 +313,9 @@ pub fn update_deployment(
 
 /// Changes the latest revision of a service. The changes apply until the service is registered
 /// again.
-pub fn update_service(
-    schema: &Schema,
-    name: &str,
-    changes: &ServiceChanges,
-) -> Result<Schema, UpdateServiceError> {
+pub fn update_service(schema: &Schema, name: &str, changes: &ServiceChanges) -> Result<Schema, UpdateServiceError> {
     let not_found = || UpdateServiceError::NotFound(name.to_owned());
-    let mut deployment = schema
-        .latest_deployment_of(name)
-        .ok_or_else(not_found)?
-        .clone();
+    let mut deployment = schema.latest_deployment_of(name).ok_or_else(not_found)?.clone();
     let service = deployment.services.get_mut(name).ok_or_else(not_found)?;
     if changes.workflow_completion_retention.is_some() && service.kind != ServiceKind::Workflow {
         return Err(UpdateServiceError::NotAWorkflow(service.kind));
@@ -352,18 +333,12 @@ pub fn update_service(
     limits.size_max = changes.state_size_limit.unwrap_or(limits.size_max);
     service.streams = StreamSettings {
         enabled: changes.streams.unwrap_or(service.streams.enabled),
-        retention: changes
-            .stream_retention
-            .unwrap_or(service.streams.retention),
-        size_max: changes
-            .stream_size_limit
-            .unwrap_or(service.streams.size_max),
+        retention: changes.stream_retention.unwrap_or(service.streams.retention),
+        size_max: changes.stream_size_limit.unwrap_or(service.streams.size_max),
     };
     service.public = changes.public.unwrap_or(service.public);
     let settings = &mut service.overrides;
-    settings.idempotency_retention = changes
-        .idempotency_retention
-        .or(settings.idempotency_retention);
+    settings.idempotency_retention = changes.idempotency_retention.or(settings.idempotency_retention);
     settings.journal_retention = changes.journal_retention.or(settings.journal_retention);
     settings.inactivity_timeout = changes.inactivity_timeout.or(settings.inactivity_timeout);
     settings.abort_timeout = changes.abort_timeout.or(settings.abort_timeout);
@@ -405,10 +380,7 @@ fn revisions(
     Ok(services)
 }
 
-fn service_revision(
-    service: &ServiceManifest,
-    revision: u32,
-) -> Result<ServiceRevision, RegisterError> {
+fn service_revision(service: &ServiceManifest, revision: u32) -> Result<ServiceRevision, RegisterError> {
     let mut handlers = BTreeMap::new();
     for manifest in &service.handlers {
         handlers.insert(manifest.name.clone(), handler(&service.name, manifest)?);
@@ -438,12 +410,11 @@ fn handler(service: &str, manifest: &HandlerManifest) -> Result<Handler, Registe
         None => Ok(()),
     };
     let rule = |text: &str| {
-        text.parse::<ContentTypeRule>()
-            .map_err(|source| RegisterError::ContentType {
-                service: service.to_owned(),
-                handler: manifest.name.clone(),
-                source,
-            })
+        text.parse::<ContentTypeRule>().map_err(|source| RegisterError::ContentType {
+            service: service.to_owned(),
+            handler: manifest.name.clone(),
+            source,
+        })
     };
     let input = match &manifest.input {
         None => InputRules::default(),
@@ -462,9 +433,7 @@ fn handler(service: &str, manifest: &HandlerManifest) -> Result<Handler, Registe
             check_schema("output", &output.json_schema)?;
             // The header is sent as is, so its meaning is up to the service.
             if let Some(content_type) = &output.content_type
-                && !content_type
-                    .bytes()
-                    .all(|byte| (b' '..=b'~').contains(&byte))
+                && !content_type.bytes().all(|byte| (b' '..=b'~').contains(&byte))
             {
                 return Err(RegisterError::ContentType {
                     service: service.to_owned(),
@@ -503,16 +472,13 @@ fn overrides(settings: &manifest::Settings) -> Overrides {
         workflow_completion_retention: None,
         journal_retention: settings.journal_retention,
         enable_lazy_state: settings.enable_lazy_state,
-        eager_state_keys: (settings.eager_state_keys.as_ref())
-            .map(|keys| keys.iter().cloned().collect()),
+        eager_state_keys: (settings.eager_state_keys.as_ref()).map(|keys| keys.iter().cloned().collect()),
         preemptable: settings.preemptable,
         retry: RetryOverrides {
             initial: settings.retry_initial_interval,
             factor: settings.retry_exponentiation_factor,
             max_interval: settings.retry_max_interval,
-            max_attempts: settings
-                .retry_max_attempts
-                .map(|attempts| u32::try_from(attempts).unwrap_or(u32::MAX)),
+            max_attempts: settings.retry_max_attempts.map(|attempts| u32::try_from(attempts).unwrap_or(u32::MAX)),
             on_max_attempts: settings.retry_on_max_attempts.map(|choice| match choice {
                 manifest::OnMaxAttempts::Pause => OnMaxAttempts::Pause,
                 manifest::OnMaxAttempts::Kill => OnMaxAttempts::Kill,
@@ -524,9 +490,7 @@ fn overrides(settings: &manifest::Settings) -> Overrides {
 /// Checks that a JSON Schema is well-formed and has no external references, so that clients of the
 /// admin API can resolve it. The server does not enforce schemas.
 fn check_json_schema(schema: &Value) -> Result<(), &'static str> {
-    const TYPES: [&str; 7] = [
-        "array", "boolean", "integer", "null", "number", "object", "string",
-    ];
+    const TYPES: [&str; 7] = ["array", "boolean", "integer", "null", "number", "object", "string"];
     let is_type = |value: &Value| value.as_str().is_some_and(|name| TYPES.contains(&name));
     if !schema.is_object() && !schema.is_boolean() {
         return Err("a schema must be an object or a boolean");
@@ -550,8 +514,7 @@ fn check_json_schema(schema: &Value) -> Result<(), &'static str> {
                 ("const" | "default" | "enum" | "examples", _) => {}
                 // These contain schemas under arbitrary names.
                 (
-                    "$defs" | "definitions" | "dependentSchemas" | "patternProperties"
-                    | "properties",
+                    "$defs" | "definitions" | "dependentSchemas" | "patternProperties" | "properties",
                     Value::Object(schemas),
                 ) => open.extend(schemas.values()),
                 (_, value) => open.push(value),

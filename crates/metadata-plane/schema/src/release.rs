@@ -26,9 +26,7 @@ pub enum TrafficError {
     #[error("cannot ramp {0}: no other deployment receives the invocations of its services")]
     NoOther(DeploymentId),
     /// One of its services has a ramp.
-    #[error(
-        "service '{service}' has a ramp to {candidate} already: promote that deployment or roll it back"
-    )]
+    #[error("service '{service}' has a ramp to {candidate} already: promote that deployment or roll it back")]
     Ramping {
         /// The service.
         service: String,
@@ -48,15 +46,10 @@ pub fn register_standby(
 ) -> Result<(Schema, Registered), RegisterError> {
     let (next, registered) = register(schema, discovered, options)?;
     let id = registered.deployment();
-    let (Registered::Created(_) | Registered::Replaced(_), Some(new)) =
-        (registered, next.deployment(id))
-    else {
+    let (Registered::Created(_) | Registered::Replaced(_), Some(new)) = (registered, next.deployment(id)) else {
         return Ok((next, registered));
     };
-    if schema
-        .deployment(id)
-        .is_some_and(|old| schema.has_traffic(old))
-    {
+    if schema.deployment(id).is_some_and(|old| schema.has_traffic(old)) {
         return Err(RegisterError::HasTraffic(id));
     }
     let mut traffic = schema.traffic().clone();
@@ -69,12 +62,7 @@ pub fn promote(schema: &Schema, id: DeploymentId, at: Timestamp) -> Result<Schem
     promote_for(schema, id, at, "")
 }
 
-fn promote_for(
-    schema: &Schema,
-    id: DeploymentId,
-    at: Timestamp,
-    reason: &str,
-) -> Result<Schema, TrafficError> {
+fn promote_for(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str) -> Result<Schema, TrafficError> {
     let mut deployment = known(schema, id)?.clone();
     let mut traffic = schema.traffic().clone();
     traffic.activate(id);
@@ -88,8 +76,7 @@ fn promote_for(
         let others = schema.deployments().filter(|other| other.id != id);
         let others = others.filter(|other| !traffic.is_standby(other.id, name));
         let mut revisions = others.filter_map(|other| other.services.get(name));
-        if !schema.is_current(id, name) && revisions.any(|other| service.revision <= other.revision)
-        {
+        if !schema.is_current(id, name) && revisions.any(|other| service.revision <= other.revision) {
             service.revision = schema.next_revision(name);
         }
     }
@@ -98,12 +85,7 @@ fn promote_for(
 }
 
 /// Ends the ramp of a deployment, and returns its services to their earlier deployments. Those that have none stay.
-pub fn roll_back(
-    schema: &Schema,
-    id: DeploymentId,
-    at: Timestamp,
-    reason: &str,
-) -> Result<Schema, TrafficError> {
+pub fn roll_back(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str) -> Result<Schema, TrafficError> {
     let deployment = known(schema, id)?;
     let mut traffic = schema.traffic().clone();
     traffic.ramps.remove(&id);
@@ -124,12 +106,7 @@ pub fn roll_back(
 }
 
 /// Begins a ramp. Services that only the candidate has become available at once, because its handlers may call them.
-pub fn start_ramp(
-    schema: &Schema,
-    id: DeploymentId,
-    plan: &RampPlan,
-    at: Timestamp,
-) -> Result<Schema, TrafficError> {
+pub fn start_ramp(schema: &Schema, id: DeploymentId, plan: &RampPlan, at: Timestamp) -> Result<Schema, TrafficError> {
     let deployment = known(schema, id)?;
     if !Ramp::are_valid(&plan.steps) {
         return Err(TrafficError::Steps);
@@ -151,10 +128,7 @@ pub fn start_ramp(
             let offered = schema.resolve_at(id, name, &wanted.handler);
             let kinds = (wanted.service_kind, wanted.handler_kind);
             if !offered.is_ok_and(|it| (it.service_kind, it.handler_kind) == kinds) {
-                return Err(TrafficError::LacksHandler(
-                    id,
-                    format!("{name}/{}", wanted.handler),
-                ));
+                return Err(TrafficError::LacksHandler(id, format!("{name}/{}", wanted.handler)));
             }
         }
         traffic.standby.insert((id, name.clone()));
@@ -165,32 +139,17 @@ pub fn start_ramp(
     if plan.steps[0] == 100 {
         return promote_for(schema, id, at, &Evidence::default().summary());
     }
-    let ramp = Ramp {
-        plan: plan.clone(),
-        step: 0,
-        earlier_at: Vec::new(),
-        started_at: at,
-        step_at: at,
-    };
+    let ramp = Ramp { plan: plan.clone(), step: 0, earlier_at: Vec::new(), started_at: at, step_at: at };
     traffic.ramps.insert(id, ramp);
     let release = release(deployment, ReleaseKind::RampStarted, at, "");
     Ok(finish(schema, deployment.clone(), traffic, release))
 }
 
 /// Begins the next stage of a ramp, if there is one. A stage of 100 % is the promotion, which records `evidence`.
-pub fn advance_ramp(
-    schema: &Schema,
-    id: DeploymentId,
-    at: Timestamp,
-    evidence: &str,
-) -> Result<Schema, TrafficError> {
+pub fn advance_ramp(schema: &Schema, id: DeploymentId, at: Timestamp, evidence: &str) -> Result<Schema, TrafficError> {
     let deployment = known(schema, id)?;
     let mut traffic = schema.traffic().clone();
-    if let Some(ramp) = traffic
-        .ramps
-        .get_mut(&id)
-        .filter(|ramp| ramp.next_at().is_some())
-    {
+    if let Some(ramp) = traffic.ramps.get_mut(&id).filter(|ramp| ramp.next_at().is_some()) {
         ramp.earlier_at.push(ramp.step_at);
         (ramp.step, ramp.step_at) = (ramp.step + 1, at);
         if ramp.percent() == 100 {
@@ -236,12 +195,7 @@ fn release(deployment: &Deployment, kind: ReleaseKind, at: Timestamp, reason: &s
     }
 }
 
-fn finish(
-    schema: &Schema,
-    deployment: Deployment,
-    mut traffic: Traffic,
-    release: Release,
-) -> Schema {
+fn finish(schema: &Schema, deployment: Deployment, mut traffic: Traffic, release: Release) -> Schema {
     if traffic == *schema.traffic() && schema.deployment(deployment.id) == Some(&deployment) {
         return schema.clone();
     }

@@ -1,7 +1,7 @@
 //! Chooses the deployment for work that the cluster has accepted. Start at [`Schema::deployment_for`].
 //!
-//! Clients can call only the handlers of current deployments. A release can drop a handler that invocations, schedules or
-//! subscriptions still need. That work runs on a deployment that still has the handler.
+//! Clients can call only the handlers of current deployments. A release can drop a handler that invocations, schedules
+//! or subscriptions still need. That work runs on a deployment that still has the handler.
 
 use std::collections::BTreeSet;
 
@@ -21,14 +21,8 @@ enum Preference {
 
 impl Schema {
     /// The deployment for an invocation that is not pinned.
-    pub fn deployment_for(
-        &self,
-        id: &InvocationId,
-        target: &InvocationTarget,
-    ) -> Option<DeploymentId> {
-        let InvocationTarget {
-            service, handler, ..
-        } = target;
+    pub fn deployment_for(&self, id: &InvocationId, target: &InvocationTarget) -> Option<DeploymentId> {
+        let InvocationTarget { service, handler, .. } = target;
         // Only a shared handler can run without the lock of its key, or outside of a workflow's run.
         let fits = |offer: &ResolvedHandler| {
             offer.service_kind == target.service_kind
@@ -36,29 +30,21 @@ impl Schema {
         };
         let Some(current) = self.resolve(service, handler).ok().filter(|it| fits(it)) else {
             let other = self.best_offer(service, handler, |offer, _| fits(offer));
-            return other
-                .map(|it| it.deployment)
-                .or_else(|| Some(self.service(service).ok()?.deployment));
+            return other.map(|it| it.deployment).or_else(|| Some(self.service(service).ok()?.deployment));
         };
-        let candidate = (self.candidate_of(service)).filter(|(candidate, ramp)| {
-            ramp.includes(ramp.step, *candidate, id, target.key.as_deref())
-        });
+        let candidate = (self.candidate_of(service))
+            .filter(|(candidate, ramp)| ramp.includes(ramp.step, *candidate, id, target.key.as_deref()));
         Some(candidate.map_or(current.deployment, |(candidate, _)| candidate))
     }
 
     /// Like [`Self::resolve`], but also finds a handler that only a candidate or a formerly released deployment has.
-    pub fn resolve_retained(
-        &self,
-        service: &str,
-        handler: &str,
-    ) -> Result<&ResolvedHandler, ResolveError> {
-        self.resolve(service, handler).or_else(|error| {
-            self.best_offer(service, handler, |_, it| it != Preference::NeverReleased)
-                .ok_or(error)
-        })
+    pub fn resolve_retained(&self, service: &str, handler: &str) -> Result<&ResolvedHandler, ResolveError> {
+        self.resolve(service, handler)
+            .or_else(|error| self.best_offer(service, handler, |_, it| it != Preference::NeverReleased).ok_or(error))
     }
 
-    /// Like [`Self::resolve_retained`], for a call of a handler. It can always reach the handlers of its own deployment.
+    /// Like [`Self::resolve_retained`], for a call of a handler. It can always reach the handlers of its own
+    /// deployment.
     pub fn resolve_call(
         &self,
         caller: DeploymentId,
@@ -68,15 +54,14 @@ impl Schema {
         let own = || self.offer(caller, service, handler);
         match self.resolve_retained(service, handler) {
             Ok(found) if found.deployment == caller => Ok(found),
-            Ok(found) => Ok(own()
-                .filter(|it| it.service_kind != found.service_kind)
-                .unwrap_or(found)),
+            Ok(found) => Ok(own().filter(|it| it.service_kind != found.service_kind).unwrap_or(found)),
             Err(error) => own().ok_or(error),
         }
     }
 
-    /// The pairs of a deployment and a service from which the traffic has returned to an earlier deployment. Invocations that
-    /// have begun there still run its code. A deployment that was rolled back and then deleted is included.
+    /// The pairs of a deployment and a service from which the traffic has returned to an earlier deployment.
+    /// Invocations that have begun there still run its code. A deployment that was rolled back and then deleted is
+    /// included.
     pub fn withdrawn(&self) -> BTreeSet<(DeploymentId, String)> {
         let mut found = BTreeSet::new();
         for deployment in self.deployments().filter(|it| self.ramp(it.id).is_none()) {
@@ -84,8 +69,9 @@ impl Schema {
             let is_withdrawn = |name: &&String| match self.preference(id, name) {
                 Preference::RolledBack => true,
                 // An operator has promoted an earlier deployment.
-                Preference::Previous => (self.latest_deployment_of(name))
-                    .is_some_and(|current| current.created_at < deployment.created_at),
+                Preference::Previous => {
+                    (self.latest_deployment_of(name)).is_some_and(|current| current.created_at < deployment.created_at)
+                }
                 Preference::NeverReleased | Preference::Candidate => false,
             };
             let services = deployment.services.keys().filter(is_withdrawn);
@@ -108,12 +94,7 @@ impl Schema {
     ) -> Option<&ResolvedHandler> {
         let supported = self.deployments().filter(|it| it.is_supported());
         supported
-            .filter_map(|it| {
-                Some((
-                    self.offer(it.id, service, handler)?,
-                    self.preference(it.id, service),
-                ))
-            })
+            .filter_map(|it| Some((self.offer(it.id, service, handler)?, self.preference(it.id, service))))
             .filter(|(offer, preference)| is_wanted(offer, *preference))
             .max_by_key(|(offer, preference)| (*preference, offer.revision))
             .map(|(offer, _)| offer)

@@ -174,10 +174,7 @@ impl ServiceView {
     pub fn handler(&self, name: &str) -> Result<&ResolvedHandler, ResolveError> {
         self.handlers
             .get(name)
-            .ok_or_else(|| ResolveError::HandlerNotFound {
-                service: self.name.clone(),
-                handler: name.to_owned(),
-            })
+            .ok_or_else(|| ResolveError::HandlerNotFound { service: self.name.clone(), handler: name.to_owned() })
     }
 
     /// Its handlers, by name.
@@ -249,10 +246,7 @@ pub struct Schema {
 impl Schema {
     /// Creates a schema from deployments.
     pub fn new(deployments: impl IntoIterator<Item = Deployment>, defaults: Defaults) -> Self {
-        let deployments = deployments
-            .into_iter()
-            .map(|deployment| (deployment.id, deployment))
-            .collect();
+        let deployments = deployments.into_iter().map(|deployment| (deployment.id, deployment)).collect();
         Self::indexed(deployments, Arc::default(), Traffic::default(), defaults)
     }
 
@@ -269,49 +263,26 @@ impl Schema {
         let ramped = (traffic.standby.iter()).filter(|(id, _)| traffic.ramps.contains_key(id));
         let candidates: BTreeMap<_, _> = ramped.map(|(id, name)| (name.clone(), *id)).collect();
         (traffic.ramps).retain(|id, _| candidates.values().any(|candidate| candidate == id));
-        let mut offered: BTreeMap<DeploymentId, BTreeMap<String, Arc<ServiceView>>> =
-            BTreeMap::new();
+        let mut offered: BTreeMap<DeploymentId, BTreeMap<String, Arc<ServiceView>>> = BTreeMap::new();
         let mut latest: BTreeMap<String, Arc<ServiceView>> = BTreeMap::new();
         for deployment in deployments.values() {
             for service in deployment.services.values() {
                 let view = Arc::new(view(deployment, service, &defaults));
                 // Deployments are ordered by id, so the later one of two equal revisions is used.
-                let is_newest =
-                    (latest.get(&service.name)).is_none_or(|it| it.revision <= view.revision);
+                let is_newest = (latest.get(&service.name)).is_none_or(|it| it.revision <= view.revision);
                 if is_newest && !traffic.is_standby(deployment.id, &service.name) {
                     latest.insert(service.name.clone(), view.clone());
                 }
-                offered
-                    .entry(deployment.id)
-                    .or_default()
-                    .insert(service.name.clone(), view);
+                offered.entry(deployment.id).or_default().insert(service.name.clone(), view);
             }
         }
-        Self {
-            deployments,
-            kafka,
-            traffic: Arc::new(traffic),
-            defaults,
-            candidates,
-            offered,
-            latest,
-        }
+        Self { deployments, kafka, traffic: Arc::new(traffic), defaults, candidates, offered, latest }
     }
 
     /// Ends the ramps of services whose current revision changes, because their comparison no longer holds.
     fn changed(&self, deployments: BTreeMap<DeploymentId, Deployment>, traffic: Traffic) -> Self {
-        let next = Self::indexed(
-            deployments,
-            self.kafka.clone(),
-            traffic,
-            self.defaults.clone(),
-        );
-        let current = |schema: &Self, name: &str| {
-            schema
-                .latest
-                .get(name)
-                .map(|it| (it.deployment, it.revision))
-        };
+        let next = Self::indexed(deployments, self.kafka.clone(), traffic, self.defaults.clone());
+        let current = |schema: &Self, name: &str| schema.latest.get(name).map(|it| (it.deployment, it.revision));
         let mut traffic = next.traffic().clone();
         for (name, candidate) in &next.candidates {
             if current(self, name) != current(&next, name) {
@@ -343,9 +314,7 @@ impl Schema {
 
     /// Whether both schemas have the same registrations. Ignores the defaults of the server.
     pub fn registers_the_same(&self, other: &Self) -> bool {
-        self.deployments == other.deployments
-            && self.kafka == other.kafka
-            && self.traffic == other.traffic
+        self.deployments == other.deployments && self.kafka == other.kafka && self.traffic == other.traffic
     }
 
     /// The defaults of the server.
@@ -358,16 +327,10 @@ impl Schema {
         self.service(service)?.handler(handler)
     }
 
-    /// The ramp that judges the invocations of a service at a deployment, with its candidate. This includes services that only
-    /// the candidate has.
-    pub fn side_of(
-        &self,
-        deployment: DeploymentId,
-        service: &str,
-    ) -> Option<(DeploymentId, &Ramp, Side)> {
-        let of_service = self
-            .candidate_of(service)
-            .filter(|_| self.is_current(deployment, service));
+    /// The ramp that judges the invocations of a service at a deployment, with its candidate. This includes services
+    /// that only the candidate has.
+    pub fn side_of(&self, deployment: DeploymentId, service: &str) -> Option<(DeploymentId, &Ramp, Side)> {
+        let of_service = self.candidate_of(service).filter(|_| self.is_current(deployment, service));
         (of_service.map(|(candidate, ramp)| (candidate, ramp, Side::Current)))
             .or_else(|| Some((deployment, self.ramp(deployment)?, Side::Candidate)))
     }
@@ -406,8 +369,7 @@ impl Schema {
     /// Whether a deployment receives new invocations.
     pub fn has_traffic(&self, deployment: &Deployment) -> bool {
         let mut services = deployment.services.keys();
-        self.ramp(deployment.id).is_some()
-            || services.any(|name| self.is_current(deployment.id, name))
+        self.ramp(deployment.id).is_some() || services.any(|name| self.is_current(deployment.id, name))
     }
 
     /// Whether only nodes with `Feature::Traffic` can read this schema.
@@ -437,25 +399,13 @@ impl Schema {
     }
 
     /// Like [`Self::resolve_at`], without allocating an error.
-    pub(crate) fn offer(
-        &self,
-        deployment: DeploymentId,
-        service: &str,
-        handler: &str,
-    ) -> Option<&ResolvedHandler> {
-        self.offered
-            .get(&deployment)?
-            .get(service)?
-            .handlers
-            .get(handler)
+    pub(crate) fn offer(&self, deployment: DeploymentId, service: &str, handler: &str) -> Option<&ResolvedHandler> {
+        self.offered.get(&deployment)?.get(service)?.handlers.get(handler)
     }
 
     /// Returns the latest revision of a service.
     pub fn service(&self, service: &str) -> Result<&ServiceView, ResolveError> {
-        self.latest
-            .get(service)
-            .map(Arc::as_ref)
-            .ok_or_else(|| ResolveError::ServiceNotFound(service.to_owned()))
+        self.latest.get(service).map(Arc::as_ref).ok_or_else(|| ResolveError::ServiceNotFound(service.to_owned()))
     }
 
     /// The latest revision of every service, by name.
@@ -465,10 +415,7 @@ impl Schema {
 
     /// The services that one deployment offers, by name.
     pub fn services_of(&self, deployment: DeploymentId) -> impl Iterator<Item = &ServiceView> {
-        self.offered
-            .get(&deployment)
-            .into_iter()
-            .flat_map(|services| services.values().map(Arc::as_ref))
+        self.offered.get(&deployment).into_iter().flat_map(|services| services.values().map(Arc::as_ref))
     }
 
     /// Returns a deployment.
@@ -513,9 +460,7 @@ impl Schema {
     /// Whether only other services can call the handler of `target`. False for unknown handlers.
     pub fn is_private(&self, target: &InvocationTarget) -> bool {
         let handler = self.resolve_retained(&target.service, &target.handler);
-        handler.is_ok_and(|handler| {
-            !handler.public || self.service(&target.service).is_ok_and(|it| !it.public)
-        })
+        handler.is_ok_and(|handler| !handler.public || self.service(&target.service).is_ok_and(|it| !it.public))
     }
 
     /// Returns this schema without several deployments.
@@ -539,10 +484,7 @@ fn view(deployment: &Deployment, service: &ServiceRevision, defaults: &Defaults)
             revision: service.revision,
             input: handler.input.clone(),
             output: handler.output.clone(),
-            settings: HandlerSettings::effective(
-                &[&handler.overrides, &service.overrides],
-                defaults,
-            ),
+            settings: HandlerSettings::effective(&[&handler.overrides, &service.overrides], defaults),
         };
         (handler.name.clone(), resolved)
     });

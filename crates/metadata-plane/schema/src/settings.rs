@@ -63,11 +63,7 @@ impl RetryPolicy {
             return None;
         }
         // Manifests can contain any number. A factor below 1 would shrink the delays to zero.
-        let factor = if self.factor.is_finite() {
-            self.factor.max(1.0)
-        } else {
-            1.0
-        };
+        let factor = if self.factor.is_finite() { self.factor.max(1.0) } else { 1.0 };
         let exponent = i32::try_from(attempt - 1).unwrap_or(i32::MAX);
         let seconds = self.initial.as_secs_f64() * factor.powi(exponent);
         let delay = Duration::try_from_secs_f64(seconds).unwrap_or(self.max_interval);
@@ -217,13 +213,10 @@ impl HandlerSettings {
         let retry = &defaults.retry;
         let max_attempts = first(levels, |level| level.retry.max_attempts).or(retry.max_attempts);
         Self {
-            inactivity_timeout: first(levels, |level| level.inactivity_timeout)
-                .unwrap_or(defaults.inactivity_timeout),
-            abort_timeout: first(levels, |level| level.abort_timeout)
-                .unwrap_or(defaults.abort_timeout),
+            inactivity_timeout: first(levels, |level| level.inactivity_timeout).unwrap_or(defaults.inactivity_timeout),
+            abort_timeout: first(levels, |level| level.abort_timeout).unwrap_or(defaults.abort_timeout),
             idempotency_retention: clamp(
-                first(levels, |level| level.idempotency_retention)
-                    .unwrap_or(defaults.idempotency_retention),
+                first(levels, |level| level.idempotency_retention).unwrap_or(defaults.idempotency_retention),
                 defaults.idempotency_retention_max,
             ),
             workflow_completion_retention: clamp(
@@ -232,25 +225,21 @@ impl HandlerSettings {
                 defaults.workflow_completion_retention_max,
             ),
             journal_retention: clamp(
-                first(levels, |level| level.journal_retention)
-                    .unwrap_or(defaults.journal_retention),
+                first(levels, |level| level.journal_retention).unwrap_or(defaults.journal_retention),
                 defaults.journal_retention_max,
             ),
             // A handler with its own setting does not inherit the keys of its service.
-            eager_state: (levels.iter().find_map(|level| level.eager_state()))
-                .unwrap_or(EagerState::All),
+            eager_state: (levels.iter().find_map(|level| level.eager_state())).unwrap_or(EagerState::All),
             preemptable: first(levels, |level| level.preemptable).unwrap_or(true),
             retry: RetryPolicy {
                 initial: first(levels, |level| level.retry.initial).unwrap_or(retry.initial),
                 factor: first(levels, |level| level.retry.factor).unwrap_or(retry.factor),
-                max_interval: first(levels, |level| level.retry.max_interval)
-                    .unwrap_or(retry.max_interval),
+                max_interval: first(levels, |level| level.retry.max_interval).unwrap_or(retry.max_interval),
                 max_attempts: match (max_attempts, defaults.max_attempts_max) {
                     (Some(wanted), Some(most)) => Some(wanted.min(most)),
                     (wanted, most) => wanted.or(most),
                 },
-                on_max_attempts: first(levels, |level| level.retry.on_max_attempts)
-                    .unwrap_or(retry.on_max_attempts),
+                on_max_attempts: first(levels, |level| level.retry.on_max_attempts).unwrap_or(retry.on_max_attempts),
             },
         }
     }
@@ -264,10 +253,7 @@ impl HandlerSettings {
             _ if idempotent => self.idempotency_retention,
             _ => self.journal_retention,
         };
-        Retention {
-            completion,
-            journal: self.journal_retention.min(completion),
-        }
+        Retention { completion, journal: self.journal_retention.min(completion) }
     }
 }
 
@@ -283,28 +269,19 @@ mod tests {
             eager_state_keys: keys.map(|keys| keys.iter().map(|key| (*key).to_owned()).collect()),
             ..Overrides::default()
         };
-        let only =
-            |keys: &[&str]| EagerState::Only(keys.iter().map(|key| (*key).to_owned()).collect());
+        let only = |keys: &[&str]| EagerState::Only(keys.iter().map(|key| (*key).to_owned()).collect());
         let nothing = lazy_state(None, None);
         let service = lazy_state(Some(true), Some(&["a", "b"]));
         for (handler, service, expected) in [
             (&nothing, &nothing, EagerState::All),
             (&nothing, &service, only(&["a", "b"])),
-            (
-                &lazy_state(Some(true), Some(&["c"])),
-                &service,
-                only(&["c"]),
-            ),
+            (&lazy_state(Some(true), Some(&["c"])), &service, only(&["c"])),
             (&lazy_state(None, Some(&["c"])), &service, only(&["c"])),
             (&lazy_state(Some(true), None), &service, only(&[])),
             (&lazy_state(Some(false), None), &service, EagerState::All),
             // A list enables lazy state unless it is disabled. An empty one has no effect.
             (&nothing, &lazy_state(None, Some(&["a"])), only(&["a"])),
-            (
-                &nothing,
-                &lazy_state(Some(false), Some(&["a"])),
-                EagerState::All,
-            ),
+            (&nothing, &lazy_state(Some(false), Some(&["a"])), EagerState::All),
             (&lazy_state(None, Some(&[])), &service, only(&["a", "b"])),
         ] {
             let settings = HandlerSettings::effective(&[handler, service], &Defaults::default());
@@ -321,28 +298,15 @@ mod tests {
             max_attempts: Some(5),
             on_max_attempts: OnMaxAttempts::Pause,
         };
-        let delays: Vec<_> = (0..7)
-            .map(|attempt| policy.delay(attempt).map(|delay| delay.as_millis()))
-            .collect();
-        let expected = [
-            Some(100),
-            Some(100),
-            Some(300),
-            Some(900),
-            Some(1000),
-            None,
-            None,
-        ];
+        let delays: Vec<_> = (0..7).map(|attempt| policy.delay(attempt).map(|delay| delay.as_millis())).collect();
+        let expected = [Some(100), Some(100), Some(300), Some(900), Some(1000), None, None];
         assert_eq!(delays, expected);
     }
 
     #[test]
     fn zero_or_one_attempts_disable_retries() {
         for attempts in [0, 1] {
-            let policy = RetryPolicy {
-                max_attempts: Some(attempts),
-                ..RetryPolicy::default()
-            };
+            let policy = RetryPolicy { max_attempts: Some(attempts), ..RetryPolicy::default() };
             assert_eq!(policy.delay(1), None);
         }
     }
@@ -351,12 +315,7 @@ mod tests {
     fn extreme_policies_do_not_panic_or_exceed_the_maximum_delay() {
         for factor in [f64::NAN, f64::INFINITY, -1.0, 0.0, 1e300] {
             for initial in [Duration::ZERO, Duration::MAX] {
-                let policy = RetryPolicy {
-                    initial,
-                    factor,
-                    max_attempts: None,
-                    ..RetryPolicy::default()
-                };
+                let policy = RetryPolicy { initial, factor, max_attempts: None, ..RetryPolicy::default() };
                 for attempt in [0, 1, 2, 1000, u32::MAX] {
                     assert!(policy.delay(attempt).unwrap() <= policy.max_interval);
                 }
@@ -366,17 +325,11 @@ mod tests {
 
     #[test]
     fn the_handler_overrides_the_service_and_the_service_overrides_the_server() {
-        let handler = Overrides {
-            inactivity_timeout: Some(Duration::from_secs(1)),
-            ..Overrides::default()
-        };
+        let handler = Overrides { inactivity_timeout: Some(Duration::from_secs(1)), ..Overrides::default() };
         let service = Overrides {
             inactivity_timeout: Some(Duration::from_secs(2)),
             abort_timeout: Some(Duration::from_secs(3)),
-            retry: RetryOverrides {
-                max_attempts: Some(100),
-                ..RetryOverrides::default()
-            },
+            retry: RetryOverrides { max_attempts: Some(100), ..RetryOverrides::default() },
             ..Overrides::default()
         };
         let defaults = Defaults {
@@ -410,13 +363,7 @@ mod tests {
         assert_eq!(seconds(HandlerKind::Workflow, false), (20, 15));
         assert_eq!(seconds(HandlerKind::Plain, true), (10, 10));
         assert_eq!(seconds(HandlerKind::Shared, false), (15, 15));
-        let off = HandlerSettings {
-            journal_retention: Duration::ZERO,
-            ..settings.clone()
-        };
-        assert_eq!(
-            off.retention(HandlerKind::Plain, false),
-            Retention::default()
-        );
+        let off = HandlerSettings { journal_retention: Duration::ZERO, ..settings.clone() };
+        assert_eq!(off.retention(HandlerKind::Plain, false), Retention::default());
     }
 }

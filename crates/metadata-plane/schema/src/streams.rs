@@ -17,10 +17,6 @@ pub struct StreamSettings {
 
 impl Default for StreamSettings {
     fn default() -> Self {
-        Self {
-            enabled: false,
-            retention: Duration::from_hours(24),
-            size_max: 64 << 20,
-        }
+        Self { enabled: false, retention: Duration::from_hours(24), size_max: 64 << 20 }
     }
 }

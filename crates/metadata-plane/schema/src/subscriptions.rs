@@ -8,9 +8,7 @@
 use abide_service_protocol::ErrorCode;
 use abide_types::SubscriptionId;
 
-use crate::kafka::{
-    KafkaCluster, KafkaProperties, RefusedProperty, Subscription, check_properties,
-};
+use crate::kafka::{KafkaCluster, KafkaProperties, RefusedProperty, Subscription, check_properties};
 use crate::schema::Schema;
 
 /// The client properties that name the brokers. One of them is required.
@@ -36,9 +34,7 @@ pub enum KafkaClusterError {
     )]
     Configured(String),
     /// No property names the brokers.
-    #[error(
-        "kafka cluster '{0}' properties must contain either 'bootstrap.servers' or 'metadata.broker.list'"
-    )]
+    #[error("kafka cluster '{0}' properties must contain either 'bootstrap.servers' or 'metadata.broker.list'")]
     NoBrokers(String),
     /// A property is rejected.
     #[error("kafka cluster '{cluster}': {reason}")]
@@ -98,9 +94,7 @@ impl SubscriptionError {
     /// The documented error code, if there is one.
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Exists(_) | Self::HandlerNotFound(_) | Self::NotPublic(_) => {
-                Some(ErrorCode::Meta0009)
-            }
+            Self::Exists(_) | Self::HandlerNotFound(_) | Self::NotPublic(_) => Some(ErrorCode::Meta0009),
             Self::ClusterNotFound { .. } | Self::Unsupported(_) | Self::NothingToRemove(_) => None,
         }
     }
@@ -110,18 +104,14 @@ impl Schema {
     /// Returns a Kafka cluster.
     pub fn kafka_cluster(&self, name: &str) -> Option<&KafkaCluster> {
         let configured = &self.defaults().kafka_clusters;
-        configured
-            .get(name)
-            .or_else(|| self.kafka().clusters.get(name))
+        configured.get(name).or_else(|| self.kafka().clusters.get(name))
     }
 
     /// The registered Kafka clusters by name, followed by those of the configuration file.
     pub fn kafka_clusters(&self) -> impl Iterator<Item = &KafkaCluster> {
         let configured = &self.defaults().kafka_clusters;
         let registered = self.kafka().clusters.values();
-        registered
-            .filter(|cluster| !configured.contains_key(&cluster.name))
-            .chain(configured.values())
+        registered.filter(|cluster| !configured.contains_key(&cluster.name)).chain(configured.values())
     }
 
     /// Whether a Kafka cluster is defined in the configuration file.
@@ -142,10 +132,7 @@ impl Schema {
     /// The consumer properties of a subscription: those of its cluster, overridden by its own.
     /// `None` if the cluster no longer exists.
     pub fn consumer_properties(&self, subscription: &Subscription) -> Option<KafkaProperties> {
-        let mut properties = self
-            .kafka_cluster(&subscription.cluster)?
-            .properties
-            .clone();
+        let mut properties = self.kafka_cluster(&subscription.cluster)?.properties.clone();
         properties.extend(subscription.options.clone());
         Some(properties)
     }
@@ -165,11 +152,7 @@ impl Schema {
     }
 
     /// Returns this schema with changed properties of a Kafka cluster.
-    pub fn update_kafka_cluster(
-        &self,
-        name: &str,
-        properties: KafkaProperties,
-    ) -> Result<Self, KafkaClusterError> {
+    pub fn update_kafka_cluster(&self, name: &str, properties: KafkaProperties) -> Result<Self, KafkaClusterError> {
         if self.is_configured_kafka_cluster(name) {
             return Err(KafkaClusterError::Configured(name.to_owned()));
         }
@@ -193,10 +176,7 @@ impl Schema {
         }
         let user = self.subscriptions().find(|user| user.cluster == name);
         if let (Some(user), false) = (user, force) {
-            return Err(KafkaClusterError::InUse {
-                cluster: name.to_owned(),
-                subscription: user.id,
-            });
+            return Err(KafkaClusterError::InUse { cluster: name.to_owned(), subscription: user.id });
         }
         Ok(self.change_kafka(|kafka| {
             kafka.clusters.remove(name);
@@ -213,19 +193,13 @@ impl Schema {
 
     /// Returns this schema with an additional subscription. The consumer group and client id get
     /// default values.
-    pub fn add_subscription(
-        &self,
-        mut subscription: Subscription,
-    ) -> Result<Self, SubscriptionError> {
+    pub fn add_subscription(&self, mut subscription: Subscription) -> Result<Self, SubscriptionError> {
         if self.subscription(subscription.id).is_some() {
             return Err(SubscriptionError::Exists(subscription.id));
         }
         let Some(cluster) = self.kafka_cluster(&subscription.cluster) else {
             let known = self.kafka_clusters().map(|known| known.name.clone());
-            return Err(SubscriptionError::ClusterNotFound {
-                known: known.collect(),
-                name: subscription.cluster,
-            });
+            return Err(SubscriptionError::ClusterNotFound { known: known.collect(), name: subscription.cluster });
         };
         match self.resolve(&subscription.service, &subscription.handler) {
             Ok(handler) if handler.public => {}
@@ -238,13 +212,9 @@ impl Schema {
         both.extend(subscription.options.clone());
         check_properties(&both).map_err(SubscriptionError::Unsupported)?;
         let options = &mut subscription.options;
-        options
-            .entry(GROUP_ID.to_owned())
-            .or_insert_with(|| subscription.id.to_string());
+        options.entry(GROUP_ID.to_owned()).or_insert_with(|| subscription.id.to_string());
         if !cluster.properties.contains_key(CLIENT_ID) {
-            options
-                .entry(CLIENT_ID.to_owned())
-                .or_insert_with(|| CLIENT_ID_DEFAULT.to_owned());
+            options.entry(CLIENT_ID.to_owned()).or_insert_with(|| CLIENT_ID_DEFAULT.to_owned());
         }
         Ok(self.change_kafka(|kafka| {
             kafka.subscriptions.insert(subscription.id, subscription);
@@ -263,10 +233,10 @@ impl Schema {
 }
 
 impl Subscription {
-    /// Whether a request for `wanted` asks for this subscription. Ids and the options that get default values are not compared.
+    /// Whether a request for `wanted` asks for this subscription. Ids and the options that get default values are not
+    /// compared.
     pub fn fulfills(&self, wanted: &Self) -> bool {
-        self.has_ends_of(wanted)
-            && (self.chosen_options_for(self.id)).eq(wanted.chosen_options_for(self.id))
+        self.has_ends_of(wanted) && (self.chosen_options_for(self.id)).eq(wanted.chosen_options_for(self.id))
     }
 
     fn has_ends_of(&self, other: &Self) -> bool {
@@ -285,17 +255,11 @@ impl Subscription {
 
 fn check(name: &str, properties: &KafkaProperties) -> Result<(), KafkaClusterError> {
     check_brokers(name, properties)?;
-    check_properties(properties).map_err(|reason| KafkaClusterError::Unsupported {
-        cluster: name.to_owned(),
-        reason,
-    })
+    check_properties(properties).map_err(|reason| KafkaClusterError::Unsupported { cluster: name.to_owned(), reason })
 }
 
 fn check_brokers(name: &str, properties: &KafkaProperties) -> Result<(), KafkaClusterError> {
-    if BROKERS
-        .iter()
-        .any(|brokers| properties.contains_key(*brokers))
-    {
+    if BROKERS.iter().any(|brokers| properties.contains_key(*brokers)) {
         return Ok(());
     }
     Err(KafkaClusterError::NoBrokers(name.to_owned()))

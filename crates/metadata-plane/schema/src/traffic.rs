@@ -1,7 +1,7 @@
 //! What decides about the deployment of new invocations, besides the revisions of services.
 //!
-//! The current deployment of a service has its highest revision that is not on standby. A candidate is on standby, and gets
-//! the share of its ramp.
+//! The current deployment of a service has its highest revision that is not on standby. A candidate is on standby, and
+//! gets the share of its ramp.
 
 use std::collections::{BTreeMap, BTreeSet};
 

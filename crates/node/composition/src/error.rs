@@ -106,9 +106,7 @@ pub enum NodeError {
     #[error("cannot open the audit log")]
     Audit(#[source] std::io::Error),
     /// An operator removed this node.
-    #[error(
-        "{node} was removed from the cluster; start with an empty data directory to join as a new node"
-    )]
+    #[error("{node} was removed from the cluster; start with an empty data directory to join as a new node")]
     Removed {
         /// This node.
         node: NodeId,
@@ -122,9 +120,7 @@ pub enum NodeError {
         node: NodeId,
     },
     /// The cluster uses a feature that this version does not support.
-    #[error(
-        "this version is too old for the cluster, which requires {required}; upgrade this node"
-    )]
+    #[error("this version is too old for the cluster, which requires {required}; upgrade this node")]
     TooOld {
         /// The missing feature.
         required: String,
@@ -171,10 +167,7 @@ impl FatalSender {
     }
 
     pub(crate) fn storage_failed(&self, directory: &Path, reason: String) {
-        self.send(NodeError::Storage {
-            directory: directory.to_owned(),
-            reason,
-        });
+        self.send(NodeError::Storage { directory: directory.to_owned(), reason });
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs one node: starts the configured roles, connects them, and stops them in order.
 //!
-//! Start at [`Node::run`], then `start` for the order in which the parts start. `options` turns the configuration into their
-//! options. The folders are `listen` (ports), `storage` (data directory), `query` and `background`.
+//! Start at [`Node::run`], then `start` for the order in which the parts start. `options` turns the configuration into
+//! their options. The folders are `listen` (ports), `storage` (data directory), `query` and `background`.
 
 mod background;
 mod error;

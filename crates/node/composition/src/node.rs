@@ -29,8 +29,8 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const NOTICE_TIME: Duration = Duration::from_millis(20);
 /// How long a removed node keeps running. An operator may have sent the removal to this node, and waits for the reply.
 const LAST_REPLY_TIME: Duration = Duration::from_secs(2);
-/// How long a pod keeps serving after its signal. Kubernetes sends the signal at the same time as it begins to remove the pod
-/// from its Services, so new connections still arrive for a moment.
+/// How long a pod keeps serving after its signal. Kubernetes sends the signal at the same time as it begins to remove
+/// the pod from its Services, so new connections still arrive for a moment.
 const SERVICE_UPDATE_TIME: Duration = Duration::from_secs(5);
 /// The share of `shutdown-timeout` that the hand-over may take.
 const HAND_OVER_SHARE: f64 = 0.5;
@@ -39,7 +39,8 @@ const HAND_OVER_SHARE: f64 = 0.5;
 pub struct Node;
 
 impl Node {
-    /// Runs a node until a signal stops it. `load` reads `config` again, and `commit` identifies the program in the status.
+    /// Runs a node until a signal stops it. `load` reads `config` again, and `commit` identifies the program in the
+    /// status.
     ///
     /// # Errors
     /// The node cannot start, its storage fails, or it cannot stay in the cluster.
@@ -59,9 +60,7 @@ impl Node {
             config.location = Box::pin(location::of_this_pod(&config.node_dir())).await;
         }
         let config = Arc::new(config);
-        let ended =
-            Self::run_until_stopped(Arc::clone(&config), signals, reloader, log_filter, commit)
-                .await;
+        let ended = Self::run_until_stopped(Arc::clone(&config), signals, reloader, log_filter, commit).await;
         match ended {
             // The StatefulSet has grown again, and has kept the volume.
             Err(NodeError::Removed { node } | NodeError::Join(JoinError::Removed { node }))
@@ -82,12 +81,7 @@ impl Node {
         commit: &'static str,
     ) -> Result<ExitReason, NodeError> {
         let (fatal, failures) = FatalSender::new();
-        let mut events = Events {
-            signals,
-            failures,
-            reloader,
-            is_reload_due: false,
-        };
+        let mut events = Events { signals, failures, reloader, is_reload_due: false };
         let running = tokio::select! {
             running = start(Arc::clone(&config), log_filter, commit, fatal) => running?,
             // The node does not lead any partition yet, so there is nothing to hand over.
@@ -152,7 +146,8 @@ fn exit_soon(failure: NodeError) -> NodeError {
     failure
 }
 
-/// Tells the other nodes why this one stops, for `abidectl status`. They notice the failure itself when the process exits.
+/// Tells the other nodes why this one stops, for `abidectl status`. They notice the failure itself when the process
+/// exits.
 fn report_to_others(running: &Running, failure: &NodeError) {
     let member = running.member();
     let view = member.metadata.view();
@@ -197,14 +192,8 @@ async fn stop(running: Running, timeout: Duration) {
             exporting.finish(EXPORT_TIMEOUT).await;
         }
     };
-    if tokio::time::timeout_at(started + timeout, stopped)
-        .await
-        .is_err()
-    {
-        tracing::warn!(
-            ?timeout,
-            "stopped before all tasks had finished; committed data is safe"
-        );
+    if tokio::time::timeout_at(started + timeout, stopped).await.is_err() {
+        tracing::warn!(?timeout, "stopped before all tasks had finished; committed data is safe");
     }
     tracing::info!(took = ?started.elapsed(), "stopped");
 }

@@ -132,8 +132,7 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
         None => abide_config::DurabilityMode::ReplicaSetOnly,
     };
     // Trimming waits for snapshots, so a destination needs a schedule.
-    let needs_interval =
-        snapshots.destination.is_some() && snapshots.snapshot_interval_num_records.is_none();
+    let needs_interval = snapshots.destination.is_some() && snapshots.snapshot_interval_num_records.is_none();
     let default_interval = needs_interval.then_some(SNAPSHOT_INTERVAL);
     let defaults = ArchiveOptions::default();
     ArchiveOptions {
@@ -154,19 +153,15 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
         },
         interval: snapshots.snapshot_interval.or(default_interval),
         records: snapshots.snapshot_interval_num_records.map(Into::into),
-        num_retained: (snapshots.num_retained)
-            .map_or(defaults.num_retained, |it| it.get() as usize),
+        num_retained: (snapshots.num_retained).map_or(defaults.num_retained, |it| it.get() as usize),
         cleanup: snapshots.enable_cleanup.unwrap_or(defaults.cleanup),
-        concurrent_max: (snapshots.export_concurrency_limit)
-            .map_or(defaults.concurrent_max, |it| it.get() as usize),
+        concurrent_max: (snapshots.export_concurrency_limit).map_or(defaults.concurrent_max, |it| it.get() as usize),
         staging: config.node_dir().join("exports"),
         durability: match worker.durability_mode.unwrap_or(default) {
             abide_config::DurabilityMode::Balanced => DurabilityMode::Balanced,
             abide_config::DurabilityMode::ReplicaSetOnly => DurabilityMode::ReplicaSetOnly,
             abide_config::DurabilityMode::SnapshotOnly => DurabilityMode::SnapshotOnly,
-            abide_config::DurabilityMode::SnapshotAndReplicaSet => {
-                DurabilityMode::SnapshotAndReplicaSet
-            }
+            abide_config::DurabilityMode::SnapshotAndReplicaSet => DurabilityMode::SnapshotAndReplicaSet,
             abide_config::DurabilityMode::None => DurabilityMode::None,
         },
         trim_delay: worker.trim_delay_interval,
@@ -185,11 +180,7 @@ pub(crate) fn controller(config: &Config) -> ControllerOptions {
 
 pub(crate) fn rate(config: &Config) -> RateOptions {
     let limit = &config.ingress.rate_limit;
-    RateOptions {
-        total: limit.requests_per_second,
-        per_client: limit.client_requests_per_second,
-        burst: limit.burst,
-    }
+    RateOptions { total: limit.requests_per_second, per_client: limit.client_requests_per_second, burst: limit.burst }
 }
 
 pub(crate) fn ingress(config: &Config) -> IngressOptions {
@@ -201,16 +192,12 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
             .and_then(|limit| NonZeroUsize::try_from(limit).ok()),
         http2_streams_max: ingress.http2_max_concurrent_streams,
         // A low limit on connections, or on files, says nothing about memory.
-        waiting_streams_max: (Sizing::of(sizing(config).machine).files.clients)
-            .max(sizing(config).files.clients),
+        waiting_streams_max: (Sizing::of(sizing(config).machine).files.clients).max(sizing(config).files.clients),
         turn_width: NonZeroUsize::new(sizing(config).turn_width).unwrap_or(NonZeroUsize::MIN),
         allowed_origins: (ingress.allowed_origins.iter())
             .map(|text| text.parse().expect("the configuration is valid"))
             .collect(),
-        connections: Limits {
-            connections: files::budget(config).ingress.clone(),
-            ..Limits::default()
-        },
+        connections: Limits { connections: files::budget(config).ingress.clone(), ..Limits::default() },
         drain: ingress.drain_timeout,
         ..IngressOptions::default()
     }
@@ -249,10 +236,7 @@ fn trusted_issuer(config: &IssuerConfig) -> Result<TrustedIssuer, NodeError> {
                 token_file: config.token_file.clone(),
             },
         })?,
-        grants: ClaimGrants {
-            claim: config.claim.clone(),
-            by_value,
-        },
+        grants: ClaimGrants { claim: config.claim.clone(), by_value },
     })
 }
 
@@ -334,8 +318,7 @@ const MESSAGE_OVERHEAD: usize = 256 * 1024 - 1;
 fn identity(config: &Config) -> Result<Option<Identity>, IdentityError> {
     let invoker = &config.worker.invoker;
     let path = invoker.request_identity_private_key_pem_file.as_deref();
-    path.map(|path| Identity::load(path, invoker.request_identity_expiration))
-        .transpose()
+    path.map(|path| Identity::load(path, invoker.request_identity_expiration)).transpose()
 }
 
 /// The proxy for requests to services, if one is configured.
@@ -350,10 +333,7 @@ fn proxy(config: &Config) -> Result<Option<Arc<Proxy>>, ProxyError> {
 /// The signing key cannot be read, or the proxy's URL is invalid.
 pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
     let invoker = &config.worker.invoker;
-    let mut headers: Vec<(String, String)> = vec![(
-        "x-restate-cluster-name".to_owned(),
-        config.cluster_name.clone(),
-    )];
+    let mut headers: Vec<(String, String)> = vec![("x-restate-cluster-name".to_owned(), config.cluster_name.clone())];
     for (name, value) in &invoker.additional_request_headers {
         headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         headers.push((name.clone(), value.clone()));
@@ -365,8 +345,7 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         connections_max: (sockets_max / 2).min(defaults.connections_max),
         concurrency_max: invoker.concurrent_invocations_limit.get() as usize,
         memory_bytes_max: invoker.memory_limit.as_usize(),
-        message_bytes_max: (config.invoker_message_bytes_max().as_usize())
-            .saturating_add(MESSAGE_OVERHEAD),
+        message_bytes_max: (config.invoker_message_bytes_max().as_usize()).saturating_add(MESSAGE_OVERHEAD),
         message_bytes_warn: invoker.message_size_warning.as_usize(),
         attempt_memory_bytes_max: invoker.per_invocation_memory_limit.as_usize(),
         await_depth_max: invoker.max_awaited_future_depth as usize,
@@ -406,31 +385,18 @@ pub(crate) fn schema_defaults(config: &Config) -> Defaults {
         idempotency_retention_max: config.max_idempotency_retention,
         workflow_completion_retention_max: config.max_workflow_completion_retention,
         journal_retention_max: config.max_journal_retention,
-        kafka_clusters: config
-            .ingress
-            .kafka_clusters
-            .iter()
-            .map(kafka_cluster)
-            .collect(),
+        kafka_clusters: config.ingress.kafka_clusters.iter().map(kafka_cluster).collect(),
     }
 }
 
 fn kafka_cluster(config: &KafkaClusterConfig) -> (String, KafkaCluster) {
     let mut properties = config.properties.clone();
     properties.insert("metadata.broker.list".to_owned(), config.brokers.join(","));
-    let cluster = KafkaCluster {
-        name: config.name.clone(),
-        properties,
-        created_at: Timestamp(0),
-    };
+    let cluster = KafkaCluster { name: config.name.clone(), properties, created_at: Timestamp(0) };
     (config.name.clone(), cluster)
 }
 
-pub(crate) fn kafka(
-    config: &Config,
-    tracer: Tracer,
-    secret_headers: SecretHeaders,
-) -> KafkaOptions {
+pub(crate) fn kafka(config: &Config, tracer: Tracer, secret_headers: SecretHeaders) -> KafkaOptions {
     let ingestion = &config.ingress.ingestion;
     KafkaOptions {
         inflight_bytes_max: ingestion.inflight_memory_budget.as_usize(),

@@ -1,7 +1,7 @@
 //! Reads the configuration again when the node receives SIGHUP. Start at [`Reloader::reload`].
 //!
-//! A running node can change only its log filter and the rate limits of its ingress. Other parts have copied their options at the
-//! start, so the node only names those that have changed.
+//! A running node can change only its log filter and the rate limits of its ingress. Other parts have copied their
+//! options at the start, so the node only names those that have changed.
 
 use abide_config::Config;
 use tracing::Level;
@@ -40,8 +40,7 @@ impl Reloader {
         let loaded = match loaded {
             Ok(loaded) => loaded,
             Err(error) => {
-                let text =
-                    format!("cannot reload the configuration, so nothing has changed: {error}");
+                let text = format!("cannot reload the configuration, so nothing has changed: {error}");
                 return if tracing::enabled!(Level::ERROR) {
                     tracing::error!("{text}")
                 } else {
@@ -60,11 +59,7 @@ impl Reloader {
         let options = self.current.differences(&loaded).join(", ");
         if !options.is_empty() {
             let text = format!("changed options need a restart of the node: {options}");
-            if tracing::enabled!(Level::WARN) {
-                tracing::warn!("{text}")
-            } else {
-                eprintln!("warning: {text}")
-            }
+            if tracing::enabled!(Level::WARN) { tracing::warn!("{text}") } else { eprintln!("warning: {text}") }
         }
     }
 }

@@ -108,11 +108,7 @@ pub(crate) async fn start(
     start_background(&running, member, fatal, prometheus, snapshots);
     // The ingress computes when delayed calls are due.
     abide_clock::agreement::compared().await;
-    let servers = ClientServers {
-        running: &running,
-        member,
-        engine: &engine,
-    };
+    let servers = ClientServers { running: &running, member, engine: &engine };
     servers.start(access, listeners.ingress.listen()?, listeners.admin);
     state.enter(Phase::Alive);
     let (node, took) = (member.incarnation(), state.started.elapsed());
@@ -123,10 +119,7 @@ pub(crate) async fn start(
 /// Warns if other machines can control the cluster without credentials.
 fn warn_if_open(config: &Config, ports: &[BoundPort]) {
     for address in exposure::open_addresses(config, ports) {
-        tracing::warn!(
-            address,
-            "anyone who can reach this port can control the cluster; see docs/security.md"
-        );
+        tracing::warn!(address, "anyone who can reach this port can control the cluster; see docs/security.md");
     }
 }
 
@@ -139,11 +132,7 @@ fn start_background(
     snapshots: Arc<SnapshotRepository>,
 ) {
     let (state, stop) = (&running.state, &running.background);
-    let peers = peers::follow(
-        member.metadata.clone(),
-        Arc::clone(&member.fabric),
-        stop.clone(),
-    );
+    let peers = peers::follow(member.metadata.clone(), Arc::clone(&member.fabric), stop.clone());
     spawn("peers", stop, peers);
     let reports = replica_reports::run(Arc::clone(state), stop.clone());
     spawn("replica reports", stop, reports);

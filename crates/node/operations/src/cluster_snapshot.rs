@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use abide_controller::Health;
 use abide_metadata::{
-    ClusterDocument, NodeEntry, NodeState as MembershipState, Nodes, PartitionRules,
-    PartitionTable, View,
+    ClusterDocument, NodeEntry, NodeState as MembershipState, Nodes, PartitionRules, PartitionTable, View,
 };
 use abide_node_status::outline::outline;
 use abide_node_status::peer_calls::{NodeStatuses, describe_members};
@@ -36,10 +35,7 @@ impl ClusterSnapshot {
     /// Asks all nodes for their status, and copies this node's view.
     pub(crate) async fn take(state: &NodeState, member: &Member) -> Self {
         let statuses = Arc::new(describe_members(member, false).await);
-        Self {
-            statuses,
-            ..Self::without_statuses(state, member)
-        }
+        Self { statuses, ..Self::without_statuses(state, member) }
     }
 
     /// Copies this node's view, for requests that do not depend on what the cluster survives.
@@ -83,13 +79,7 @@ impl ClusterSnapshot {
 
     fn status(&self) -> ClusterStatus {
         let statuses = NodeStatuses::clone(&self.statuses);
-        outline(
-            &self.document,
-            &self.nodes,
-            &self.table,
-            &self.health,
-            statuses,
-        )
+        outline(&self.document, &self.nodes, &self.table, &self.health, statuses)
     }
 
     /// The metadata servers that vote. During a change of the voters, these are the old and the new ones.
@@ -103,11 +93,7 @@ impl ClusterSnapshot {
         let mut all = self.nodes.nodes.iter();
         if let Some((named, entry)) = self.nodes.by_name(text) {
             // Tables and advice print ids in this form.
-            return match self
-                .nodes
-                .members()
-                .find(|(node, _)| *node != named && node.to_string() == text)
-            {
+            return match self.nodes.members().find(|(node, _)| *node != named && node.to_string() == text) {
                 Some((node, _)) => Err(OperationError::AmbiguousNode { node, named }),
                 None => Ok((named, entry)),
             };
@@ -117,14 +103,9 @@ impl ClusterSnapshot {
             return Err(OperationError::Removed { node });
         }
         let digits = text.strip_prefix(['N', 'n']).unwrap_or(text);
-        let node = digits
-            .parse()
-            .map(NodeId)
-            .map_err(|_| OperationError::UnknownNode(text.to_owned()))?;
+        let node = digits.parse().map(NodeId).map_err(|_| OperationError::UnknownNode(text.to_owned()))?;
         match self.nodes.nodes.get(&node) {
-            Some(entry) if entry.state == MembershipState::Removed => {
-                Err(OperationError::Removed { node })
-            }
+            Some(entry) if entry.state == MembershipState::Removed => Err(OperationError::Removed { node }),
             Some(entry) => Ok((node, entry)),
             None => Err(OperationError::UnknownNode(text.to_owned())),
         }
@@ -136,24 +117,14 @@ impl ClusterSnapshot {
         if numbers.is_empty() {
             return Ok((0..count).map(PartitionId).collect());
         }
-        numbers
-            .iter()
-            .map(|partition| self.partition(*partition))
-            .collect()
+        numbers.iter().map(|partition| self.partition(*partition)).collect()
     }
 
     /// Checks the partition number of a request.
     pub(crate) fn partition(&self, number: u32) -> Result<PartitionId, OperationError> {
         let partitions = self.document.partitions;
-        let known = u16::try_from(number)
-            .ok()
-            .filter(|partition| *partition < partitions);
-        known
-            .map(PartitionId)
-            .ok_or(OperationError::UnknownPartition {
-                partition: number,
-                partitions,
-            })
+        let known = u16::try_from(number).ok().filter(|partition| *partition < partitions);
+        known.map(PartitionId).ok_or(OperationError::UnknownPartition { partition: number, partitions })
     }
 
     /// Whether the node can be reached.
@@ -164,9 +135,7 @@ impl ClusterSnapshot {
 
     /// Active nodes that can hold replicas, including dead ones.
     pub(crate) fn replica_nodes(&self) -> impl Iterator<Item = (NodeId, &NodeEntry)> {
-        self.nodes
-            .members()
-            .filter(|(_, entry)| can_hold_replicas(entry) && entry.state == MembershipState::Active)
+        self.nodes.members().filter(|(_, entry)| can_hold_replicas(entry) && entry.state == MembershipState::Active)
     }
 }
 
@@ -181,7 +150,5 @@ pub(crate) const fn state_name(state: MembershipState) -> &'static str {
 
 /// Whether the node has the roles that a replica requires.
 pub(crate) fn can_hold_replicas(entry: &NodeEntry) -> bool {
-    [Role::Worker, Role::LogServer]
-        .iter()
-        .all(|role| entry.roles.contains(role))
+    [Role::Worker, Role::LogServer].iter().all(|role| entry.roles.contains(role))
 }

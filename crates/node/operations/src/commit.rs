@@ -21,10 +21,7 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(5);
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Reads the latest version of a document, not this node's view.
-pub(crate) async fn read(
-    metadata: &Metadata,
-    key: &str,
-) -> Result<Option<Versioned>, OperationError> {
+pub(crate) async fn read(metadata: &Metadata, key: &str) -> Result<Option<Versioned>, OperationError> {
     let read: Boxed<'_, _> = Box::pin(metadata.read(key));
     Ok(read.await?)
 }
@@ -64,8 +61,9 @@ pub(crate) struct Planned<T> {
 
 /// Plans a command and commits all documents that it has changed in one transaction.
 ///
-/// The transaction requires that the nodes, the replication and the rules are still those that `plan` has judged. Otherwise two
-/// operators could each drain one of the last two spare nodes. After a conflict, `plan` runs again with the new documents.
+/// The transaction requires that the nodes, the replication and the rules are still those that `plan` has judged.
+/// Otherwise two operators could each drain one of the last two spare nodes. After a conflict, `plan` runs again with
+/// the new documents.
 pub(crate) async fn apply<T>(
     cluster: &ClusterSnapshot,
     metadata: &Metadata,
@@ -85,7 +83,8 @@ pub(crate) async fn apply<T>(
     Err(OperationError::Contended)
 }
 
-/// The controller changes the partition table all the time during moves, so its version counts only if the command writes it.
+/// The controller changes the partition table all the time during moves, so its version counts only if the command
+/// writes it.
 fn transaction(before: &ClusterSnapshot, after: &ClusterSnapshot) -> Txn {
     fn write<D: Document + PartialEq>(txn: Txn, before: &Arc<D>, after: &Arc<D>) -> Txn {
         match before == after {
@@ -105,8 +104,8 @@ fn transaction(before: &ClusterSnapshot, after: &ClusterSnapshot) -> Txn {
     require(txn, &before.rules, &after.rules)
 }
 
-/// Commits a transaction. Returns `false` if a document has another version than the transaction expects. In both cases, it
-/// waits until this node's view has the version that decided.
+/// Commits a transaction. Returns `false` if a document has another version than the transaction expects. In both
+/// cases, it waits until this node's view has the version that decided.
 pub async fn commit(metadata: &Metadata, txn: Txn) -> Result<bool, OperationError> {
     let commit: Boxed<'_, _> = Box::pin(metadata.commit(txn));
     let (version, is_committed) = match commit.await {
@@ -118,7 +117,8 @@ pub async fn commit(metadata: &Metadata, txn: Txn) -> Result<bool, OperationErro
     Ok(is_committed)
 }
 
-/// Waits a few seconds until this node's view has `version`. A late view is harmless, because transactions check versions.
+/// Waits a few seconds until this node's view has `version`. A late view is harmless, because transactions check
+/// versions.
 pub(crate) async fn wait_for_view(metadata: &Metadata, version: u64) {
     let visible: Boxed<'_, _> = Box::pin(metadata.view_at_least(version, VIEW_TIMEOUT));
     let _ = visible.await;

@@ -13,14 +13,9 @@ use abide_partition_store::PartitionStores;
 use abide_rpc::proto::cluster::{Compact, CompactState, DatabaseState};
 
 /// The progress of the selected databases. Starts their compactions first if the request says so.
-pub(crate) fn answer(
-    compactions: &Arc<Compactions>,
-    state: &NodeState,
-    request: &Compact,
-) -> CompactState {
-    let selected = |name: &str| {
-        request.databases.is_empty() || request.databases.iter().any(|database| database == name)
-    };
+pub(crate) fn answer(compactions: &Arc<Compactions>, state: &NodeState, request: &Compact) -> CompactState {
+    let selected =
+        |name: &str| request.databases.is_empty() || request.databases.iter().any(|database| database == name);
     let databases = databases(state).into_iter();
     let databases = databases.filter(|database| selected(database.name()));
     let states = databases.map(|database| {
@@ -29,9 +24,7 @@ pub(crate) fn answer(
         }
         compactions.progress(&database)
     });
-    CompactState {
-        databases: states.collect(),
-    }
+    CompactState { databases: states.collect() }
 }
 
 /// The last compaction of each database, by the database's name.
@@ -59,22 +52,14 @@ impl Compactions {
             return;
         }
         let log_server = state.member.get().and_then(|it| it.log_server.clone());
-        let room = move || {
-            log_server
-                .as_ref()
-                .map_or(u64::MAX, |it| it.room_for_deletions())
-        };
+        let room = move || log_server.as_ref().map_or(u64::MAX, |it| it.room_for_deletions());
         if let Err(problem) = self.spawn(database.clone(), room) {
             self.end(name, problem);
         }
     }
 
     /// `room` returns the disk space that the compaction may use. That includes the reserve of a full disk.
-    fn spawn(
-        self: &Arc<Self>,
-        database: Database,
-        room: impl Fn() -> u64 + Send + 'static,
-    ) -> Result<(), String> {
+    fn spawn(self: &Arc<Self>, database: Database, room: impl Fn() -> u64 + Send + 'static) -> Result<(), String> {
         let name = database.name();
         let compactions = Arc::clone(self);
         let work = move || match database.compact(&room) {
@@ -84,8 +69,7 @@ impl Compactions {
             }
             Err(needed) => {
                 let (needed, room) = (needed.div_ceil(1 << 20), room() >> 20);
-                let problem =
-                    format!("not enough disk space: needs {needed} MiB, {room} MiB are available");
+                let problem = format!("not enough disk space: needs {needed} MiB, {room} MiB are available");
                 compactions.end(name, problem);
             }
         };
@@ -100,12 +84,8 @@ impl Compactions {
     fn progress(&self, database: &Database) -> DatabaseState {
         let bytes = database.bytes();
         let runs = self.lock();
-        let mut state = DatabaseState {
-            name: database.name().to_owned(),
-            bytes_before: bytes,
-            bytes,
-            ..DatabaseState::default()
-        };
+        let mut state =
+            DatabaseState { name: database.name().to_owned(), bytes_before: bytes, bytes, ..DatabaseState::default() };
         if let Some(run) = runs.get(database.name()) {
             let took = match &run.end {
                 Some(end) => end.took,
@@ -129,11 +109,7 @@ impl Compactions {
         if runs.get(database).is_some_and(|run| run.end.is_none()) {
             return false;
         }
-        let run = Run {
-            started: Instant::now(),
-            bytes_before,
-            end: None,
-        };
+        let run = Run { started: Instant::now(), bytes_before, end: None };
         runs.insert(database, run);
         true
     }
@@ -150,11 +126,8 @@ fn databases(state: &NodeState) -> Vec<Database> {
     let member = state.member.get();
     let stores = member.and_then(|member| member.stores.as_ref()?.upgrade());
     let log = member.and_then(|member| member.log_server.clone());
-    let found = [
-        stores.map(Database::Partitions),
-        log.map(Database::Log),
-        state.server.get().cloned().map(Database::Metadata),
-    ];
+    let found =
+        [stores.map(Database::Partitions), log.map(Database::Log), state.server.get().cloned().map(Database::Metadata)];
     found.into_iter().flatten().collect()
 }
 
@@ -180,10 +153,7 @@ impl Database {
         let bytes = match self {
             Self::Partitions(stores) => {
                 let properties = [FILES, "rocksdb.total-blob-file-size"];
-                properties
-                    .into_iter()
-                    .map(|name| stores.property(name))
-                    .sum()
+                properties.into_iter().map(|name| stores.property(name)).sum()
             }
             Self::Log(server) => server.property(FILES),
             Self::Metadata(server) => server.property(FILES),
@@ -191,7 +161,8 @@ impl Database {
         bytes.unwrap_or(0)
     }
 
-    /// Fails with the space that it needs, if that exceeds `room`. A compaction writes new files before it deletes the old ones.
+    /// Fails with the space that it needs, if that exceeds `room`. A compaction writes new files before it deletes the
+    /// old ones.
     fn compact(&self, room: &dyn Fn() -> u64) -> Result<(), u64> {
         match self {
             Self::Partitions(stores) => return stores.reclaim(room),

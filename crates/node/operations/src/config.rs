@@ -56,21 +56,14 @@ pub(crate) async fn change(
     Ok(reply)
 }
 
-fn plan(
-    cluster: &ClusterSnapshot,
-    request: &SetConfig,
-) -> Result<Planned<SetConfigReply>, OperationError> {
+fn plan(cluster: &ClusterSnapshot, request: &SetConfig) -> Result<Planned<SetConfigReply>, OperationError> {
     let wanted = request.replication.as_ref();
     let wanted = from_wire(wanted.ok_or(OperationError::Missing("a change"))?)?;
     check(cluster, wanted)?;
     let (expected, actual) = (request.expected_version, cluster.document.version);
     if !request.dry_run && expected != 0 && expected != actual {
         let key = "cluster".to_owned();
-        return Err(OperationError::Version {
-            key,
-            expected,
-            actual,
-        });
+        return Err(OperationError::Version { key, expected, actual });
     }
     let (current, mut after) = (cluster.document.replication, cluster.clone());
     Arc::make_mut(&mut after.document).replication = wanted;
@@ -80,11 +73,7 @@ fn plan(
     }
     let mut notes = notes(current, wanted);
     notes.extend(Effects::of(cluster, &after).check()?);
-    let reply = SetConfigReply {
-        before: Some(show(cluster)),
-        after: Some(show(&after)),
-        notes,
-    };
+    let reply = SetConfigReply { before: Some(show(cluster)), after: Some(show(&after)), notes };
     let after = (!request.dry_run && current != wanted).then_some(after);
     Ok(Planned { reply, after })
 }
@@ -100,12 +89,7 @@ fn check(cluster: &ClusterSnapshot, wanted: Replication) -> Result<(), Operation
 
 fn from_wire(wanted: &wire::Replication) -> Result<Replication, OperationError> {
     let invalid = |field, value, rule: String| Err(OperationError::Invalid { field, value, rule });
-    let &wire::Replication {
-        replicas,
-        write_quorum,
-        zones,
-        regions,
-    } = wanted;
+    let &wire::Replication { replicas, write_quorum, zones, regions } = wanted;
     if replicas > MAX_REPLICAS {
         let rule = format!("the maximum is {MAX_REPLICAS}");
         return invalid("number of replicas", replicas, rule);
@@ -115,11 +99,7 @@ fn from_wire(wanted: &wire::Replication) -> Result<Replication, OperationError> 
         return invalid("write quorum", write_quorum, rule);
     }
     if replicas == 0 && write_quorum > 0 {
-        return invalid(
-            "write quorum",
-            write_quorum,
-            "set the number of replicas as well".into(),
-        );
+        return invalid("write quorum", write_quorum, "set the number of replicas as well".into());
     }
     let count = replicas.max(3);
     if zones > count {
@@ -160,8 +140,8 @@ fn replica_counts(cluster: &ClusterSnapshot, replication: Replication) -> (usize
 
 /// The partitions that do not survive yet what the settings promise.
 ///
-/// The placement alone does not show that. Each replica must have a complete copy on its disk, the segment with the new write
-/// quorum must exist, and the metadata plane must have the voters that a failover needs.
+/// The placement alone does not show that. Each replica must have a complete copy on its disk, the segment with the new
+/// write quorum must exist, and the metadata plane must have the voters that a failover needs.
 fn unreconciled(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<PartitionId> {
     let replication = cluster.document.replication;
     let (_, count) = replica_counts(cluster, replication);
@@ -169,10 +149,7 @@ fn unreconciled(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<PartitionId> 
     let possible = cluster.forecast(Forecast::of_voters).layout.survival();
     let (metadata, possible) = (survival.metadata.tolerance, possible.metadata.tolerance);
     let is_reconciled = |id: &PartitionId| {
-        let (entry, judged) = (
-            cluster.table.partitions.get(id)?,
-            survival.partitions.get(id)?,
-        );
+        let (entry, judged) = (cluster.table.partitions.get(id)?, survival.partitions.get(id)?);
         let spread = layout.spread(entry.replicas.iter().copied());
         let promised = judged.verdict.tolerance.and(possible);
         Some(
@@ -187,17 +164,11 @@ fn unreconciled(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<PartitionId> 
         )
     };
     let partitions = (0..cluster.document.partitions).map(PartitionId);
-    partitions
-        .filter(|id| is_reconciled(id) != Some(true))
-        .collect()
+    partitions.filter(|id| is_reconciled(id) != Some(true)).collect()
 }
 
 /// Names the nodes whose return the `unreconciled` partitions wait for.
-fn missing_nodes(
-    cluster: &ClusterSnapshot,
-    layout: &Layout,
-    unreconciled: &[PartitionId],
-) -> Option<String> {
+fn missing_nodes(cluster: &ClusterSnapshot, layout: &Layout, unreconciled: &[PartitionId]) -> Option<String> {
     let (mut nodes, mut partitions) = (BTreeSet::new(), BTreeSet::new());
     for id in unreconciled {
         let entry = cluster.table.partitions.get(id).into_iter();
@@ -241,11 +212,7 @@ fn problems(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<String> {
     }
     let available = layout.spread(cluster.replica_nodes().map(|(node, _)| node));
     let spreads = [
-        (
-            "regions",
-            usize::from(replication.regions),
-            available.regions,
-        ),
+        ("regions", usize::from(replication.regions), available.regions),
         ("zones", usize::from(replication.zones), available.zones),
     ];
     for (what, wanted, there) in spreads {
@@ -264,15 +231,15 @@ fn notes(before: Replication, after: Replication) -> Vec<String> {
         return notes;
     }
     if after.replicas > before.replicas {
-        notes.push("The cluster adds replicas while it serves requests. `abidectl config get` shows the progress.".to_owned());
+        notes.push(
+            "The cluster adds replicas while it serves requests. `abidectl config get` shows the progress.".to_owned(),
+        );
     }
     if after.replicas < before.replicas && after.replicas > 0 {
         notes.push("The cluster removes extra replicas when the others have caught up.".to_owned());
     }
     if after.write_quorum == 1 {
-        notes.push(
-            "With a write quorum of 1, a lost disk can lose acknowledged records.".to_owned(),
-        );
+        notes.push("With a write quorum of 1, a lost disk can lose acknowledged records.".to_owned());
     }
     notes
 }
@@ -286,15 +253,10 @@ mod tests {
     /// The notes or the error of a change to `replicas` and `write_quorum`.
     fn set(cluster: &ClusterSnapshot, replicas: u32, write_quorum: u32) -> String {
         let request = SetConfig {
-            replication: Some(wire::Replication {
-                replicas,
-                write_quorum,
-                ..wire::Replication::default()
-            }),
+            replication: Some(wire::Replication { replicas, write_quorum, ..wire::Replication::default() }),
             ..SetConfig::default()
         };
-        plan(cluster, &request)
-            .map_or_else(|error| error.to_string(), |it| it.reply.notes.join("\n"))
+        plan(cluster, &request).map_or_else(|error| error.to_string(), |it| it.reply.notes.join("\n"))
     }
 
     #[test]
@@ -305,11 +267,7 @@ mod tests {
         // The records up to 19 are only in the log of N1.
         for (applied, durable, left) in [(12, 12, 1), (999, 12, 1), (999, 19, 0)] {
             set_progress(&mut cluster, 3, applied, durable);
-            assert_eq!(
-                show(&cluster).unreconciled.len(),
-                left,
-                "{applied} {durable}"
-            );
+            assert_eq!(show(&cluster).unreconciled.len(), left, "{applied} {durable}");
         }
         kill(&mut cluster, 2);
         let shown = show(&cluster);
@@ -361,30 +319,15 @@ mod tests {
 
     fn parsed(numbers: [u32; 4]) -> Result<Replication, String> {
         let [replicas, write_quorum, zones, regions] = numbers;
-        from_wire(&wire::Replication {
-            replicas,
-            write_quorum,
-            zones,
-            regions,
-        })
-        .map_err(|error| error.to_string())
+        from_wire(&wire::Replication { replicas, write_quorum, zones, regions }).map_err(|error| error.to_string())
     }
 
     #[test]
     fn impossible_settings_are_rejected_with_the_rule() {
         assert!(parsed([3, 2, 2, 0]).is_ok());
         assert!(parsed([0, 0, 0, 0]).is_ok());
-        assert_eq!(
-            parsed([18, 2, 0, 0]).unwrap_err(),
-            "invalid number of replicas 18: the maximum is 17"
-        );
-        assert_eq!(
-            parsed([3, 4, 0, 0]).unwrap_err(),
-            "invalid write quorum 4: there are only 3 replicas"
-        );
-        assert_eq!(
-            parsed([3, 2, 4, 0]).unwrap_err(),
-            "invalid number of zones 4: there are only 3 replicas"
-        );
+        assert_eq!(parsed([18, 2, 0, 0]).unwrap_err(), "invalid number of replicas 18: the maximum is 17");
+        assert_eq!(parsed([3, 4, 0, 0]).unwrap_err(), "invalid write quorum 4: there are only 3 replicas");
+        assert_eq!(parsed([3, 2, 4, 0]).unwrap_err(), "invalid number of zones 4: there are only 3 replicas");
     }
 }

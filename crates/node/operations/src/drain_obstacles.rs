@@ -23,14 +23,8 @@ pub(super) fn find(
     node: NodeId,
     partitions: &BTreeSet<PartitionId>,
 ) -> Vec<Obstacle> {
-    let drain = Drain {
-        cluster,
-        statuses,
-        node,
-    };
-    let obstacles = partitions
-        .iter()
-        .flat_map(|partition| drain.obstacles(*partition));
+    let drain = Drain { cluster, statuses, node };
+    let obstacles = partitions.iter().flat_map(|partition| drain.obstacles(*partition));
     obstacles.take(MAX_OBSTACLES).collect()
 }
 
@@ -58,9 +52,7 @@ impl Drain<'_> {
             return obstacle("the controller has not started to move the replica");
         }
         let next = entry.next.iter();
-        let obstacles: Vec<Obstacle> = next
-            .filter_map(|node| self.replica_obstacle(partition, *node))
-            .collect();
+        let obstacles: Vec<Obstacle> = next.filter_map(|node| self.replica_obstacle(partition, *node)).collect();
         match obstacles.is_empty() {
             true => obstacle("all other replicas have caught up; the replica is about to leave"),
             false => obstacles,
@@ -69,13 +61,7 @@ impl Drain<'_> {
 
     /// Why the replica on another node cannot replace the one on the drained node yet.
     fn replica_obstacle(&self, partition: PartitionId, node: NodeId) -> Option<Obstacle> {
-        let obstacle = |behind: u64, what: String| {
-            Some(Obstacle {
-                node: node.0,
-                behind,
-                ..obstacle(partition, what)
-            })
-        };
+        let obstacle = |behind: u64, what: String| Some(Obstacle { node: node.0, behind, ..obstacle(partition, what) });
         let status = match self.statuses.get(&node) {
             Some(Ok(_)) => self.replica(node, partition),
             Some(Err(error)) => return obstacle(0, format!("{node} does not answer: {error}")),
@@ -86,10 +72,7 @@ impl Drain<'_> {
         };
         let behind = self.lag(partition, status);
         if matches!(status.state.as_str(), "rebuilding" | "stopped") {
-            let what = format!(
-                "the replica on {node} is {}: {}",
-                status.state, status.problem
-            );
+            let what = format!("the replica on {node} is {}: {}", status.state, status.problem);
             return obstacle(behind, what);
         }
         if behind > MAX_SETTLED_LAG_RECORDS {
@@ -123,21 +106,16 @@ impl Drain<'_> {
         let last = end.previous().0;
         let behind = replicas.iter().filter_map(|node| {
             let (behind, what) = match self.replica(*node, partition) {
-                None => (
-                    0,
-                    format!("{node} has not reported which records it has flushed; the old segments end at {last}"),
-                ),
+                None => {
+                    (0, format!("{node} has not reported which records it has flushed; the old segments end at {last}"))
+                }
                 Some(status) if status.durable < last => (
                     last - status.durable,
                     format!("{node} has flushed records up to {}, but the old segments end at {last}", status.durable),
                 ),
                 Some(_) => return None,
             };
-            Some(Obstacle {
-                node: node.0,
-                behind,
-                ..obstacle(partition, what)
-            })
+            Some(Obstacle { node: node.0, behind, ..obstacle(partition, what) })
         });
         let behind: Vec<Obstacle> = behind.collect();
         if behind.is_empty() {
@@ -166,9 +144,5 @@ impl Drain<'_> {
 
 /// An obstacle that no particular node causes.
 fn obstacle(partition: PartitionId, what: String) -> Obstacle {
-    Obstacle {
-        partition: partition.0.into(),
-        what,
-        ..Obstacle::default()
-    }
+    Obstacle { partition: partition.0.into(), what, ..Obstacle::default() }
 }

@@ -1,7 +1,8 @@
-//! Judges a change before it is made: what it stops, and where it lowers the number of failures that the cluster survives.
+//! Judges a change before it is made: what it stops, and where it lowers the number of failures that the cluster
+//! survives.
 //!
-//! Both sides of the comparison are forecasts, so that a move or a failure that is already under way is not blamed on the
-//! change. Start at [`Effects::of`].
+//! Both sides of the comparison are forecasts, so that a move or a failure that is already under way is not blamed on
+//! the change. Start at [`Effects::of`].
 
 use std::collections::BTreeMap;
 
@@ -21,10 +22,7 @@ pub(crate) struct Effects {
 impl Effects {
     /// `after` is `before` with the change applied to its documents.
     pub(crate) fn of(before: &ClusterSnapshot, after: &ClusterSnapshot) -> Self {
-        Self {
-            without: before.forecast(Forecast::of),
-            with: after.forecast(Forecast::of),
-        }
+        Self { without: before.forecast(Forecast::of), with: after.forecast(Forecast::of) }
     }
 
     /// The cluster when the change is complete.
@@ -44,12 +42,9 @@ impl Effects {
             return Ok(self.warnings());
         }
         let metadata = outage.metadata.then(|| "the metadata plane".to_owned());
-        let partitions = (!outage.partitions.is_empty())
-            .then(|| list_partitions(outage.partitions.iter().copied()));
+        let partitions = (!outage.partitions.is_empty()).then(|| list_partitions(outage.partitions.iter().copied()));
         let parts: Vec<String> = metadata.into_iter().chain(partitions).collect();
-        Err(OperationError::WouldStop {
-            what: parts.join(" and "),
-        })
+        Err(OperationError::WouldStop { what: parts.join(" and ") })
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -64,9 +59,7 @@ impl Effects {
         let metadata = loss(before.metadata.tolerance, after.metadata.tolerance);
         let metadata = metadata.map(|loss| ("the metadata plane".to_owned(), loss));
         let parts = partitions.chain(metadata);
-        parts
-            .map(|(part, loss)| format!("Warning: {part} will survive the failure of {loss}."))
-            .collect()
+        parts.map(|(part, loss)| format!("Warning: {part} will survive the failure of {loss}.")).collect()
     }
 }
 

@@ -25,27 +25,15 @@ pub enum OperationError {
     #[error("the change would stop {what}, because too few of the remaining nodes work")]
     WouldStop { what: String },
     #[error("without {nodes}, only {left} nodes can hold replicas, but a write requires {quorum}")]
-    TooFewNodes {
-        nodes: String,
-        left: usize,
-        quorum: usize,
-        forcible: bool,
-    },
+    TooFewNodes { nodes: String, left: usize, quorum: usize, forcible: bool },
     #[error("{node} is alive and not drained")]
     NotDrained { node: NodeId },
     #[error("{node} still has {what}")]
-    StillHolds {
-        node: NodeId,
-        what: String,
-        alive: bool,
-    },
+    StillHolds { node: NodeId, what: String, alive: bool },
     #[error(
         "removing {nodes} could lose records of log {partition}: the other nodes that answer may not have all of them"
     )]
-    RecordsAtRisk {
-        nodes: String,
-        partition: PartitionId,
-    },
+    RecordsAtRisk { nodes: String, partition: PartitionId },
     #[error("{node} is the only voting metadata server")]
     LastVoter { node: NodeId },
     #[error("{node} lacks the role metadata-server")]
@@ -53,10 +41,7 @@ pub enum OperationError {
     #[error("partition {partition} is not placed on any node yet")]
     NotPlaced { partition: PartitionId },
     #[error("{node} has no replica of partition {partition}")]
-    NoReplica {
-        node: NodeId,
-        partition: PartitionId,
-    },
+    NoReplica { node: NodeId, partition: PartitionId },
     #[error("{node} cannot hold replicas: it lacks the roles worker and log-server")]
     MissingRoles { node: NodeId },
     #[error("{node} is {state}")]
@@ -64,61 +49,27 @@ pub enum OperationError {
     #[error("{node} is not reachable")]
     Unreachable { node: NodeId },
     #[error("{node} has not caught up with partition {partition}: {detail}")]
-    NotCaughtUp {
-        node: NodeId,
-        partition: PartitionId,
-        detail: String,
-    },
+    NotCaughtUp { node: NodeId, partition: PartitionId, detail: String },
     #[error("partition {partition} is pinned to {node}")]
-    Pinned {
-        partition: PartitionId,
-        node: NodeId,
-    },
-    #[error(
-        "cannot trim log {partition} to {to}: only records up to {possible} are committed and applied"
-    )]
-    TrimBeyond {
-        partition: PartitionId,
-        to: u64,
-        possible: u64,
-    },
+    Pinned { partition: PartitionId, node: NodeId },
+    #[error("cannot trim log {partition} to {to}: only records up to {possible} are committed and applied")]
+    TrimBeyond { partition: PartitionId, to: u64, possible: u64 },
     #[error("cannot trim log {partition} to {to}, only to {safe}: {why}")]
-    TrimUnsafe {
-        partition: PartitionId,
-        to: u64,
-        safe: u64,
-        why: String,
-    },
+    TrimUnsafe { partition: PartitionId, to: u64, safe: u64, why: String },
     #[error("the leader of partition {partition} rejected the request: {reason}")]
-    Leader {
-        partition: PartitionId,
-        reason: String,
-    },
+    Leader { partition: PartitionId, reason: String },
     #[error("the leader of partition {partition} does not answer")]
-    NoLeader {
-        partition: PartitionId,
-        source: RouteError,
-    },
+    NoLeader { partition: PartitionId, source: RouteError },
     #[error("invalid {field} {value}: {rule}")]
-    Invalid {
-        field: &'static str,
-        value: u32,
-        rule: String,
-    },
-    #[error(
-        "a write quorum of {quorum} requires {quorum} nodes that can hold replicas, but there are {nodes}"
-    )]
+    Invalid { field: &'static str, value: u32, rule: String },
+    #[error("a write quorum of {quorum} requires {quorum} nodes that can hold replicas, but there are {nodes}")]
     TooFewNodesForQuorum { nodes: usize, quorum: u32 },
     #[error("invalid document '{key}': {detail}")]
     InvalidDocument { key: String, detail: String },
     #[error("{what} of a cluster cannot be changed")]
     Fixed { what: &'static str },
     #[error("document '{key}' is at version {actual}, not {expected}")]
-    Version {
-        key: String,
-        expected: u64,
-        actual: u64,
-    },
+    Version { key: String, expected: u64, actual: u64 },
     #[error("too many concurrent changes")]
     Contended,
     #[error("the metadata contains an invalid document")]
@@ -260,10 +211,7 @@ mod tests {
             status.metadata().get(HINT).unwrap(),
             "run `abidectl nodes drain N3 --wait` to move its data to other nodes"
         );
-        let no_replica = OperationError::NoReplica {
-            node: NodeId(3),
-            partition: PartitionId(1),
-        };
+        let no_replica = OperationError::NoReplica { node: NodeId(3), partition: PartitionId(1) };
         assert!(Status::from(no_replica).metadata().get(HINT).is_some());
     }
 }

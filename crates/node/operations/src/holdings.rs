@@ -53,10 +53,7 @@ pub(crate) struct Held {
 
 impl Held {
     pub(crate) fn of(cluster: &ClusterSnapshot, node: NodeId) -> Self {
-        let mut held = Self {
-            votes: cluster.voters().contains(&node),
-            ..Self::default()
-        };
+        let mut held = Self { votes: cluster.voters().contains(&node), ..Self::default() };
         for (partition, entry) in &cluster.table.partitions {
             if entry.leader.is_some_and(|leader| leader.node == node) {
                 held.leads.insert(*partition);
@@ -85,16 +82,9 @@ impl Held {
 
 impl std::fmt::Display for Held {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let counts = [
-            (self.leads.len(), "leader"),
-            (self.replicas.len(), "replica"),
-            (self.logs.len(), "log"),
-        ];
-        let mut parts: Vec<String> = counts
-            .into_iter()
-            .filter(|(count, _)| *count > 0)
-            .map(|(count, thing)| counted(count, thing))
-            .collect();
+        let counts = [(self.leads.len(), "leader"), (self.replicas.len(), "replica"), (self.logs.len(), "log")];
+        let mut parts: Vec<String> =
+            counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, thing)| counted(count, thing)).collect();
         if self.votes {
             parts.push("a metadata vote".to_owned());
         }

@@ -1,9 +1,9 @@
 //! What operators change in the cluster, and what they read in detail.
 //!
-//! [`services`] receives the requests. Checks are functions of a `ClusterSnapshot`, so that they can be tested without a
-//! cluster. A command applies its change to a copy of the snapshot, `effects` judges what the cluster then survives, and
-//! [`commit`] writes the change to the metadata in one transaction. [`backups`] and [`kubernetes`] operate the cluster
-//! without an operator.
+//! [`services`] receives the requests. Checks are functions of a `ClusterSnapshot`, so that they can be tested without
+//! a cluster. A command applies its change to a copy of the snapshot, `effects` judges what the cluster then survives,
+//! and [`commit`] writes the change to the metadata in one transaction. [`backups`] and [`kubernetes`] operate the
+//! cluster without an operator.
 
 pub mod backups;
 mod cluster_snapshot;

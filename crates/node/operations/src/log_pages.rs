@@ -25,10 +25,7 @@ pub(crate) enum PageError {
     #[error("partition {partition} does not exist; the cluster has {partitions}")]
     NoPartition { partition: u32, partitions: u16 },
     #[error("the metadata of log {partition} is invalid")]
-    Chain {
-        partition: PartitionId,
-        source: abide_log::ChainError,
-    },
+    Chain { partition: PartitionId, source: abide_log::ChainError },
     #[error("the log servers did not answer within {READ_TIMEOUT:?}")]
     TimedOut,
     #[error(transparent)]
@@ -55,22 +52,14 @@ pub(crate) async fn read(member: &Member, request: &ReadLog) -> Result<LogPage, 
         .ok()
         .filter(|partition| *partition < partitions)
         .map(PartitionId)
-        .ok_or(PageError::NoPartition {
-            partition: request.partition,
-            partitions,
-        })?;
+        .ok_or(PageError::NoPartition { partition: request.partition, partitions })?;
     // A log without records has no chain.
     let chain = match view.raw(&keys::log(partition)) {
-        Some(stored) => LogChain::from_json(&stored.value)
-            .map_err(|source| PageError::Chain { partition, source })?,
+        Some(stored) => LogChain::from_json(&stored.value).map_err(|source| PageError::Chain { partition, source })?,
         None => LogChain::default(),
     };
     let records_max = request.records_max.clamp(1, MAX_PAGE_RECORDS) as usize;
-    let end = if request.end == 0 {
-        u64::MAX
-    } else {
-        request.end
-    };
+    let end = if request.end == 0 { u64::MAX } else { request.end };
     let mut from = match request.from {
         0 => chain.first_lsn(),
         from => Lsn(from.min(MAX_START)),
@@ -107,20 +96,14 @@ async fn page(
         }
     };
     let read = tokio::time::timeout(READ_TIMEOUT, reading).await;
-    read.map_err(|_| PageError::TimedOut)?
-        .map_err(PageError::Read)
+    read.map_err(|_| PageError::TimedOut)?.map_err(PageError::Read)
 }
 
 fn to_wire(record: Record) -> LogRecord {
     let (lsn, epoch) = (record.lsn(), record.epoch().0);
     let payload = record.into_payload();
-    let mut result = LogRecord {
-        lsn: lsn.0,
-        epoch,
-        bytes: payload.len() as u64,
-        commands: "[]".to_owned(),
-        ..LogRecord::default()
-    };
+    let mut result =
+        LogRecord { lsn: lsn.0, epoch, bytes: payload.len() as u64, commands: "[]".to_owned(), ..LogRecord::default() };
     match describe::batch(lsn, payload) {
         Ok(described) => {
             result.at = described.at.0;

@@ -7,8 +7,7 @@ use std::time::Duration;
 use abide_partition_client::PartitionClient;
 use abide_rpc::proto::operations::{Plan, TrimPartition, TrimReply};
 use abide_rpc::proto::partition::{
-    ArchiveRequest, ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer,
-    archive_request::Kind as Ask,
+    ArchiveRequest, ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer, archive_request::Kind as Ask,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -36,10 +35,7 @@ pub(crate) async fn trim(
         plan(partition, request, &after)?;
         return Err(OperationError::Contended);
     }
-    Ok(TrimReply {
-        first: after.first.max(reply.to.saturating_add(1)),
-        ..reply
-    })
+    Ok(TrimReply { first: after.first.max(reply.to.saturating_add(1)), ..reply })
 }
 
 async fn ask(
@@ -48,19 +44,12 @@ async fn ask(
     request: &TrimPartition,
     dry_run: bool,
 ) -> Result<TrimState, OperationError> {
-    let trim = Ask::Trim(TrimLog {
-        to: request.to,
-        force: request.force,
-        dry_run,
-    });
+    let trim = Ask::Trim(TrimLog { to: request.to, force: request.force, dry_run });
     let asked = ArchiveRequest { kind: Some(trim) };
     match router.archive(partition, asked, ANSWER_TIMEOUT).await {
         Ok(Answer::Trim(state)) => Ok(state),
         Ok(Answer::Refused(reason)) => Err(OperationError::Leader { partition, reason }),
-        Ok(other) => Err(OperationError::Leader {
-            partition,
-            reason: format!("unexpected answer {other:?}"),
-        }),
+        Ok(other) => Err(OperationError::Leader { partition, reason: format!("unexpected answer {other:?}") }),
         Err(source) => Err(OperationError::NoLeader { partition, source }),
     }
 }
@@ -76,27 +65,15 @@ fn plan(
         to => to,
     };
     if state.possible < to {
-        return Err(OperationError::TrimBeyond {
-            partition,
-            to,
-            possible: state.possible,
-        });
+        return Err(OperationError::TrimBeyond { partition, to, possible: state.possible });
     }
     let risky = state.safe < to;
     if risky && !request.force {
-        return Err(OperationError::TrimUnsafe {
-            partition,
-            to,
-            safe: state.safe,
-            why: remaining_copies(state),
-        });
+        return Err(OperationError::TrimUnsafe { partition, to, safe: state.safe, why: remaining_copies(state) });
     }
     let nothing_to_do = to < state.first;
     let lines = match (nothing_to_do, risky) {
-        (true, _) => vec![format!(
-            "Log {partition} already starts at {}.",
-            state.first
-        )],
+        (true, _) => vec![format!("Log {partition} already starts at {}.", state.first)],
         (false, false) => vec![
             trimmed_records(partition, state, to),
             format!("The effects of the trimmed records are safe: {}.", remaining_copies(state)),
@@ -109,15 +86,11 @@ fn plan(
                 holders(state, to),
                 remaining_copies(state)
             ),
-            "The other replicas copy them from there. If these disks fail first, the effects are lost."
-                .to_owned(),
+            "The other replicas copy them from there. If these disks fail first, the effects are lost.".to_owned(),
         ],
     };
     let reply = TrimReply {
-        plan: Some(Plan {
-            lines,
-            nothing_to_do,
-        }),
+        plan: Some(Plan { lines, nothing_to_do }),
         partition: partition.0.into(),
         first: state.first,
         to,
@@ -128,11 +101,7 @@ fn plan(
 }
 
 fn trimmed_records(partition: PartitionId, state: &TrimState, to: u64) -> String {
-    format!(
-        "Log {partition} will start at {} instead of {}.",
-        to.saturating_add(1),
-        state.first
-    )
+    format!("Log {partition} will start at {} instead of {}.", to.saturating_add(1), state.first)
 }
 
 /// The snapshots and disks that have the effects of trimmed records.
@@ -158,9 +127,7 @@ fn remaining_copies(state: &TrimState) -> String {
 fn holders(state: &TrimState, to: u64) -> String {
     let holders = state.disks.iter().enumerate();
     let holders = holders.filter(|(index, disk)| *index == 0 || to <= disk.durable);
-    let names: Vec<String> = holders
-        .map(|(_, disk)| NodeId(disk.node).to_string())
-        .collect();
+    let names: Vec<String> = holders.map(|(_, disk)| NodeId(disk.node).to_string()).collect();
     names.join(", ")
 }
 
@@ -169,11 +136,7 @@ mod tests {
     use super::*;
 
     fn state() -> TrimState {
-        let disk = |node, durable, in_reach| ReplicaDisk {
-            node,
-            durable,
-            in_reach,
-        };
+        let disk = |node, durable, in_reach| ReplicaDisk { node, durable, in_reach };
         TrimState {
             first: 17,
             safe: 50,
@@ -185,12 +148,7 @@ mod tests {
     }
 
     fn planned(to: u64, force: bool) -> String {
-        let request = TrimPartition {
-            partition: 4,
-            to,
-            force,
-            dry_run: false,
-        };
+        let request = TrimPartition { partition: 4, to, force, dry_run: false };
         match plan(PartitionId(4), &request, &state()) {
             Ok((reply, _)) => reply.plan.unwrap_or_default().lines.join("\n"),
             Err(error) => format!("error: {error}"),
@@ -209,17 +167,12 @@ mod tests {
 
     #[test]
     fn a_forced_trim_names_the_disks_that_have_the_only_copies() {
-        assert!(planned(60, false).starts_with(
-            "error: cannot trim log 4 to 60, only to 50: snapshots cover records up to 50, N1 "
-        ));
         assert!(
-            planned(60, true)
-                .contains("The effects of records 51 to 60 will only be on the disks of N1, N2:")
+            planned(60, false)
+                .starts_with("error: cannot trim log 4 to 60, only to 50: snapshots cover records up to 50, N1 ")
         );
-        assert!(
-            planned(80, true)
-                .contains("The effects of records 51 to 80 will only be on the disks of N1:")
-        );
+        assert!(planned(60, true).contains("The effects of records 51 to 60 will only be on the disks of N1, N2:"));
+        assert!(planned(80, true).contains("The effects of records 51 to 80 will only be on the disks of N1:"));
         assert_eq!(
             planned(121, true),
             "error: cannot trim log 4 to 121: only records up to 120 are committed and applied"

@@ -1,7 +1,7 @@
 //! Drains, activates and removes nodes, and gives or takes their metadata votes.
 //!
-//! Start at [`change`]. It plans the change of all nodes of a request, judges the result, and commits it in one transaction.
-//! The plan is also the reply to a dry run.
+//! Start at [`change`]. It plans the change of all nodes of a request, judges the result, and commits it in one
+//! transaction. The plan is also the reply to a dry run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,10 +34,7 @@ pub(crate) async fn change(
     Ok(reply)
 }
 
-fn plan(
-    cluster: &ClusterSnapshot,
-    request: &ChangeNode,
-) -> Result<Planned<ChangeNodeReply>, OperationError> {
+fn plan(cluster: &ClusterSnapshot, request: &ChangeNode) -> Result<Planned<ChangeNodeReply>, OperationError> {
     let mut after = cluster.clone();
     let (mut parts, mut changed) = (Vec::<NodePlan>::new(), BTreeSet::new());
     for name in [&request.node].into_iter().chain(&request.further_nodes) {
@@ -51,11 +48,7 @@ fn plan(
             Arc::make_mut(&mut after.nodes).nodes.insert(node, next);
             changed.insert(node);
         }
-        parts.push(NodePlan {
-            node: node.0,
-            name: entry.name.clone(),
-            plan: Some(plan),
-        });
+        parts.push(NodePlan { node: node.0, name: entry.name.clone(), plan: Some(plan) });
     }
     let effects = match changed.is_empty() {
         true => Vec::new(),
@@ -64,10 +57,7 @@ fn plan(
     let plans = parts.iter().flat_map(|part| &part.plan);
     let lines = plans.flat_map(|plan| &plan.lines).chain(&effects);
     let reply = ChangeNodeReply {
-        plan: Some(Plan {
-            lines: lines.cloned().collect(),
-            nothing_to_do: changed.is_empty(),
-        }),
+        plan: Some(Plan { lines: lines.cloned().collect(), nothing_to_do: changed.is_empty() }),
         node: parts[0].node,
         name: parts[0].name.clone(),
         nodes: parts,
@@ -120,16 +110,16 @@ fn judge(
     if matches!(request.change(), Change::Drain | Change::TakeVote) {
         let voters = effects.layout().voter_sets().iter();
         let kept = voters.flat_map(|set| set.nodes.intersection(nodes));
-        lines.extend(kept.map(|node| {
-            format!("{node} keeps its metadata vote, because no other metadata server can take it.")
-        }));
+        lines.extend(
+            kept.map(|node| format!("{node} keeps its metadata vote, because no other metadata server can take it.")),
+        );
     }
     lines.extend(effects.check()?);
     Ok(lines)
 }
 
-/// Refuses a drain that leaves a partition with fewer replicas than the configured write quorum. The controller would lower
-/// the quorum, which needs `force`. Returns a line if partitions get fewer replicas than configured.
+/// Refuses a drain that leaves a partition with fewer replicas than the configured write quorum. The controller would
+/// lower the quorum, which needs `force`. Returns a line if partitions get fewer replicas than configured.
 fn check_replicas_left(
     cluster: &ClusterSnapshot,
     effects: &Effects,
@@ -154,12 +144,7 @@ fn check_replicas_left(
     let quorum = usize::from(replication.write_quorum).max(1);
     let forcible = 0 < left;
     if left < quorum && !(force && forcible) {
-        return Err(OperationError::TooFewNodes {
-            nodes: list_nodes(nodes.iter().copied()),
-            left,
-            quorum,
-            forcible,
-        });
+        return Err(OperationError::TooFewNodes { nodes: list_nodes(nodes.iter().copied()), left, quorum, forcible });
     }
     let (count, (wanted, _)) = (active.len(), replication.effective(active.len()));
     Ok((count < usize::from(wanted)).then(|| {
@@ -179,19 +164,16 @@ fn check_removal(
     let survival = after.layout().survival();
     let held = Vec::from_iter(nodes.iter().map(|node| (*node, Held::of(before, *node))));
     let stored = || held.iter().map(|(_, held)| &held.replicas | &held.logs);
-    let is_at_risk =
-        |id: &PartitionId| (survival.partitions.get(id)).is_some_and(|it| !it.has_all_records);
+    let is_at_risk = |id: &PartitionId| (survival.partitions.get(id)).is_some_and(|it| !it.has_all_records);
     if let Some(partition) = stored().flatten().find(is_at_risk) {
         let nodes = list_nodes(nodes.iter().copied());
         return Err(OperationError::RecordsAtRisk { nodes, partition });
     }
     let mut with_data = (held.iter().zip(stored())).filter(|(_, stored)| !stored.is_empty());
     match with_data.next() {
-        Some(((node, held), _)) if !force => Err(OperationError::StillHolds {
-            node: *node,
-            what: held.to_string(),
-            alive: false,
-        }),
+        Some(((node, held), _)) if !force => {
+            Err(OperationError::StillHolds { node: *node, what: held.to_string(), alive: false })
+        }
         _ => Ok(()),
     }
 }
@@ -215,30 +197,20 @@ fn plan_drain(cluster: &ClusterSnapshot, node: NodeId, entry: &NodeEntry) -> Pla
             frozen.join(", ")
         ));
     }
-    Plan {
-        lines,
-        nothing_to_do: false,
-    }
+    Plan { lines, nothing_to_do: false }
 }
 
 fn plan_activation(node: NodeId, entry: &NodeEntry) -> Plan {
     match entry.state {
         NodeState::Active => nothing(format!("{node} is already active.")),
         _ => Plan {
-            lines: vec![format!(
-                "{node} ({}) will get replicas and leaders again.",
-                entry.name
-            )],
+            lines: vec![format!("{node} ({}) will get replicas and leaders again.", entry.name)],
             nothing_to_do: false,
         },
     }
 }
 
-fn plan_removal(
-    cluster: &ClusterSnapshot,
-    node: NodeId,
-    entry: &NodeEntry,
-) -> Result<Plan, OperationError> {
+fn plan_removal(cluster: &ClusterSnapshot, node: NodeId, entry: &NodeEntry) -> Result<Plan, OperationError> {
     let alive = cluster.is_alive(node);
     if alive && entry.state != NodeState::Draining {
         return Err(OperationError::NotDrained { node });
@@ -249,11 +221,7 @@ fn plan_removal(
         return Err(OperationError::LastVoter { node });
     }
     if alive && !held.is_empty() {
-        return Err(OperationError::StillHolds {
-            node,
-            what: held.to_string(),
-            alive,
-        });
+        return Err(OperationError::StillHolds { node, what: held.to_string(), alive });
     }
     let has_data = !held.replicas.is_empty() || !held.logs.is_empty();
     let mut lines = vec![format!(
@@ -268,18 +236,10 @@ fn plan_removal(
             "It still has {held}. Other nodes have every record, and the cluster replaces the lost replicas where nodes are available."
         ));
     }
-    Ok(Plan {
-        lines,
-        nothing_to_do: false,
-    })
+    Ok(Plan { lines, nothing_to_do: false })
 }
 
-fn plan_vote(
-    cluster: &ClusterSnapshot,
-    node: NodeId,
-    entry: &NodeEntry,
-    votes: bool,
-) -> Result<Plan, OperationError> {
+fn plan_vote(cluster: &ClusterSnapshot, node: NodeId, entry: &NodeEntry, votes: bool) -> Result<Plan, OperationError> {
     if !entry.roles.contains(&Role::MetadataServer) {
         return Err(OperationError::NoMetadataServer { node });
     }
@@ -310,10 +270,7 @@ fn plan_vote(
 }
 
 fn nothing(line: String) -> Plan {
-    Plan {
-        lines: vec![line],
-        nothing_to_do: true,
-    }
+    Plan { lines: vec![line], nothing_to_do: true }
 }
 
 #[cfg(test)]

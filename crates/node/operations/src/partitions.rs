@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_metadata::{
-    ClusterDocument, Metadata, NodeState, PartitionEntry, PartitionRule, PartitionRules,
-    PartitionTable,
+    ClusterDocument, Metadata, NodeState, PartitionEntry, PartitionRule, PartitionRules, PartitionTable,
 };
 use abide_node_status::replicas::MAX_SETTLED_LAG_RECORDS;
 use abide_rpc::proto::cluster::ReplicaStatus;
@@ -67,11 +66,7 @@ pub(crate) async fn change_rules(
 /// A change that applies to the rule of each partition.
 type Edit = Box<dyn Fn(&mut PartitionRule) + Send + Sync>;
 
-fn edit(
-    cluster: &ClusterSnapshot,
-    partitions: &[PartitionId],
-    change: Change,
-) -> Result<Edit, OperationError> {
+fn edit(cluster: &ClusterSnapshot, partitions: &[PartitionId], change: Change) -> Result<Edit, OperationError> {
     Ok(match change {
         Change::Pin(node) => {
             let node = active(cluster, &node)?;
@@ -85,13 +80,9 @@ fn edit(
             Box::new(move |rule| rule.pinned = Some(node))
         }
         Change::Unpin(_) => Box::new(|rule| rule.pinned = None),
-        Change::FreezeLeadership(reason) => {
-            Box::new(move |rule| rule.leadership_frozen = Some(reason.clone()))
-        }
+        Change::FreezeLeadership(reason) => Box::new(move |rule| rule.leadership_frozen = Some(reason.clone())),
         Change::UnfreezeLeadership(_) => Box::new(|rule| rule.leadership_frozen = None),
-        Change::FreezePlacement(reason) => {
-            Box::new(move |rule| rule.placement_frozen = Some(reason.clone()))
-        }
+        Change::FreezePlacement(reason) => Box::new(move |rule| rule.placement_frozen = Some(reason.clone())),
         Change::UnfreezePlacement(_) => Box::new(|rule| rule.placement_frozen = None),
     })
 }
@@ -112,15 +103,9 @@ pub(crate) async fn reassign(
 }
 
 /// Checks a reassignment without making it. The plan has a line for each tolerance that it would lower.
-pub(crate) fn warnings(
-    cluster: &ClusterSnapshot,
-    request: &Reassign,
-) -> Result<Plan, OperationError> {
+pub(crate) fn warnings(cluster: &ClusterSnapshot, request: &Reassign) -> Result<Plan, OperationError> {
     let (_, after) = plan_reassignment(cluster, request)?;
-    Ok(Plan {
-        lines: Effects::of(cluster, &after).check()?,
-        nothing_to_do: false,
-    })
+    Ok(Plan { lines: Effects::of(cluster, &after).check()?, nothing_to_do: false })
 }
 
 /// The reply, and the snapshot with the new epochs.
@@ -133,11 +118,8 @@ fn plan_reassignment(
         "" => None,
         text => Some(active(cluster, text)?),
     };
-    let replicas = request
-        .replicas
-        .iter()
-        .map(|text| replica_node(cluster, text))
-        .collect::<Result<BTreeSet<NodeId>, _>>()?;
+    let replicas =
+        request.replicas.iter().map(|text| replica_node(cluster, text)).collect::<Result<BTreeSet<NodeId>, _>>()?;
     let quorum = usize::from(cluster.document.replication.write_quorum).max(1);
     if !replicas.is_empty() && replicas.len() < quorum {
         return Err(OperationError::Invalid {
@@ -196,11 +178,7 @@ impl PlacementRequest<'_> {
     }
 
     /// Starts the next epoch of one partition.
-    fn apply(
-        &self,
-        partition: PartitionId,
-        entry: &mut PartitionEntry,
-    ) -> Result<(), OperationError> {
+    fn apply(&self, partition: PartitionId, entry: &mut PartitionEntry) -> Result<(), OperationError> {
         if !self.replicas.is_empty() {
             entry.begin_move(&self.replicas, self.cluster);
         }
@@ -217,11 +195,7 @@ impl PlacementRequest<'_> {
 }
 
 /// Checks that the partition can get this leader.
-fn check(
-    cluster: &ClusterSnapshot,
-    partition: PartitionId,
-    leader: Option<NodeId>,
-) -> Result<(), OperationError> {
+fn check(cluster: &ClusterSnapshot, partition: PartitionId, leader: Option<NodeId>) -> Result<(), OperationError> {
     let entry = placement(cluster, partition)?;
     let Some(node) = leader else {
         return Ok(());
@@ -253,28 +227,17 @@ fn check(
             format!("it is {lag} records behind")
         }
     };
-    Err(OperationError::NotCaughtUp {
-        node,
-        partition,
-        detail,
-    })
+    Err(OperationError::NotCaughtUp { node, partition, detail })
 }
 
-fn placement(
-    cluster: &ClusterSnapshot,
-    partition: PartitionId,
-) -> Result<&PartitionEntry, OperationError> {
+fn placement(cluster: &ClusterSnapshot, partition: PartitionId) -> Result<&PartitionEntry, OperationError> {
     let entry = cluster.table.partitions.get(&partition);
     entry.ok_or(OperationError::NotPlaced { partition })
 }
 
 /// The replicas after a running move.
 fn target_replicas(entry: &PartitionEntry) -> &[NodeId] {
-    if entry.next.is_empty() {
-        &entry.replicas
-    } else {
-        &entry.next
-    }
+    if entry.next.is_empty() { &entry.replicas } else { &entry.next }
 }
 
 /// Finds a node that is active and reachable.
@@ -294,11 +257,7 @@ fn active(cluster: &ClusterSnapshot, text: &str) -> Result<NodeId, OperationErro
 fn replica_node(cluster: &ClusterSnapshot, text: &str) -> Result<NodeId, OperationError> {
     let node = active(cluster, text)?;
     let entry = cluster.nodes.get(node);
-    if entry.is_some_and(can_hold_replicas) {
-        Ok(node)
-    } else {
-        Err(OperationError::MissingRoles { node })
-    }
+    if entry.is_some_and(can_hold_replicas) { Ok(node) } else { Err(OperationError::MissingRoles { node }) }
 }
 
 fn incarnation(cluster: &ClusterSnapshot, node: NodeId) -> Option<NodeIncarnation> {
@@ -330,10 +289,7 @@ mod tests {
     }
 
     fn placed(leader: Option<u32>, replicas: &[u32]) -> Result<PartitionEntry, OperationError> {
-        let incarnation = |node: u32| NodeIncarnation {
-            node: NodeId(node),
-            generation: Generation(1),
-        };
+        let incarnation = |node: u32| NodeIncarnation { node: NodeId(node), generation: Generation(1) };
         let mut entry = PartitionEntry {
             epoch: Epoch(4),
             leader: Some(incarnation(1)),
@@ -390,9 +346,6 @@ mod tests {
         let entry = placed(Some(2), &[]).unwrap();
         assert_eq!(entry.leader.unwrap().node, NodeId(2));
         assert_eq!(entry.write_quorum, 0);
-        assert!(matches!(
-            placed(Some(1), &[2, 3, 4]),
-            Err(OperationError::NoReplica { .. })
-        ));
+        assert!(matches!(placed(Some(1), &[2, 3, 4]), Err(OperationError::NoReplica { .. })));
     }
 }

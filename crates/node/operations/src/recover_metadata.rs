@@ -13,8 +13,7 @@ use abide_node_status::state::NodeState;
 use abide_node_status::survival::Quorum;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
-    DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyMetadata,
-    VoterSet,
+    DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyMetadata, VoterSet,
 };
 use abide_types::{NodeId, Role};
 
@@ -26,12 +25,7 @@ pub(crate) fn own(state: &NodeState) -> Option<MetadataHolding> {
     let NodeDescription { name, address, .. } = joining::description(state);
     let holding = match state.server.get()?.holdings() {
         Ok(holdings) => holding_of(holdings, address),
-        Err(error) => MetadataHolding {
-            name,
-            address,
-            unreachable: error.to_string(),
-            ..MetadataHolding::default()
-        },
+        Err(error) => MetadataHolding { name, address, unreachable: error.to_string(), ..MetadataHolding::default() },
     };
     Some(holding)
 }
@@ -64,20 +58,14 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
 
 /// All known addresses: from the configuration, the metadata, and the log of this node's server.
 fn addresses(state: &NodeState) -> BTreeSet<String> {
-    let mut addresses: BTreeSet<String> =
-        BTreeSet::from_iter(state.config.metadata_client.hosts_and_ports());
+    let mut addresses: BTreeSet<String> = BTreeSet::from_iter(state.config.metadata_client.hosts_and_ports());
     if let Some(member) = state.member.get() {
         let view = member.metadata.view();
         let servers = view.nodes.with_role(Role::MetadataServer);
         addresses.extend(servers.map(|(_, entry)| host_and_port(&entry.address).to_owned()));
     }
     if let Some(Ok(holdings)) = state.server.get().map(|server| server.holdings()) {
-        addresses.extend(
-            holdings
-                .servers
-                .iter()
-                .map(|(_, address)| host_and_port(address).to_owned()),
-        );
+        addresses.extend(holdings.servers.iter().map(|(_, address)| host_and_port(address).to_owned()));
     }
     addresses
 }
@@ -100,10 +88,7 @@ async fn ask(state: &NodeState, address: &str) -> MetadataHolding {
 }
 
 /// A connection to the recovery service of another node.
-pub(crate) async fn client(
-    state: &NodeState,
-    address: &str,
-) -> Result<RecoveryClient<Channel>, String> {
+pub(crate) async fn client(state: &NodeState, address: &str) -> Result<RecoveryClient<Channel>, String> {
     let connecting = timeout(ANSWER_TIMEOUT, state.connector.connect(address)).await;
     let channel = connecting.map_err(|_| format!("no connection within {ANSWER_TIMEOUT:?}"))??;
     Ok(RecoveryClient::new(channel))
@@ -118,35 +103,21 @@ fn holding_of(holdings: Holdings, address: String) -> MetadataHolding {
         fingerprint: holdings.fingerprint,
         former: holdings.former,
         term: holdings.term,
-        last: Some(Position {
-            term: holdings.last.term,
-            node: holdings.last.node,
-            index: holdings.last.index,
-        }),
+        last: Some(Position { term: holdings.last.term, node: holdings.last.node, index: holdings.last.index }),
         committed: holdings.committed,
         applied: holdings.applied,
         voters: holdings.voters.iter().map(|voter| voter.0).collect(),
         voter_sets: (holdings.voter_sets.iter())
-            .map(|set| VoterSet {
-                voters: set.iter().map(|voter| voter.0).collect(),
-            })
+            .map(|set| VoterSet { voters: set.iter().map(|voter| voter.0).collect() })
             .collect(),
         quorum: u32::try_from(holdings.quorum).unwrap_or(u32::MAX),
-        documents: holdings
-            .documents
-            .into_iter()
-            .map(|(key, version)| DocumentVersion { key, version })
-            .collect(),
+        documents: holdings.documents.into_iter().map(|(key, version)| DocumentVersion { key, version }).collect(),
     }
 }
 
 /// The last entry of a server's log.
 pub(crate) fn position(last: Option<&Position>) -> LogPosition {
-    last.map_or_else(LogPosition::default, |last| LogPosition {
-        term: last.term,
-        node: last.node,
-        index: last.index,
-    })
+    last.map_or_else(LogPosition::default, |last| LogPosition { term: last.term, node: last.node, index: last.index })
 }
 
 /// The server with the most committed changes: the one with the highest last entry, as in an election. Servers that
@@ -154,9 +125,7 @@ pub(crate) fn position(last: Option<&Position>) -> LogPosition {
 fn best(servers: &[MetadataHolding]) -> Option<&MetadataHolding> {
     let is_abandoned = |found: &MetadataHolding| {
         let fingerprint = found.fingerprint;
-        servers
-            .iter()
-            .any(|other| other.former.contains(&fingerprint))
+        servers.iter().any(|other| other.former.contains(&fingerprint))
     };
     servers
         .iter()
@@ -173,10 +142,7 @@ fn has_quorum(best: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
     let mut quorums: Vec<Quorum> = sets.map(|set| Quorum::majority(ids(&set.voters))).collect();
     // Older versions report only the union of the sets.
     if quorums.is_empty() && 0 < best.quorum {
-        quorums.push(Quorum {
-            nodes: ids(&best.voters),
-            needed: best.quorum as usize,
-        });
+        quorums.push(Quorum { nodes: ids(&best.voters), needed: best.quorum as usize });
     }
     Quorum::all_met(&quorums, |node| {
         (servers.iter()).any(|found| found.node == node.0 && found.fingerprint == best.fingerprint)
@@ -191,11 +157,7 @@ mod tests {
         MetadataHolding {
             node,
             fingerprint,
-            last: Some(Position {
-                term,
-                node: 1,
-                index,
-            }),
+            last: Some(Position { term, node: 1, index }),
             voters: vec![1, 2, 3],
             quorum: 2,
             ..MetadataHolding::default()
@@ -211,25 +173,16 @@ mod tests {
         assert_eq!(judge(&[]), (0, false));
         assert_eq!(judge(&[holding(3, 7, 2, 9)]), (3, false));
         // A higher term beats a longer log.
-        let learner = MetadataHolding {
-            voters: vec![1, 2, 3],
-            ..holding(4, 7, 3, 8)
-        };
+        let learner = MetadataHolding { voters: vec![1, 2, 3], ..holding(4, 7, 3, 8) };
         assert_eq!(judge(&[holding(3, 7, 2, 9), learner]), (4, false));
     }
 
     #[test]
     fn a_majority_needs_no_recovery() {
-        assert_eq!(
-            judge(&[holding(1, 7, 2, 9), holding(3, 7, 2, 9)]),
-            (1, true)
-        );
+        assert_eq!(judge(&[holding(1, 7, 2, 9), holding(3, 7, 2, 9)]), (1, true));
         // Servers of another cluster or with an empty disk do not count.
         let empty = MetadataHolding::default();
-        assert_eq!(
-            judge(&[holding(1, 8, 1, 1), holding(3, 7, 2, 9), empty]),
-            (3, false)
-        );
+        assert_eq!(judge(&[holding(1, 8, 1, 1), holding(3, 7, 2, 9), empty]), (3, false));
     }
 
     #[test]
@@ -237,9 +190,7 @@ mod tests {
         let changing = |node| MetadataHolding {
             voters: vec![1, 2, 3, 4, 5],
             quorum: 3,
-            voter_sets: Vec::from(
-                [vec![1, 2, 3, 4, 5], vec![1, 2, 4, 5]].map(|voters| VoterSet { voters }),
-            ),
+            voter_sets: Vec::from([vec![1, 2, 3, 4, 5], vec![1, 2, 4, 5]].map(|voters| VoterSet { voters })),
             ..holding(node, 7, 2, 9)
         };
         assert_eq!(judge(&[1, 2, 3].map(changing)), (1, false));
@@ -248,12 +199,7 @@ mod tests {
 
     #[test]
     fn abandoned_servers_do_not_count() {
-        let recovered = MetadataHolding {
-            former: vec![7],
-            voters: vec![3],
-            quorum: 1,
-            ..holding(3, 8, 1, 5)
-        };
+        let recovered = MetadataHolding { former: vec![7], voters: vec![3], quorum: 1, ..holding(3, 8, 1, 5) };
         let old = [holding(1, 7, 9, 99), holding(2, 7, 9, 99), recovered];
         assert_eq!(judge(&old), (3, true));
     }

@@ -19,59 +19,32 @@ const SALVAGED_WITHIN: Duration = Duration::from_secs(24 * 60 * 60);
 ///
 /// # Errors
 /// Why it was refused or has failed, for the operator.
-pub(crate) async fn salvage(
-    member: &Member,
-    partition: PartitionId,
-    is_dry_run: bool,
-) -> Result<SalvageReply, String> {
+pub(crate) async fn salvage(member: &Member, partition: PartitionId, is_dry_run: bool) -> Result<SalvageReply, String> {
     let mut statuses = describe_members(member, false).await;
     let view = member.metadata.view();
     let entry = view.partition_table.partitions.get(&partition);
-    let replicas = entry
-        .into_iter()
-        .flat_map(|entry| entry.holders())
-        .map(|node| {
-            let replicas = statuses
-                .remove(&node)
-                .and_then(Result::ok)
-                .map(|it| it.replicas);
-            let mut replicas = replicas.into_iter().flatten();
-            (
-                node,
-                replicas.find(|it| it.partition == u32::from(partition.0)),
-            )
-        });
+    let replicas = entry.into_iter().flat_map(|entry| entry.holders()).map(|node| {
+        let replicas = statuses.remove(&node).and_then(Result::ok).map(|it| it.replicas);
+        let mut replicas = replicas.into_iter().flatten();
+        (node, replicas.find(|it| it.partition == u32::from(partition.0)))
+    });
     let node = choose(&replicas.collect())?;
-    let request = Request {
-        partition: partition.0.into(),
-        kind: Some(request::Kind::SalvageDryRun(is_dry_run)),
-    };
+    let request = Request { partition: partition.0.into(), kind: Some(request::Kind::SalvageDryRun(is_dry_run)) };
     let payload = request.encode_to_vec().into();
-    match (member
-        .fabric
-        .call(node, Service::Partition, payload, SALVAGED_WITHIN))
-    .await
-    {
+    match (member.fabric.call(node, Service::Partition, payload, SALVAGED_WITHIN)).await {
         Ok(answer) => match SalvageReply::decode(answer) {
-            Ok(reply) => Ok(SalvageReply {
-                node: node.0,
-                ..reply
-            }),
+            Ok(reply) => Ok(SalvageReply { node: node.0, ..reply }),
             Err(error) => Err(format!("invalid answer of {node}: {error}")),
         },
-        Err(CallError::Refused(reason)) => {
-            Err(format!("{node} cannot salvage its store: {reason}"))
-        }
-        Err(error) => Err(format!(
-            "{node} has not answered, and may still salvage its store: {error}"
-        )),
+        Err(CallError::Refused(reason)) => Err(format!("{node} cannot salvage its store: {reason}")),
+        Err(error) => Err(format!("{node} has not answered, and may still salvage its store: {error}")),
     }
 }
 
 /// The damaged replica that has come furthest. `None` stands for a replica that does not answer.
 ///
-/// A salvage changes rows outside of the log. A replica with an intact store would keep its own rows and differ from then on,
-/// so each of the others must be about to copy the result.
+/// A salvage changes rows outside of the log. A replica with an intact store would keep its own rows and differ from
+/// then on, so each of the others must be about to copy the result.
 fn choose(replicas: &BTreeMap<NodeId, Option<ReplicaStatus>>) -> Result<NodeId, String> {
     let mut damaged = Vec::new();
     for (node, replica) in replicas {
@@ -86,9 +59,7 @@ fn choose(replicas: &BTreeMap<NodeId, Option<ReplicaStatus>>) -> Result<NodeId, 
             }
             Some(replica) if replica.state == "rebuilding" => {}
             Some(_) => {
-                return Err(format!(
-                    "no damage is known on {node}; damaged replicas copy its store without a salvage"
-                ));
+                return Err(format!("no damage is known on {node}; damaged replicas copy its store without a salvage"));
             }
         }
     }
@@ -104,12 +75,7 @@ mod tests {
     fn chosen(replicas: &str) -> Result<u32, String> {
         let replica = |word: &str| {
             (word != "down").then(|| ReplicaStatus {
-                state: if word == "empty" {
-                    "rebuilding"
-                } else {
-                    "active"
-                }
-                .to_owned(),
+                state: if word == "empty" { "rebuilding" } else { "active" }.to_owned(),
                 damage: word.parse::<u64>().map_or("", |_| "a block").to_owned(),
                 applied: word.parse().unwrap_or(0),
                 ..ReplicaStatus::default()
@@ -129,10 +95,7 @@ mod tests {
             ("intact", "no damage is known on N1"),
             ("empty", "no replica has a damaged store"),
         ] {
-            assert!(
-                chosen(replicas).is_err_and(|it| it.starts_with(reason)),
-                "{replicas}"
-            );
+            assert!(chosen(replicas).is_err_and(|it| it.starts_with(reason)), "{replicas}");
         }
     }
 }

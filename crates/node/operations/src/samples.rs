@@ -5,12 +5,8 @@ use std::sync::Arc;
 
 use abide_controller::Health;
 use abide_log::{LogChain, Member, Segment, StorageId};
-use abide_metadata::{
-    ClusterDocument, NodeEntry, NodeState, PartitionEntry, Replication, Supports,
-};
-use abide_rpc::proto::cluster::{
-    LogStatus, MetadataServerStatus, NodeStatus, ReplicaStatus, SegmentStatus,
-};
+use abide_metadata::{ClusterDocument, NodeEntry, NodeState, PartitionEntry, Replication, Supports};
+use abide_rpc::proto::cluster::{LogStatus, MetadataServerStatus, NodeStatus, ReplicaStatus, SegmentStatus};
 use abide_types::{Epoch, Generation, Lsn, NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::cluster_snapshot::ClusterSnapshot;
@@ -62,20 +58,14 @@ pub(crate) fn place(cluster: &mut ClusterSnapshot, replicas: &[u32], segments: &
     let replication = cluster.document.replication;
     let mut chain = LogChain::default();
     for (epoch, nodes) in segments {
-        let member = |node: &u32| Member {
-            node: NodeId(*node),
-            storage: Some(StorageId(STORAGE)),
-        };
+        let member = |node: &u32| Member { node: NodeId(*node), storage: Some(StorageId(STORAGE)) };
         let (members, quorum) = (nodes.iter().map(member), replication.quorum_of(nodes.len()));
         let segment = Segment::open(Epoch(*epoch), Lsn(*epoch * 10), members.collect(), quorum);
         chain = chain.extended(segment.unwrap());
     }
     let entry = PartitionEntry {
         epoch: chain.epoch(),
-        leader: Some(NodeIncarnation {
-            node: NodeId(replicas[0]),
-            generation: Generation(1),
-        }),
+        leader: Some(NodeIncarnation { node: NodeId(replicas[0]), generation: Generation(1) }),
         replicas: replicas.iter().copied().map(NodeId).collect(),
         ..PartitionEntry::default()
     };
@@ -83,12 +73,7 @@ pub(crate) fn place(cluster: &mut ClusterSnapshot, replicas: &[u32], segments: &
     for (node, status) in Arc::make_mut(&mut cluster.statuses) {
         let status = status.as_mut().unwrap();
         let replica = ReplicaStatus {
-            role: if node.0 == replicas[0] {
-                "leader"
-            } else {
-                "follower"
-            }
-            .to_owned(),
+            role: if node.0 == replicas[0] { "leader" } else { "follower" }.to_owned(),
             state: "active".to_owned(),
             applied: TAIL - 1,
             durable: TAIL - 1,
@@ -109,19 +94,11 @@ fn log(chain: &LogChain, node: NodeId) -> LogStatus {
         tail: segment.end().map_or(TAIL, |end| end.0),
         ..SegmentStatus::default()
     });
-    LogStatus {
-        storage: STORAGE,
-        segments: stored.collect(),
-        ..LogStatus::default()
-    }
+    LogStatus { storage: STORAGE, segments: stored.collect(), ..LogStatus::default() }
 }
 
 pub(crate) fn set_replication(cluster: &mut ClusterSnapshot, replicas: u8, write_quorum: u8) {
-    Arc::make_mut(&mut cluster.document).replication = Replication {
-        replicas,
-        write_quorum,
-        ..Replication::default()
-    };
+    Arc::make_mut(&mut cluster.document).replication = Replication { replicas, write_quorum, ..Replication::default() };
 }
 
 pub(crate) fn set_voters(cluster: &mut ClusterSnapshot, voters: &[u32]) {

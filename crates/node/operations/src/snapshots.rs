@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use abide_partition_client::PartitionClient;
 use abide_rpc::proto::partition::{
-    ArchiveRequest, Empty, TakeSnapshot, archive_reply::Kind as Answer,
-    archive_request::Kind as Ask,
+    ArchiveRequest, Empty, TakeSnapshot, archive_reply::Kind as Answer, archive_request::Kind as Ask,
 };
 use abide_rpc::proto::snapshots::{PartitionSnapshots, Snapshot};
 use abide_snapshots::SnapshotRef;
@@ -43,14 +42,8 @@ pub(crate) async fn take(
 }
 
 /// The destination and the stored snapshots of a partition. Errors are part of the result.
-pub(crate) async fn list(
-    router: &PartitionClient,
-    partition: PartitionId,
-) -> (String, PartitionSnapshots) {
-    let mut found = PartitionSnapshots {
-        partition: partition.0.into(),
-        ..PartitionSnapshots::default()
-    };
+pub(crate) async fn list(router: &PartitionClient, partition: PartitionId) -> (String, PartitionSnapshots) {
+    let mut found = PartitionSnapshots { partition: partition.0.into(), ..PartitionSnapshots::default() };
     let mut destination = String::new();
     match call(router, partition, Ask::Describe(Empty {}), ANSWER_TIMEOUT).await {
         Ok(Answer::Status(status)) => {
@@ -77,12 +70,7 @@ pub(crate) fn to_wire(snapshot: &SnapshotRef) -> Snapshot {
     }
 }
 
-async fn call(
-    router: &PartitionClient,
-    partition: PartitionId,
-    ask: Ask,
-    timeout: Duration,
-) -> Result<Answer, String> {
+async fn call(router: &PartitionClient, partition: PartitionId, ask: Ask, timeout: Duration) -> Result<Answer, String> {
     let request = ArchiveRequest { kind: Some(ask) };
     let answer = router.archive(partition, request, timeout).await;
     answer.map_err(|error| error.to_string())

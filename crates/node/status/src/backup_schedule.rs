@@ -142,9 +142,7 @@ impl Schedule {
             Event::Lost => _ = self.unscheduled.take_if(|(last, _)| last == id),
             Event::Verified => {}
         }
-        let is_here = self
-            .url()
-            .is_some_and(|own| own.trim_end_matches('/') == url.trim_end_matches('/'));
+        let is_here = self.url().is_some_and(|own| own.trim_end_matches('/') == url.trim_end_matches('/'));
         // A new backup can repair others.
         self.is_run_wanted |= is_here && (event == Event::Lost || 0 < self.damaged_count);
         *self != before
@@ -157,10 +155,7 @@ impl Schedule {
 
     fn last_backup(&self) -> Option<(String, u64)> {
         let scheduled = (!self.last_id.is_empty()).then(|| (self.last_id.clone(), self.good_at));
-        scheduled
-            .into_iter()
-            .chain(self.unscheduled.clone())
-            .max_by_key(|(_, at)| *at)
+        scheduled.into_iter().chain(self.unscheduled.clone()).max_by_key(|(_, at)| *at)
     }
 
     /// Whether no operator has set the schedule or turned it off.
@@ -195,31 +190,19 @@ impl Schedule {
     /// Claims a run. Returns the claim of the last one, if that was interrupted.
     pub fn begin(&mut self, id: &str, url: &str) -> Option<Claim> {
         self.is_run_wanted = false;
-        self.claim.replace(Claim {
-            id: id.to_owned(),
-            url: url.to_owned(),
-            renewals: 0,
-        })
+        self.claim.replace(Claim { id: id.to_owned(), url: url.to_owned(), renewals: 0 })
     }
 
     /// Notes the backup of the current run.
     pub fn backed_up(&mut self, at: u64) {
-        if let Some(claim) = self
-            .claim
-            .clone()
-            .filter(|claim| Some(&claim.url) == self.url())
-        {
+        if let Some(claim) = self.claim.clone().filter(|claim| Some(&claim.url) == self.url()) {
             (self.last_id, self.good_at, self.tried_at) = (claim.id, at, Some(at));
         }
     }
 
     /// Ends the claim of a run that began at `begun`.
     pub fn finish(&mut self, begun: Timestamp, outcome: &Outcome) {
-        if self
-            .claim
-            .take()
-            .is_none_or(|claim| Some(&claim.url) != self.url())
-        {
+        if self.claim.take().is_none_or(|claim| Some(&claim.url) != self.url()) {
             return;
         }
         self.ran_at = Some(begun.0);
@@ -227,38 +210,21 @@ impl Schedule {
         let Some(history) = &outcome.history else {
             return;
         };
-        let damaged = history
-            .problems
-            .iter()
-            .rev()
-            .filter(|(_, error)| error.is_damage());
-        self.damaged = damaged
-            .map(|(id, error)| (id.clone(), error_chain(error)))
-            .collect();
-        self.unscheduled
-            .take_if(|(last, _)| self.damaged.iter().any(|(id, _)| id == last));
+        let damaged = history.problems.iter().rev().filter(|(_, error)| error.is_damage());
+        self.damaged = damaged.map(|(id, error)| (id.clone(), error_chain(error))).collect();
+        self.unscheduled.take_if(|(last, _)| self.damaged.iter().any(|(id, _)| id == last));
         self.damaged_count = self.damaged.len();
         self.damaged.truncate(DAMAGED_MAX);
-        // A damaged or deleted backup is replaced without waiting for the interval. A failed read says nothing about it.
-        if history
-            .problems
-            .get(&self.last_id)
-            .is_none_or(RepositoryError::is_damage)
-        {
-            (self.last_id, self.good_at) = history
-                .latest()
-                .cloned()
-                .unwrap_or((String::new(), self.good_at));
+        // A damaged or deleted backup is replaced without waiting for the interval. A failed read says nothing about
+        // it.
+        if history.problems.get(&self.last_id).is_none_or(RepositoryError::is_damage) {
+            (self.last_id, self.good_at) = history.latest().cloned().unwrap_or((String::new(), self.good_at));
         }
     }
 
     /// `None` without a schedule.
     pub fn status(self, now: Timestamp) -> Option<BackupSchedule> {
-        let Settings {
-            url,
-            every_ms,
-            keep,
-        } = self.settings?;
+        let Settings { url, every_ms, keep } = self.settings?;
         Some(BackupSchedule {
             url,
             every_ms,
@@ -266,11 +232,7 @@ impl Schedule {
             last_id: self.last_id,
             age_ms: now.0.saturating_sub(self.good_at),
             failure: self.failure,
-            damaged: self
-                .damaged
-                .into_iter()
-                .map(|(id, problem)| DamagedBackup { id, problem })
-                .collect(),
+            damaged: self.damaged.into_iter().map(|(id, problem)| DamagedBackup { id, problem }).collect(),
             damaged_count: self.damaged_count as u64,
         })
     }
@@ -285,11 +247,7 @@ mod tests {
 
     fn hourly(url: &str) -> Option<Settings> {
         let (url, every_ms) = (url.to_owned(), HOUR);
-        Some(Settings {
-            url,
-            every_ms,
-            keep: 2,
-        })
+        Some(Settings { url, every_ms, keep: 2 })
     }
 
     fn run(schedule: &mut Schedule, url: &str, at: u64, failure: Option<&str>) {
@@ -306,12 +264,7 @@ mod tests {
         let mut schedule = Schedule::default();
         schedule.set(hourly("a"), Timestamp(0));
         run(&mut schedule, "a", 0, Some("pruning"));
-        let next = |schedule: &Schedule, at| {
-            (
-                schedule.is_due(Timestamp(at)),
-                schedule.needs_backup(Timestamp(at)),
-            )
-        };
+        let next = |schedule: &Schedule, at| (schedule.is_due(Timestamp(at)), schedule.needs_backup(Timestamp(at)));
         assert_eq!(next(&schedule, 59_999), (false, false));
         assert_eq!(next(&schedule, 60_000), (true, false));
         assert_eq!(next(&schedule, HOUR), (true, true));
@@ -334,13 +287,7 @@ mod tests {
     #[test]
     fn daily_backups_are_checked_each_hour() {
         let mut schedule = Schedule::default();
-        schedule.set(
-            hourly("a").map(|it| Settings {
-                every_ms: 24 * HOUR,
-                ..it
-            }),
-            Timestamp(0),
-        );
+        schedule.set(hourly("a").map(|it| Settings { every_ms: 24 * HOUR, ..it }), Timestamp(0));
         run(&mut schedule, "a", 0, None);
         assert!(!schedule.is_due(Timestamp(HOUR - 1)));
         assert!(schedule.is_due(Timestamp(HOUR)) && !schedule.needs_backup(Timestamp(HOUR)));
@@ -357,10 +304,7 @@ mod tests {
         run(&mut schedule, "a", HOUR, Some("full"));
         assert!(schedule.is_due(Timestamp(HOUR + 60_000)));
         let status = schedule.status(Timestamp(HOUR)).unwrap();
-        assert_eq!(
-            (&*status.last_id, status.age_ms, &*status.failure),
-            ("at0", HOUR, "full")
-        );
+        assert_eq!((&*status.last_id, status.age_ms, &*status.failure), ("at0", HOUR, "full"));
     }
 
     #[test]

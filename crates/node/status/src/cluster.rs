@@ -23,10 +23,7 @@ pub async fn current(state: &NodeState, member: &Member, with_load: bool) -> Clu
     let survival = layout.survival();
     partitions::correct_states(&mut cluster, &layout, &survival);
     cluster.tolerance = Some(tolerance(&survival));
-    let (status, rules) = (
-        cluster.clone(),
-        member.metadata.view().partition_rules.clone(),
-    );
+    let (status, rules) = (cluster.clone(), member.metadata.view().partition_rules.clone());
     let plan_moves = move || moves::of(&status, &rules);
     cluster.moves = match abide_clock::simulated::is_active() {
         // The simulation has one thread.
@@ -53,13 +50,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
     let view = member.metadata.view();
     let health = member.controller.health().borrow().clone();
     let document = view.cluster.clone().unwrap_or_default();
-    let mut cluster = outline(
-        &document,
-        &view.nodes,
-        &view.partition_table,
-        &health,
-        statuses,
-    );
+    let mut cluster = outline(&document, &view.nodes, &view.partition_table, &health, statuses);
     for node in &mut cluster.nodes {
         node.failure = state.failures.of(NodeId(node.node));
     }
@@ -67,9 +58,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let schedule = Schedule::of(&view).unwrap_or_default();
     let origin = Origin::of(&view, PartitionId(0));
-    let backed_up_at = schedule
-        .last_backup_at()
-        .or(origin.as_ref().map(|it| it.snapshot.created_at));
+    let backed_up_at = schedule.last_backup_at().or(origin.as_ref().map(|it| it.snapshot.created_at));
     ClusterStatus {
         node: member.joined.node.0,
         fingerprint: member.joined.fingerprint,
@@ -84,10 +73,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
         backups: schedule.status(now),
         paused: view.raw(keys::PAUSED).is_some(),
         broken_links: (member.controller.connectivity().broken.iter())
-            .map(|(one, other)| BrokenLink {
-                one: one.0,
-                other: other.0,
-            })
+            .map(|(one, other)| BrokenLink { one: one.0, other: other.0 })
             .collect(),
         ..cluster
     }

@@ -6,8 +6,8 @@ use abide_metadata::Metadata;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// Minimum interval between two reads of a document. Requests for unknown services or with unknown tokens share them, so
-/// that a flood of such requests costs the metadata servers ten reads per second, document and node.
+/// Minimum interval between two reads of a document. Requests for unknown services or with unknown tokens share them,
+/// so that a flood of such requests costs the metadata servers ten reads per second, document and node.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a request waits if the metadata servers do not respond.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,12 +25,7 @@ pub struct DocumentRefresh {
 impl DocumentRefresh {
     /// The task that follows the document has to report the version in `used`.
     pub fn new(metadata: Metadata, key: &'static str, used: watch::Receiver<u64>) -> Self {
-        Self {
-            metadata,
-            key,
-            used,
-            last_read: Mutex::new(None),
-        }
+        Self { metadata, key, used, last_read: Mutex::new(None) }
     }
 
     /// Waits until this node uses all changes that were complete before the call, or until [`REFRESH_TIMEOUT`].

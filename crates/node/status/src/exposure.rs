@@ -9,9 +9,7 @@ use crate::ports::Port;
 pub fn open_addresses(config: &Config, ports: &[BoundPort]) -> Vec<String> {
     let is_open = |bound: &&BoundPort| match bound.port {
         Port::Node => config.tls.mode != TlsMode::Required,
-        Port::Admin => {
-            !config.admin.require_client_certificate && config.access.mode != AccessMode::Required
-        }
+        Port::Admin => !config.admin.require_client_certificate && config.access.mode != AccessMode::Required,
         Port::Ingress | Port::Metrics => false,
     };
     let open = ports.iter().filter(is_open);

@@ -1,7 +1,7 @@
 //! Limits the connections of each port to its share of the file descriptors.
 //!
-//! Each user of many descriptors has a [share](abide_config::FileShares), and the shares add up to less than the limit of
-//! the process. Start at [`budget`].
+//! Each user of many descriptors has a [share](abide_config::FileShares), and the shares add up to less than the limit
+//! of the process. Start at [`budget`].
 
 use std::sync::OnceLock;
 
@@ -35,14 +35,11 @@ pub fn budget(config: &Config) -> &'static FileBudget {
         let (limit, connections) = (budget.limit, budget.ingress.max());
         let options = [
             (config.ingress.max_connections, connections),
-            (
-                config.worker.storage.rocksdb_max_open_files,
-                sizing.files.store,
-            ),
+            (config.worker.storage.rocksdb_max_open_files, sizing.files.store),
             (config.log_server.rocksdb_max_open_files, sizing.files.log),
         ];
-        let is_lowered = (options.into_iter())
-            .any(|(wanted, granted)| wanted.is_some_and(|wanted| granted < wanted.get() as usize));
+        let is_lowered =
+            (options.into_iter()).any(|(wanted, granted)| wanted.is_some_and(|wanted| granted < wanted.get() as usize));
         if limit < LIMIT_MIN || is_lowered {
             tracing::warn!(
                 limit,
@@ -78,11 +75,7 @@ mod tests {
     fn clients(open_files: u64, memory_mib: u64, wanted: Option<u32>) -> usize {
         let mut config = Config::default();
         config.ingress.max_connections = wanted.and_then(NonZeroU32::new);
-        let machine = Machine {
-            cores: 2,
-            memory: Some(ByteCount::mib(memory_mib)),
-            open_files,
-        };
+        let machine = Machine { cores: 2, memory: Some(ByteCount::mib(memory_mib)), open_files };
         FileBudget::new(&config.sizing(machine)).ingress.max()
     }
 
@@ -93,11 +86,7 @@ mod tests {
         config.worker.storage.rocksdb_max_open_files = Some(NonZeroU32::MAX);
         config.log_server.rocksdb_max_open_files = Some(NonZeroU32::MAX);
         for open_files in [LIMIT_MIN, 1024, 4096, 65_536, 1 << 20] {
-            let sizing = config.sizing(Machine {
-                cores: 128,
-                memory: None,
-                open_files,
-            });
+            let sizing = config.sizing(Machine { cores: 128, memory: None, open_files });
             let (budget, files) = (FileBudget::new(&sizing), sizing.files);
             let ports = budget.node_port.max() + budget.admin.max() + budget.ingress.max();
             let used = files.store + files.log + files.services + ports;

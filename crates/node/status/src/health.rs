@@ -88,10 +88,7 @@ impl Health {
                 Some(member) if is_full(member) => "DiskFull",
                 _ => status,
             }),
-            metadata_server_status: state
-                .server
-                .get()
-                .map(|server| server_status(server.status().state)),
+            metadata_server_status: state.server.get().map(|server| server_status(server.status().state)),
             nodes_config_version: version(keys::NODES),
             logs_version: logs.max().unwrap_or(0),
             schema_version: version(keys::SCHEMA),
@@ -160,14 +157,8 @@ fn age(duration: Duration) -> String {
         (seconds % 60, "s"),
         (u64::from(duration.subsec_millis()), "ms"),
     ];
-    let first = units
-        .iter()
-        .position(|(count, _)| *count > 0)
-        .unwrap_or(units.len() - 1);
-    let texts: Vec<String> = units[first..]
-        .iter()
-        .map(|(count, unit)| format!("{count}{unit}"))
-        .collect();
+    let first = units.iter().position(|(count, _)| *count > 0).unwrap_or(units.len() - 1);
+    let texts: Vec<String> = units[first..].iter().map(|(count, unit)| format!("{count}{unit}")).collect();
     texts.join(" ")
 }
 

@@ -40,15 +40,9 @@ impl ClusterHistory {
     pub fn node_changed(&self, node: NodeId, failed: bool) {
         let (kind, message) = match failed {
             true => (ClusterEventKind::NodeFailed, format!("{node} has failed")),
-            false => (
-                ClusterEventKind::NodeReturned,
-                format!("{node} is reachable again"),
-            ),
+            false => (ClusterEventKind::NodeReturned, format!("{node} is reachable again")),
         };
-        self.record(ClusterEvent {
-            node: Some(node),
-            ..event(kind, message)
-        });
+        self.record(ClusterEvent { node: Some(node), ..event(kind, message) });
     }
 
     /// Records that a problem appeared, or that it is resolved.
@@ -126,10 +120,7 @@ mod tests {
     fn old_events_are_forgotten() {
         let history = ClusterHistory::default();
         for number in 0..=MAX_EVENTS {
-            let problem = Problem {
-                message: number.to_string(),
-                ..Problem::default()
-            };
+            let problem = Problem { message: number.to_string(), ..Problem::default() };
             history.problem_changed(&problem, false);
         }
         let events = history.after(0);

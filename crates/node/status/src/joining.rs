@@ -33,10 +33,7 @@ pub fn metadata_options(state: &NodeState) -> MetadataOptions {
 }
 
 fn provision(config: &Config) -> ProvisionSettings {
-    ProvisionSettings {
-        partitions: config.default_num_partitions,
-        replication: config.default_replication,
-    }
+    ProvisionSettings { partitions: config.default_num_partitions, replication: config.default_replication }
 }
 
 /// Its entry in the list of nodes.

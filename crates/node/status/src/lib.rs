@@ -1,8 +1,8 @@
 //! What the parts of a node share, and what the node reports to operators and load balancers.
 //!
-//! [`state`] holds the parts. [`node`] describes this node, [`cluster`] combines the descriptions of all nodes, [`survival`]
-//! says which failures the cluster survives, and `problems` explains what is wrong. [`health`], [`metrics`] and [`observer`]
-//! serve the results.
+//! [`state`] holds the parts. [`node`] describes this node, [`cluster`] combines the descriptions of all nodes,
+//! [`survival`] says which failures the cluster survives, and `problems` explains what is wrong. [`health`],
+//! [`metrics`] and [`observer`] serve the results.
 
 pub mod backup_schedule;
 pub mod cluster;

@@ -19,11 +19,7 @@ fn parse(state: &NodeState, text: &str) -> NodeLoad {
     let sum = |name| sum(text, name, &[]);
     let append = |quantile| {
         let quantile = format!("quantile=\"{quantile}\"");
-        let seconds = max(
-            text,
-            "restate_bifrost_sequencer_append_duration_seconds",
-            &quantile,
-        );
+        let seconds = max(text, "restate_bifrost_sequencer_append_duration_seconds", &quantile);
         whole(seconds * 1e6)
     };
     let requests = "restate_ingress_requests_total";
@@ -76,8 +72,7 @@ fn max(text: &str, name: &str, label: &str) -> f64 {
 mod tests {
     use super::*;
 
-    const TEXT: &str =
-        "# TYPE a counter\na{x=\"1\",status=\"ok\"} 3\na{x=\"2\",status=\"no\"} 4\na_b 9\nb 2.5\n";
+    const TEXT: &str = "# TYPE a counter\na{x=\"1\",status=\"ok\"} 3\na{x=\"2\",status=\"no\"} 4\na_b 9\nb 2.5\n";
 
     #[test]
     fn samples_are_summed_over_labels_but_not_over_longer_names() {

@@ -22,23 +22,13 @@ impl LogFilter {
     /// `configured` must be the filter that the process already uses.
     pub fn new(configured: String, apply: ApplyFilter) -> Self {
         let current = configured.clone();
-        Self {
-            texts: Mutex::new(Texts {
-                configured,
-                current,
-            }),
-            apply,
-        }
+        Self { texts: Mutex::new(Texts { configured, current }), apply }
     }
 
     /// Sets or resets the filter and returns the current state. An invalid filter changes nothing.
     pub fn change(&self, change: &LogFilterChange) -> LogFilterState {
         let mut texts = self.texts.lock().unwrap_or_else(PoisonError::into_inner);
-        let requested = if change.reset {
-            Some(texts.configured.clone())
-        } else {
-            change.filter.clone()
-        };
+        let requested = if change.reset { Some(texts.configured.clone()) } else { change.filter.clone() };
         let result = requested.map_or(Ok(()), |filter| self.replace(&mut texts, filter));
         LogFilterState {
             filter: texts.current.clone(),
@@ -81,10 +71,7 @@ mod tests {
     }
 
     fn set(filter: &str) -> LogFilterChange {
-        LogFilterChange {
-            filter: Some(filter.to_owned()),
-            reset: false,
-        }
+        LogFilterChange { filter: Some(filter.to_owned()), reset: false }
     }
 
     #[test]
@@ -92,19 +79,13 @@ mod tests {
         let filter = filter();
         assert_eq!(filter.change(&set("debug")).filter, "debug");
         assert_eq!(filter.change(&LogFilterChange::default()).filter, "debug");
-        let reset = LogFilterChange {
-            reset: true,
-            filter: None,
-        };
+        let reset = LogFilterChange { reset: true, filter: None };
         assert_eq!(filter.change(&reset).filter, "info");
     }
 
     #[test]
     fn an_invalid_filter_changes_nothing_and_is_explained() {
         let state = filter().change(&set("bad"));
-        assert_eq!(
-            (state.filter.as_str(), state.refused.as_str()),
-            ("info", "no")
-        );
+        assert_eq!((state.filter.as_str(), state.refused.as_str()), ("info", "no"));
     }
 }

@@ -82,13 +82,9 @@ fn replicas(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> Vec
 
 /// The copies of a log as its leader sees them. A former leader may not know yet that it was replaced.
 fn copies(partition: PartitionId, statuses: &NodeStatuses) -> &[LogCopy] {
-    let replicas = statuses
-        .values()
-        .flatten()
-        .flat_map(|status| &status.replicas);
-    let leaders = replicas.filter(|replica| {
-        replica.partition == u32::from(partition.0) && !replica.log_copies.is_empty()
-    });
+    let replicas = statuses.values().flatten().flat_map(|status| &status.replicas);
+    let leaders =
+        replicas.filter(|replica| replica.partition == u32::from(partition.0) && !replica.log_copies.is_empty());
     let latest = leaders.max_by_key(|leader| leader.epoch);
     latest.map_or(&[], |leader| &leader.log_copies)
 }

@@ -9,10 +9,7 @@ use abide_listener::raise_file_limit;
 pub fn sizing(config: &Config) -> &'static Sizing {
     static SIZING: OnceLock<Sizing> = OnceLock::new();
     SIZING.get_or_init(|| {
-        let sizing = config.sizing(Machine {
-            open_files: raise_file_limit(),
-            ..Machine::detect()
-        });
+        let sizing = config.sizing(Machine { open_files: raise_file_limit(), ..Machine::detect() });
         log(&sizing);
         sizing
     })

@@ -1,7 +1,7 @@
 //! The progress of growing and shrinking: the moves that are under way, and those that the controller has yet to start.
 //!
-//! The controller's planner runs here until it changes nothing, as if each copy finished at once. So locations, dead nodes and
-//! the rules of operators count as they do there, and a balanced cluster has no moves left. Start at [`of`].
+//! The controller's planner runs here until it changes nothing, as if each copy finished at once. So locations, dead
+//! nodes and the rules of operators count as they do there, and a balanced cluster has no moves left. Start at [`of`].
 
 use std::collections::BTreeSet;
 
@@ -22,9 +22,7 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
     let before = cluster.table.clone();
     settle(&mut cluster);
     let mut moves = Moves::default();
-    let is_draining = |id: &NodeId| {
-        (status.nodes.iter()).any(|node| node.node == id.0 && node.state == "draining")
-    };
+    let is_draining = |id: &NodeId| (status.nodes.iter()).any(|node| node.node == id.0 && node.state == "draining");
     // The first placement of a partition copies nothing.
     for (partition, before) in before.iter().filter(|(_, it)| !it.replicas.is_empty()) {
         let after = &cluster.table[partition];
@@ -70,18 +68,12 @@ pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> C
     Cluster {
         replicas: configured(status.replicas),
         write_quorum: configured(status.write_quorum),
-        spread: Spread {
-            zones: status.zones as usize,
-            regions: status.regions as usize,
-        },
+        spread: Spread { zones: status.zones as usize, regions: status.regions as usize },
         partitions: status.partitions_count as u16,
         nodes: (nodes.map(|node| (NodeId(node.node), member(status, node)))).collect(),
         table: (table.map(|it| (PartitionId(it.partition as u16), placement(it)))).collect(),
         rules: (rules.map(|(partition, it)| (*partition, rule(it)))).collect(),
-        limits: MoveLimits {
-            copies: usize::MAX,
-            takeovers: usize::MAX,
-        },
+        limits: MoveLimits { copies: usize::MAX, takeovers: usize::MAX },
         balances: true,
         has_learners: (status.features.iter()).any(|name| Feature::Learners.name() == Some(name)),
         ..Cluster::default()
@@ -113,10 +105,8 @@ fn placement(entry: &PartitionEntry) -> Placement {
     let ids = |nodes: &[u32]| nodes.iter().copied().map(NodeId).collect();
     Placement {
         epoch: Epoch(entry.epoch),
-        leader: (0 < entry.leader).then_some(NodeIncarnation {
-            node: NodeId(entry.leader),
-            generation: Generation(entry.leader_generation),
-        }),
+        leader: (0 < entry.leader)
+            .then_some(NodeIncarnation { node: NodeId(entry.leader), generation: Generation(entry.leader_generation) }),
         replicas: ids(&entry.replicas),
         next: ids(&entry.next),
         write_quorum: entry.write_quorum as usize,
@@ -165,10 +155,7 @@ mod tests {
     }
 
     fn frozen(partitions: u16) -> PartitionRules {
-        let rule = PartitionRule {
-            placement_frozen: Some("test".to_owned()),
-            ..PartitionRule::default()
-        };
+        let rule = PartitionRule { placement_frozen: Some("test".to_owned()), ..PartitionRule::default() };
         let mut rules = PartitionRules::default();
         (rules.partitions).extend((0..partitions).map(|it| (PartitionId(it), rule.clone())));
         rules
@@ -190,15 +177,8 @@ mod tests {
         let entry = &mut cluster.partitions[0];
         (entry.replicas, entry.next) = (vec![1, 2, 3, 4], vec![1, 2, 4]);
         for (index, stalled_ms) in [(1, None), (3, Some(0))] {
-            let replica = ReplicaStatus {
-                copied_bytes: 1000,
-                stalled_ms,
-                ..ReplicaStatus::default()
-            };
-            cluster.nodes[index].status = Some(NodeStatus {
-                replicas: vec![replica],
-                ..NodeStatus::default()
-            });
+            let replica = ReplicaStatus { copied_bytes: 1000, stalled_ms, ..ReplicaStatus::default() };
+            cluster.nodes[index].status = Some(NodeStatus { replicas: vec![replica], ..NodeStatus::default() });
         }
         let moves = without_rules(&cluster);
         assert_eq!((moves.replicas_copying, moves.replicas_waiting), (1, 17));

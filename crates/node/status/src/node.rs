@@ -4,8 +4,8 @@ use abide_clock::agreement::{self, ClockFault};
 use abide_metadata::{MetadataServer, ServerState};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{
-    ClockStatus, DiskStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage,
-    PanicStatus, VoterSet, outage,
+    ClockStatus, DiskStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage, PanicStatus, VoterSet,
+    outage,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -41,10 +41,7 @@ pub fn describe(state: &NodeState) -> NodeStatus {
 }
 
 fn lost_logs(member: &Member) -> Option<Vec<u32>> {
-    let (view, storage) = (
-        member.metadata.view(),
-        member.log_server.as_ref()?.storage(),
-    );
+    let (view, storage) = (member.metadata.view(), member.log_server.as_ref()?.storage());
     Some(super::logs::lost(&view, member.incarnation().node, storage))
 }
 
@@ -81,20 +78,12 @@ fn clock(fault: ClockFault) -> ClockStatus {
     let (fault, offset_ms, postponed) = match fault {
         ClockFault::Wrong { offset_ms } => (Fault::Wrong, offset_ms, None),
         ClockFault::Disputed { offset_ms } => (Fault::Disputed, offset_ms, None),
-        ClockFault::Jumped {
-            offset_ms,
-            was_stopped,
-            left,
-        } => match was_stopped {
+        ClockFault::Jumped { offset_ms, was_stopped, left } => match was_stopped {
             true => (Fault::JumpedWhileStopped, offset_ms, Some(left)),
             false => (Fault::Jumped, offset_ms, Some(left)),
         },
     };
-    ClockStatus {
-        fault: fault.into(),
-        offset_ms,
-        postponed_ms: postponed.map_or(0, replicas::millis),
-    }
+    ClockStatus { fault: fault.into(), offset_ms, postponed_ms: postponed.map_or(0, replicas::millis) }
 }
 
 fn panics() -> PanicStatus {
@@ -103,11 +92,7 @@ fn panics() -> PanicStatus {
         Some((at, location)) => (at.elapsed(), location),
         None => return PanicStatus::default(),
     };
-    PanicStatus {
-        count: panics.count,
-        last_age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
-        last_location,
-    }
+    PanicStatus { count: panics.count, last_age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX), last_location }
 }
 
 fn disk(state: &NodeState, member: &Member) -> Option<DiskStatus> {

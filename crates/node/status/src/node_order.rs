@@ -41,9 +41,7 @@ mod tests {
 
     #[test]
     fn numbers_in_names_are_compared_by_value() {
-        let sorted = [
-            "1", "10", "a", "node", "node2", "node2-b1", "node010", "node11", "z1",
-        ];
+        let sorted = ["1", "10", "a", "node", "node2", "node2-b1", "node010", "node11", "z1"];
         let mut names = sorted;
         names.reverse();
         names.sort_by_cached_key(|name| NodeOrder::of(name));

@@ -29,11 +29,7 @@ pub struct AdminObserver {
 impl AdminObserver {
     /// Observes a node, whose schema it can refresh.
     pub fn new(state: Arc<NodeState>, schema: Arc<DocumentRefresh>) -> Self {
-        Self {
-            state,
-            schema,
-            last_stats: Default::default(),
-        }
+        Self { state, schema, last_stats: Default::default() }
     }
 }
 
@@ -61,14 +57,8 @@ impl Observer for AdminObserver {
     fn log_filter(&self, change: FilterChange) -> FilterState {
         let change = match change {
             FilterChange::None => LogFilterChange::default(),
-            FilterChange::Reset => LogFilterChange {
-                reset: true,
-                filter: None,
-            },
-            FilterChange::Set(filter) => LogFilterChange {
-                filter: Some(filter),
-                reset: false,
-            },
+            FilterChange::Reset => LogFilterChange { reset: true, filter: None },
+            FilterChange::Set(filter) => LogFilterChange { filter: Some(filter), reset: false },
         };
         let state = self.state.log_filter.change(&change);
         FilterState {

@@ -1,18 +1,14 @@
 //! The nodes and the partitions of the cluster's status, as a pure function of the metadata and the nodes' reports.
 //!
-//! [`cluster`](crate::cluster) adds the rest of the status. Commands of operators call [`outline`] with changed documents, to
-//! see the cluster as it would be.
+//! [`cluster`](crate::cluster) adds the rest of the status. Commands of operators call [`outline`] with changed
+//! documents, to see the cluster as it would be.
 
 use std::collections::BTreeMap;
 
 use abide_controller::Health;
-use abide_metadata::{
-    ClusterDocument, NodeEntry, NodeState as MembershipState, Nodes, PartitionTable, Replication,
-};
+use abide_metadata::{ClusterDocument, NodeEntry, NodeState as MembershipState, Nodes, PartitionTable, Replication};
 use abide_rpc::CallError;
-use abide_rpc::proto::cluster::{
-    ClusterStatus, NodeEntry as NodeReport, NodeStatus, PartitionEntry,
-};
+use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry as NodeReport, NodeStatus, PartitionEntry};
 use abide_types::{NodeId, Role};
 
 use crate::node_order::NodeOrder;
@@ -48,12 +44,7 @@ pub fn outline(
     }
 }
 
-fn node(
-    id: NodeId,
-    entry: &NodeEntry,
-    liveness: &str,
-    status: Option<Result<NodeStatus, CallError>>,
-) -> NodeReport {
+fn node(id: NodeId, entry: &NodeEntry, liveness: &str, status: Option<Result<NodeStatus, CallError>>) -> NodeReport {
     let (status, unreachable) = match status {
         Some(Ok(status)) => (Some(status), String::new()),
         Some(Err(error)) => (None, error.to_string()),
@@ -85,9 +76,7 @@ fn node(
 
 /// The leader that the metadata server with the latest term names.
 fn metadata_leader(nodes: &[NodeReport]) -> u32 {
-    let servers = nodes
-        .iter()
-        .filter_map(|node| node.status.as_ref()?.metadata_server.as_ref());
+    let servers = nodes.iter().filter_map(|node| node.status.as_ref()?.metadata_server.as_ref());
     let latest = servers.max_by_key(|server| server.term);
     latest.map_or(0, |server| server.leader)
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use abide_controller::ReplicaReport;
 use abide_rpc::proto::cluster::{
-    Answer, AuditEntries, Behind, Call, Compact, CompactState, DescribeNode, Failed, Leaving,
-    LogFilterChange, LogFilterState, NodeStatus, Notice, ReadAudit, answer, call, notice,
+    Answer, AuditEntries, Behind, Call, Compact, CompactState, DescribeNode, Failed, Leaving, LogFilterChange,
+    LogFilterState, NodeStatus, Notice, ReadAudit, answer, call, notice,
 };
 use abide_rpc::{CallError, Fabric, Service};
 use abide_types::{NodeId, PartitionId};
@@ -30,10 +30,7 @@ pub type NodeStatuses = Answers<NodeStatus>;
 
 /// Sends a notice to nodes. Unreachable nodes are skipped: senders repeat their notices.
 pub fn send_notice(fabric: &Fabric, nodes: impl IntoIterator<Item = NodeId>, body: notice::Body) {
-    let notice = Notice {
-        generation: fabric.identity().generation.0,
-        body: Some(body),
-    };
+    let notice = Notice { generation: fabric.identity().generation.0, body: Some(body) };
     let payload = Bytes::from(notice.encode_to_vec());
     for node in nodes {
         let _ = fabric.send(node, Service::Cluster, payload.clone());
@@ -56,10 +53,7 @@ pub fn replicas_notice(report: &ReplicaReport) -> notice::Body {
         let numbers = partitions.iter().map(|partition| u32::from(partition.0));
         numbers.collect()
     };
-    notice::Body::Behind(Behind {
-        partitions: numbers(&report.behind),
-        caught_up: numbers(&report.caught_up),
-    })
+    notice::Body::Behind(Behind { partitions: numbers(&report.behind), caught_up: numbers(&report.caught_up) })
 }
 
 /// Asks all members of the cluster for their status.
@@ -127,9 +121,7 @@ async fn call_all<T: Send + 'static>(
     for node in nodes {
         let (fabric, payload) = (Arc::clone(fabric), payload.clone());
         calls.spawn(async move {
-            let answer = fabric
-                .call(node, Service::Cluster, payload, CALL_TIMEOUT)
-                .await;
+            let answer = fabric.call(node, Service::Cluster, payload, CALL_TIMEOUT).await;
             (node, answer.and_then(|answer| decode(answer, expected)))
         });
     }

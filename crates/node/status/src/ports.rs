@@ -100,11 +100,7 @@ impl ReservedPort {
 
     /// Begins to accept connections. Fails if another program has begun to listen on the port in the meantime.
     pub fn listen(self) -> Result<TcpListener, BindError> {
-        self.socket.listen(BACKLOG).map_err(|source| BindError {
-            port: self.port,
-            address: self.address,
-            source,
-        })
+        self.socket.listen(BACKLOG).map_err(|source| BindError { port: self.port, address: self.address, source })
     }
 }
 
@@ -116,10 +112,8 @@ pub fn bind(port: Port, address: SocketAddr) -> Result<TcpListener, BindError> {
 /// Binds `address` without listening. On a machine without IPv6, `::` means all IPv4 addresses.
 pub fn reserve(port: Port, address: SocketAddr) -> Result<ReservedPort, BindError> {
     let bound = bound_socket(port, address).or_else(|error| {
-        let no_ipv6 = matches!(
-            error.kind(),
-            io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported
-        ) || error.raw_os_error() == Some(ADDRESS_FAMILY_NOT_SUPPORTED);
+        let no_ipv6 = matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported)
+            || error.raw_os_error() == Some(ADDRESS_FAMILY_NOT_SUPPORTED);
         if no_ipv6 && address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) {
             let any_ipv4 = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port());
             bound_socket(port, any_ipv4)
@@ -127,11 +121,7 @@ pub fn reserve(port: Port, address: SocketAddr) -> Result<ReservedPort, BindErro
             Err(error)
         }
     });
-    bound.map_err(|source| BindError {
-        port,
-        address,
-        source,
-    })
+    bound.map_err(|source| BindError { port, address, source })
 }
 
 /// `EAFNOSUPPORT` on Linux.
@@ -146,11 +136,7 @@ fn bound_socket(port: Port, address: SocketAddr) -> io::Result<ReservedPort> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     let address = socket.local_addr()?;
-    Ok(ReservedPort {
-        port,
-        address,
-        socket,
-    })
+    Ok(ReservedPort { port, address, socket })
 }
 
 #[cfg(test)]

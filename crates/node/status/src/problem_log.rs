@@ -1,7 +1,7 @@
 //! Logs and counts the problems of the cluster, and records them in its history.
 //!
-//! Only the node that leads the metadata plane logs and counts, so that each problem is logged once in the cluster. Servers
-//! that reach no leader do it, too. Each node with an admin API has a history. Start at [`run`].
+//! Only the node that leads the metadata plane logs and counts, so that each problem is logged once in the cluster.
+//! Servers that reach no leader do it, too. Each node with an admin API has a history. Start at [`run`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,8 +71,7 @@ fn speaks_for_cluster(state: &NodeState, member: &Member) -> bool {
 /// Calls `change` for each problem that appeared, with `false`, and for each that is resolved, with `true`.
 fn for_each_change(known: &[Problem], found: &[Problem], change: impl Fn(&Problem, bool)) {
     let contains = |problems: &[Problem], problem: &Problem| {
-        let same =
-            |other: &Problem| other.code == problem.code && other.subjects == problem.subjects;
+        let same = |other: &Problem| other.code == problem.code && other.subjects == problem.subjects;
         problems.iter().any(same)
     };
     for problem in found.iter().filter(|problem| !contains(known, problem)) {
@@ -84,12 +83,7 @@ fn for_each_change(known: &[Problem], found: &[Problem], change: impl Fn(&Proble
 }
 
 fn log(problem: &Problem, resolved: bool) {
-    let Problem {
-        severity,
-        code,
-        message,
-        ..
-    } = problem;
+    let Problem { severity, code, message, .. } = problem;
     match resolved {
         false => tracing::warn!(severity, code, "{message}"),
         true => tracing::info!(code, "resolved: {message}"),
@@ -98,12 +92,7 @@ fn log(problem: &Problem, resolved: bool) {
 
 fn count(former: &[Problem], problems: &[Problem]) {
     for problem in former.iter().chain(problems) {
-        let Problem {
-            severity,
-            code,
-            advice,
-            ..
-        } = problem.clone();
+        let Problem { severity, code, advice, .. } = problem.clone();
         let same = |it: &Problem| it.severity == severity && it.code == code && it.advice == advice;
         let exists = problems.iter().any(same);
         gauge!("abide_cluster_problem", "severity" => severity, "code" => code, "advice" => advice)
@@ -113,7 +102,6 @@ fn count(former: &[Problem], problems: &[Problem]) {
         let name = severity.name();
         let same = |problem: &&Problem| problem.severity == name;
         let count = problems.iter().filter(same).count();
-        gauge!("abide_cluster_problems", "severity" => name)
-            .set(f64::from(u32::try_from(count).unwrap_or(u32::MAX)));
+        gauge!("abide_cluster_problems", "severity" => name).set(f64::from(u32::try_from(count).unwrap_or(u32::MAX)));
     }
 }

@@ -29,17 +29,12 @@ pub(crate) fn unready_reason(state: &NodeState) -> Option<String> {
                 return Some("the metadata server does not belong to a cluster".to_owned());
             }
             ServerState::Stopped => return Some("the metadata server has stopped".to_owned()),
-            ServerState::Learner
-            | ServerState::Follower
-            | ServerState::Candidate
-            | ServerState::Leader => {}
+            ServerState::Learner | ServerState::Follower | ServerState::Candidate | ServerState::Leader => {}
         }
         let conflicts = server.conflicts();
         if conflicts.is_outnumbered {
             let addresses = conflicts.foreign_addresses.join(", ");
-            return Some(format!(
-                "the node belongs to a second cluster: a larger one answers at {addresses}"
-            ));
+            return Some(format!("the node belongs to a second cluster: a larger one answers at {addresses}"));
         }
     }
     if let Some(reason) = member.controller.connectivity().isolation {
@@ -61,11 +56,7 @@ fn pending_takeovers(member: &Member) -> Option<String> {
     let statuses = processors.statuses();
     let pending: Vec<String> = (view.partition_table.partitions.iter())
         .filter(|(_, entry)| entry.leader == Some(own))
-        .filter(|(partition, entry)| {
-            !statuses
-                .get(partition)
-                .is_some_and(|status| status.serves(entry.epoch))
-        })
+        .filter(|(partition, entry)| !statuses.get(partition).is_some_and(|status| status.serves(entry.epoch)))
         .map(|(partition, _)| partition.to_string())
         .collect();
     (!pending.is_empty()).then(|| {

@@ -70,11 +70,7 @@ fn committed(member: &Member, partition: PartitionId) -> Option<Lsn> {
 }
 
 /// `committed` is the end of the committed records that this node's log server knows of.
-fn replica(
-    partition: PartitionId,
-    status: PartitionStatus,
-    committed: Option<Lsn>,
-) -> ReplicaStatus {
+fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Lsn>) -> ReplicaStatus {
     // The log server of a learner stores none of the records.
     let committed = (status.learner.map(|it| it.committed).or(committed)).unwrap_or(Lsn::ZERO);
     let is_learning = (status.learner).is_some_and(|target| !target.is_reached(status.applied));
@@ -86,9 +82,7 @@ fn replica(
     let (role, state) = match status.role {
         PartitionRole::Leader => ("leader", "active"),
         PartitionRole::TakingOver => ("leader", "taking-over"),
-        PartitionRole::Follower if is_learning || lag > MAX_LAG_RECORDS => {
-            ("follower", "catching-up")
-        }
+        PartitionRole::Follower if is_learning || lag > MAX_LAG_RECORDS => ("follower", "catching-up"),
         PartitionRole::Follower => ("follower", "active"),
         PartitionRole::Rebuilding => ("follower", "rebuilding"),
         PartitionRole::Stopped => ("follower", "stopped"),
@@ -163,13 +157,7 @@ mod tests {
     use abide_types::Epoch;
 
     fn status(role: PartitionRole, applied: u64, tail: u64) -> PartitionStatus {
-        PartitionStatus {
-            role,
-            epoch: Epoch(3),
-            applied: Lsn(applied),
-            tail: Lsn(tail),
-            ..PartitionStatus::new(now())
-        }
+        PartitionStatus { role, epoch: Epoch(3), applied: Lsn(applied), tail: Lsn(tail), ..PartitionStatus::new(now()) }
     }
 
     #[test]
@@ -201,9 +189,6 @@ mod tests {
     fn a_leader_reports_its_own_tail() {
         let status = status(PartitionRole::Leader, 10, 14);
         let replica = replica(PartitionId(0), status, Some(Lsn(11)));
-        assert_eq!(
-            (replica.role.as_str(), replica.state.as_str(), replica.tail),
-            ("leader", "active", 14)
-        );
+        assert_eq!((replica.role.as_str(), replica.state.as_str(), replica.tail), ("leader", "active", 14));
     }
 }

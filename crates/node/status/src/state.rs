@@ -167,10 +167,7 @@ pub struct Member {
 impl Member {
     /// This node and its generation.
     pub fn incarnation(&self) -> NodeIncarnation {
-        NodeIncarnation {
-            node: self.joined.node,
-            generation: self.joined.generation,
-        }
+        NodeIncarnation { node: self.joined.node, generation: self.joined.generation }
     }
 
     /// The number of partitions of the cluster; 0 until this node knows it.
@@ -239,9 +236,7 @@ impl NodeState {
         }
         match server.map(|server| server.status().node) {
             Some(Some(_)) => JoinBlocker::Majority,
-            Some(None) if server.is_some_and(MetadataServer::has_joined_before) => {
-                JoinBlocker::OwnCluster
-            }
+            Some(None) if server.is_some_and(MetadataServer::has_joined_before) => JoinBlocker::OwnCluster,
             Some(None) => JoinBlocker::Cluster,
             None => JoinBlocker::Server,
         }

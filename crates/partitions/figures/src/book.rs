@@ -78,14 +78,7 @@ struct Book {
 
 impl Figures {
     /// An invocation has ended.
-    pub fn completed(
-        &self,
-        subject: Subject<'_>,
-        has_failed: bool,
-        took: Duration,
-        usage: Usage,
-        now: Timestamp,
-    ) {
+    pub fn completed(&self, subject: Subject<'_>, has_failed: bool, took: Duration, usage: Usage, now: Timestamp) {
         self.count(subject, now, |period| {
             period.add_completion(has_failed, millis(took));
             usage.add_to(period);
@@ -106,16 +99,8 @@ impl Figures {
     }
 
     /// Counts an invocation in the stage at `at`, if its deployment is on one side of a ramp.
-    pub fn count_for_ramp(
-        &self,
-        schema: &Schema,
-        subject: Subject<'_>,
-        at: Timestamp,
-        tally: Tally,
-    ) {
-        let Some((candidate, ramp, side)) = subject
-            .deployment
-            .and_then(|it| schema.side_of(it, subject.service))
+    pub fn count_for_ramp(&self, schema: &Schema, subject: Subject<'_>, at: Timestamp, tally: Tally) {
+        let Some((candidate, ramp, side)) = subject.deployment.and_then(|it| schema.side_of(it, subject.service))
         else {
             return;
         };
@@ -125,10 +110,7 @@ impl Figures {
         if !ramps.contains_key(&key) {
             ramps.retain(|(id, at), _| schema.ramp(*id).is_some_and(|it| it.started_at == *at));
         }
-        ramps
-            .entry(key)
-            .or_default()
-            .add(handler, ramp.stage_at(at), side, tally);
+        ramps.entry(key).or_default().add(handler, ramp.stage_at(at), side, tally);
     }
 
     /// Replaces what this node reports about the ramps that it judges.
@@ -139,11 +121,7 @@ impl Figures {
     /// The periods of all series and the counts of ramps, for [`Self::restore`].
     pub fn save(&self) -> Vec<u8> {
         let book = self.book();
-        let report = Report {
-            series: book.series(|_| true, 0, 1),
-            ramps: book.ramp_counts(),
-            reviews: Vec::new(),
-        };
+        let report = Report { series: book.series(|_| true, 0, 1), ramps: book.ramp_counts(), reviews: Vec::new() };
         drop(book);
         report.encode_to_vec()
     }
@@ -160,16 +138,9 @@ impl Figures {
             }
         }
         for saved in report.series {
-            let subject = Subject {
-                service: &saved.service,
-                handler: &saved.handler,
-                deployment: saved.deployment.parse().ok(),
-            };
-            for period in saved
-                .periods
-                .iter()
-                .filter(|it| now.0.abs_diff(it.at) <= KEPT_MS)
-            {
+            let subject =
+                Subject { service: &saved.service, handler: &saved.handler, deployment: saved.deployment.parse().ok() };
+            for period in saved.periods.iter().filter(|it| now.0.abs_diff(it.at) <= KEPT_MS) {
                 let periods = &mut book.series_of(subject, now).periods;
                 let sum = periods.entry(period.at).or_default();
                 sum.at = period.at;
@@ -182,8 +153,7 @@ impl Figures {
     /// The totals as metrics. `labels` are those of the node, as `name="value"` with commas between them.
     pub fn to_prometheus(&self, labels: &str) -> String {
         let book = self.book();
-        let totals =
-            (book.series.iter()).map(|(names, series)| (names.clone(), series.total.clone()));
+        let totals = (book.series.iter()).map(|(names, series)| (names.clone(), series.total.clone()));
         let totals: Vec<_> = totals.collect();
         drop(book);
         prometheus::write(&totals, labels)
@@ -192,11 +162,7 @@ impl Figures {
     fn report(&self, query: &Query) -> Report {
         let book = self.book();
         Report {
-            series: book.series(
-                |service| service == query.service,
-                query.since,
-                query.period_ms,
-            ),
+            series: book.series(|service| service == query.service, query.since, query.period_ms),
             ramps: book.ramp_counts(),
             reviews: book.reviews.clone(),
         }
@@ -224,32 +190,17 @@ impl Book {
     fn add(&mut self, recent: &mut Recent) {
         let (at, periods) = recent.take();
         for ((service, handler, deployment), period) in periods {
-            let subject = Subject {
-                service: &service,
-                handler: &handler,
-                deployment,
-            };
+            let subject = Subject { service: &service, handler: &handler, deployment };
             (self.series_of(subject, at)).count(at, |sum| sum.add(&period));
         }
     }
 
     fn ramp_counts(&self) -> Vec<RampCount> {
-        self.ramps
-            .iter()
-            .flat_map(|((id, at), evidence)| RampCount::all(*id, *at, evidence))
-            .collect()
+        self.ramps.iter().flat_map(|((id, at), evidence)| RampCount::all(*id, *at, evidence)).collect()
     }
 
-    fn series(
-        &self,
-        is_wanted: impl Fn(&str) -> bool,
-        since: u64,
-        period_ms: u64,
-    ) -> Vec<wire::Series> {
-        let wanted = self
-            .series
-            .iter()
-            .filter(|((service, ..), _)| is_wanted(service));
+    fn series(&self, is_wanted: impl Fn(&str) -> bool, since: u64, period_ms: u64) -> Vec<wire::Series> {
+        let wanted = self.series.iter().filter(|((service, ..), _)| is_wanted(service));
         let series = wanted.map(|((service, handler, deployment), series)| wire::Series {
             service: service.clone(),
             handler: handler.clone(),
@@ -261,9 +212,7 @@ impl Book {
 
     fn position(&self, subject: Subject<'_>) -> Result<usize, usize> {
         let wanted = (subject.service, subject.handler, subject.deployment);
-        (self.series).binary_search_by(|((service, handler, id), _)| {
-            (&**service, &**handler, *id).cmp(&wanted)
-        })
+        (self.series).binary_search_by(|((service, handler, id), _)| (&**service, &**handler, *id).cmp(&wanted))
     }
 
     fn series_of(&mut self, mut subject: Subject<'_>, now: Timestamp) -> &mut Series {
@@ -272,18 +221,12 @@ impl Book {
             let times = self.series.iter().map(|(_, series)| series.active_at());
             match times.zip(0..).min().filter(|(at, _)| at + IDLE_MS < now.0) {
                 Some((_, idlest)) => drop(self.series.remove(idlest)),
-                None => {
-                    (subject.service, subject.handler, subject.deployment) = (OTHER, OTHER, None)
-                }
+                None => (subject.service, subject.handler, subject.deployment) = (OTHER, OTHER, None),
             }
             position = self.position(subject);
         }
         let index = position.unwrap_or_else(|index| {
-            let names = (
-                subject.service.to_owned(),
-                subject.handler.to_owned(),
-                subject.deployment,
-            );
+            let names = (subject.service.to_owned(), subject.handler.to_owned(), subject.deployment);
             self.series.insert(index, (names, Series::default()));
             index
         });
@@ -309,11 +252,7 @@ mod tests {
     const NOW: Timestamp = Timestamp(KEPT_MS);
 
     fn complete(figures: &Figures, deployment: u128, now: Timestamp) {
-        let subject = Subject {
-            service: "S",
-            handler: "h",
-            deployment: Some(DeploymentId(deployment)),
-        };
+        let subject = Subject { service: "S", handler: "h", deployment: Some(DeploymentId(deployment)) };
         let took = Duration::from_millis(3);
         figures.completed(subject, false, took, Usage::default(), now);
     }
@@ -322,17 +261,9 @@ mod tests {
     fn the_number_of_series_is_limited_and_idle_ones_make_room() {
         let figures = Figures::default();
         (0..1000).for_each(|deployment| complete(&figures, deployment, NOW));
-        let has = |deployment| {
-            figures
-                .to_prometheus("")
-                .contains(&DeploymentId(deployment).to_string())
-        };
+        let has = |deployment| figures.to_prometheus("").contains(&DeploymentId(deployment).to_string());
         assert_eq!(figures.book().series.len(), SERIES_MAX + 1);
-        assert_eq!(
-            figures.book().series[0].1.total.succeeded,
-            700,
-            "the shared one"
-        );
+        assert_eq!(figures.book().series[0].1.total.succeeded, 700, "the shared one");
         assert!(has(0) && !has(999));
         complete(&figures, 999, Timestamp(NOW.0 + 2 * IDLE_MS));
         assert_eq!(figures.book().series.len(), SERIES_MAX + 1);
@@ -370,9 +301,6 @@ mod tests {
         assert!(after.restore(&before.save(), NOW) && !after.restore(b"\xff", NOW));
         let book = after.book();
         let series = &book.series[0].1;
-        assert_eq!(
-            (series.total.succeeded, series.periods(0, 1)[0].succeeded),
-            (1, 2)
-        );
+        assert_eq!((series.total.succeeded, series.periods(0, 1)[0].succeeded), (1, 2));
     }
 }

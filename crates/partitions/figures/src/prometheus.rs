@@ -10,41 +10,15 @@ const DURATION: &str = "abide_handler_duration_seconds";
 type Plain = (&'static str, &'static str, fn(&Period) -> u64);
 
 const PLAIN: [Plain; 7] = [
-    (
-        "abide_handler_failed_attempts_total",
-        "Failed attempts.",
-        |it| it.failed_attempts,
-    ),
-    (
-        "abide_handler_attempts_total",
-        "Attempts that have reached their service.",
-        |it| it.attempts,
-    ),
-    (
-        "abide_handler_replays_total",
-        "Attempts whose journal had more than the input.",
-        |it| it.replays,
-    ),
-    (
-        "abide_handler_sent_bytes_total",
-        "Bytes sent to the service.",
-        |it| it.sent_bytes,
-    ),
-    (
-        "abide_handler_state_bytes_total",
-        "Bytes of state sent with the start of attempts.",
-        |it| it.state_bytes,
-    ),
-    (
-        "abide_handler_replayed_bytes_total",
-        "Bytes of journals sent in replays.",
-        |it| it.replayed_bytes,
-    ),
-    (
-        "abide_handler_largest_journal_bytes",
-        "Size of the largest journal since the node has started.",
-        |it| it.largest_journal_bytes,
-    ),
+    ("abide_handler_failed_attempts_total", "Failed attempts.", |it| it.failed_attempts),
+    ("abide_handler_attempts_total", "Attempts that have reached their service.", |it| it.attempts),
+    ("abide_handler_replays_total", "Attempts whose journal had more than the input.", |it| it.replays),
+    ("abide_handler_sent_bytes_total", "Bytes sent to the service.", |it| it.sent_bytes),
+    ("abide_handler_state_bytes_total", "Bytes of state sent with the start of attempts.", |it| it.state_bytes),
+    ("abide_handler_replayed_bytes_total", "Bytes of journals sent in replays.", |it| it.replayed_bytes),
+    ("abide_handler_largest_journal_bytes", "Size of the largest journal since the node has started.", |it| {
+        it.largest_journal_bytes
+    }),
 ];
 
 /// The names of services and handlers have no character that needs an escape.
@@ -52,46 +26,29 @@ pub(crate) fn write(totals: &[(Names, Period)], of_node: &str) -> String {
     if totals.is_empty() {
         return String::new();
     }
-    let head = |name: &str, kind: &str, help: &str| {
-        format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")
-    };
-    let mut completions = head(
-        COMPLETIONS,
-        "counter",
-        "Completed invocations by outcome: succeeded or failed.",
-    );
+    let head = |name: &str, kind: &str, help: &str| format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
+    let mut completions = head(COMPLETIONS, "counter", "Completed invocations by outcome: succeeded or failed.");
     let mut plain = PLAIN.map(|(name, help, _)| match name.ends_with("_total") {
         true => head(name, "counter", help),
         false => head(name, "gauge", help),
     });
-    let mut durations = head(
-        DURATION,
-        "histogram",
-        "Time from when an invocation was due until it completed.",
-    );
+    let mut durations = head(DURATION, "histogram", "Time from when an invocation was due until it completed.");
     for ((service, handler, deployment), total) in totals {
         let deployment = deployment.map(|id| id.to_string()).unwrap_or_default();
-        let labels = format!(
-            "{of_node},service=\"{service}\",handler=\"{handler}\",deployment=\"{deployment}\""
-        );
+        let labels = format!("{of_node},service=\"{service}\",handler=\"{handler}\",deployment=\"{deployment}\"");
         for (outcome, count) in [("succeeded", total.succeeded), ("failed", total.failed)] {
             completions += &format!("{COMPLETIONS}{{{labels},outcome=\"{outcome}\"}} {count}\n");
         }
         for (text, (name, _, value)) in plain.iter_mut().zip(PLAIN) {
             *text += &format!("{name}{{{labels}}} {}\n", value(total));
         }
-        let limits = BUCKETS_MS
-            .iter()
-            .map(|limit| (*limit as f64 / 1000.0).to_string());
+        let limits = BUCKETS_MS.iter().map(|limit| (*limit as f64 / 1000.0).to_string());
         let mut count = 0;
         for (bucket, limit) in limits.chain(["+Inf".to_owned()]).enumerate() {
             count += total.durations.get(bucket).unwrap_or(&0);
             durations += &format!("{DURATION}_bucket{{{labels},le=\"{limit}\"}} {count}\n");
         }
-        durations += &format!(
-            "{DURATION}_sum{{{labels}}} {}\n",
-            total.millis as f64 / 1000.0
-        );
+        durations += &format!("{DURATION}_sum{{{labels}}} {}\n", total.millis as f64 / 1000.0);
         durations += &format!("{DURATION}_count{{{labels}}} {count}\n");
     }
     [completions, plain.join("\n"), durations, String::new()].join("\n")

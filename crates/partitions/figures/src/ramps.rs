@@ -65,26 +65,24 @@ pub struct Review {
 impl RampCount {
     /// Encodes the evidence of a ramp.
     pub fn all(candidate: DeploymentId, started_at: Timestamp, evidence: &Evidence) -> Vec<Self> {
-        let counts = evidence
-            .tallies()
-            .map(|(handler, stage, side, tally)| Self {
-                candidate: candidate.to_string(),
-                started_at: started_at.0,
-                stage: stage as u64,
-                at_candidate: side == Side::Candidate,
-                handler: handler.to_owned(),
-                attempted: tally.attempted,
-                failing: tally.failing,
-                succeeded: tally.succeeded,
-                failed: tally.failed,
-                interrupted: tally.interrupted,
-                held: tally.held,
-                queued: tally.queued,
-                unfinished: tally.unfinished,
-                hanging: tally.hanging,
-                succeeded_ms: tally.succeeded_ms,
-                oldest_ms: tally.oldest_ms,
-            });
+        let counts = evidence.tallies().map(|(handler, stage, side, tally)| Self {
+            candidate: candidate.to_string(),
+            started_at: started_at.0,
+            stage: stage as u64,
+            at_candidate: side == Side::Candidate,
+            handler: handler.to_owned(),
+            attempted: tally.attempted,
+            failing: tally.failing,
+            succeeded: tally.succeeded,
+            failed: tally.failed,
+            interrupted: tally.interrupted,
+            held: tally.held,
+            queued: tally.queued,
+            unfinished: tally.unfinished,
+            hanging: tally.hanging,
+            succeeded_ms: tally.succeeded_ms,
+            oldest_ms: tally.oldest_ms,
+        });
         counts.collect()
     }
 
@@ -108,11 +106,7 @@ impl RampCount {
             succeeded_ms: self.succeeded_ms,
             oldest_ms: self.oldest_ms,
         };
-        let side = if self.at_candidate {
-            Side::Candidate
-        } else {
-            Side::Current
-        };
+        let side = if self.at_candidate { Side::Candidate } else { Side::Current };
         if let (Ok(stage), false) = (usize::try_from(self.stage), self.handler.is_empty()) {
             evidence.add(self.handler.clone(), stage, side, tally);
         }
@@ -121,10 +115,7 @@ impl RampCount {
 
 pub(crate) fn evidence_of(counts: &[RampCount], candidate: DeploymentId, ramp: &Ramp) -> Evidence {
     let mut evidence = Evidence::default();
-    for count in counts
-        .iter()
-        .filter(|it| it.ramp() == Some((candidate, ramp.started_at)))
-    {
+    for count in counts.iter().filter(|it| it.ramp() == Some((candidate, ramp.started_at))) {
         count.add_to(&mut evidence);
     }
     evidence

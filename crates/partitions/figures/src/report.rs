@@ -14,10 +14,8 @@ use prost::Message;
 use crate::ramps::{RampCount, Review, evidence_of};
 
 /// The upper limits of the buckets of durations, in milliseconds. A last bucket has all longer ones.
-pub const BUCKETS_MS: [u64; 18] = [
-    1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 60_000, 300_000,
-    1_800_000, 21_600_000,
-];
+pub const BUCKETS_MS: [u64; 18] =
+    [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 60_000, 300_000, 1_800_000, 21_600_000];
 /// The time that a node has to answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -142,12 +140,7 @@ pub async fn collect(client: &PartitionClient, query: &Query) -> Collected {
     let mut nodes: BTreeSet<NodeId> = fabric.peers().borrow().keys().copied().collect();
     nodes.insert(fabric.identity().node);
     let calls = nodes.iter().map(|node| async move {
-        let answer = fabric.call(
-            *node,
-            Service::Figures,
-            query.encode_to_vec().into(),
-            TIMEOUT,
-        );
+        let answer = fabric.call(*node, Service::Figures, query.encode_to_vec().into(), TIMEOUT);
         Some((*node, Report::decode(answer.await.ok()?).ok()?))
     });
     let (mut all, mut answered) = (Report::default(), BTreeSet::new());
@@ -170,22 +163,16 @@ pub async fn collect(client: &PartitionClient, query: &Query) -> Collected {
 impl Period {
     /// Counts a completed invocation.
     pub fn add_completion(&mut self, has_failed: bool, millis: u64) {
-        *(if has_failed {
-            &mut self.failed
-        } else {
-            &mut self.succeeded
-        }) += 1;
+        *(if has_failed { &mut self.failed } else { &mut self.succeeded }) += 1;
         self.millis = self.millis.saturating_add(millis);
         let bucket = BUCKETS_MS.partition_point(|limit| *limit < millis);
-        self.durations
-            .resize(self.durations.len().max(bucket + 1), 0);
+        self.durations.resize(self.durations.len().max(bucket + 1), 0);
         self.durations[bucket] += 1;
     }
 
     /// Adds the counts of another period.
     pub fn add(&mut self, other: &Self) {
-        self.durations
-            .resize(self.durations.len().max(other.durations.len()), 0);
+        self.durations.resize(self.durations.len().max(other.durations.len()), 0);
         self.largest_journal_bytes = self.largest_journal_bytes.max(other.largest_journal_bytes);
         let sums = [
             &mut self.succeeded,
@@ -209,21 +196,14 @@ impl Period {
             &other.state_bytes,
             &other.replayed_bytes,
         ];
-        for (sum, term) in
-            (sums.into_iter().zip(terms)).chain(self.durations.iter_mut().zip(&other.durations))
-        {
+        for (sum, term) in (sums.into_iter().zip(terms)).chain(self.durations.iter_mut().zip(&other.durations)) {
             *sum = sum.saturating_add(*term);
         }
     }
 
     /// The duration in milliseconds that a share of the invocations did not exceed, interpolated within its bucket.
     pub fn quantile(&self, share: f64) -> Option<f64> {
-        let mut rank = share
-            * self
-                .durations
-                .iter()
-                .map(|count| *count as f64)
-                .sum::<f64>();
+        let mut rank = share * self.durations.iter().map(|count| *count as f64).sum::<f64>();
         let mut lower = 0.0;
         for (bucket, count) in self.durations.iter().map(|count| *count as f64).enumerate() {
             let upper = BUCKETS_MS.get(bucket).map_or(lower, |limit| *limit as f64);
@@ -249,11 +229,7 @@ mod tests {
         slow.add_completion(true, u64::MAX);
         period.add(&slow);
         assert_eq!((period.succeeded, period.failed), (98, 2));
-        assert!(
-            period
-                .quantile(0.5)
-                .is_some_and(|it| (5.0..=10.0).contains(&it))
-        );
+        assert!(period.quantile(0.5).is_some_and(|it| (5.0..=10.0).contains(&it)));
         assert_eq!(period.quantile(0.99), Some(500.0));
         assert_eq!(period.quantile(1.0), Some(21_600_000.0));
     }

@@ -42,12 +42,7 @@ impl Series {
 
     /// The periods from `since` on, joined to the given length.
     pub(crate) fn periods(&self, since: u64, period_ms: u64) -> Vec<Period> {
-        joined(
-            self.periods.range(since..).map(|(_, period)| period),
-            period_ms,
-        )
-        .into_values()
-        .collect()
+        joined(self.periods.range(since..).map(|(_, period)| period), period_ms).into_values().collect()
     }
 
     /// Also drops the periods that a wrong clock has put into the future.
@@ -70,10 +65,7 @@ fn joined<'a>(periods: impl Iterator<Item = &'a Period>, period_ms: u64) -> BTre
 }
 
 fn starting(at: u64) -> Period {
-    Period {
-        at,
-        ..Period::default()
-    }
+    Period { at, ..Period::default() }
 }
 
 #[cfg(test)]
@@ -85,16 +77,12 @@ mod tests {
         let mut series = Series::default();
         let minutes = 3 * 24 * 60;
         for minute in 0..minutes {
-            series.count(Timestamp(minute * MINUTE_MS), |it| {
-                it.add_completion(false, 1)
-            });
+            series.count(Timestamp(minute * MINUTE_MS), |it| it.add_completion(false, 1));
         }
         assert!(series.periods.len() < 230, "{}", series.periods.len());
         assert_eq!(series.total.succeeded, minutes);
-        let last =
-            |length: u64, period_ms| series.periods((minutes - length) * MINUTE_MS, period_ms);
-        let counts =
-            |periods: Vec<Period>| periods.iter().map(|it| it.succeeded).collect::<Vec<_>>();
+        let last = |length: u64, period_ms| series.periods((minutes - length) * MINUTE_MS, period_ms);
+        let counts = |periods: Vec<Period>| periods.iter().map(|it| it.succeeded).collect::<Vec<_>>();
         assert_eq!(counts(last(60, MINUTE_MS)), [1; 60]);
         assert_eq!(counts(last(24 * 60, COARSE_PERIOD_MS)), [10; 144]);
     }

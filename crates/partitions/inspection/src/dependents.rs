@@ -37,11 +37,10 @@ pub async fn dependents(
     for partition in (0..client.partition_count()).map(PartitionId) {
         client
             .for_each_row(partition, page_of(vec![outbox.clone()]), |row| {
-                let message =
-                    state::Message::decode(row.value).map_err(|error| ScanError::Unreadable {
-                        partition,
-                        reason: format!("a message in the outbox is damaged: {error}"),
-                    })?;
+                let message = state::Message::decode(row.value).map_err(|error| ScanError::Unreadable {
+                    partition,
+                    reason: format!("a message in the outbox is damaged: {error}"),
+                })?;
                 if let Some(Kind::Invoke(invoke)) = message.kind
                     && let Some(id) = InvocationId::from_bytes(&invoke.id)
                     && let Some(target) = invoke.target.as_ref().map(InvocationTarget::from)
@@ -71,9 +70,7 @@ async fn stored_dependents(
         let info = &stored.info;
         if stored.deployment() == Some(deployment.id) {
             found.started += 1;
-        } else if info.deployment.is_none()
-            && schema.deployment_for(&info.id, &info.target) == Some(deployment.id)
-        {
+        } else if info.deployment.is_none() && schema.deployment_for(&info.id, &info.target) == Some(deployment.id) {
             found.add_waiting(stored.info.target);
         }
     })
@@ -89,19 +86,13 @@ pub async fn for_each_invocation(
     mut visit: impl FnMut(Stored) + Send,
 ) -> Result<(), ScanError> {
     let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
-    let request = ScanRequest {
-        services,
-        statuses,
-        ..described_page_of(vec![table])
-    };
+    let request = ScanRequest { services, statuses, ..described_page_of(vec![table]) };
     for partition in (0..client.partition_count()).map(PartitionId) {
         client
             .for_each_row(partition, request.clone(), |row| {
                 // The status can change while the page is read.
                 let stored = Stored::read(partition, row, Timestamp(0))?;
-                if let Some(stored) =
-                    stored.filter(|it| request.statuses.contains(&it.row.status()))
-                {
+                if let Some(stored) = stored.filter(|it| request.statuses.contains(&it.row.status())) {
                     visit(stored);
                 }
                 Ok(ControlFlow::Continue(()))
@@ -113,9 +104,6 @@ pub async fn for_each_invocation(
 
 impl Dependents {
     fn add_waiting(&mut self, target: InvocationTarget) {
-        *self
-            .waiting
-            .entry((target.service, target.handler))
-            .or_default() += 1;
+        *self.waiting.entry((target.service, target.handler)).or_default() += 1;
     }
 }

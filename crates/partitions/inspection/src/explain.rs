@@ -1,7 +1,7 @@
 //! Finds out what an invocation waits for.
 //!
-//! Searches from the invocation to the holder of its key, to each invocation whose result it awaits, and so on. Start at
-//! [`explain`].
+//! Searches from the invocation to the holder of its key, to each invocation whose result it awaits, and so on. Start
+//! at [`explain`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,7 +52,8 @@ pub enum Cause {
     Holder(InvocationId),
     /// So many others wait for the same key before it.
     Queue(usize),
-    /// A limit of the rule with this pattern, or what else the scheduler names in [`AttemptInfo::blocked`](crate::scan::AttemptInfo).
+    /// A limit of the rule with this pattern, or what else the scheduler names in
+    /// [`AttemptInfo::blocked`](crate::scan::AttemptInfo).
     Limit(Option<String>),
     /// The result of this invocation.
     Callee(InvocationId),
@@ -97,8 +98,8 @@ impl Cause {
     }
 }
 
-/// Follows what an invocation waits for. Of several chains, it returns a deadlock, or else one that ends at a failing or
-/// paused invocation, or else the first.
+/// Follows what an invocation waits for. Of several chains, it returns a deadlock, or else one that ends at a failing
+/// or paused invocation, or else the first.
 pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain, ScanError> {
     // A depth-first search. Each pending link has the length of the path to it.
     let mut pending = links_of(client, id, 0).await?;
@@ -110,11 +111,7 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
         path.truncate(depth);
         path.push((inspected, cause));
         if path.iter().any(|(it, _)| Some(it.stored.info.id) == next) {
-            return Ok(Chain {
-                links: path,
-                end: ChainEnd::Deadlock,
-                is_complete: true,
-            });
+            return Ok(Chain { links: path, end: ChainEnd::Deadlock, is_complete: true });
         }
         let mut further = Vec::new();
         if let Some(next) = next.filter(|next| read.insert(*next)) {
@@ -123,8 +120,7 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
                 further = links_of(client, next, path.len()).await?;
             }
         }
-        let is_better =
-            (best.last()).is_none_or(|(_, cause)| needs_repair && !cause.needs_repair());
+        let is_better = (best.last()).is_none_or(|(_, cause)| needs_repair && !cause.needs_repair());
         if further.is_empty() && is_better {
             best.clone_from(&path);
         }
@@ -135,11 +131,7 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
         false => ChainEnd::Cause,
     };
     best.truncate(LINKS_MAX);
-    Ok(Chain {
-        links: best,
-        end,
-        is_complete,
-    })
+    Ok(Chain { links: best, end, is_complete })
 }
 
 /// A link for each cause of an invocation, the most likely one last. None if the invocation does not exist.
@@ -169,25 +161,19 @@ async fn cause_of_status(client: &PartitionClient, stored: &Stored) -> Result<Ca
     Ok(match info.status {
         Status::Pending if row.status() == state::Status::Inboxed => queued(client, stored).await?,
         Status::Ready
-            if attempt.waits_for_rule.is_none()
-                && matches!(attempt.blocked, None | Some(Blocked::Commit)) =>
+            if attempt.waits_for_rule.is_none() && matches!(attempt.blocked, None | Some(Blocked::Commit)) =>
         {
             Cause::Ready
         }
         // A retry that is due but has to wait for an operator.
         Status::BackingOff
-            if matches!(
-                attempt.blocked,
-                Some(Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule)
-            ) =>
+            if matches!(attempt.blocked, Some(Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule)) =>
         {
             Cause::Limit(attempt.waits_for_rule.clone())
         }
         Status::Pending | Status::Ready => Cause::Limit(attempt.waits_for_rule.clone()),
         Status::Scheduled => Cause::Scheduled,
-        Status::BackingOff => Cause::Retry {
-            is_limited: attempt.retries_limited,
-        },
+        Status::BackingOff => Cause::Retry { is_limited: attempt.retries_limited },
         Status::Paused => Cause::Paused,
         Status::Completed => Cause::Completed,
         Status::Suspended => Cause::Signal,
@@ -199,22 +185,15 @@ async fn queued(client: &PartitionClient, stored: &Stored) -> Result<Cause, Scan
     let (info, target) = (&stored.info, &stored.info.target);
     let key = target.key.as_deref().unwrap_or_default();
     let service = keys::service_in(stored.row.flow.as_deref(), &target.service);
-    let lock = client
-        .row(info.partition, keys::lock(&service, key))
-        .await?;
+    let lock = client.row(info.partition, keys::lock(&service, key)).await?;
     let holder = lock.and_then(|lock| InvocationId::from_bytes(lock.get(..InvocationId::LENGTH)?));
     if let Some(holder) = holder.filter(|holder| *holder != info.id) {
         return Ok(Cause::Holder(holder));
     }
     let inbox = keys::inbox_of(&service, key);
-    let request = ScanRequest {
-        rows_max: QUEUE_MAX,
-        ..page_of(vec![inbox.clone()..keys::prefix_end(&inbox)])
-    };
+    let request = ScanRequest { rows_max: QUEUE_MAX, ..page_of(vec![inbox.clone()..keys::prefix_end(&inbox)]) };
     let rows = client.scan(info.partition, request).await?.rows;
-    let ahead = rows
-        .iter()
-        .position(|row| row.value[..] == info.id.to_bytes());
+    let ahead = rows.iter().position(|row| row.value[..] == info.id.to_bytes());
     Ok(Cause::Queue(ahead.unwrap_or(rows.len())))
 }
 
@@ -225,9 +204,7 @@ fn awaited(inspected: &Inspected) -> Vec<Cause> {
         Some(match step.clone() {
             OpenStep::Run(name) if name.is_empty() => (0, Cause::Running),
             OpenStep::Run(name) => (0, Cause::Working(name)),
-            OpenStep::Call { callee, is_keyed } => {
-                (if is_keyed { 1 } else { 2 }, Cause::Callee(callee?))
-            }
+            OpenStep::Call { callee, is_keyed } => (if is_keyed { 1 } else { 2 }, Cause::Callee(callee?)),
             OpenStep::Promise(name) => (2, Cause::Promise(name)),
             OpenStep::Other(name) => (2, Cause::Step(name)),
             OpenStep::Sleep(until) => (until.0.max(3), Cause::Sleep(until)),

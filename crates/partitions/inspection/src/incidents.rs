@@ -1,7 +1,7 @@
 //! Groups the invocations that are stuck or have failed by their handlers and causes.
 //!
-//! Each leader keeps counts in memory, so that the cost does not depend on the number of invocations. A search finds the
-//! members of a group by its [`IncidentId`]. Start at [`incidents`].
+//! Each leader keeps counts in memory, so that the cost does not depend on the number of invocations. A search finds
+//! the members of a group by its [`IncidentId`]. Start at [`incidents`].
 
 use std::collections::BTreeMap;
 
@@ -36,10 +36,7 @@ pub struct Incident {
 /// # Errors
 /// No partition answers.
 pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError> {
-    let filter = SummaryFilter {
-        counts_troubles: true,
-        ..SummaryFilter::default()
-    };
+    let filter = SummaryFilter { counts_troubles: true, ..SummaryFilter::default() };
     let partitions = (0..client.partition_count()).map(PartitionId);
     let asked = partitions.map(|partition| client.summarize(partition, filter.clone()));
     let answers = futures::future::join_all(asked).await;
@@ -48,10 +45,7 @@ pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError
     {
         return Err(error.clone());
     }
-    let mut incidents = Incidents {
-        complete: true,
-        ..Incidents::default()
-    };
+    let mut incidents = Incidents { complete: true, ..Incidents::default() };
     for answer in answers {
         // A leader of an older version answers without them.
         let troubles = answer.ok().and_then(|it| it.troubles).unwrap_or_default();
@@ -66,13 +60,11 @@ pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError
 impl Incidents {
     fn add(&mut self, part: Part, tally: &Tally) {
         let known = self.found.entry(part.signature);
-        let incident = known
-            .and_modify(|incident| incident.tally.add(tally))
-            .or_insert_with(|| Incident {
-                tally: tally.clone(),
-                kinds: BTreeMap::new(),
-                deployments: BTreeMap::new(),
-            });
+        let incident = known.and_modify(|incident| incident.tally.add(tally)).or_insert_with(|| Incident {
+            tally: tally.clone(),
+            kinds: BTreeMap::new(),
+            deployments: BTreeMap::new(),
+        });
         *incident.kinds.entry(part.kind).or_default() += tally.count;
         if let Some(deployment) = part.deployment {
             *incident.deployments.entry(deployment).or_default() += tally.count;

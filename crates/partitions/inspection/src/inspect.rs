@@ -62,10 +62,7 @@ pub async fn inspect(
     let request = described_page_of(vec![only_key(keys::invocation(&id))]);
     let now = Timestamp::from_system(abide_clock::times().expiry);
     let row = client.scan(partition, request).await?.rows.pop();
-    let Some(Some(stored)) = row
-        .map(|row| Stored::read(partition, row, now))
-        .transpose()?
-    else {
+    let Some(Some(stored)) = row.map(|row| Stored::read(partition, row, now)).transpose()? else {
         return Ok(None);
     };
     // Entries never change, so these belong to the row even if others were added since.
@@ -73,10 +70,7 @@ pub async fn inspect(
     let (mut outline, mut journal, mut bytes) = (Outline::default(), Vec::new(), 0);
     let is_needed = detail == Detail::Entries || stored.row.status() != Status::Completed;
     if range.start < range.end && is_needed {
-        let request = ScanRequest {
-            value_bytes_max: (detail != Detail::Entries).then_some(0),
-            ..page_of(vec![range])
-        };
+        let request = ScanRequest { value_bytes_max: (detail != Detail::Entries).then_some(0), ..page_of(vec![range]) };
         client
             .for_each_row(partition, request, |row| {
                 bytes += row.value.len();
@@ -90,12 +84,7 @@ pub async fn inspect(
             .await?;
     }
     let awaited = awaited(&stored, &outline);
-    Ok(Some(Inspected {
-        stored,
-        outline,
-        awaited,
-        journal,
-    }))
+    Ok(Some(Inspected { stored, outline, awaited, journal }))
 }
 
 /// Ends the first sleep that an invocation awaits, or its delay. Returns whether it has one.
@@ -103,12 +92,8 @@ pub async fn wake(client: &PartitionClient, inspected: &Inspected) -> Result<boo
     let Some(timer) = inspected.next_timer() else {
         return Ok(false);
     };
-    let command = Kind::FireTimer(state::FireTimer {
-        key: keys::timer(&timer),
-    });
-    client
-        .propose(inspected.stored.info.partition, command)
-        .await?;
+    let command = Kind::FireTimer(state::FireTimer { key: keys::timer(&timer) });
+    client.propose(inspected.stored.info.partition, command).await?;
     Ok(true)
 }
 
@@ -122,10 +107,7 @@ impl Inspected {
         if self.journal.len() != row.journal_length as usize {
             return Err(NoRecording::TooLarge);
         }
-        let protocol = row
-            .pinned
-            .as_ref()
-            .and_then(|pinned| pinned.protocol.try_into().ok());
+        let protocol = row.pinned.as_ref().and_then(|pinned| pinned.protocol.try_into().ok());
         let (awakeable_owner, run) = awakeable_owner(&info.id, row);
         Ok(Recording {
             id: info.id,
@@ -135,8 +117,7 @@ impl Inspected {
             key: info.target.key.clone(),
             handler: info.target.handler.clone(),
             // A journal with only the input fits each version.
-            protocol: (protocol.and_then(ProtocolVersion::from_number))
-                .unwrap_or(ProtocolVersion::MIN),
+            protocol: (protocol.and_then(ProtocolVersion::from_number)).unwrap_or(ProtocolVersion::MIN),
             random_seed: row.random_seed,
             scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
             limit_key: row.flow.as_ref().and_then(|flow| flow.limit_key.clone()),
@@ -164,15 +145,11 @@ impl Inspected {
     /// The id that the handler has for its awakeable with this index.
     pub fn awakeable(&self, signal: u32) -> AwakeableId {
         let (invocation, run) = awakeable_owner(&self.stored.info.id, &self.stored.row);
-        AwakeableId {
-            invocation,
-            run,
-            signal,
-        }
+        AwakeableId { invocation, run, signal }
     }
 
-    /// Whether the handler may still need the result of an awakeable that it has created. A replay confirms the number of an
-    /// awakeable only if a later command has waited for it. Requires [`Detail::Entries`].
+    /// Whether the handler may still need the result of an awakeable that it has created. A replay confirms the number
+    /// of an awakeable only if a later command has waited for it. Requires [`Detail::Entries`].
     pub fn may_await_awakeable(&self) -> bool {
         let last = self.stored.row.last_awakeable;
         let mut awaited = (NotificationId::FIRST_AWAKEABLE..=last).map(NotificationId::Signal);
@@ -188,8 +165,7 @@ impl Inspected {
     /// Whether its attempt may have ended in a wait that it has not reported.
     fn hides_wait(&self) -> bool {
         let Stored { info, row, .. } = &self.stored;
-        let has_trees = (row.pinned.as_ref())
-            .is_some_and(|it| u32::from(ProtocolVersion::V7.number()) <= it.protocol);
+        let has_trees = (row.pinned.as_ref()).is_some_and(|it| u32::from(ProtocolVersion::V7.number()) <= it.protocol);
         match &info.last_failure {
             _ if self.awaited.is_some() => false,
             // The handler has thrown an error, so that it did not wait.
@@ -206,10 +182,8 @@ impl Inspected {
         let prefix = &example[..example.len() - 7];
         self.journal.iter().any(|entry| {
             let text = String::from_utf8_lossy(&entry.payload);
-            let ids =
-                (text.match_indices(prefix)).filter_map(|(at, _)| text.get(at..at + example.len()));
-            ids.flat_map(str::parse)
-                .any(|id: AwakeableId| !self.has_result(&NotificationId::Signal(id.signal)))
+            let ids = (text.match_indices(prefix)).filter_map(|(at, _)| text.get(at..at + example.len()));
+            ids.flat_map(str::parse).any(|id: AwakeableId| !self.has_result(&NotificationId::Signal(id.signal)))
         })
     }
 
@@ -226,61 +200,46 @@ impl Inspected {
 
     /// The steps that the handler awaits, with their completions.
     ///
-    /// If it has not reported them, these are the open steps. A sleep then counts only as the last entry, because a timeout
-    /// stays open after it has lost its race.
+    /// If it has not reported them, these are the open steps. A sleep then counts only as the last entry, because a
+    /// timeout stays open after it has lost its race.
     pub(crate) fn awaited_steps(&self) -> impl Iterator<Item = (&u32, &OpenStep)> {
         let Outline { open, last, .. } = &self.outline;
-        open.iter()
-            .filter(move |(completion, step)| match &self.awaited {
-                Some(awaited) => awaited.contains(&NotificationId::Completion(**completion)),
-                None => !matches!(step, OpenStep::Sleep(_)) || *last == Some(**completion),
-            })
+        open.iter().filter(move |(completion, step)| match &self.awaited {
+            Some(awaited) => awaited.contains(&NotificationId::Completion(**completion)),
+            None => !matches!(step, OpenStep::Sleep(_)) || *last == Some(**completion),
+        })
     }
 
-    /// The end of the first sleep that is enough to continue its handler. Beside another step, such a sleep is a timeout.
+    /// The end of the first sleep that is enough to continue its handler. Beside another step, such a sleep is a
+    /// timeout.
     pub fn timeout(&self) -> Option<Timestamp> {
         let tree = await_tree(&self.stored);
         let is_enough = |completion: u32| {
             let result = |id: &NotificationId| {
                 let is_sleep = *id == NotificationId::Completion(completion);
-                if is_sleep {
-                    Some(IsFailure(false))
-                } else {
-                    self.outline.results.get(id).copied()
-                }
+                if is_sleep { Some(IsFailure(false)) } else { self.outline.results.get(id).copied() }
             };
             tree.as_ref().is_none_or(|tree| tree.is_satisfied(result))
         };
-        let timeouts = self
-            .awaited_steps()
-            .filter_map(|(completion, step)| match step {
-                OpenStep::Sleep(due) if is_enough(*completion) => Some(*due),
-                _ => None,
-            });
+        let timeouts = self.awaited_steps().filter_map(|(completion, step)| match step {
+            OpenStep::Sleep(due) if is_enough(*completion) => Some(*due),
+            _ => None,
+        });
         timeouts.min()
     }
 
     fn next_timer(&self) -> Option<TimerKey> {
         let Stored { info, row, .. } = &self.stored;
-        let timer = |kind, due, completion_id| TimerKey {
-            due,
-            kind,
-            invocation: info.id,
-            completion_id,
-        };
+        let timer = |kind, due, completion_id| TimerKey { due, kind, invocation: info.id, completion_id };
         match info.status {
             // The end of a sleep does not end a back-off.
             InvocationStatus::Completed | InvocationStatus::BackingOff => None,
-            InvocationStatus::Scheduled => {
-                Some(timer(TimerKind::Start, Timestamp(row.execute_at), 0))
-            }
+            InvocationStatus::Scheduled => Some(timer(TimerKind::Start, Timestamp(row.execute_at), 0)),
             _ => {
-                let sleeps = self
-                    .awaited_steps()
-                    .filter_map(|(completion, step)| match step {
-                        OpenStep::Sleep(due) => Some(timer(TimerKind::Sleep, *due, *completion)),
-                        _ => None,
-                    });
+                let sleeps = self.awaited_steps().filter_map(|(completion, step)| match step {
+                    OpenStep::Sleep(due) => Some(timer(TimerKind::Sleep, *due, *completion)),
+                    _ => None,
+                });
                 sleeps.min_by_key(|timer| timer.due)
             }
         }
@@ -300,11 +259,7 @@ impl Inspected {
 /// The last wait that the handler has reported.
 fn await_tree(stored: &Stored) -> Option<Await> {
     let is_invoked = stored.row.status() == Status::Invoked;
-    let tree = if is_invoked {
-        &stored.attempt.awaiting
-    } else {
-        &stored.row.awaiting
-    };
+    let tree = if is_invoked { &stored.attempt.awaiting } else { &stored.row.awaiting };
     Await::decode(tree.clone()).ok()
 }
 
@@ -316,7 +271,6 @@ fn awaited(stored: &Stored, outline: &Outline) -> Option<BTreeSet<NotificationId
         // A handler that runs has continued. A paused one waits for nothing else.
         return (!is_invoked).then(BTreeSet::new);
     }
-    let is_missing =
-        |id: &&NotificationId| **id != NotificationId::CANCEL && !outline.results.contains_key(id);
+    let is_missing = |id: &&NotificationId| **id != NotificationId::CANCEL && !outline.results.contains_key(id);
     Some(tree.leaves().filter(is_missing).cloned().collect())
 }

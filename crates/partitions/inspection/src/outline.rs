@@ -56,10 +56,7 @@ impl Outline {
     fn step_of(&mut self, entry: &RawEntry, keys: ServiceKeys) -> Option<(u32, OpenStep)> {
         Some(match Command::decode(entry).ok()? {
             Command::Run { completion } => (completion, OpenStep::Run(entry.command_name())),
-            Command::Sleep {
-                wake_up_at,
-                completion,
-            } => (completion, OpenStep::Sleep(wake_up_at)),
+            Command::Sleep { wake_up_at, completion } => (completion, OpenStep::Sleep(wake_up_at)),
             Command::GetPromise { key, completion } => (completion, OpenStep::Promise(key)),
             Command::AttachInvocation { target, completion } => {
                 let (callee, is_keyed) = (Some(attach_target_id(&target, VERSION, keys)), true);
@@ -73,10 +70,7 @@ impl Outline {
             _ => {
                 let (completion, kind) = (entry.result_completion()?, entry.message_type()?);
                 let name = Some(entry.command_name()).filter(|name| !name.is_empty());
-                (
-                    completion,
-                    OpenStep::Other(name.unwrap_or_else(|| kind.name().to_owned())),
-                )
+                (completion, OpenStep::Other(name.unwrap_or_else(|| kind.name().to_owned())))
             }
         })
     }

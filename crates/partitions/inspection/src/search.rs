@@ -30,7 +30,8 @@ const PARTITIONS_MAX: usize = 8;
 /// What to find. All fields must match.
 #[derive(Debug, Clone, Default)]
 pub struct Search {
-    /// An id, a key, an idempotency key or the value of a label. Also `name=value`, `Service/key` and `Service/key/handler`.
+    /// An id, a key, an idempotency key or the value of a label. Also `name=value`, `Service/key` and
+    /// `Service/key/handler`.
     pub name: Option<String>,
     /// Of this service.
     pub service: Option<String>,
@@ -92,9 +93,7 @@ pub async fn search_newest(
     let mut all = Newest::default();
     while let Some(part) = parts.try_next().await? {
         all.count += part.count;
-        part.found
-            .into_values()
-            .for_each(|stored| all.add(stored, limit));
+        part.found.into_values().for_each(|stored| all.add(stored, limit));
     }
     Ok(all)
 }
@@ -181,10 +180,7 @@ async fn candidates(
         let prefix = keys::named(name);
         let start = after.map_or(prefix.clone(), |id| only_key(keys::name(name, &id)).end);
         let state = only_key(keys::table_start(Table::Name));
-        let request = ScanRequest {
-            rows_max: 1 + NAMED_MAX,
-            ..page_of(vec![state, start..keys::prefix_end(&prefix)])
-        };
+        let request = ScanRequest { rows_max: 1 + NAMED_MAX, ..page_of(vec![state, start..keys::prefix_end(&prefix)]) };
         client.scan(partition, request)
     });
     let (mut ids, mut until) = (BTreeSet::from_iter(text.parse().ok()), None);
@@ -193,11 +189,7 @@ async fn candidates(
         if page.rows.first().filter(has_all).is_none() {
             return Ok(None);
         }
-        let named: Vec<_> = page
-            .rows
-            .iter()
-            .filter_map(|row| keys::parse_name(&row.key))
-            .collect();
+        let named: Vec<_> = page.rows.iter().filter_map(|row| keys::parse_name(&row.key)).collect();
         if page.next.is_some() {
             let Some(last) = named.last() else {
                 return Ok(None);
@@ -207,22 +199,12 @@ async fn candidates(
         ids.extend(named);
     }
     let owned = |key: &PartitionKey| partition_of(*key, client.partition_count()) == partition;
-    let of_keys: BTreeSet<_> = names
-        .iter()
-        .map(|name| PartitionKey::of_key(name))
-        .filter(owned)
-        .collect();
-    ids.retain(|id: &InvocationId| {
-        owned(&id.partition_key()) && !of_keys.contains(&id.partition_key())
-    });
-    let prefixes = (of_keys
-        .iter()
-        .map(|key| keys::ids_of(Table::Invocation, *key)))
-    .chain(ids.iter().map(keys::invocation));
+    let of_keys: BTreeSet<_> = names.iter().map(|name| PartitionKey::of_key(name)).filter(owned).collect();
+    ids.retain(|id: &InvocationId| owned(&id.partition_key()) && !of_keys.contains(&id.partition_key()));
+    let prefixes =
+        (of_keys.iter().map(|key| keys::ids_of(Table::Invocation, *key))).chain(ids.iter().map(keys::invocation));
     let prefixes: BTreeSet<_> = prefixes.collect();
-    let ranges = prefixes
-        .into_iter()
-        .map(|prefix| prefix.clone()..keys::prefix_end(&prefix));
+    let ranges = prefixes.into_iter().map(|prefix| prefix.clone()..keys::prefix_end(&prefix));
     Ok(Some((ranges.collect(), until)))
 }
 
@@ -231,23 +213,15 @@ fn readings(text: &str) -> BTreeSet<&str> {
     let value = text.split_once('=').map(|(_, value)| value);
     let key = text.split_once('/').map(|(_, key)| key);
     let inner = key.and_then(|key| Some(key.rsplit_once('/')?.0));
-    [Some(text), value, key, inner]
-        .into_iter()
-        .flatten()
-        .collect()
+    [Some(text), value, key, inner].into_iter().flatten().collect()
 }
 
 /// Limits ranges of invocations to those after one id and up to another.
-fn between(
-    ranges: Vec<Range<Bytes>>,
-    after: Option<InvocationId>,
-    until: Option<InvocationId>,
-) -> Vec<Range<Bytes>> {
+fn between(ranges: Vec<Range<Bytes>>, after: Option<InvocationId>, until: Option<InvocationId>) -> Vec<Range<Bytes>> {
     let behind = |id: InvocationId| only_key(keys::invocation(&id)).end;
     let start = after.map_or(Bytes::new(), behind);
     let end = until.map_or(keys::table_end(Table::Invocation), behind);
-    let ranges =
-        (ranges.into_iter()).map(|it| it.start.max(start.clone())..it.end.min(end.clone()));
+    let ranges = (ranges.into_iter()).map(|it| it.start.max(start.clone())..it.end.min(end.clone()));
     ranges.filter(|range| range.start < range.end).collect()
 }
 
@@ -258,31 +232,20 @@ impl Search {
             && (self.key.is_none() || self.key == target.key)
             && (self.handler.as_ref()).is_none_or(|handler| *handler == target.handler)
             && self.status.is_none_or(|status| status.matches(info))
-            && self
-                .deployment
-                .is_none_or(|it| stored.deployment() == Some(it))
+            && self.deployment.is_none_or(|it| stored.deployment() == Some(it))
             && (self.name.as_deref()).is_none_or(|name| has_name(stored, name))
-            && self
-                .incident
-                .is_none_or(|it| incident_of(stored) == Some(it))
+            && self.incident.is_none_or(|it| incident_of(stored) == Some(it))
     }
 }
 
 fn has_name(stored: &Stored, text: &str) -> bool {
     let (info, target) = (&stored.info, &stored.info.target);
     let is_label = |(name, value): (&str, &str)| {
-        value == text
-            || (text.split_once('='))
-                .is_some_and(|it| it.0.eq_ignore_ascii_case(name) && it.1 == value)
+        value == text || (text.split_once('=')).is_some_and(|it| it.0.eq_ignore_ascii_case(name) && it.1 == value)
     };
     let is_key = |key: &str| {
-        let rest = text
-            .strip_prefix(&target.service)
-            .and_then(|it| it.strip_prefix('/')?.strip_prefix(key));
-        key == text
-            || rest.is_some_and(|rest| {
-                rest.is_empty() || rest.strip_prefix('/') == Some(&target.handler)
-            })
+        let rest = text.strip_prefix(&target.service).and_then(|it| it.strip_prefix('/')?.strip_prefix(key));
+        key == text || rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix('/') == Some(&target.handler))
     };
     info.idempotency_key.as_deref() == Some(text)
         || target.key.as_deref().is_some_and(is_key)

@@ -1,6 +1,7 @@
 //! Counts the invocations that remain on a deployment after its rollback.
 //!
-//! They can look healthy, for example while they sleep, and fail when they continue on the broken code. Start at [`stranded`].
+//! They can look healthy, for example while they sleep, and fail when they continue on the broken code. Start at
+//! [`stranded`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +17,8 @@ use crate::incidents::incident_of;
 /// The stranded invocations by service, handler and deployment.
 pub type Stranded = BTreeMap<(String, String, DeploymentId), Tally>;
 
-/// Counts the unfinished invocations of the `withdrawn` pairs of a deployment and a service. Stuck invocations are left out,
-/// because they belong to an incident already. This reads the invocations of all partitions.
+/// Counts the unfinished invocations of the `withdrawn` pairs of a deployment and a service. Stuck invocations are left
+/// out, because they belong to an incident already. This reads the invocations of all partitions.
 pub async fn stranded(
     client: &PartitionClient,
     withdrawn: &BTreeSet<(DeploymentId, String)>,
@@ -37,12 +38,7 @@ pub async fn stranded(
             && incident_of(&stored).is_none()
         {
             let since = Timestamp(stored.row.running_at);
-            let one = Tally {
-                count: 1,
-                since,
-                latest: since,
-                message: None,
-            };
+            let one = Tally { count: 1, since, latest: since, message: None };
             let known = found.entry((target.service.clone(), target.handler.clone(), id));
             known.and_modify(|tally| tally.add(&one)).or_insert(one);
         }

@@ -11,8 +11,7 @@ use std::time::Duration;
 use abide_schema::Retention;
 use abide_service_protocol::{Await, Failure, RawEntry};
 use abide_types::{
-    DeploymentId, HandlerKind, InvocationId, InvocationTarget, RunTag, STREAMS_SERVICE,
-    ServiceKind, TraceContext,
+    DeploymentId, HandlerKind, InvocationId, InvocationTarget, RunTag, STREAMS_SERVICE, ServiceKind, TraceContext,
 };
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -76,7 +75,8 @@ pub struct Attempt {
     pub unanswered: Option<Guard>,
 }
 
-/// The value of an entry that is read piece by piece while it is sent. The payload of the entry ends where the value begins.
+/// The value of an entry that is read piece by piece while it is sent. The payload of the entry ends where the value
+/// begins.
 pub struct LargeValue {
     /// The sum of the sizes of its pieces.
     pub size: usize,
@@ -134,11 +134,11 @@ pub enum ToAttempt {
         /// The value, if there is one.
         value: Option<Bytes>,
     },
-    /// The queue is full, and further messages are lost. The attempt ends its request, so that the handler finishes its step
-    /// and suspends. The next attempt finds the notifications in the journal.
+    /// The queue is full, and further messages are lost. The attempt ends its request, so that the handler finishes its
+    /// step and suspends. The next attempt finds the notifications in the journal.
     Overflow,
-    /// The attempt has a place under a limit that others may need. It suspends whenever it only waits for a call, a promise, an
-    /// awakeable or a signal.
+    /// The attempt has a place under a limit that others may need. It suspends whenever it only waits for a call, a
+    /// promise, an awakeable or a signal.
     YieldPlace,
 }
 
@@ -200,14 +200,8 @@ impl Sent {
             attempts: 1,
             replays: is_replay.into(),
             bytes: 0,
-            state_bytes: state
-                .map(|(name, value)| (name.len() + value.len()) as u64)
-                .sum(),
-            replayed_bytes: if is_replay {
-                attempt.journal_bytes()
-            } else {
-                0
-            },
+            state_bytes: state.map(|(name, value)| (name.len() + value.len()) as u64).sum(),
+            replayed_bytes: if is_replay { attempt.journal_bytes() } else { 0 },
         }
     }
 
@@ -293,10 +287,7 @@ impl ResolvedTarget {
             service_kind: ServiceKind::VirtualObject,
             handler_kind: HandlerKind::Shared,
         };
-        let retention = Retention {
-            completion: Duration::ZERO,
-            journal: Duration::ZERO,
-        };
+        let retention = Retention { completion: Duration::ZERO, journal: Duration::ZERO };
         Self { target, retention }
     }
 }
@@ -340,7 +331,8 @@ pub enum Retry {
     /// The handler has not run, or other invocations had the memory for its message. Retry after the intervals of the
     /// policy, without counting the attempt.
     NotStarted,
-    /// Only the stream has failed: it was refused, closed as idle, or had too much state. Retry at once, without counting or recording the attempt.
+    /// Only the stream has failed: it was refused, closed as idle, or had too much state. Retry at once, without
+    /// counting or recording the attempt.
     Resend,
     /// Pause until an operator resumes the invocation.
     Pause,

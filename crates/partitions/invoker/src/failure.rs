@@ -51,10 +51,7 @@ impl AttemptError {
 
     /// The stream ended without a terminal message.
     pub(crate) fn incomplete() -> Self {
-        Self::of(
-            None,
-            "the endpoint closed the stream without an End, Suspension or Error message",
-        )
+        Self::of(None, "the endpoint closed the stream without an End, Suspension or Error message")
     }
 
     /// An error without a documented code.
@@ -99,10 +96,7 @@ impl AttemptError {
         self
     }
 
-    pub(crate) fn into_attempt_failure(
-        self,
-        deployment: Option<abide_types::DeploymentId>,
-    ) -> AttemptFailure {
+    pub(crate) fn into_attempt_failure(self, deployment: Option<abide_types::DeploymentId>) -> AttemptFailure {
         let details = *self.0;
         AttemptFailure {
             failure: details.failure,
@@ -122,12 +116,8 @@ impl From<&ExchangeError> for AttemptError {
             ExchangeError::Refused(_) | ExchangeError::Stale(_) => failure.resending(),
             ExchangeError::Connect(_)
             | ExchangeError::IdToken(_)
-            | ExchangeError::Function(LambdaError::Credentials(_) | LambdaError::Role { .. }) => {
-                failure.not_started()
-            }
-            ExchangeError::Function(LambdaError::Rejected { status, .. })
-                if matches!(status.as_u16(), 429 | 503) =>
-            {
+            | ExchangeError::Function(LambdaError::Credentials(_) | LambdaError::Role { .. }) => failure.not_started(),
+            ExchangeError::Function(LambdaError::Rejected { status, .. }) if matches!(status.as_u16(), 429 | 503) => {
                 failure.not_started()
             }
             ExchangeError::Broken(_) | ExchangeError::Function(_) => failure,

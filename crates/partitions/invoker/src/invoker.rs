@@ -41,8 +41,8 @@ const FOREIGN_HEADERS: &str =
 /// Runs attempts. Cheap to clone; all clones share connections, slots and memory.
 #[derive(Clone)]
 pub struct Invoker {
-    /// The compiler proves `Send` for all fields and futures again in each async trait method that uses an invoker. A trait
-    /// object ends that search, and so do the boxed futures of the public methods.
+    /// The compiler proves `Send` for all fields and futures again in each async trait method that uses an invoker. A
+    /// trait object ends that search, and so do the boxed futures of the public methods.
     shared: Arc<dyn Deref<Target = Shared> + Send + Sync>,
 }
 
@@ -70,10 +70,7 @@ impl Invoker {
         let metrics = Arc::new(Metrics::new(options.concurrency_max));
         let sockets = Arc::new(Sockets::new(options.sockets_max));
         let shared = Arc::new_cyclic(|shared| Shared {
-            slots: Slots::new(
-                options.concurrency_max,
-                options.memory_bytes_max - options.message_memory_bytes(),
-            ),
+            slots: Slots::new(options.concurrency_max, options.memory_bytes_max - options.message_memory_bytes()),
             memory: Arc::new(Semaphore::new(memory_units(options.message_memory_bytes()))),
             pool: Pool::new(options.clone(), metrics.clone(), sockets.clone()),
             balancers: Balancers::new(options.clone(), metrics.clone(), sockets),
@@ -90,9 +87,7 @@ impl Invoker {
             schema,
             metrics,
         });
-        Self {
-            shared: Arc::new(shared),
-        }
+        Self { shared: Arc::new(shared) }
     }
 
     /// Sets where the instances of services are registered. Before, deployments with the scheme `registry` cannot run.
@@ -115,7 +110,8 @@ impl Invoker {
         self.shared.slots.try_acquire()
     }
 
-    /// Returns a free slot of those that are reserved for parties with few running attempts, and the part of them that was free.
+    /// Returns a free slot of those that are reserved for parties with few running attempts, and the part of them that
+    /// was free.
     pub fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)> {
         self.shared.slots.try_acquire_reserved()
     }
@@ -130,8 +126,7 @@ impl Invoker {
     pub fn load(&self) -> InvokerLoad {
         let shared = &self.shared;
         let options = &shared.options;
-        let messages = memory_units(options.message_memory_bytes())
-            .saturating_sub(shared.memory.available_permits());
+        let messages = memory_units(options.message_memory_bytes()).saturating_sub(shared.memory.available_permits());
         let (connections, streams) = shared.pool.counts();
         InvokerLoad {
             slots: options.concurrency_max,
@@ -193,13 +188,8 @@ impl Invoker {
             };
             if let Some(error) = error {
                 let effect = Effect::Failed(error.into_attempt_failure(None));
-                let failed = Effects {
-                    invocation,
-                    attempt: number,
-                    effects: vec![effect],
-                    memory: None,
-                    sent: Sent::default(),
-                };
+                let failed =
+                    Effects { invocation, attempt: number, effects: vec![effect], memory: None, sent: Sent::default() };
                 let _ = effects.send(failed).await;
             }
             shared.metrics.ended(begun.elapsed());

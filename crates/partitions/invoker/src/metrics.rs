@@ -39,12 +39,10 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(concurrency_max: usize) -> Self {
-        let requests = |status: &'static str| {
-            TYPES.map(|ty| counter!(REQUESTS, "type" => ty, "status_code" => status))
-        };
-        gauge!("restate_invoker_concurrency_limit", "invoker_id" => INVOKER)
-            .set(concurrency_max as f64);
-        let connections = |outcome: &'static str| counter!("abide_invoker_connections_opened_total", "outcome" => outcome);
+        let requests = |status: &'static str| TYPES.map(|ty| counter!(REQUESTS, "type" => ty, "status_code" => status));
+        gauge!("restate_invoker_concurrency_limit", "invoker_id" => INVOKER).set(concurrency_max as f64);
+        let connections =
+            |outcome: &'static str| counter!("abide_invoker_connections_opened_total", "outcome" => outcome);
         Self {
             started: counter!("abide_invoker_attempts_started_total"),
             failed: counter!("abide_invoker_attempts_failed_total"),

@@ -79,17 +79,13 @@ pub struct InvokerOptions {
 impl InvokerOptions {
     /// The part of the memory that is for messages of endpoints. A single attempt can use its limit.
     pub(crate) fn message_memory_bytes(&self) -> usize {
-        (self.memory_bytes_max / 2)
-            .max(self.attempt_memory_bytes_max)
-            .min(self.memory_bytes_max)
+        (self.memory_bytes_max / 2).max(self.attempt_memory_bytes_max).min(self.memory_bytes_max)
     }
 
     /// Maximum length of a payload. The fields around the value of a message may add a small part to its size.
     pub(crate) fn payload_bytes_max(&self) -> usize {
         let value = self.attempt_memory_bytes_max;
-        value
-            .saturating_add(value / 128)
-            .min(self.message_bytes_max)
+        value.saturating_add(value / 128).min(self.message_bytes_max)
     }
 
     /// The failure of an attempt whose payload exceeds its memory. Another attempt would fail too, so the invocation is

@@ -1,7 +1,7 @@
 //! The deployments that this node cannot reach while work waits for them. Start at [`Outages::failed`].
 //!
-//! Attempts report what they see. The next one can be a minute away, so a task also probes each of these deployments until
-//! it answers, is removed, or is no longer in demand.
+//! Attempts report what they see. The next one can be a minute away, so a task also probes each of these deployments
+//! until it answers, is removed, or is no longer in demand.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,8 @@ use crate::api::Demand;
 use crate::connection::error::ExchangeError;
 use crate::lambda::LambdaError;
 
-/// How long a request may be unanswered before its address is probed. A firewall can drop the packets of an open connection.
+/// How long a request may be unanswered before its address is probed. A firewall can drop the packets of an open
+/// connection.
 pub(crate) const SUSPECT_AFTER: Duration = Duration::from_secs(2);
 /// A failure shows demand for this time, also if its invocation is not retried.
 const DEMAND_AFTER_FAILURE: Duration = Duration::from_secs(5);
@@ -46,11 +47,7 @@ pub(crate) struct Cause {
 impl Cause {
     /// There is no connection.
     pub(crate) fn connection(reason: String, since: Instant) -> Self {
-        Self {
-            reason,
-            since,
-            probe: Probe::Request,
-        }
+        Self { reason, since, probe: Probe::Request }
     }
 
     /// A proxy has answered instead of the endpoint.
@@ -69,8 +66,9 @@ impl Cause {
     /// The cause for an error before the response. `None` if the deployment was reached.
     pub(crate) fn of_error(error: &ExchangeError, since: Instant) -> Option<Self> {
         match error {
-            ExchangeError::Stale(_)
-            | ExchangeError::Function(LambdaError::Function(_) | LambdaError::Response(_)) => None,
+            ExchangeError::Stale(_) | ExchangeError::Function(LambdaError::Function(_) | LambdaError::Response(_)) => {
+                None
+            }
             _ => Some(Self::connection(error.to_string(), since)),
         }
     }
@@ -117,11 +115,7 @@ pub(crate) struct Outages {
 
 impl Outages {
     pub(crate) fn new(start_probes: StartProbes) -> Self {
-        Self {
-            start_probes,
-            entries: Mutex::default(),
-            has_entries: AtomicBool::new(false),
-        }
+        Self { start_probes, entries: Mutex::default(), has_entries: AtomicBool::new(false) }
     }
 
     /// Notes that an attempt has not reached a deployment.
@@ -171,13 +165,7 @@ impl Outages {
         let entry = entries.entry(id).or_insert_with(|| {
             let demand = Demand::default();
             (self.start_probes)(id, Arc::downgrade(&demand.0));
-            Entry {
-                since,
-                reason: None,
-                probe: Probe::Socket,
-                demand,
-                in_demand_until: since,
-            }
+            Entry { since, reason: None, probe: Probe::Socket, demand, in_demand_until: since }
         });
         change(entry);
         entry.demand.clone()
@@ -189,12 +177,7 @@ impl Outages {
     }
 
     /// The next probe for the entry with `demand`. `None` if that entry is gone.
-    pub(crate) fn next_probe(
-        &self,
-        id: DeploymentId,
-        demand: &Weak<()>,
-        schema: &Schema,
-    ) -> Option<Probe> {
+    pub(crate) fn next_probe(&self, id: DeploymentId, demand: &Weak<()>, schema: &Schema) -> Option<Probe> {
         let mut entries = self.entries.lock();
         let entry = entries.get(&id)?;
         if Arc::as_ptr(&entry.demand.0) != demand.as_ptr() {

@@ -42,12 +42,7 @@ async fn watch(shared: Weak<Shared>, id: DeploymentId, demand: Weak<()>) {
 }
 
 /// Sends one probe.
-async fn send(
-    shared: &Shared,
-    schema: &Schema,
-    deployment: &Deployment,
-    probe: Probe,
-) -> Result<(), String> {
+async fn send(shared: &Shared, schema: &Schema, deployment: &Deployment, probe: Probe) -> Result<(), String> {
     let remote = shared.remote(schema, deployment).await;
     let remote = remote.map_err(|error| error.to_string())?;
     if probe == Probe::Socket {

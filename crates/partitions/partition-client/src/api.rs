@@ -9,8 +9,8 @@ pub use abide_service_protocol::Outcome;
 use abide_state_machine::proto as state;
 pub use abide_state_machine::{OperateOutcome, RestartOutcome, ScheduleOutcome};
 use abide_types::{
-    ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, ServiceKind,
-    SubscriptionId, Timestamp, TraceContext,
+    ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, ServiceKind, SubscriptionId,
+    Timestamp, TraceContext,
 };
 use bytes::Bytes;
 
@@ -64,10 +64,7 @@ impl HeldMemory {
 
     /// The same bytes, which keep the memory reserved as long as a part of them exists.
     pub fn attach_to(self, bytes: Bytes) -> Bytes {
-        struct Reserved(
-            Bytes,
-            #[expect(dead_code, reason = "only dropped")] HeldMemory,
-        );
+        struct Reserved(Bytes, #[expect(dead_code, reason = "only dropped")] HeldMemory);
         impl AsRef<[u8]> for Reserved {
             fn as_ref(&self) -> &[u8] {
                 &self.0

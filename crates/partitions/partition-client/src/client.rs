@@ -17,16 +17,16 @@ use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
 use abide_service_protocol::{Failure, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
-    AwakeableId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKeys,
-    ServiceKind, Timestamp, partition_of,
+    AwakeableId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKeys, ServiceKind, Timestamp,
+    partition_of,
 };
 use bytes::Bytes;
 use tokio::sync::{Mutex, watch};
 
 use crate::api::{
-    Accepted, AttachOutcome, DeploymentChoice, Finished, HeldMemory, IngestOutcome, InvocationInfo,
-    NewInvocation, OperateOutcome, Operation, Outcome, Produced, Producer, RestartOptions,
-    RestartOutcome, ResumeError, RouteError, StateChange,
+    Accepted, AttachOutcome, DeploymentChoice, Finished, HeldMemory, IngestOutcome, InvocationInfo, NewInvocation,
+    OperateOutcome, Operation, Outcome, Produced, Producer, RestartOptions, RestartOutcome, ResumeError, RouteError,
+    StateChange,
 };
 use crate::codec::millis;
 use crate::concurrency::ConcurrencyState;
@@ -96,18 +96,12 @@ impl PartitionClient {
 
     /// Changes how long requests wait for a leader.
     pub fn with_leader_timeout(self, leader_timeout: Duration) -> Self {
-        Self {
-            leader_timeout,
-            ..self
-        }
+        Self { leader_timeout, ..self }
     }
 
     /// Sets the partition keys with which the cluster was provisioned.
     pub fn with_service_keys(self, service_keys: ServiceKeys) -> Self {
-        Self {
-            service_keys,
-            ..self
-        }
+        Self { service_keys, ..self }
     }
 
     /// The partition keys of plain services, from which the ids of their invocations are derived.
@@ -141,10 +135,7 @@ impl PartitionClient {
         let id = invocation.id;
         let partition = self.partition_of(&id);
         let target = invocation.target.clone();
-        let request = Request::Invoke {
-            invoke: into_command(invocation),
-            mode: Mode::Call,
-        };
+        let request = Request::Invoke { invoke: into_command(invocation), mode: Mode::Call };
         match self.wait_for_result(id, request).await? {
             Response::Finished(finished) => Ok(finished),
             // It completed, and its result expired before the client attached again.
@@ -159,11 +150,7 @@ impl PartitionClient {
     }
 
     /// Sends a request that waits for a result, and attaches again as long as the invocation runs.
-    async fn wait_for_result(
-        &self,
-        id: InvocationId,
-        mut request: Request,
-    ) -> Result<Response, RouteError> {
+    async fn wait_for_result(&self, id: InvocationId, mut request: Request) -> Result<Response, RouteError> {
         let (partition, awaiting) = (self.partition_of(&id), self.awaiting(id));
         loop {
             match self.ask(partition, request).await {
@@ -178,11 +165,7 @@ impl PartitionClient {
 
     /// Like [`call`](Self::call), but drops `held` as soon as the invocation is durably accepted and
     /// its input is no longer in memory here. Takes one request more.
-    pub async fn call_and_free<T>(
-        &self,
-        invocation: NewInvocation,
-        held: T,
-    ) -> Result<Finished, RouteError> {
+    pub async fn call_and_free<T>(&self, invocation: NewInvocation, held: T) -> Result<Finished, RouteError> {
         let (id, target) = (invocation.id, invocation.target.clone());
         let accepted = self.create(invocation, Mode::CallInTwoSteps).await?;
         drop(held);
@@ -196,13 +179,10 @@ impl PartitionClient {
             return Ok(failed(409, "the workflow method was already invoked"));
         }
         match self.attach(id).await? {
-            AttachOutcome::Finished(finished) => Ok(Finished {
-                expires_at: finished.expires_at.filter(|_| !accepted.new),
-                ..finished
-            }),
-            AttachOutcome::NotFound | AttachOutcome::NotReady => {
-                Ok(failed(410, "the result is no longer retained"))
+            AttachOutcome::Finished(finished) => {
+                Ok(Finished { expires_at: finished.expires_at.filter(|_| !accepted.new), ..finished })
             }
+            AttachOutcome::NotFound | AttachOutcome::NotReady => Ok(failed(410, "the result is no longer retained")),
         }
     }
 
@@ -213,10 +193,7 @@ impl PartitionClient {
 
     async fn create(&self, invocation: NewInvocation, mode: Mode) -> Result<Accepted, RouteError> {
         let partition = self.partition_of(&invocation.id);
-        let request = Request::Invoke {
-            invoke: into_command(invocation),
-            mode,
-        };
+        let request = Request::Invoke { invoke: into_command(invocation), mode };
         match self.ask(partition, request).await? {
             Response::Accepted(accepted) => Ok(accepted),
             other => Err(unexpected(partition, &other)),
@@ -247,11 +224,7 @@ impl PartitionClient {
                 })
             }),
             trace: message.trace.map(|(traceparent, tracestate)| {
-                Box::new(state::TraceContext {
-                    traceparent,
-                    tracestate,
-                    linked: String::new(),
-                })
+                Box::new(state::TraceContext { traceparent, tracestate, linked: String::new() })
             }),
             ..into_command(message.invocation)
         };
@@ -263,17 +236,10 @@ impl PartitionClient {
     }
 
     /// Sends a batch of messages until it is durably accepted.
-    pub async fn deliver(
-        &self,
-        producer: Option<&Producer>,
-        batch: &Batch<Produced>,
-    ) -> IngestOutcome {
+    pub async fn deliver(&self, producer: Option<&Producer>, batch: &Batch<Produced>) -> IngestOutcome {
         let mut backoff = REDELIVER_AFTER;
         loop {
-            match self
-                .ingest(batch.to, producer, batch.messages.clone())
-                .await
-            {
+            match self.ingest(batch.to, producer, batch.messages.clone()).await {
                 Ok(outcome) => return outcome,
                 Err(error) => {
                     let pause = backoff.next_pause();
@@ -306,11 +272,7 @@ impl PartitionClient {
 
     /// Delivers the result of an awakeable to the run that created it. Returns when it is
     /// durably accepted. An unknown or completed invocation ignores it.
-    pub async fn complete_awakeable(
-        &self,
-        id: AwakeableId,
-        outcome: Outcome,
-    ) -> Result<(), RouteError> {
+    pub async fn complete_awakeable(&self, id: AwakeableId, outcome: Outcome) -> Result<(), RouteError> {
         let partition = self.partition_of(&id.invocation);
         let command = Kind::Signal(state::Signal {
             id: Bytes::from(id.invocation),
@@ -330,21 +292,16 @@ impl PartitionClient {
     /// Running invocations continue.
     pub async fn pause_queue(&self, queue: QueueId, paused: bool) -> Result<(), RouteError> {
         let partition = partition_of(queue.partition_key, self.inner.partitions);
-        let command = Kind::PauseQueue(state::PauseQueue {
-            id: Bytes::from(queue),
-            paused,
-        });
+        let command = Kind::PauseQueue(state::PauseQueue { id: Bytes::from(queue), paused });
         self.propose(partition, command).await
     }
 
     /// Queues and counters of the concurrency scopes of all partitions.
     pub async fn concurrency(&self) -> Result<Vec<ConcurrencyState>, RouteError> {
         let partitions = (0..self.inner.partitions).map(PartitionId);
-        let asked = partitions.map(async |partition| {
-            match self.ask(partition, Request::ConcurrencyState).await? {
-                Response::ConcurrencyState(state) => Ok(state),
-                other => Err(unexpected(partition, &other)),
-            }
+        let asked = partitions.map(async |partition| match self.ask(partition, Request::ConcurrencyState).await? {
+            Response::ConcurrencyState(state) => Ok(state),
+            other => Err(unexpected(partition, &other)),
         });
         futures::future::try_join_all(asked).await
     }
@@ -368,11 +325,7 @@ impl PartitionClient {
     }
 
     /// Cancels, kills, pauses, resumes or purges an invocation.
-    pub async fn operate(
-        &self,
-        id: InvocationId,
-        operation: Operation,
-    ) -> Result<OperateOutcome, RouteError> {
+    pub async fn operate(&self, id: InvocationId, operation: Operation) -> Result<OperateOutcome, RouteError> {
         let partition = self.partition_of(&id);
         let is_bulk = operation == Operation::CancelInBulk;
         let operation = match operation {
@@ -398,11 +351,7 @@ impl PartitionClient {
     }
 
     /// Resumes an invocation, optionally at another deployment.
-    pub async fn resume(
-        &self,
-        id: InvocationId,
-        deployment: DeploymentChoice,
-    ) -> Result<OperateOutcome, ResumeError> {
+    pub async fn resume(&self, id: InvocationId, deployment: DeploymentChoice) -> Result<OperateOutcome, ResumeError> {
         let partition = self.partition_of(&id);
         match self.ask(partition, Request::Resume(id, deployment)).await? {
             Response::OperateOutcome(operated) => Ok(operated),
@@ -449,11 +398,7 @@ impl PartitionClient {
             entries: change
                 .entries
                 .into_iter()
-                .map(|(key, value)| state::StateEntry {
-                    key,
-                    value,
-                    shared_value: None,
-                })
+                .map(|(key, value)| state::StateEntry { key, value, shared_value: None })
                 .collect(),
             version: change.version,
             service_kind: match change.service_kind {
@@ -478,11 +423,7 @@ impl PartitionClient {
     }
 
     /// Reads one page of a partition's rows from its leader.
-    pub async fn scan(
-        &self,
-        partition: PartitionId,
-        request: ScanRequest,
-    ) -> Result<ScanPage, ScanError> {
+    pub async fn scan(&self, partition: PartitionId, request: ScanRequest) -> Result<ScanPage, ScanError> {
         match self.ask(partition, Request::Scan(request)).await? {
             Response::Scanned(page) => Ok(page),
             Response::Unreadable(reason) => Err(ScanError::Unreadable { partition, reason }),
@@ -500,10 +441,7 @@ impl PartitionClient {
 }
 
 pub(crate) fn unexpected(partition: PartitionId, response: &Response) -> RouteError {
-    RouteError::Stopped {
-        partition,
-        reason: format!("unexpected response {response:?}"),
-    }
+    RouteError::Stopped { partition, reason: format!("unexpected response {response:?}") }
 }
 
 /// Random, and the same when the request is retried, so that the state machine ignores duplicates.

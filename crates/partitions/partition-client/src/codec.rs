@@ -16,8 +16,8 @@ use prost::Message as _;
 pub use self::time::millis;
 use crate::Refusal;
 use crate::api::{
-    Accepted, DeploymentChoice, Finished, HeldMemory, IngestOutcome, InvocationInfo,
-    InvocationStatus, OperateOutcome, RestartOutcome, Unsuitable,
+    Accepted, DeploymentChoice, Finished, HeldMemory, IngestOutcome, InvocationInfo, InvocationStatus, OperateOutcome,
+    RestartOutcome, Unsuitable,
 };
 use crate::protocol::{Malformed, Mode, Request, Response, Restart};
 use crate::scan::{ScanPage, ScanRequest};
@@ -34,10 +34,7 @@ impl Request {
                 attaches: mode == Mode::CallInTwoSteps,
             }),
             Self::Ingest(invokes) => Kind::Ingest(wire::Ingest {
-                invokes: invokes
-                    .iter()
-                    .map(|invoke| invoke.encode_to_vec().into())
-                    .collect(),
+                invokes: invokes.iter().map(|invoke| invoke.encode_to_vec().into()).collect(),
             }),
             Self::Attach(invocation) => Kind::Attach(invocation.into()),
             Self::Output(invocation) => Kind::Output(invocation.into()),
@@ -61,12 +58,7 @@ impl Request {
             Self::Get(invocation) => Kind::Get(invocation.into()),
             Self::Scan(scan) => Kind::Scan(scan.into_wire()),
         };
-        wire::Request {
-            partition: partition.0.into(),
-            kind: Some(kind),
-        }
-        .encode_to_vec()
-        .into()
+        wire::Request { partition: partition.0.into(), kind: Some(kind) }.encode_to_vec().into()
     }
 
     /// Decodes a request from another node. Also returns its partition.
@@ -75,8 +67,7 @@ impl Request {
     /// It is malformed, of a later version, or not for a leader.
     pub fn from_wire(request: wire::Request) -> Result<(PartitionId, Self), Malformed> {
         use wire::request::Kind;
-        let partition =
-            PartitionId(u16::try_from(request.partition).map_err(|_| Malformed("partition"))?);
+        let partition = PartitionId(u16::try_from(request.partition).map_err(|_| Malformed("partition"))?);
         let id = |bytes: Bytes| InvocationId::from_bytes(&bytes).ok_or(Malformed("invocation id"));
         let request = match request.kind.ok_or(Malformed("request"))? {
             Kind::Invoke(invoke) => Self::Invoke {
@@ -103,10 +94,7 @@ impl Request {
             Kind::MutateState(bytes) => Self::Propose(Command::MutateState(decode(bytes)?)),
             Kind::PauseQueue(bytes) => Self::Propose(Command::PauseQueue(decode(bytes)?)),
             Kind::ChangeSchedule(bytes) => Self::Propose(Command::ChangeSchedule(decode(bytes)?)),
-            Kind::Resume(resume) => Self::Resume(
-                id(resume.id)?,
-                deployment_choice_from_wire(resume.deployment)?,
-            ),
+            Kind::Resume(resume) => Self::Resume(id(resume.id)?, deployment_choice_from_wire(resume.deployment)?),
             Kind::Restart(restart) => Self::Restart(Restart {
                 id: id(restart.id)?,
                 new_id: id(restart.new_id)?,
@@ -128,8 +116,8 @@ impl Request {
     }
 }
 
-/// Older leaders accept their commands only in the fields that they know. A later command needs no field: a client sends it
-/// when the version of the state machine shows that all nodes support it.
+/// Older leaders accept their commands only in the fields that they know. A later command needs no field: a client
+/// sends it when the version of the state machine shows that all nodes support it.
 fn command_to_wire(command: Command) -> wire::request::Kind {
     use wire::request::Kind;
     match command {
@@ -154,21 +142,15 @@ impl Response {
         let kind = match self {
             Self::NotLeader => Kind::NotLeader(empty),
             Self::Overloaded => Kind::Overloaded(empty),
-            Self::Refused(refusal) => Kind::Refused(wire::Refused {
-                reason: refusal.name().to_owned(),
-            }),
+            Self::Refused(refusal) => Kind::Refused(wire::Refused { reason: refusal.name().to_owned() }),
             Self::Stopped(reason) => Kind::Stopped(reason),
             Self::Accepted(accepted) => Kind::Accepted(wire::Accepted {
                 new: accepted.new,
                 execute_at: accepted.execute_at.map_or(0, |at| at.0),
             }),
-            Self::IngestOutcome(ingested) => Kind::IngestOutcome(wire::IngestOutcome {
-                known: ingested.known,
-            }),
+            Self::IngestOutcome(ingested) => Kind::IngestOutcome(wire::IngestOutcome { known: ingested.known }),
             Self::Finished(finished) => Kind::Finished(wire::Finished {
-                outcome: abide_state_machine::outcome_to_stored(finished.outcome)
-                    .encode_to_vec()
-                    .into(),
+                outcome: abide_state_machine::outcome_to_stored(finished.outcome).encode_to_vec().into(),
                 expires_at: finished.expires_at.map_or(0, |at| at.0),
                 target: state::Target::from(&finished.target).encode_to_vec().into(),
             }),
@@ -181,21 +163,15 @@ impl Response {
             Self::RestartOutcome(RestartOutcome::UnclearAnswer(awakeable)) => {
                 Kind::UnclearAnswer(awakeable.to_string())
             }
-            Self::RestartOutcome(restarted) => {
-                Kind::RestartOutcome(index_of(&RESTARTED, restarted))
-            }
-            Self::ScheduleOutcome(outcome) => {
-                Kind::ScheduleOutcome(schedule::outcome_to_wire(outcome))
-            }
+            Self::RestartOutcome(restarted) => Kind::RestartOutcome(index_of(&RESTARTED, restarted)),
+            Self::ScheduleOutcome(outcome) => Kind::ScheduleOutcome(schedule::outcome_to_wire(outcome)),
             Self::ConcurrencyState(state) => Kind::ConcurrencyState(concurrency::into_wire(state)),
             Self::InstanceChanges(changes) => Kind::InstanceChanges(changes),
             Self::StreamReply(reply) => Kind::StreamReply(reply.encode_to_vec().into()),
             Self::StreamPage(page) => Kind::StreamPage(page.encode_to_vec().into()),
             Self::Summary(summary) => Kind::Summary(summary.into_wire()),
             Self::SnapshotRepository(reply) => Kind::SnapshotRepository(reply),
-            Self::Infos(infos) => Kind::Infos(wire::Infos {
-                infos: infos.into_iter().map(info_to_wire).collect(),
-            }),
+            Self::Infos(infos) => Kind::Infos(wire::Infos { infos: infos.into_iter().map(info_to_wire).collect() }),
             Self::Scanned(page) => Kind::Scanned(page.into_wire()),
             Self::Unreadable(reason) => Kind::Unreadable(reason),
         };
@@ -217,18 +193,13 @@ impl Response {
                 Self::Refused(known.unwrap_or(Refusal::Handler))
             }
             Kind::Stopped(reason) => Self::Stopped(reason),
-            Kind::Accepted(accepted) => Self::Accepted(Accepted {
-                new: accepted.new,
-                execute_at: some_time(accepted.execute_at),
-            }),
-            Kind::IngestOutcome(ingested) => Self::IngestOutcome(IngestOutcome {
-                known: ingested.known,
-            }),
+            Kind::Accepted(accepted) => {
+                Self::Accepted(Accepted { new: accepted.new, execute_at: some_time(accepted.execute_at) })
+            }
+            Kind::IngestOutcome(ingested) => Self::IngestOutcome(IngestOutcome { known: ingested.known }),
             Kind::Finished(finished) => {
-                let outcome =
-                    state::Outcome::decode(finished.outcome).map_err(|_| Malformed("outcome"))?;
-                let target =
-                    state::Target::decode(finished.target).map_err(|_| Malformed("target"))?;
+                let outcome = state::Outcome::decode(finished.outcome).map_err(|_| Malformed("outcome"))?;
+                let target = state::Target::decode(finished.target).map_err(|_| Malformed("target"))?;
                 Self::Finished(Finished {
                     outcome: abide_state_machine::outcome_from_stored(outcome),
                     expires_at: some_time(finished.expires_at),
@@ -251,23 +222,15 @@ impl Response {
                 Self::RestartOutcome(RestartOutcome::UnclearAnswer(awakeable))
             }
             Kind::Unsuitable(why) => Self::Unsuitable(unsuitable_from_wire(&why)?),
-            Kind::ScheduleOutcome(outcome) => {
-                Self::ScheduleOutcome(schedule::outcome_from_wire(&outcome)?)
-            }
-            Kind::ConcurrencyState(state) => {
-                Self::ConcurrencyState(concurrency::from_wire(partition, state)?)
-            }
+            Kind::ScheduleOutcome(outcome) => Self::ScheduleOutcome(schedule::outcome_from_wire(&outcome)?),
+            Kind::ConcurrencyState(state) => Self::ConcurrencyState(concurrency::from_wire(partition, state)?),
             Kind::InstanceChanges(changes) => Self::InstanceChanges(changes),
             Kind::StreamReply(bytes) => Self::StreamReply(decode(bytes)?),
             Kind::StreamPage(bytes) => Self::StreamPage(decode(bytes)?),
             Kind::Summary(summary) => Self::Summary(PartitionSummary::from_wire(summary)?),
             Kind::SnapshotRepository(reply) => Self::SnapshotRepository(reply),
             Kind::Infos(infos) => Self::Infos(
-                infos
-                    .infos
-                    .into_iter()
-                    .map(|info| info_from_wire(info, partition))
-                    .collect::<Result<_, _>>()?,
+                infos.infos.into_iter().map(|info| info_from_wire(info, partition)).collect::<Result<_, _>>()?,
             ),
             Kind::Scanned(page) => Self::Scanned(ScanPage::from_wire(page)?),
             Kind::Unreadable(reason) => Self::Unreadable(reason),
@@ -310,9 +273,7 @@ const RESTARTED: [RestartOutcome; 7] = [
 
 fn index_of<T: PartialEq>(table: &[T], answer: T) -> u32 {
     let index = table.iter().position(|known| *known == answer);
-    index
-        .and_then(|index| u32::try_from(index).ok())
-        .unwrap_or(u32::MAX)
+    index.and_then(|index| u32::try_from(index).ok()).unwrap_or(u32::MAX)
 }
 
 fn at_index<T: Copy>(table: &[T], index: u32) -> Option<T> {
@@ -329,17 +290,13 @@ fn deployment_choice_to_wire(deployment: DeploymentChoice) -> wire::DeploymentCh
     }
 }
 
-fn deployment_choice_from_wire(
-    deployment: Option<wire::DeploymentChoice>,
-) -> Result<DeploymentChoice, Malformed> {
+fn deployment_choice_from_wire(deployment: Option<wire::DeploymentChoice>) -> Result<DeploymentChoice, Malformed> {
     let deployment = deployment.unwrap_or_default();
-    Ok(
-        match (deployment.latest, deployment.deployment.is_empty()) {
-            (true, _) => DeploymentChoice::Latest,
-            (false, true) => DeploymentChoice::Keep,
-            (false, false) => DeploymentChoice::Deployment(deployment_id(&deployment.deployment)?),
-        },
-    )
+    Ok(match (deployment.latest, deployment.deployment.is_empty()) {
+        (true, _) => DeploymentChoice::Latest,
+        (false, true) => DeploymentChoice::Keep,
+        (false, false) => DeploymentChoice::Deployment(deployment_id(&deployment.deployment)?),
+    })
 }
 
 fn deployment_id(bytes: &Bytes) -> Result<DeploymentId, Malformed> {
@@ -349,17 +306,9 @@ fn deployment_id(bytes: &Bytes) -> Result<DeploymentId, Malformed> {
 fn unsuitable_to_wire(why: Unsuitable) -> wire::Unsuitable {
     match why {
         Unsuitable::Unknown => wire::Unsuitable::default(),
-        Unsuitable::Protocol {
-            deployment,
-            bound,
-            min,
-            max,
-        } => wire::Unsuitable {
-            deployment: deployment.into(),
-            bound,
-            min,
-            max,
-        },
+        Unsuitable::Protocol { deployment, bound, min, max } => {
+            wire::Unsuitable { deployment: deployment.into(), bound, min, max }
+        }
     }
 }
 
@@ -383,10 +332,7 @@ fn info_to_wire(info: InvocationInfo) -> wire::Info {
         execute_at: info.execute_at.map_or(0, |at| at.0),
         idempotency_key: info.idempotency_key,
         invoked_by: info.invoked_by.map_or_else(Bytes::new, Bytes::from),
-        pinned: info.deployment.map(|deployment| state::Pinned {
-            deployment: deployment.into(),
-            protocol: 0,
-        }),
+        pinned: info.deployment.map(|deployment| state::Pinned { deployment: deployment.into(), protocol: 0 }),
         journal_length: info.journal_length,
         outcome: info.outcome.map(abide_state_machine::outcome_to_stored),
         ..Default::default()
@@ -396,30 +342,23 @@ fn info_to_wire(info: InvocationInfo) -> wire::Info {
         invocation: invocation.encode_to_vec().into(),
         status: status_to_wire(info.status),
         retry_count: info.retry_count,
-        last_failure: info
-            .last_failure
-            .map(|(code, message, documented_code)| wire::LastFailure {
-                code: code.into(),
-                message,
-                documented_code,
-            }),
+        last_failure: info.last_failure.map(|(code, message, documented_code)| wire::LastFailure {
+            code: code.into(),
+            message,
+            documented_code,
+        }),
     }
 }
 
 fn info_from_wire(info: wire::Info, partition: PartitionId) -> Result<InvocationInfo, Malformed> {
-    let invocation =
-        state::Invocation::decode(info.invocation).map_err(|_| Malformed("invocation"))?;
+    let invocation = state::Invocation::decode(info.invocation).map_err(|_| Malformed("invocation"))?;
     let id = InvocationId::from_bytes(&info.id).ok_or(Malformed("invocation id"))?;
     let status = status_from_wire(info.status).ok_or(Malformed("status"))?;
     Ok(InvocationInfo {
         retry_count: info.retry_count,
-        last_failure: info.last_failure.map(|failure| {
-            (
-                u16::try_from(failure.code).unwrap_or(500),
-                failure.message,
-                failure.documented_code,
-            )
-        }),
+        last_failure: info
+            .last_failure
+            .map(|failure| (u16::try_from(failure.code).unwrap_or(500), failure.message, failure.documented_code)),
         ..describe(id, partition, status, &invocation)
     })
 }
@@ -447,10 +386,7 @@ pub fn describe(
         retry_count: 0,
         next_retry_at: None,
         last_failure: None,
-        outcome: invocation
-            .outcome
-            .clone()
-            .map(abide_state_machine::outcome_from_stored),
+        outcome: invocation.outcome.clone().map(abide_state_machine::outcome_from_stored),
     }
 }
 

@@ -70,12 +70,7 @@ pub enum EntryOutcome {
 
 impl PartitionClient {
     /// One page of a key's state.
-    pub async fn state_page(
-        &self,
-        service: &str,
-        key: &str,
-        range: EntryRange<'_>,
-    ) -> Result<StatePage, ScanError> {
+    pub async fn state_page(&self, service: &str, key: &str, range: EntryRange<'_>) -> Result<StatePage, ScanError> {
         let name_at = keys::state_of(service, key).len();
         let prefix = keys::state(service, key, range.prefix.as_bytes());
         let end = keys::prefix_end(&prefix);
@@ -151,11 +146,7 @@ mod tests {
             ("b", "z", 3, ", next "),
         ] {
             let from = from.as_bytes();
-            let range = EntryRange {
-                prefix,
-                from,
-                limit,
-            };
+            let range = EntryRange { prefix, from, limit };
             let page = client.state_page("S", "k", range).await.unwrap();
             let text = |name: &Bytes| String::from_utf8(name.to_vec()).unwrap();
             let names: Vec<String> = page.entries.iter().map(|(name, _)| text(name)).collect();

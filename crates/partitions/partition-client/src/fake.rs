@@ -10,23 +10,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use abide_rpc::proto::partition::instance_request::Kind as InstanceRequestKind;
-use abide_rpc::proto::partition::{
-    InstanceChange, InstanceChanges, InstanceRequest, InstancesPosition,
-};
+use abide_rpc::proto::partition::{InstanceChange, InstanceChanges, InstanceRequest, InstancesPosition};
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_service_protocol::{Command, MessageType, NotificationId, RawEntry};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::{outcome_from_stored, proto as state};
-use abide_types::{
-    Epoch, Generation, InvocationId, InvocationTarget, NodeId, PartitionId, Timestamp,
-};
+use abide_types::{Epoch, Generation, InvocationId, InvocationTarget, NodeId, PartitionId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
 
-use crate::api::{
-    Accepted, Finished, HeldMemory, IngestOutcome, InvocationInfo, InvocationStatus, Outcome,
-};
+use crate::api::{Accepted, Finished, HeldMemory, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
 use crate::protocol::{Mode, Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
@@ -97,18 +91,9 @@ impl FakePartitions {
     /// Creates a client of these partitions. Must be called on a tokio runtime.
     pub fn client(&self) -> PartitionClient {
         let node = NodeId(1);
-        let identity = Identity {
-            fingerprint: 0,
-            node,
-            generation: Generation(1),
-        };
-        let leader = Leader {
-            node,
-            epoch: Epoch(1),
-        };
-        let leaders: Leaders = (0..self.shared.count)
-            .map(|partition| (PartitionId(partition), leader))
-            .collect();
+        let identity = Identity { fingerprint: 0, node, generation: Generation(1) };
+        let leader = Leader { node, epoch: Epoch(1) };
+        let leaders: Leaders = (0..self.shared.count).map(|partition| (PartitionId(partition), leader)).collect();
         // Because the sender is dropped, a rejected request fails instead of being retried.
         let (_, leaders) = watch::channel(leaders);
         PartitionClient::new(
@@ -163,21 +148,13 @@ impl FakePartitions {
     /// The input of every message that created an invocation, in order.
     pub fn messages(&self) -> Vec<Bytes> {
         let state = self.state();
-        state
-            .messages
-            .iter()
-            .map(|(_, input)| input.clone())
-            .collect()
+        state.messages.iter().map(|(_, input)| input.clone()).collect()
     }
 
     /// The headers of these invocations.
     pub fn headers(&self) -> Vec<Headers> {
         let state = self.state();
-        state
-            .messages
-            .iter()
-            .map(|(headers, _)| headers.clone())
-            .collect()
+        state.messages.iter().map(|(headers, _)| headers.clone()).collect()
     }
 
     /// Inserts or replaces a row.
@@ -193,11 +170,7 @@ impl FakePartitions {
 
     /// Inserts an invocation that was paused after a failure with this message.
     pub fn insert_paused(&self, id: InvocationId, [service, handler]: [&str; 2], message: &str) {
-        let failure = state::Failure {
-            code: 500,
-            message: message.to_owned(),
-            ..Default::default()
-        };
+        let failure = state::Failure { code: 500, message: message.to_owned(), ..Default::default() };
         let row = state::Invocation {
             target: Some(state::Target {
                 service: service.to_owned(),
@@ -205,10 +178,7 @@ impl FakePartitions {
                 ..Default::default()
             }),
             status: state::Status::Paused.into(),
-            last_failure: Some(Box::new(state::AttemptFailure {
-                failure: Some(failure),
-                ..Default::default()
-            })),
+            last_failure: Some(Box::new(state::AttemptFailure { failure: Some(failure), ..Default::default() })),
             ..Default::default()
         };
         let partition = self.client().partition_of(&id);
@@ -286,12 +256,7 @@ impl FakePartitions {
         Response::IngestOutcome(outcome)
     }
 
-    fn change_instance(
-        &self,
-        partition: PartitionId,
-        request: InstanceRequest,
-        responder: Responder,
-    ) {
+    fn change_instance(&self, partition: PartitionId, request: InstanceRequest, responder: Responder) {
         let key = (partition, keys::instance(&request.service, &request.id));
         let mut state = self.state();
         let is_known = state.rows.contains_key(&key);
@@ -334,10 +299,7 @@ impl FakePartitions {
 impl State {
     /// Answers the followers of instances for whom there are changes.
     fn answer_followers(&mut self) {
-        let position = InstancesPosition {
-            epoch: 1,
-            change: self.instance_changes.len() as u64,
-        };
+        let position = InstancesPosition { epoch: 1, change: self.instance_changes.len() as u64 };
         for (service, known, responder) in std::mem::take(&mut self.followers) {
             let missed = &self.instance_changes[usize::try_from(known.change).unwrap()..];
             let changes = missed.iter().filter(|(changed, _)| *changed == service);
@@ -384,10 +346,7 @@ impl State {
         let (mut latest, mut counts, mut invoked) = (Vec::new(), Vec::new(), Vec::new());
         let mut troubles = BTreeMap::<Part, Tally>::new();
         for ((_, key), (value, _)) in self.rows.range(rows) {
-            let (Some(id), Ok(row)) = (
-                keys::parse_invocation(key),
-                state::Invocation::decode(value.clone()),
-            ) else {
+            let (Some(id), Ok(row)) = (keys::parse_invocation(key), state::Invocation::decode(value.clone())) else {
                 continue;
             };
             let created_at = Timestamp(row.created_at);
@@ -402,11 +361,7 @@ impl State {
             let is_same = |it: &&mut StatusCount| it.status == status && it.service == service;
             match counts.iter_mut().find(is_same) {
                 Some(same) => same.count += 1,
-                None => counts.push(StatusCount {
-                    service,
-                    status,
-                    count: 1,
-                }),
+                None => counts.push(StatusCount { service, status, count: 1 }),
             }
         }
         latest.sort_by(|one, other| filter.compare(one, other));
@@ -416,10 +371,9 @@ impl State {
             latest,
             forgotten: None,
             invoked: filter.lists_invoked.then_some(invoked),
-            troubles: filter.counts_troubles.then(|| TroubleCounts {
-                counts: troubles.into_iter().collect(),
-                complete: true,
-            }),
+            troubles: filter
+                .counts_troubles
+                .then(|| TroubleCounts { counts: troubles.into_iter().collect(), complete: true }),
             complete: true,
         }
     }
@@ -428,15 +382,9 @@ impl State {
 impl LocalPartitions for FakePartitions {
     fn ask(&self, partition: PartitionId, request: Request, responder: Responder) {
         let response = match request {
-            Request::Invoke {
-                invoke,
-                mode: Mode::Call,
-            } => return self.call(invoke, responder),
+            Request::Invoke { invoke, mode: Mode::Call } => return self.call(invoke, responder),
             Request::Scan(request) => return self.scan(partition, request, responder),
-            Request::Invoke { .. } => Response::Accepted(Accepted {
-                new: true,
-                execute_at: None,
-            }),
+            Request::Invoke { .. } => Response::Accepted(Accepted { new: true, execute_at: None }),
             Request::Ingest(invokes) => self.ingest(invokes),
             Request::Propose(state::command::Kind::Signal(signal)) => {
                 self.state().signals.push(read_signal(signal));
@@ -456,9 +404,7 @@ impl LocalPartitions for FakePartitions {
             Request::ChangeInstance(request) => {
                 return self.change_instance(partition, request, responder);
             }
-            Request::Summarize(filter) => {
-                Response::Summary(self.state().summary(partition, &filter))
-            }
+            Request::Summarize(filter) => Response::Summary(self.state().summary(partition, &filter)),
             other => panic!("the fake does not answer {other:?}"),
         };
         responder.answer(response);
@@ -486,10 +432,7 @@ fn completed(partition: PartitionId, id: InvocationId, finished: &Finished) -> I
 }
 
 fn input_of(invoke: &state::Invoke) -> (Headers, Bytes) {
-    let entry = RawEntry {
-        ty: MessageType::Input.code(),
-        payload: invoke.input.clone(),
-    };
+    let entry = RawEntry { ty: MessageType::Input.code(), payload: invoke.input.clone() };
     match Command::decode(&entry) {
         Ok(Command::Input { headers, value }) => (headers, value),
         other => panic!("{other:?}"),

@@ -1,7 +1,7 @@
 //! The instances of services, as this node knows them.
 //!
-//! While a service has subscribers, one task follows the leader of its partition. Subscribers first receive all instances
-//! and then the changes. Start at [`InstanceDirectory::subscribe`].
+//! While a service has subscribers, one task follows the leader of its partition. Subscribers first receive all
+//! instances and then the changes. Start at [`InstanceDirectory::subscribe`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, Weak};
@@ -96,10 +96,7 @@ pub struct Subscription {
 impl InstanceDirectory {
     /// Creates a directory without subscribers.
     pub fn new(partitions: PartitionClient) -> Self {
-        Self {
-            partitions,
-            services: Arc::default(),
-        }
+        Self { partitions, services: Arc::default() }
     }
 
     /// Subscribes to the instances of a service. Must be called on a tokio runtime.
@@ -112,15 +109,13 @@ impl InstanceDirectory {
             services.insert(service.to_owned(), Arc::downgrade(&started));
             started
         });
-        Subscription {
-            service: known,
-            updates: None,
-        }
+        Subscription { service: known, updates: None }
     }
 }
 
 impl Subscription {
-    /// Waits for the next event. The first one has all instances, and so has the next one after the subscriber was too slow.
+    /// Waits for the next event. The first one has all instances, and so has the next one after the subscriber was too
+    /// slow.
     pub async fn next(&mut self) -> Event {
         loop {
             let Some(updates) = &mut self.updates else {
@@ -149,10 +144,7 @@ impl Service {
         Arc::new_cyclic(|service| {
             let following = follow(partitions, name, Weak::clone(service));
             Self {
-                state: Mutex::new(State {
-                    list: Arc::default(),
-                    updates: broadcast::Sender::new(UPDATES_MAX),
-                }),
+                state: Mutex::new(State { list: Arc::default(), updates: broadcast::Sender::new(UPDATES_MAX) }),
                 is_loaded: watch::Sender::new(false),
                 _follow: AbortOnDropHandle::new(tokio::spawn(following)),
             }
@@ -209,10 +201,7 @@ impl State {
         if update.registered.is_empty() && update.removed.is_empty() {
             return;
         }
-        self.list = Arc::new(InstanceList {
-            instances,
-            text: SharedText::default(),
-        });
+        self.list = Arc::new(InstanceList { instances, text: SharedText::default() });
         // Fails only without subscribers.
         let _ = self.updates.send(Arc::new(update));
     }
@@ -224,17 +213,10 @@ fn difference(before: &[Arc<Instance>], after: &[Arc<Instance>]) -> InstanceUpda
         let place = list.binary_search_by(|known| known.id.as_str().cmp(id));
         place.ok().map(|place| list[place].position)
     };
-    let registered = (after.iter())
-        .filter(|instance| find(before, &instance.id) != Some(instance.position))
-        .cloned();
-    let removed = (before.iter())
-        .filter(|instance| find(after, &instance.id).is_none())
-        .map(|instance| instance.id.clone());
-    InstanceUpdate {
-        registered: registered.collect(),
-        removed: removed.collect(),
-        text: SharedText::default(),
-    }
+    let registered = (after.iter()).filter(|instance| find(before, &instance.id) != Some(instance.position)).cloned();
+    let removed =
+        (before.iter()).filter(|instance| find(after, &instance.id).is_none()).map(|instance| instance.id.clone());
+    InstanceUpdate { registered: registered.collect(), removed: removed.collect(), text: SharedText::default() }
 }
 
 /// Keeps a service up to date until it is dropped, which aborts this.
@@ -268,9 +250,7 @@ async fn update(
     let answer = partitions.follow_instances(name, known).await?;
     let position = answer.position.unwrap_or_default();
     if answer.complete {
-        let applied = service
-            .upgrade()
-            .map(|service| service.apply(answer.changes));
+        let applied = service.upgrade().map(|service| service.apply(answer.changes));
         let applied = applied.transpose();
         applied.map_err(|error| ScanError::Unreadable {
             partition: partitions.partition_of_key(name),
@@ -293,10 +273,7 @@ mod tests {
     use crate::fake::FakePartitions;
 
     async fn register(client: &PartitionClient, id: &str) {
-        let instance = Instance {
-            id: id.to_owned(),
-            ..Default::default()
-        };
+        let instance = Instance { id: id.to_owned(), ..Default::default() };
         client.register_instance("s", instance).await.unwrap();
     }
 
@@ -338,11 +315,7 @@ mod tests {
         fast.next().await;
         for number in 0..=UPDATES_MAX {
             let id = number.to_string();
-            let instance = Instance {
-                id: id.clone(),
-                position: 1,
-                ..Default::default()
-            };
+            let instance = Instance { id: id.clone(), position: 1, ..Default::default() };
             let instance = instance.encode_to_vec().into();
             let change = InstanceChange { id, instance };
             slow.service.apply(vec![change]).unwrap();

@@ -23,11 +23,7 @@ pub const LEASE: Duration = Duration::from_secs(30);
 
 impl PartitionClient {
     /// Registers an instance. Replaces the one with the same id.
-    pub async fn register_instance(
-        &self,
-        service: &str,
-        instance: Instance,
-    ) -> Result<(), RouteError> {
+    pub async fn register_instance(&self, service: &str, instance: Instance) -> Result<(), RouteError> {
         let id = instance.id.clone();
         let register = Kind::Register(instance.encode_to_vec().into());
         self.change_instance(service, &id, register).await.map(drop)
@@ -45,12 +41,7 @@ impl PartitionClient {
         self.change_instance(service, id, remove).await
     }
 
-    async fn change_instance(
-        &self,
-        service: &str,
-        id: &str,
-        kind: Kind,
-    ) -> Result<bool, RouteError> {
+    async fn change_instance(&self, service: &str, id: &str, kind: Kind) -> Result<bool, RouteError> {
         let partition = self.partition_of_key(service);
         let request = Request::ChangeInstance(InstanceRequest {
             service: service.to_owned(),

@@ -16,8 +16,8 @@ use prost::Message as _;
 
 use crate::PartitionClient;
 use crate::api::{
-    AttachOutcome, HeldMemory, InvocationFilter, InvocationInfo, InvocationStatus, MayRead,
-    OperateOutcome, Outcome, RouteError,
+    AttachOutcome, HeldMemory, InvocationFilter, InvocationInfo, InvocationStatus, MayRead, OperateOutcome, Outcome,
+    RouteError,
 };
 use crate::client::unexpected;
 use crate::codec::describe;
@@ -43,10 +43,7 @@ impl PartitionClient {
         let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
         let request = ScanRequest {
             services: filter.service.iter().cloned().collect(),
-            statuses: filter
-                .status
-                .map(InvocationStatus::stored)
-                .unwrap_or_default(),
+            statuses: filter.status.map(InvocationStatus::stored).unwrap_or_default(),
             ..described_page_of(vec![table])
         };
         let mut found = Vec::new();
@@ -67,7 +64,8 @@ impl PartitionClient {
         Ok(found)
     }
 
-    /// Describes `ids` as far as their partitions answer within `timeout`. `None` means that an invocation does not exist.
+    /// Describes `ids` as far as their partitions answer within `timeout`. `None` means that an invocation does not
+    /// exist.
     pub async fn describe(
         &self,
         ids: &[InvocationId],
@@ -91,12 +89,9 @@ impl PartitionClient {
         known
     }
 
-    /// The failure with which an invocation has ended, and the memory that is reserved for it. `None` if it has none, or if
-    /// its result has expired.
-    pub async fn whole_failure(
-        &self,
-        id: InvocationId,
-    ) -> Result<Option<(Failure, HeldMemory)>, RouteError> {
+    /// The failure with which an invocation has ended, and the memory that is reserved for it. `None` if it has none,
+    /// or if its result has expired.
+    pub async fn whole_failure(&self, id: InvocationId) -> Result<Option<(Failure, HeldMemory)>, RouteError> {
         let AttachOutcome::Finished(finished) = self.output(id).await? else {
             return Ok(None);
         };
@@ -107,11 +102,7 @@ impl PartitionClient {
     }
 
     /// Pins an invocation to another deployment, unless it runs or its journal has changed.
-    pub async fn move_to(
-        &self,
-        stored: &Stored,
-        to: DeploymentId,
-    ) -> Result<OperateOutcome, RouteError> {
+    pub async fn move_to(&self, stored: &Stored, to: DeploymentId) -> Result<OperateOutcome, RouteError> {
         let (info, row) = (&stored.info, &stored.row);
         let command = Kind::Move(state::Move {
             id: info.id.into(),
@@ -158,11 +149,7 @@ impl PartitionClient {
 }
 
 /// Describes the invocation of a row, unless its retention has passed.
-fn read(
-    partition: PartitionId,
-    row: ScanRow,
-    now: Timestamp,
-) -> Result<Option<InvocationInfo>, ScanError> {
+fn read(partition: PartitionId, row: ScanRow, now: Timestamp) -> Result<Option<InvocationInfo>, ScanError> {
     Ok(Stored::read(partition, row, now)?.map(|stored| stored.info))
 }
 
@@ -179,15 +166,9 @@ pub struct Stored {
 
 impl Stored {
     /// `None` if its retention has passed.
-    pub fn read(
-        partition: PartitionId,
-        row: ScanRow,
-        now: Timestamp,
-    ) -> Result<Option<Self>, ScanError> {
-        let damaged = |what: &str| ScanError::Unreadable {
-            partition,
-            reason: format!("the {what} of an invocation is damaged"),
-        };
+    pub fn read(partition: PartitionId, row: ScanRow, now: Timestamp) -> Result<Option<Self>, ScanError> {
+        let damaged =
+            |what: &str| ScanError::Unreadable { partition, reason: format!("the {what} of an invocation is damaged") };
         let id = keys::parse_invocation(&row.key).ok_or_else(|| damaged("key"))?;
         let invocation = state::Invocation::decode(row.value).map_err(|_| damaged("row"))?;
         let attempt = row.attempt.unwrap_or_default();
@@ -231,9 +212,7 @@ fn status(invocation: &state::Invocation, attempt: &AttemptInfo) -> InvocationSt
         Status::Invoked if attempt.in_flight => InvocationStatus::Running,
         Status::Invoked if attempt.next_retry_at.is_some() => InvocationStatus::BackingOff,
         // It waits for its first turn in its scope.
-        Status::Invoked
-            if invocation.flow.is_some() && invocation.pinned.is_none() && attempt.started == 0 =>
-        {
+        Status::Invoked if invocation.flow.is_some() && invocation.pinned.is_none() && attempt.started == 0 => {
             InvocationStatus::Pending
         }
         Status::Invoked => InvocationStatus::Ready,
@@ -296,10 +275,7 @@ mod tests {
             (5, "B", Status::Inboxed),
         ] {
             let row = state::Invocation {
-                target: Some(state::Target {
-                    service: service.to_owned(),
-                    ..Default::default()
-                }),
+                target: Some(state::Target { service: service.to_owned(), ..Default::default() }),
                 status: status.into(),
                 created_at: number.into(),
                 ..Default::default()
@@ -307,12 +283,8 @@ mod tests {
             let row = row.encode_to_vec().into();
             partitions.insert_row(PARTITION, keys::invocation(&id(number)), row);
         }
-        let attempt = AttemptInfo {
-            started: 2,
-            failures: 2,
-            next_retry_at: Some(Timestamp(9)),
-            ..AttemptInfo::default()
-        };
+        let attempt =
+            AttemptInfo { started: 2, failures: 2, next_retry_at: Some(Timestamp(9)), ..AttemptInfo::default() };
         partitions.insert_attempt(PARTITION, keys::invocation(&id(2)), attempt);
         partitions
     }
@@ -326,27 +298,13 @@ mod tests {
     #[tokio::test]
     async fn a_list_covers_all_pages_and_respects_its_filter() {
         let all = listed(InvocationFilter::default()).await;
-        let expected = [
-            (id(1), "ready"),
-            (id(2), "backing-off"),
-            (id(4), "paused"),
-            (id(5), "pending"),
-        ];
+        let expected = [(id(1), "ready"), (id(2), "backing-off"), (id(4), "paused"), (id(5), "pending")];
         assert_eq!(all, expected);
-        let of_b = InvocationFilter {
-            service: Some("B".to_owned()),
-            ..InvocationFilter::default()
-        };
+        let of_b = InvocationFilter { service: Some("B".to_owned()), ..InvocationFilter::default() };
         assert_eq!(listed(of_b).await, expected[2..]);
-        let failing = InvocationFilter {
-            status: Some(InvocationStatus::BackingOff),
-            ..InvocationFilter::default()
-        };
+        let failing = InvocationFilter { status: Some(InvocationStatus::BackingOff), ..InvocationFilter::default() };
         assert_eq!(listed(failing).await, expected[1..2]);
-        let first = InvocationFilter {
-            limit: 3,
-            ..InvocationFilter::default()
-        };
+        let first = InvocationFilter { limit: 3, ..InvocationFilter::default() };
         assert_eq!(listed(first).await, expected[..3]);
     }
 

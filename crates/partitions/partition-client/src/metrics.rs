@@ -26,13 +26,7 @@ pub(crate) enum AttemptResult {
 }
 
 /// The label of each [`AttemptResult`], in the order of its variants.
-const STATUSES: [&str; 5] = [
-    "success",
-    "not-leader",
-    "overloaded",
-    "stopped",
-    "no-leader",
-];
+const STATUSES: [&str; 5] = ["success", "not-leader", "overloaded", "stopped", "no-leader"];
 
 impl AttemptResult {
     pub(crate) fn of(response: Option<&Response>) -> Self {

@@ -9,8 +9,8 @@ use abide_types::InvocationId;
 
 use crate::Refusal;
 use crate::api::{
-    Accepted, DeploymentChoice, Finished, IngestOutcome, InvocationInfo, OperateOutcome,
-    RestartOutcome, ScheduleOutcome, Unsuitable,
+    Accepted, DeploymentChoice, Finished, IngestOutcome, InvocationInfo, OperateOutcome, RestartOutcome,
+    ScheduleOutcome, Unsuitable,
 };
 use crate::concurrency::ConcurrencyState;
 use crate::scan::{ScanPage, ScanRequest};
@@ -20,7 +20,8 @@ use crate::summary::{PartitionSummary, SummaryFilter};
 /// cost of clients that disappeared without notice.
 pub const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// How long a leader holds a read that waits for a stream. It then confirms that it still leads, and answers with an empty page.
+/// How long a leader holds a read that waits for a stream. It then confirms that it still leads, and answers with an
+/// empty page.
 pub const STREAM_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// How the client of a new invocation waits.
@@ -50,8 +51,8 @@ pub enum Request {
     Attach(InvocationId),
     /// Answer with the result if the invocation has completed.
     Output(InvocationId),
-    /// Propose a command, such as a signal or the change of a schedule. Answer with the reply of the state machine, or with
-    /// [`Response::Done`] if it has none. The leader decides which commands it accepts from clients.
+    /// Propose a command, such as a signal or the change of a schedule. Answer with the reply of the state machine, or
+    /// with [`Response::Done`] if it has none. The leader decides which commands it accepts from clients.
     Propose(state::command::Kind),
     /// Let an invocation run again.
     Resume(InvocationId, DeploymentChoice),

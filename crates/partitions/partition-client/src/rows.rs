@@ -62,20 +62,12 @@ impl PartitionClient {
     }
 
     /// The result that completes the command at `index`.
-    async fn completion(
-        &self,
-        id: InvocationId,
-        index: u32,
-        completion: u32,
-    ) -> Result<Option<Bytes>, ScanError> {
+    async fn completion(&self, id: InvocationId, index: u32, completion: u32) -> Result<Option<Bytes>, ScanError> {
         let partition = self.partition_of(&id);
         let journal = keys::rows_of(keys::Table::Journal, &id);
         let behind = keys::journal(&id, index.saturating_add(1))..keys::prefix_end(&journal);
         let wanted = NotificationId::Completion(completion);
-        let request = ScanRequest {
-            value_bytes_max: Some(0),
-            ..page_of(vec![behind])
-        };
+        let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![behind]) };
         let mut key = None;
         self.for_each_row(partition, request, |row| {
             let entry = decode_entry(partition, row.value)?;
@@ -105,19 +97,11 @@ impl PartitionClient {
             Ok(ControlFlow::Continue(()))
         })
         .await?;
-        Ok(StateSummary {
-            version: version.finish(),
-            entries,
-        })
+        Ok(StateSummary { version: version.finish(), entries })
     }
 
     /// One value of a key's state.
-    pub async fn state_value(
-        &self,
-        service: &str,
-        key: &str,
-        name: &str,
-    ) -> Result<Option<Bytes>, ScanError> {
+    pub async fn state_value(&self, service: &str, key: &str, name: &str) -> Result<Option<Bytes>, ScanError> {
         let row = keys::state(service, key, name.as_bytes());
         self.row(self.partition_of_key(key), row).await
     }
@@ -127,11 +111,7 @@ impl PartitionClient {
     }
 
     /// The value of one row.
-    pub async fn row(
-        &self,
-        partition: PartitionId,
-        key: Bytes,
-    ) -> Result<Option<Bytes>, ScanError> {
+    pub async fn row(&self, partition: PartitionId, key: Bytes) -> Result<Option<Bytes>, ScanError> {
         let mut page = self.scan(partition, page_of(vec![only_key(key)])).await?;
         Ok(page.rows.pop().map(|row| row.value))
     }
@@ -160,21 +140,12 @@ impl PartitionClient {
 
 /// A request for the first page of the rows in `ranges`.
 pub fn page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
-    ScanRequest {
-        ranges,
-        rows_max: PAGE_ROWS_MAX,
-        bytes_max: PAGE_BYTES_MAX,
-        ..ScanRequest::default()
-    }
+    ScanRequest { ranges, rows_max: PAGE_ROWS_MAX, bytes_max: PAGE_BYTES_MAX, ..ScanRequest::default() }
 }
 
 /// Like [`page_of`], for rows of invocations that are described with their attempts.
 pub fn described_page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
-    ScanRequest {
-        attempts: true,
-        value_bytes_max: Some(0),
-        ..page_of(ranges)
-    }
+    ScanRequest { attempts: true, value_bytes_max: Some(0), ..page_of(ranges) }
 }
 
 /// The range with one key.
@@ -186,14 +157,9 @@ pub fn only_key(key: Bytes) -> Range<Bytes> {
 
 /// Decodes a row of a journal.
 pub fn decode_entry(partition: PartitionId, row: Bytes) -> Result<RawEntry, ScanError> {
-    let stored = state::JournalEntry::decode(row).map_err(|error| ScanError::Unreadable {
-        partition,
-        reason: format!("a journal entry is damaged: {error}"),
-    })?;
-    Ok(RawEntry {
-        ty: u16::try_from(stored.ty).unwrap_or(u16::MAX),
-        payload: stored.payload,
-    })
+    let stored = state::JournalEntry::decode(row)
+        .map_err(|error| ScanError::Unreadable { partition, reason: format!("a journal entry is damaged: {error}") })?;
+    Ok(RawEntry { ty: u16::try_from(stored.ty).unwrap_or(u16::MAX), payload: stored.payload })
 }
 
 #[cfg(test)]
@@ -216,46 +182,21 @@ mod tests {
         let partitions = FakePartitions::new(1);
         let id = InvocationId::new(PartitionKey(1), [2; 16]);
         let run = |completion| {
-            let run = sdk::RunCommand {
-                result_completion_id: completion,
-                ..Default::default()
-            };
-            RawEntry {
-                ty: MessageType::Run.code(),
-                payload: run.encode_to_vec().into(),
-            }
+            let run = sdk::RunCommand { result_completion_id: completion, ..Default::default() };
+            RawEntry { ty: MessageType::Run.code(), payload: run.encode_to_vec().into() }
         };
-        let result = |completion, value| {
-            Notification::run(completion, Outcome::Value(text(value))).into_entry()
-        };
-        let journal = [
-            RawEntry::input(Vec::new(), text("in")),
-            run(1),
-            run(2),
-            run(3),
-            result(2, "two"),
-            result(1, "one"),
-        ];
+        let result = |completion, value| Notification::run(completion, Outcome::Value(text(value))).into_entry();
+        let journal =
+            [RawEntry::input(Vec::new(), text("in")), run(1), run(2), run(3), result(2, "two"), result(1, "one")];
         for (index, entry) in (0..).zip(journal) {
-            let row = state::JournalEntry {
-                ty: entry.ty.into(),
-                payload: entry.payload,
-                ..Default::default()
-            };
+            let row = state::JournalEntry { ty: entry.ty.into(), payload: entry.payload, ..Default::default() };
             let row = row.encode_to_vec().into();
             partitions.insert_row(PARTITION, keys::journal(&id, index), row);
         }
         let client = partitions.client();
         let read = async |index, payload| client.journal_payload(id, index, payload).await.unwrap();
         assert_eq!(read(0, JournalPayload::Input).await, Some(text("in")));
-        for (index, output) in [
-            (0, None),
-            (1, Some("one")),
-            (2, Some("two")),
-            (3, None),
-            (4, Some("two")),
-            (9, None),
-        ] {
+        for (index, output) in [(0, None), (1, Some("one")), (2, Some("two")), (3, None), (4, Some("two")), (9, None)] {
             let found = read(index, JournalPayload::Output).await;
             assert_eq!(found, output.map(text), "{index}");
         }
@@ -264,9 +205,7 @@ mod tests {
     #[tokio::test]
     async fn the_version_covers_all_pages_of_a_state() {
         let partitions = FakePartitions::new(1);
-        let entries: Vec<(Bytes, Bytes)> = ["a", "b", "c", "d", "e"]
-            .map(|name| (text(name), text("value")))
-            .into();
+        let entries: Vec<(Bytes, Bytes)> = ["a", "b", "c", "d", "e"].map(|name| (text(name), text("value"))).into();
         for (name, value) in &entries {
             partitions.insert_row(PARTITION, keys::state("S", "k", name), value.clone());
         }

@@ -22,8 +22,8 @@ pub struct ScanRequest {
     pub statuses: Vec<Status>,
     /// Only invocations with a scope. A leader of an older version returns the others as well.
     pub scoped: bool,
-    /// Larger values can be left out, which saves reading them. The value of a journal entry, a state or a promise is then empty,
-    /// and a failure has only its beginning.
+    /// Larger values can be left out, which saves reading them. The value of a journal entry, a state or a promise is
+    /// then empty, and a failure has only its beginning.
     pub value_bytes_max: Option<u64>,
     /// Maximum number of rows of a page.
     pub rows_max: usize,

@@ -8,8 +8,7 @@ use abide_schema::{ResolveError, ResolvedHandler, Retention, Schema};
 use abide_state_machine::keys::{self, Table};
 pub use abide_state_machine::proto::change_schedule::Change;
 pub use abide_state_machine::proto::{
-    Backfill, Empty, Overlap, Pair, Schedule, ScheduleDefinition, ScheduleRun, ScheduleTimes,
-    SkipReason,
+    Backfill, Empty, Overlap, Pair, Schedule, ScheduleDefinition, ScheduleRun, ScheduleTimes, SkipReason,
 };
 use abide_state_machine::{proto as state, schedule_id};
 use abide_types::{HandlerKind, InvocationId, InvocationTarget, PartitionId, ServiceKeys};
@@ -162,8 +161,6 @@ impl PartitionClient {
 }
 
 fn decode(partition: PartitionId, row: Bytes) -> Result<state::Schedule, ScanError> {
-    state::Schedule::decode(row).map_err(|error| ScanError::Unreadable {
-        partition,
-        reason: format!("a schedule is damaged: {error}"),
-    })
+    state::Schedule::decode(row)
+        .map_err(|error| ScanError::Unreadable { partition, reason: format!("a schedule is damaged: {error}") })
 }

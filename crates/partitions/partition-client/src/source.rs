@@ -45,10 +45,7 @@ pub struct Batch<T> {
 
 impl<T> Default for Source<T> {
     fn default() -> Self {
-        Self {
-            pending: VecDeque::new(),
-            lanes: HashMap::new(),
-        }
+        Self { pending: VecDeque::new(), lanes: HashMap::new() }
     }
 }
 
@@ -57,15 +54,8 @@ impl<T> Source<T> {
     pub fn push(&mut self, offset: i64, to: PartitionId, bytes: usize, message: T) {
         debug_assert!(self.pending.back().is_none_or(|(last, _)| *last < offset));
         self.pending.push_back((offset, false));
-        let lane = self.lanes.entry(to).or_insert_with(|| Lane {
-            waiting: VecDeque::new(),
-            in_flight: false,
-        });
-        lane.waiting.push_back(Waiting {
-            offset,
-            bytes,
-            message,
-        });
+        let lane = self.lanes.entry(to).or_insert_with(|| Lane { waiting: VecDeque::new(), in_flight: false });
+        lane.waiting.push_back(Waiting { offset, bytes, message });
     }
 
     /// The next batch for `to`, of at most `bytes_max` unless a single message is larger. `None` if
@@ -76,16 +66,10 @@ impl<T> Source<T> {
             return None;
         }
         lane.in_flight = true;
-        let mut batch = Batch {
-            to,
-            offsets: Vec::new(),
-            messages: Vec::new(),
-            bytes: 0,
-        };
+        let mut batch = Batch { to, offsets: Vec::new(), messages: Vec::new(), bytes: 0 };
         while batch.messages.len() < BATCH_MESSAGES_MAX
-            && let Some(next) = lane.waiting.pop_front_if(|next| {
-                batch.messages.is_empty() || batch.bytes + next.bytes <= bytes_max
-            })
+            && let Some(next) =
+                lane.waiting.pop_front_if(|next| batch.messages.is_empty() || batch.bytes + next.bytes <= bytes_max)
         {
             batch.bytes += next.bytes;
             batch.offsets.push(next.offset);
@@ -104,10 +88,7 @@ impl<T> Source<T> {
             }
         }
         for offset in offsets {
-            if let Ok(index) = self
-                .pending
-                .binary_search_by_key(offset, |(offset, _)| *offset)
-            {
+            if let Ok(index) = self.pending.binary_search_by_key(offset, |(offset, _)| *offset) {
                 self.pending[index].1 = true;
             }
         }
@@ -121,10 +102,7 @@ impl<T> Source<T> {
     /// Size of the messages that were not sent yet.
     pub fn waiting_bytes(&self) -> usize {
         let lanes = self.lanes.values();
-        lanes
-            .flat_map(|lane| &lane.waiting)
-            .map(|waiting| waiting.bytes)
-            .sum()
+        lanes.flat_map(|lane| &lane.waiting).map(|waiting| waiting.bytes).sum()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Merges the summaries of all partitions.
 //!
-//! Leaders keep counts and the latest invocations in memory, so that a summary costs the same with a million invocations
-//! as with ten. Start at [`PartitionClient::summary`].
+//! Leaders keep counts and the latest invocations in memory, so that a summary costs the same with a million
+//! invocations as with ten. Start at [`PartitionClient::summary`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,20 +44,9 @@ impl PartitionClient {
         merged.complete &= known.len() == ids.len();
         let mut latest: Vec<InvocationInfo> = known.into_values().flatten().collect();
         // An invocation may have changed since its leader answered.
-        latest.retain(|info| {
-            filter
-                .status
-                .is_none_or(|status| is_listed_as(info, status))
-        });
-        latest.sort_unstable_by(|one, other| {
-            filter.compare(&Listed::from(one), &Listed::from(other))
-        });
-        Ok(Summary {
-            complete: merged.complete,
-            counts: merged.counts(),
-            latest,
-            next,
-        })
+        latest.retain(|info| filter.status.is_none_or(|status| is_listed_as(info, status)));
+        latest.sort_unstable_by(|one, other| filter.compare(&Listed::from(one), &Listed::from(other)));
+        Ok(Summary { complete: merged.complete, counts: merged.counts(), latest, next })
     }
 
     /// Summarizes the invocations of one partition.
@@ -115,10 +104,7 @@ impl<'a> Merged<'a> {
         self.complete &= summary.complete;
         for count in summary.counts {
             let key = (count.service.clone(), count.status.name());
-            let known = self.counts.entry(key).or_insert(StatusCount {
-                count: 0,
-                ..count.clone()
-            });
+            let known = self.counts.entry(key).or_insert(StatusCount { count: 0, ..count.clone() });
             known.count += count.count;
         }
         self.has_more |= self.filter.limit <= summary.latest.len();
@@ -132,9 +118,8 @@ impl<'a> Merged<'a> {
         let mut latest = std::mem::take(&mut self.latest);
         // Behind this position, other partitions would have invocations and this one would not.
         let filter = self.filter;
-        let is_known = |listed: &Listed| {
-            (self.forgotten).is_none_or(|forgotten| filter.compare(listed, &forgotten).is_lt())
-        };
+        let is_known =
+            |listed: &Listed| (self.forgotten).is_none_or(|forgotten| filter.compare(listed, &forgotten).is_lt());
         latest.retain(is_known);
         latest.sort_unstable_by(|one, other| filter.compare(one, other));
         let has_more = self.has_more || filter.limit < latest.len();
@@ -155,19 +140,12 @@ mod tests {
     use super::*;
 
     fn listed(created_at: u64) -> Listed {
-        Listed {
-            created_at: Timestamp(created_at),
-            id: InvocationId::new(PartitionKey(0), [0; 16]),
-        }
+        Listed { created_at: Timestamp(created_at), id: InvocationId::new(PartitionKey(0), [0; 16]) }
     }
 
     fn partition(count: u64, latest: &[u64], forgotten: Option<u64>) -> PartitionSummary {
         PartitionSummary {
-            counts: vec![StatusCount {
-                service: "S".to_owned(),
-                status: InvocationStatus::Paused,
-                count,
-            }],
+            counts: vec![StatusCount { service: "S".to_owned(), status: InvocationStatus::Paused, count }],
             latest: latest.iter().copied().map(listed).collect(),
             forgotten: forgotten.map(listed),
             invoked: None,
@@ -177,18 +155,12 @@ mod tests {
     }
 
     fn filter(limit: usize) -> SummaryFilter {
-        SummaryFilter {
-            limit,
-            ..SummaryFilter::default()
-        }
+        SummaryFilter { limit, ..SummaryFilter::default() }
     }
 
     #[test]
     fn the_oldest_come_first_on_request() {
-        let oldest = SummaryFilter {
-            oldest_first: true,
-            ..filter(3)
-        };
+        let oldest = SummaryFilter { oldest_first: true, ..filter(3) };
         let mut merged = Merged::new(&oldest);
         merged.add(partition(5, &[1, 4, 5], None));
         merged.add(partition(9, &[2, 3], Some(4)));

@@ -48,10 +48,7 @@ pub struct Listed {
 
 impl From<&InvocationInfo> for Listed {
     fn from(info: &InvocationInfo) -> Self {
-        Self {
-            created_at: info.created_at,
-            id: info.id,
-        }
+        Self { created_at: info.created_at, id: info.id }
     }
 }
 

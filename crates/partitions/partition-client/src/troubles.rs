@@ -1,4 +1,5 @@
-//! The counts of stuck and failed invocations that a leader reports, and the ids of their incidents. Start at [`Part::of`].
+//! The counts of stuck and failed invocations that a leader reports, and the ids of their incidents. Start at
+//! [`Part::of`].
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,14 +11,15 @@ use abide_types::{DeploymentId, PartitionKey, Timestamp};
 /// What the invocations of an incident have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Signature {
-    /// Whether they have completed. Retrying and paused invocations belong together, because the first become the second.
+    /// Whether they have completed. Retrying and paused invocations belong together, because the first become the
+    /// second.
     pub has_failed: bool,
     /// The service.
     pub service: String,
     /// The handler.
     pub handler: String,
-    /// The failure without ids and numbers; empty if they have none. `None` stands for all causes for which a leader has no
-    /// room.
+    /// The failure without ids and numbers; empty if they have none. `None` stands for all causes for which a leader
+    /// has no room.
     pub cause: Option<String>,
     /// Such as `RT0007`. Can be empty.
     pub documented_code: String,
@@ -91,12 +93,7 @@ impl Tally {
             let message: String = message.chars().take(CAUSE_CHARS_MAX).collect();
             format!("[{code}] {message}")
         });
-        Self {
-            count: 1,
-            since: trouble.since,
-            latest: trouble.since,
-            message,
-        }
+        Self { count: 1, since: trouble.since, latest: trouble.since, message }
     }
 
     /// Adds other invocations.
@@ -113,13 +110,7 @@ impl Tally {
 impl Signature {
     /// `None` without a cause, because no search finds these invocations.
     pub fn id(&self) -> Option<IncidentId> {
-        let Self {
-            has_failed,
-            service,
-            handler,
-            cause,
-            documented_code,
-        } = self;
+        let Self { has_failed, service, handler, cause, documented_code } = self;
         let cause = cause.as_ref()?;
         let text = format!("{has_failed}\n{service}\n{handler}\n{documented_code}\n{cause}");
         // This hash is the same in all versions.

@@ -1,7 +1,7 @@
 //! Keeps large values in blob files, so that compactions copy only their keys.
 //!
-//! RocksDB's collection of garbage copies old blobs in each compaction, however few are garbage. It is therefore switched on
-//! only while half of them are. Start at [`Blobs::adjust`].
+//! RocksDB's collection of garbage copies old blobs in each compaction, however few are garbage. It is therefore
+//! switched on only while half of them are. Start at [`Blobs::adjust`].
 
 use std::collections::BTreeSet;
 
@@ -22,18 +22,12 @@ impl Blobs {
         let property = |name| db.property_int_value_cf(family, name).ok().flatten();
         let all = property("rocksdb.live-blob-file-size").unwrap_or(0);
         let garbage = property("rocksdb.live-blob-file-garbage-size").unwrap_or(0);
-        let wanted = Self {
-            writes: self.writes || wants_blobs,
-            collects: all / 2 < garbage,
-        };
+        let wanted = Self { writes: self.writes || wants_blobs, collects: all / 2 < garbage };
         if wanted == *self {
             return;
         }
         let (writes, collects) = (wanted.writes.to_string(), wanted.collects.to_string());
-        let options = [
-            ("enable_blob_files", &*writes),
-            ("enable_blob_garbage_collection", &*collects),
-        ];
+        let options = [("enable_blob_files", &*writes), ("enable_blob_garbage_collection", &*collects)];
         match db.set_options_cf(family, &options) {
             Ok(()) => *self = wanted,
             // The rows are stored either way.
@@ -52,9 +46,5 @@ pub(crate) fn blob_files(property: Option<String>) -> BTreeSet<String> {
         let number: u64 = rest.split(' ').next()?.parse().ok()?;
         Some(format!("{number:06}.blob"))
     };
-    property
-        .unwrap_or_default()
-        .lines()
-        .filter_map(name)
-        .collect()
+    property.unwrap_or_default().lines().filter_map(name).collect()
 }

@@ -1,7 +1,7 @@
 //! Counts the rows that compactions have written, which is what a long history costs.
 //!
-//! RocksDB has no numeric property for them. They are in its table of statistics, where compactions have the low priority and
-//! flushes the high one:
+//! RocksDB has no numeric property for them. They are in its table of statistics, where compactions have the low
+//! priority and flushes the high one:
 //!
 //! ```text
 //! Priority  Files  …  KeyIn KeyDrop Rblob(GB) Wblob(GB)
@@ -13,47 +13,30 @@ use crate::stores::{PartitionStores, family_name};
 const STATISTICS: &str = "rocksdb.cfstats-no-file-histogram";
 
 impl PartitionStores {
-    /// The rows that compactions of the open partitions have written since the node started. RocksDB rounds large numbers.
+    /// The rows that compactions of the open partitions have written since the node started. RocksDB rounds large
+    /// numbers.
     pub fn compacted_rows(&self) -> u64 {
         let of_partition = |partition| {
             let family = self.db().cf_handle(&family_name(partition))?;
             written_rows(&self.db().property_value_cf(&family, STATISTICS).ok()??)
         };
-        self.open_partitions()
-            .into_iter()
-            .filter_map(of_partition)
-            .sum()
+        self.open_partitions().into_iter().filter_map(of_partition).sum()
     }
 }
 
 fn written_rows(statistics: &str) -> Option<u64> {
     // From the right, because the size in an earlier column is two words.
     let columns = |name| {
-        let line = statistics
-            .lines()
-            .find(|line| line.trim_start().starts_with(name))?;
+        let line = statistics.lines().find(|line| line.trim_start().starts_with(name))?;
         Some(line.split_whitespace().rev())
     };
-    let count = |name| {
-        number(
-            columns("Priority")?
-                .zip(columns("Low")?)
-                .find(|it| it.0 == name)?
-                .1,
-        )
-    };
+    let count = |name| number(columns("Priority")?.zip(columns("Low")?).find(|it| it.0 == name)?.1);
     Some(count("KeyIn")?.saturating_sub(count("KeyDrop")?))
 }
 
 /// Reads a number such as `4096` or `512K`.
 fn number(text: &str) -> Option<u64> {
-    let mut units = [
-        ("K", 1_000),
-        ("M", 1_000_000),
-        ("G", 1_000_000_000),
-        ("", 1),
-    ]
-    .into_iter();
+    let mut units = [("K", 1_000), ("M", 1_000_000), ("G", 1_000_000_000), ("", 1)].into_iter();
     units.find_map(|(unit, factor)| Some(text.strip_suffix(unit)?.parse::<u64>().ok()? * factor))
 }
 

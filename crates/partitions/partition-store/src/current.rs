@@ -1,7 +1,7 @@
 //! Protects the stores against the loss of the file `CURRENT`, which names RocksDB's manifest.
 //!
-//! Without that file, RocksDB would create a new database in the directory and delete all table files as obsolete. Start at
-//! [`restore`].
+//! Without that file, RocksDB would create a new database in the directory and delete all table files as obsolete.
+//! Start at [`restore`].
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -11,16 +11,13 @@ use crate::error::OpenError;
 
 pub(crate) const CURRENT_FILE: &str = "CURRENT";
 
-/// Writes the file again if it is missing or damaged in a directory with table files. RocksDB keeps a second manifest only
-/// for a moment, so there is usually no doubt about its content.
+/// Writes the file again if it is missing or damaged in a directory with table files. RocksDB keeps a second manifest
+/// only for a moment, so there is usually no doubt about its content.
 ///
 /// # Errors
 /// There is no manifest, or there are several. The directory must not be opened.
 pub(crate) fn restore(dir: &Path) -> Result<(), OpenError> {
-    let failed = |source| OpenError::Directory {
-        dir: dir.to_owned(),
-        source,
-    };
+    let failed = |source| OpenError::Directory { dir: dir.to_owned(), source };
     let names = fs::read_dir(dir).and_then(|entries| {
         let names = entries.map(|it| Ok(it?.file_name().to_string_lossy().into_owned()));
         names.collect::<io::Result<Vec<_>>>()

@@ -1,8 +1,8 @@
 //! The configuration of RocksDB.
 
 use rocksdb::{
-    BlockBasedOptions, Cache, DBCompressionType, DBWithThreadMode, LogLevel, LruCacheOptions,
-    MultiThreaded, Options, WriteBufferManager, WriteOptions,
+    BlockBasedOptions, Cache, DBCompressionType, DBWithThreadMode, LogLevel, LruCacheOptions, MultiThreaded, Options,
+    WriteBufferManager, WriteOptions,
 };
 
 /// The type of the database.
@@ -44,12 +44,7 @@ pub struct Parallelism {
 impl Default for Parallelism {
     /// For two cores.
     fn default() -> Self {
-        Self {
-            spill_threads: 1,
-            background_jobs: 2,
-            sub_compactions: 1,
-            cache_shards: 4,
-        }
+        Self { spill_threads: 1, background_jobs: 2, sub_compactions: 1, cache_shards: 4 }
     }
 }
 
@@ -76,7 +71,8 @@ impl Budget {
         }
     }
 
-    /// The number of empty column families that a node can afford. Some stay empty if their partitions are on other nodes.
+    /// The number of empty column families that a node can afford. Some stay empty if their partitions are on other
+    /// nodes.
     pub fn unused_families_max(self) -> u16 {
         u16::try_from(self.memtable_bytes / 2 / self.empty_memtable_bytes).unwrap_or(u16::MAX)
     }
@@ -90,23 +86,15 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub fn new(
-        budget: Budget,
-        flush_after_bytes: usize,
-        open_files_max: usize,
-        parallelism: Parallelism,
-    ) -> Self {
+    pub fn new(budget: Budget, flush_after_bytes: usize, open_files_max: usize, parallelism: Parallelism) -> Self {
         let mut cache_options = LruCacheOptions::default();
         cache_options.set_capacity(budget.cache_bytes);
         cache_options.set_num_shard_bits(shard_bits(parallelism.cache_shards));
         let cache = Cache::new_lru_cache_opts(&cache_options);
         // Memtables are charged to the cache, so that one limit covers both. RocksDB must not
         // stall writers, because a failed flush would block them forever. Spills wait instead.
-        let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(
-            budget.memtable_bytes,
-            false,
-            cache.clone(),
-        );
+        let memtables =
+            WriteBufferManager::new_write_buffer_manager_with_cache(budget.memtable_bytes, false, cache.clone());
         Self {
             database: database(&memtables, open_files_max, parallelism),
             family: family(&cache, budget, flush_after_bytes),
@@ -117,8 +105,7 @@ impl Settings {
     /// Makes closing the database lose what is not in files, as a crash does.
     pub fn lose_memory_on_close(&mut self) {
         let database = (self.database).get_options_from_string("avoid_flush_during_shutdown=true");
-        self.database =
-            database.expect("the option is constant and supported by the linked RocksDB");
+        self.database = database.expect("the option is constant and supported by the linked RocksDB");
     }
 }
 
@@ -133,11 +120,7 @@ fn shard_bits(shards: usize) -> i32 {
     shards.max(1).ilog2().cast_signed()
 }
 
-fn database(
-    memtables: &WriteBufferManager,
-    open_files_max: usize,
-    parallelism: Parallelism,
-) -> Options {
+fn database(memtables: &WriteBufferManager, open_files_max: usize, parallelism: Parallelism) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
@@ -162,8 +145,8 @@ fn database(
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(4 << 20);
-    // Each flush adds to the manifest, and each snapshot contains all of it. RocksDB writes a new one when it has this size
-    // and twice the size that it needs.
+    // Each flush adds to the manifest, and each snapshot contains all of it. RocksDB writes a new one when it has this
+    // size and twice the size that it needs.
     options.set_max_manifest_file_size(128 << 10);
     options
         .get_options_from_string("max_manifest_space_amp_pct=100")
@@ -202,8 +185,8 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     let ratio = (budget.empty_memtable_bytes - block_bytes) as f64 / most as f64;
     options.set_memtable_prefix_bloom_ratio(ratio.min(0.02));
     options.set_memtable_whole_key_filtering(true);
-    // A small partition has only level 0 and the base level. They are rewritten and read most, and compression would take an
-    // eighth of the CPU of a drain.
+    // A small partition has only level 0 and the base level. They are rewritten and read most, and compression would
+    // take an eighth of the CPU of a drain.
     use DBCompressionType::{Lz4, None};
     options.set_compression_per_level(&[None, None, Lz4]);
     options.set_min_blob_size(BLOB_BYTES_MIN as u64);
@@ -212,14 +195,14 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     options.set_blob_gc_force_threshold(0.5);
     options.set_target_file_size_base(32 << 20);
     options.set_max_bytes_for_level_base(128 << 20);
-    // Keys are hashes, so each compaction of level 0 rewrites the whole next level. Higher: fewer rows are rewritten. Lower: a
-    // read asks fewer files. Large files are compacted sooner, when they have the size of the base level.
+    // Keys are hashes, so each compaction of level 0 rewrites the whole next level. Higher: fewer rows are rewritten.
+    // Lower: a read asks fewer files. Large files are compacted sooner, when they have the size of the base level.
     options.set_level_zero_file_num_compaction_trigger(LEVEL_ZERO_FILES);
     options.set_level_zero_slowdown_writes_trigger(LEVEL_ZERO_FILES + 12);
     options.set_level_zero_stop_writes_trigger(LEVEL_ZERO_FILES + 28);
-    // A new leader has to skip the deletions at the head of queues and timers, so compact files with long runs of them early.
-    // Ignore the share of deletions in a file, because a hundred of them would rewrite the whole next level. `reclaim`
-    // compares them with the rows of the partition.
+    // A new leader has to skip the deletions at the head of queues and timers, so compact files with long runs of them
+    // early. Ignore the share of deletions in a file, because a hundred of them would rewrite the whole next level.
+    // `reclaim` compares them with the rows of the partition.
     options.add_compact_on_deletion_collector_factory(36 << 10, 32 << 10, 0.0);
     // Flushes and compactions constantly replace the files of a busy partition. Without this
     // option, blocks of deleted files remain in the cache until it is full. RocksDB's headers

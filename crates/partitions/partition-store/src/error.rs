@@ -20,8 +20,8 @@ pub enum OpenError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The files that all partitions share are damaged. Move the directory away and open the stores again: they are then
-    /// rebuilt from the log or from other replicas.
+    /// The files that all partitions share are damaged. Move the directory away and open the stores again: they are
+    /// then rebuilt from the log or from other replicas.
     #[error("the partition stores in {dir} are damaged")]
     Corrupt {
         /// The directory.
@@ -29,8 +29,8 @@ pub enum OpenError {
         /// The error of RocksDB, which names the file.
         source: rocksdb::Error,
     },
-    /// The files are damaged in a way that RocksDB does not detect when it opens them. For example, a previous process has
-    /// marked them.
+    /// The files are damaged in a way that RocksDB does not detect when it opens them. For example, a previous process
+    /// has marked them.
     #[error("the partition stores in {dir} are damaged: {reason}")]
     Condemned {
         /// The directory.
@@ -47,9 +47,7 @@ pub enum OpenError {
         source: rocksdb::Error,
     },
     /// The rows have a format that this version does not support.
-    #[error(
-        "partition {partition} in {dir} has the unsupported format {format}, this version supports {known}"
-    )]
+    #[error("partition {partition} in {dir} has the unsupported format {format}, this version supports {known}")]
     Format {
         /// The directory.
         dir: PathBuf,
@@ -76,7 +74,8 @@ impl OpenError {
     }
 }
 
-/// Whether an error of an open store means that its files are damaged. A retry cannot succeed then, but another copy helps.
+/// Whether an error of an open store means that its files are damaged. A retry cannot succeed then, but another copy
+/// helps.
 ///
 /// Rows that contradict each other do not count: they have passed their checksums, so all replicas have them.
 pub fn is_corruption(error: &StoreError) -> bool {
@@ -89,8 +88,7 @@ pub fn is_corruption(error: &StoreError) -> bool {
 /// reports a failure. It has no handle then, and only opening the database creates one.
 pub fn needs_reopening(error: &StoreError) -> bool {
     source(error).is_some_and(|error| {
-        error.kind() == rocksdb::ErrorKind::InvalidArgument
-            && error.as_ref().contains("Column family already exists")
+        error.kind() == rocksdb::ErrorKind::InvalidArgument && error.as_ref().contains("Column family already exists")
     })
 }
 
@@ -100,8 +98,7 @@ fn source(error: &StoreError) -> Option<&rocksdb::Error> {
 
 /// Whether the disk is full.
 pub(crate) fn is_no_space(error: &rocksdb::Error) -> bool {
-    error.kind() == rocksdb::ErrorKind::IOError
-        && error.as_ref().contains("No space left on device")
+    error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("No space left on device")
 }
 
 /// Whether the process or the machine has no file descriptors left.

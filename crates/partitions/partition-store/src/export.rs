@@ -104,9 +104,7 @@ impl PartitionStore {
         done: impl FnOnce(Result<Export, ExportError>) + Send + 'static,
     ) -> Result<Lsn, StoreError> {
         self.join_writer(true)?;
-        self.shared
-            .write_frozen()
-            .map_err(|source| self.shared.error("write rows", source))?;
+        self.shared.write_frozen().map_err(|source| self.shared.error("write rows", source))?;
         self.freeze()?;
         let applied = {
             let current = self.shared.current.lock();
@@ -119,14 +117,10 @@ impl PartitionStore {
         let shared = Arc::clone(&self.shared);
         let partition = self.partition();
         let export = move || {
-            let written = shared
-                .write_frozen()
-                .and_then(|()| shared.write_files(true));
+            let written = shared.write_frozen().and_then(|()| shared.write_files(true));
             let exported = match &written {
                 Ok(()) => export(&shared, partition, &dir, applied),
-                Err(source) => Err(ExportError::Store(
-                    shared.error("write rows", source.clone()),
-                )),
+                Err(source) => Err(ExportError::Store(shared.error("write rows", source.clone()))),
             };
             // Release the store before the caller is notified.
             drop(shared);
@@ -146,22 +140,9 @@ impl PartitionStore {
     }
 }
 
-fn export(
-    shared: &Shared,
-    partition: PartitionId,
-    dir: &Path,
-    applied: Lsn,
-) -> Result<Export, ExportError> {
-    let io = |doing, source| ExportError::Io {
-        doing,
-        path: dir.to_owned(),
-        source,
-    };
-    let database = |doing, source| ExportError::Database {
-        doing,
-        dir: dir.to_owned(),
-        source,
-    };
+fn export(shared: &Shared, partition: PartitionId, dir: &Path, applied: Lsn) -> Result<Export, ExportError> {
+    let io = |doing, source| ExportError::Io { doing, path: dir.to_owned(), source };
+    let database = |doing, source| ExportError::Database { doing, dir: dir.to_owned(), source };
     match std::fs::remove_dir_all(dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             return Err(io("empty", error));
@@ -171,17 +152,12 @@ fn export(
     if let Some(parent) = dir.parent() {
         std::fs::create_dir_all(parent).map_err(|error| io("create the parent of", error))?;
     }
-    let checkpoint =
-        Checkpoint::new(shared.stores.db()).map_err(|error| database("export to", error))?;
+    let checkpoint = Checkpoint::new(shared.stores.db()).map_err(|error| database("export to", error))?;
     // Never flushes: this partition was just flushed, and the others are not needed.
-    checkpoint
-        .create_checkpoint_with_log_size(dir, u64::MAX)
-        .map_err(|error| database("export to", error))?;
+    checkpoint.create_checkpoint_with_log_size(dir, u64::MAX).map_err(|error| database("export to", error))?;
     let (exported, tables) = {
         let opened = Exported::open(dir, partition)?;
-        let tables = opened
-            .tables()
-            .map_err(|error| database("list the files in", error))?;
+        let tables = opened.tables().map_err(|error| database("list the files in", error))?;
         (opened.applied, tables)
     };
     if exported != applied {
@@ -203,13 +179,7 @@ fn export(
         }
     }
     files.sort();
-    Ok(Export {
-        dir: dir.to_owned(),
-        partition,
-        applied,
-        files,
-        health: shared.health.clone(),
-    })
+    Ok(Export { dir: dir.to_owned(), partition, applied, files, health: shared.health.clone() })
 }
 
 /// An export that is opened for reading.
@@ -233,11 +203,7 @@ impl Exported {
         options.set_max_open_files(64);
         options.set_skip_stats_update_on_db_open(true);
         options.set_keep_log_file_num(1);
-        let failed = |source| ExportError::Database {
-            doing: "open",
-            dir: dir.to_owned(),
-            source,
-        };
+        let failed = |source| ExportError::Database { doing: "open", dir: dir.to_owned(), source };
         let families = [DEFAULT_COLUMN_FAMILY_NAME, &family];
         let db = DB::open_cf_for_read_only(&options, dir, families, false).map_err(failed)?;
         let (applied, history) = {
@@ -246,27 +212,13 @@ impl Exported {
                 Some(handle) => db.get_cf(handle, APPLIED_KEY).map_err(failed)?,
                 None => None,
             };
-            let unexpected = |found: String| ExportError::Unexpected {
-                dir: dir.to_owned(),
-                partition,
-                expected: Lsn::ZERO,
-                found,
-            };
+            let unexpected =
+                |found: String| ExportError::Unexpected { dir: dir.to_owned(), partition, expected: Lsn::ZERO, found };
             let row = row.ok_or_else(|| unexpected("the applied record is missing".to_owned()))?;
-            decode_applied(&row).map_err(|format| {
-                unexpected(format!(
-                    "unsupported format {format}, this version supports {FORMAT}"
-                ))
-            })?
+            decode_applied(&row)
+                .map_err(|format| unexpected(format!("unsupported format {format}, this version supports {FORMAT}")))?
         };
-        Ok(Self {
-            db,
-            family,
-            dir: dir.to_owned(),
-            applied,
-            history,
-            after: None,
-        })
+        Ok(Self { db, family, dir: dir.to_owned(), applied, history, after: None })
     }
 
     /// The names of the partition's table and blob files.
@@ -297,11 +249,7 @@ impl Exported {
     /// # Errors
     /// The files are damaged.
     pub fn next_rows(&mut self, bytes_max: usize) -> Result<Vec<(Bytes, Bytes)>, ExportError> {
-        let failed = |source| ExportError::Database {
-            doing: "read",
-            dir: self.dir.clone(),
-            source,
-        };
+        let failed = |source| ExportError::Database { doing: "read", dir: self.dir.clone(), source };
         let Some(family) = self.db.cf_handle(&self.family) else {
             return Ok(Vec::new());
         };

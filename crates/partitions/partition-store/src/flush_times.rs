@@ -6,7 +6,8 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_types::PartitionId;
 
-/// The regular flushes of one partition. Early flushes do not shift them, because an idle node flushes all partitions at once.
+/// The regular flushes of one partition. Early flushes do not shift them, because an idle node flushes all partitions
+/// at once.
 pub(crate) struct FlushTimes {
     first: Instant,
     interval: Duration,

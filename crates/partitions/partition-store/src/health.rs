@@ -1,7 +1,7 @@
 //! What is known about damage to the files of one partition.
 //!
-//! Any read can find damage: one of the processor, of a query or of a background check. All of them note it here, and the
-//! processor waits for such a note. Damage does not close the store, because its other rows remain readable.
+//! Any read can find damage: one of the processor, of a query or of a background check. All of them note it here, and
+//! the processor waits for such a note. Damage does not close the store, because its other rows remain readable.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -84,7 +84,8 @@ impl Health {
         }
     }
 
-    /// Whether the files of an export are intact. Files never change, so those of the previous export are not read again.
+    /// Whether the files of an export are intact. Files never change, so those of the previous export are not read
+    /// again.
     pub(crate) fn check_export(&self, dir: &Path, names: &[String]) -> bool {
         let checked = self.0.state.lock().exported.clone();
         let is_new = |name: &&String| !checked.contains(*name);

@@ -1,8 +1,8 @@
 //! Decides when the partitions of a node that has become idle are flushed early.
 //!
-//! A flush frees memory, shortens the replay after a crash and lets the log be trimmed. It also brings the next compaction
-//! closer, which rewrites many rows. The pause of a single partition therefore does not count: the partitions of a busy
-//! node take turns, and each pauses most of the time. Start at [`Idle::is_worth_a_flush`].
+//! A flush frees memory, shortens the replay after a crash and lets the log be trimmed. It also brings the next
+//! compaction closer, which rewrites many rows. The pause of a single partition therefore does not count: the
+//! partitions of a busy node take turns, and each pauses most of the time. Start at [`Idle::is_worth_a_flush`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -9,8 +9,8 @@
 //! **Invariant:** at any time and after any crash, RocksDB contains the state of a partition after
 //! exactly the records up to the stored applied LSN. The meaning of the rows is up to the caller.
 //!
-//! **Invariant:** damage alone deletes nothing. It is noted in the [`Health`] of the partition, and the rows stay until a
-//! complete replacement is on the disk; see [`PartitionStore::begin_load`].
+//! **Invariant:** damage alone deletes nothing. It is noted in the [`Health`] of the partition, and the rows stay until
+//! a complete replacement is on the disk; see [`PartitionStore::begin_load`].
 
 mod blobs;
 mod compacted_rows;

@@ -17,20 +17,14 @@ pub(crate) fn scan<D: DBAccess>(
     to: &[u8],
     visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
 ) -> Result<(), rocksdb::Error> {
-    let mut layers: Vec<_> = overlays
-        .iter()
-        .map(|overlay| overlay.range(from, to).peekable())
-        .collect();
+    let mut layers: Vec<_> = overlays.iter().map(|overlay| overlay.range(from, to).peekable()).collect();
     let mut base = base;
     if let Some(base) = &mut base {
         base.seek(from);
     }
     loop {
         let base_key = base.as_ref().and_then(|base| base.key());
-        let least = layers
-            .iter_mut()
-            .filter_map(|layer| layer.peek().map(|(key, _)| *key))
-            .min();
+        let least = layers.iter_mut().filter_map(|layer| layer.peek().map(|(key, _)| *key)).min();
         let in_base = match (least, base_key) {
             (None, None) => break,
             (None, Some(_)) => true,

@@ -121,11 +121,7 @@ impl Overlay {
     }
 
     /// The rows in `[from, to)`. Empty if the range is empty.
-    pub fn range<'a>(
-        &'a self,
-        from: &[u8],
-        to: &[u8],
-    ) -> impl Iterator<Item = (&'a [u8], &'a Row)> + use<'a> {
+    pub fn range<'a>(&'a self, from: &[u8], to: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a Row)> + use<'a> {
         let bounds = (Bound::Included(from), Bound::Excluded(to.max(from)));
         let keys = self.order.range::<[u8], _>(bounds);
         keys.map(|key| (&key[..], &self.rows[key]))

@@ -77,10 +77,7 @@ impl PartitionStores {
     /// # Errors
     /// The partition is already open, or RocksDB fails. A partition with damaged files does open; see
     /// [`PartitionStore::health`].
-    pub fn partition(
-        self: &Arc<Self>,
-        partition: PartitionId,
-    ) -> Result<PartitionStore, OpenError> {
+    pub fn partition(self: &Arc<Self>, partition: PartitionId) -> Result<PartitionStore, OpenError> {
         PartitionStore::open(PartitionLock::take(self, partition)?)
     }
 }
@@ -116,7 +113,8 @@ impl PartitionStore {
         let (stores, replacement) = (&self.shared.stores, self.shared.replacement_name());
         if stores.db().cf_handle(replacement).is_some() {
             if stores.applied_row(self.shared.family_name())?.is_some() {
-                // The rows are either the former ones or a complete copy of the replacement, which may not be flushed yet.
+                // The rows are either the former ones or a complete copy of the replacement, which may not be flushed
+                // yet.
                 stores.make_durable(self.shared.family_name())?;
             } else if has_applied_row(stores, replacement)? {
                 self.load = Load::installing();
@@ -128,9 +126,7 @@ impl PartitionStore {
         // A store that was dropped and reopened within one process can have rows that are not flushed yet.
         match self.shared.read_durable() {
             Ok(durable) => self.durable = durable,
-            Err(source) if is_damage(&source) => {
-                self.shared.health.note_damage(source.into_string())
-            }
+            Err(source) if is_damage(&source) => self.shared.health.note_damage(source.into_string()),
             Err(source) => return Err(source),
         }
         Ok(())
@@ -141,13 +137,14 @@ impl PartitionStore {
         &self.shared.health
     }
 
-    /// Whether the row with the applied LSN is damaged. No record must be applied to such a store: only a load makes it usable.
+    /// Whether the row with the applied LSN is damaged. No record must be applied to such a store: only a load makes it
+    /// usable.
     pub fn is_position_lost(&self) -> bool {
         self.shared.current.lock().is_position_lost
     }
 
-    /// Makes the store usable again after a failure in the middle of a record. The changes since the last spill are discarded,
-    /// so their records have to be applied again.
+    /// Makes the store usable again after a failure in the middle of a record. The changes since the last spill are
+    /// discarded, so their records have to be applied again.
     ///
     /// # Errors
     /// The last spill has failed.
@@ -180,7 +177,8 @@ impl PartitionStore {
         self.shared.get(key)
     }
 
-    /// As [`Self::get`], for a row that will soon be read again and changed. A small row stays in memory until the next spill.
+    /// As [`Self::get`], for a row that will soon be read again and changed. A small row stays in memory until the next
+    /// spill.
     ///
     /// # Errors
     /// As for [`Self::get`].
@@ -203,10 +201,7 @@ impl PartitionStore {
     }
 
     fn set(&mut self, key: &[u8], value: Bytes, below: Below) {
-        assert!(
-            Tables::of(key) != OWN_TABLE,
-            "table 0 is reserved for the store"
-        );
+        assert!(Tables::of(key) != OWN_TABLE, "table 0 is reserved for the store");
         let mut current = self.shared.current.lock();
         current.settled = false;
         Arc::make_mut(&mut current.active).put(key, value, below);
@@ -247,15 +242,10 @@ impl PartitionStore {
         let mut overlays = vec![&*active];
         overlays.extend(frozen.as_ref().map(|frozen| &*frozen.overlay));
         let (first, last) = (Tables::of(from), Tables::of(to));
-        let family = if (first..=last).any(|table| tables.contains(table)) {
-            self.shared.family()
-        } else {
-            None
-        };
+        let family = if (first..=last).any(|table| tables.contains(table)) { self.shared.family() } else { None };
         let db = self.shared.stores.db();
         let base = family.map(|family| db.raw_iterator_cf_opt(&family, bounds(from, to)));
-        merge::scan(&overlays, base, from, to, visit)
-            .map_err(|source| self.shared.error("scan rows", source))
+        merge::scan(&overlays, base, from, to, visit).map_err(|source| self.shared.error("scan rows", source))
     }
 
     /// Marks all changes of the records up to `lsn` as complete. Readers see no state in between.
@@ -306,7 +296,8 @@ impl PartitionStore {
         self.shared.stores.is_read_only()
     }
 
-    /// Whether RocksDB rejects the writes of all partitions because of damage. Only new files help; see [`Self::condemn_all`].
+    /// Whether RocksDB rejects the writes of all partitions because of damage. Only new files help; see
+    /// [`Self::condemn_all`].
     pub fn is_stopped_by_damage(&self) -> bool {
         self.shared.stores.is_stopped_by_damage()
     }
@@ -374,9 +365,7 @@ impl PartitionStore {
         self.join_writer(true)?;
         loop {
             // Retry a failed spill first, because its changes precede the others.
-            self.shared
-                .write_frozen()
-                .map_err(|source| self.shared.error("write rows", source))?;
+            self.shared.write_frozen().map_err(|source| self.shared.error("write rows", source))?;
             if !self.freeze()? {
                 break;
             }
@@ -424,18 +413,13 @@ impl PartitionStore {
         }
         let unflushed = self.counted_bytes + self.shared.unflushed_bytes.load(Ordering::Relaxed);
         let idle = &self.shared.stores.idle;
-        if idle
-            .lock()
-            .is_worth_a_flush(self.lock.partition, applied, unflushed, now)
-        {
+        if idle.lock().is_worth_a_flush(self.lock.partition, applied, unflushed, now) {
             self.next_flush = now;
         }
         let due = self.next_flush <= now && self.durable < applied;
         if due && written {
             self.freeze()?;
-            self.shared
-                .unflushed_bytes
-                .store(bytes_max, Ordering::Relaxed);
+            self.shared.unflushed_bytes.store(bytes_max, Ordering::Relaxed);
             self.start_writer();
         }
         if self.next_flush <= now && (written || applied <= self.durable) {
@@ -480,9 +464,7 @@ impl PartitionStore {
             }
             Some(written) => written.map_err(|source| self.shared.error("write rows", source))?,
             None => {
-                return Err(self
-                    .shared
-                    .bare_error("write rows because the thread panicked"));
+                return Err(self.shared.bare_error("write rows because the thread panicked"));
             }
         }
         Ok(true)
@@ -505,11 +487,7 @@ impl PartitionStore {
         }
         let overlay = std::mem::take(&mut current.active);
         current.tables.extend(overlay.tables());
-        current.frozen = Some(Frozen {
-            overlay,
-            applied: current.applied,
-            history: current.history,
-        });
+        current.frozen = Some(Frozen { overlay, applied: current.applied, history: current.history });
         Ok(true)
     }
 
@@ -559,10 +537,7 @@ impl Store for PartitionStore {
     }
 
     fn create(&mut self, key: Bytes, value: Bytes) {
-        debug_assert!(
-            !matches!(self.get(&key), Ok(Some(_))),
-            "a created row is absent"
-        );
+        debug_assert!(!matches!(self.get(&key), Ok(Some(_))), "a created row is absent");
         self.set(&key, value, Below::Absent);
     }
 
@@ -594,17 +569,13 @@ mod tests {
     fn a_preloaded_row_is_in_memory_and_can_be_deleted() {
         let dir = tempfile::tempdir().expect("a directory");
         let stores = PartitionStores::open(dir.path(), StoreOptions::default());
-        let mut store =
-            (stores.expect("a new database").partition(PartitionId(1))).expect("a new partition");
+        let mut store = (stores.expect("a new database").partition(PartitionId(1))).expect("a new partition");
         store.put(vec![1, 1], "row");
         store.set_applied(Lsn(1));
         store.flush().expect("the disk has room");
         assert_eq!(store.preload(&[1, 2]).expect("no damage"), None);
         assert_eq!(store.overlay_bytes(), 0);
-        assert_eq!(
-            store.preload(&[1, 1]).expect("no damage"),
-            Some("row".into())
-        );
+        assert_eq!(store.preload(&[1, 1]).expect("no damage"), Some("row".into()));
         assert_ne!(store.overlay_bytes(), 0);
         store.delete(vec![1, 1]);
         store.set_applied(Lsn(2));
@@ -615,10 +586,7 @@ mod tests {
     #[test]
     fn maintenance_does_not_wait_for_a_slow_disk() {
         let dir = tempfile::tempdir().expect("a directory");
-        let options = StoreOptions {
-            spill_after_bytes: 1_000,
-            ..StoreOptions::default()
-        };
+        let options = StoreOptions { spill_after_bytes: 1_000, ..StoreOptions::default() };
         let stores = PartitionStores::open(dir.path(), options).expect("a new database");
         let mut store = stores.partition(PartitionId(1)).expect("a new partition");
         let (disk, writes) = mpsc::channel::<()>();

@@ -37,7 +37,8 @@ impl PartitionReader {
         &self.shared.health
     }
 
-    /// The last applied record, or `None` if the store has [lost its position](crate::PartitionStore::is_position_lost).
+    /// The last applied record, or `None` if the store has [lost its
+    /// position](crate::PartitionStore::is_position_lost).
     pub fn applied(&self) -> Option<Lsn> {
         let current = self.shared.current.lock();
         (!current.is_position_lost).then_some(current.applied)
@@ -80,12 +81,7 @@ impl PartitionReader {
     ///
     /// # Errors
     /// See [`PartitionReader::view`].
-    pub fn stretch(
-        &self,
-        from: &[u8],
-        to: &[u8],
-        changed_max: usize,
-    ) -> Result<Stretch<'_>, StoreError> {
+    pub fn stretch(&self, from: &[u8], to: &[u8], changed_max: usize) -> Result<Stretch<'_>, StoreError> {
         let current = self.settled()?;
         let (active, mut end) = current.active.stretch(from, to, changed_max);
         let mut overlays = vec![Arc::new(active)];
@@ -119,9 +115,7 @@ impl PartitionReader {
         while !current.settled {
             let waited = self.shared.settled.wait_until(&mut current, deadline);
             if waited.timed_out() && !current.settled {
-                return Err(self
-                    .shared
-                    .bare_error("create a view while a record is being applied"));
+                return Err(self.shared.bare_error("create a view while a record is being applied"));
             }
         }
         if current.loading {
@@ -131,8 +125,8 @@ impl PartitionReader {
     }
 }
 
-/// Each read sees the latest state, also in the middle of a record. That suits rows that never change, such as the pieces of a
-/// value, and costs the processor nothing.
+/// Each read sees the latest state, also in the middle of a record. That suits rows that never change, such as the
+/// pieces of a value, and costs the processor nothing.
 impl Lookup for PartitionReader {
     fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.shared.get(key)
@@ -157,10 +151,7 @@ impl Stretch<'_> {
     ///
     /// # Errors
     /// RocksDB cannot read the next row. `visit` has received the rows before it.
-    pub fn scan(
-        &self,
-        visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
-    ) -> Result<(), StoreError> {
+    pub fn scan(&self, visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>) -> Result<(), StoreError> {
         self.view.scan(&self.from, &self.to, visit)
     }
 }
@@ -227,8 +218,7 @@ impl View<'_> {
             self.snapshot.raw_iterator_cf_opt(family, options)
         });
         let overlays: Vec<_> = self.overlays.iter().map(|overlay| &**overlay).collect();
-        merge::scan(&overlays, base, from, to, visit)
-            .map_err(|source| self.shared.error("scan rows", source))
+        merge::scan(&overlays, base, from, to, visit).map_err(|source| self.shared.error("scan rows", source))
     }
 }
 

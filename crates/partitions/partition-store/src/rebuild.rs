@@ -1,15 +1,18 @@
 //! Replaces the rows of a store with a state from elsewhere: another replica, a snapshot or a salvage.
 //!
-//! The source can fail halfway, and the node can be killed at any moment. The present rows may then be the last copy, so they
-//! stay until their replacement is complete and durable:
+//! The source can fail halfway, and the node can be killed at any moment. The present rows may then be the last copy,
+//! so they stay until their replacement is complete and durable:
 //!
 //! 1. [`PartitionStore::load`] writes the new rows to a second column family, the *replacement*.
-//! 2. [`PartitionStore::finish_load`] adds the applied LSN, flushes the replacement, compares the checksums of its files, and only then drops the present rows.
-//! 3. [`PartitionStore::install_some`] copies the rows to the partition's own family, because RocksDB cannot rename one and
-//!    snapshots contain its name. The replacement is dropped when the copy is durable. After a crash, this step starts again.
+//! 2. [`PartitionStore::finish_load`] adds the applied LSN, flushes the replacement, compares the checksums of its
+//!    files, and only then drops the present rows.
+//! 3. [`PartitionStore::install_some`] copies the rows to the partition's own family, because RocksDB cannot rename one
+//!    and snapshots contain its name. The replacement is dropped when the copy is durable. After a crash, this step
+//!    starts again.
 //!
-//! A store that has nothing to lose is loaded directly. Files are flushed in the order of the writes, so the applied LSN becomes
-//! durable last, and a family without one is known to be incomplete. Start at [`PartitionStore::begin_load`].
+//! A store that has nothing to lose is loaded directly. Files are flushed in the order of the writes, so the applied
+//! LSN becomes durable last, and a family without one is known to be incomplete. Start at
+//! [`PartitionStore::begin_load`].
 
 use std::io;
 use std::sync::Arc;
@@ -37,8 +40,8 @@ impl PartitionStore {
         Lsn::ZERO < self.applied() || self.shared.health.damage().is_some()
     }
 
-    /// Prepares the store for [`Self::load`], and discards what an earlier load has left. New views fail until the load is
-    /// installed or aborted. Existing views are unaffected.
+    /// Prepares the store for [`Self::load`], and discards what an earlier load has left. New views fail until the load
+    /// is installed or aborted. Existing views are unaffected.
     ///
     /// # Errors
     /// RocksDB cannot drop a column family.
@@ -64,15 +67,9 @@ impl PartitionStore {
     ///
     /// # Panics
     /// If no load was begun, or if a key starts with 0, which is the table of the store itself.
-    pub fn load<'r>(
-        &mut self,
-        rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>,
-    ) -> Result<(), StoreError> {
+    pub fn load<'r>(&mut self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<(), StoreError> {
         let rows = rows.into_iter().inspect(|(key, _)| {
-            assert!(
-                Tables::of(key) != OWN_TABLE,
-                "table 0 is reserved for the store"
-            );
+            assert!(Tables::of(key) != OWN_TABLE, "table 0 is reserved for the store");
         });
         match self.load {
             Load::Direct => self.write_own(rows),
@@ -120,7 +117,8 @@ impl PartitionStore {
         }
     }
 
-    /// Whether the store is unusable until [`Self::install_some`] has finished. That can also be so after it was opened.
+    /// Whether the store is unusable until [`Self::install_some`] has finished. That can also be so after it was
+    /// opened.
     pub fn is_installing(&self) -> bool {
         matches!(self.load, Load::Installing { .. })
     }
@@ -236,10 +234,7 @@ impl PartitionStore {
         dropped.map_err(|source| self.shared.other_error("drop a replacement", source))
     }
 
-    fn write_replacement<'r>(
-        &self,
-        rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>,
-    ) -> Result<(), StoreError> {
+    fn write_replacement<'r>(&self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<(), StoreError> {
         let shared = &self.shared;
         let failed = |source| shared.other_error("write a replacement", source);
         let family = (shared.stores.family(shared.replacement_name())).map_err(failed)?;
@@ -250,10 +245,7 @@ impl PartitionStore {
         (shared.stores.db().write_opt(batch, &without_wal())).map_err(failed)
     }
 
-    fn write_own<'r>(
-        &self,
-        rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>,
-    ) -> Result<(), StoreError> {
+    fn write_own<'r>(&self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<(), StoreError> {
         let shared = &self.shared;
         let mut tables = shared.current.lock().tables;
         let family = (shared.stores.family(shared.family_name()))
@@ -266,9 +258,7 @@ impl PartitionStore {
             batch.put_cf(&family, key, value);
         }
         (shared.blobs.lock()).adjust(shared.stores.db(), &family, wants_blobs);
-        (shared.stores.db())
-            .write_opt(batch, &without_wal())
-            .map_err(|source| shared.error("load rows", source))?;
+        (shared.stores.db()).write_opt(batch, &without_wal()).map_err(|source| shared.error("load rows", source))?;
         shared.current.lock().tables = tables;
         Ok(())
     }
@@ -285,9 +275,7 @@ impl PartitionStore {
         drop(current);
         self.load = Load::None;
         // Flush at the next maintenance. Otherwise a crash would require another transfer.
-        shared
-            .unflushed_bytes
-            .store(shared.stores.options().flush_after_bytes, Ordering::Relaxed);
+        shared.unflushed_bytes.store(shared.stores.options().flush_after_bytes, Ordering::Relaxed);
         self.next_check = abide_clock::now();
         self.next_flush = abide_clock::now();
         Ok(())

@@ -1,9 +1,9 @@
 //! Returns the space of deleted rows to the disk.
 //!
-//! Deleting a row frees nothing until the deletion is flushed and a compaction has rewritten the file with the row. RocksDB
-//! starts compactions only after many writes. A node with a full disk accepts none, and a few deletions can stand for many
-//! large values. A compaction also needs space, because it deletes its old files last. Start at [`PartitionStores::reclaim`]
-//! and [`PartitionStores::reclaim_deleted`].
+//! Deleting a row frees nothing until the deletion is flushed and a compaction has rewritten the file with the row.
+//! RocksDB starts compactions only after many writes. A node with a full disk accepts none, and a few deletions can
+//! stand for many large values. A compaction also needs space, because it deletes its old files last. Start at
+//! [`PartitionStores::reclaim`] and [`PartitionStores::reclaim_deleted`].
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -26,10 +26,8 @@ type Override = (&'static str, &'static str, &'static str);
 /// Makes RocksDB delete old files after every 128 MiB instead of every 800 MiB.
 const SMALL_STEPS: [Override; 1] = [("max_compaction_bytes", "134217728", "838860800")];
 /// Makes a compaction copy the live values of all blob files, so that these files can be deleted.
-const REWRITE_BLOBS: [Override; 2] = [
-    ("enable_blob_garbage_collection", "true", "false"),
-    ("blob_garbage_collection_age_cutoff", "1.0", "0.5"),
-];
+const REWRITE_BLOBS: [Override; 2] =
+    [("enable_blob_garbage_collection", "true", "false"), ("blob_garbage_collection_age_cutoff", "1.0", "0.5")];
 
 /// All keys of a partition.
 static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[u8::MAX]);
@@ -46,8 +44,8 @@ impl PartitionStores {
         (self.full_disk.is_full).store(is_full, Ordering::Relaxed);
     }
 
-    /// Compacts the open, intact partitions whose compaction fits into `room`, which returns the bytes that may be used now.
-    /// The smallest partition is first, because its gain can make room for a larger one. Blocks.
+    /// Compacts the open, intact partitions whose compaction fits into `room`, which returns the bytes that may be used
+    /// now. The smallest partition is first, because its gain can make room for a larger one. Blocks.
     ///
     /// # Errors
     /// Some partitions did not fit. The error is the space that the smallest of them needs.
@@ -60,11 +58,13 @@ impl PartitionStores {
         results.filter_map(Result::err).min().map_or(Ok(()), Err)
     }
 
-    /// Searches for the space of deleted rows. Call it every few seconds; it does its work once in ten flush intervals. Blocks.
+    /// Searches for the space of deleted rows. Call it every few seconds; it does its work once in ten flush intervals.
+    /// Blocks.
     ///
     /// 1. It compacts each partition in which half of the rows are deleted.
-    /// 2. Earlier versions have left large values in rows of any table, and no count shows their deletion. A partition with many
-    ///    large values is therefore compacted regularly: by each search if its table files are small, and less often otherwise.
+    /// 2. Earlier versions have left large values in rows of any table, and no count shows their deletion. A partition
+    ///    with many large values is therefore compacted regularly: by each search if its table files are small, and
+    ///    less often otherwise.
     /// 3. In the others, it compacts the pieces of large values if the deleted ones can take a quarter of the space.
     pub fn reclaim_deleted(&self, room: &dyn Fn() -> u64, now: Instant) {
         let _running = self.full_disk.reclaiming.lock();
@@ -131,12 +131,7 @@ impl PartitionStores {
         require(self.step_bytes(family) + blobs.saturating_sub(garbage))?;
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        self.compact_with(
-            family,
-            keys,
-            &[&SMALL_STEPS[..], &REWRITE_BLOBS].concat(),
-            &options,
-        );
+        self.compact_with(family, keys, &[&SMALL_STEPS[..], &REWRITE_BLOBS].concat(), &options);
         Ok(())
     }
 
@@ -190,9 +185,7 @@ mod tests {
     /// Bytes that cannot be compressed.
     fn value(mut state: u64) -> Vec<u8> {
         let words = (0..VALUE_BYTES / 8).flat_map(|_| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1);
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             state.to_le_bytes()
         });
         words.collect()

@@ -1,9 +1,9 @@
 //! Copies the rows of a damaged store that can still be read.
 //!
-//! An iterator of RocksDB cannot step over a damaged block or value, and it fails for all keys that the block spans, although
-//! most of them are in other files. A salvage therefore takes the keys from the table files and reads each row by its key. The
-//! bloom filters keep these reads away from damaged blocks that lack the key. A read returns the current version of a row or
-//! fails, so no older version reappears. Start at [`PartitionStore::load_readable_rows`].
+//! An iterator of RocksDB cannot step over a damaged block or value, and it fails for all keys that the block spans,
+//! although most of them are in other files. A salvage therefore takes the keys from the table files and reads each row
+//! by its key. The bloom filters keep these reads away from damaged blocks that lack the key. A read returns the
+//! current version of a row or fails, so no older version reappears. Start at [`PartitionStore::load_readable_rows`].
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -34,8 +34,8 @@ pub struct Unreadable {
 }
 
 impl PartitionStore {
-    /// Loads all rows of this store that can be read, as [`Self::load`] would. The store itself does not change. Blocks for as
-    /// long as it takes to read and write all rows.
+    /// Loads all rows of this store that can be read, as [`Self::load`] would. The store itself does not change. Blocks
+    /// for as long as it takes to read and write all rows.
     ///
     /// # Errors
     /// A read failed for another reason than damage, or a write failed.
@@ -55,15 +55,13 @@ impl PartitionStore {
         let copied = shared
             .table_files(shared.family_name())
             .map_err(failed)
-            .and_then(|files| {
-                (files.iter()).try_for_each(|file| self.load_rows_of(file, &mut unreadable))
-            });
+            .and_then(|files| (files.iter()).try_for_each(|file| self.load_rows_of(file, &mut unreadable)));
         (shared.stores.db().enable_file_deletions()).map_err(failed)?;
         copied.map(|()| unreadable)
     }
 
-    /// Links the files of this store into a new directory beside the stores, where they outlast the salvage. A file that
-    /// cannot be opened still has intact rows, and blob files have the values of rows whose keys are lost.
+    /// Links the files of this store into a new directory beside the stores, where they outlast the salvage. A file
+    /// that cannot be opened still has intact rows, and blob files have the values of rows whose keys are lost.
     ///
     /// # Errors
     /// A file can be neither linked nor copied.
@@ -84,8 +82,8 @@ impl PartitionStore {
         Ok(aside)
     }
 
-    /// The applied LSN and the history of a store that has [lost its position](Self::is_position_lost), as the damaged files
-    /// have them. No checksum covers the result, so the caller has to check that it is plausible.
+    /// The applied LSN and the history of a store that has [lost its position](Self::is_position_lost), as the damaged
+    /// files have them. No checksum covers the result, so the caller has to check that it is plausible.
     pub fn guess_position(&self) -> Option<(Lsn, Epoch)> {
         let mut latest = None;
         for file in self.shared.table_files(self.shared.family_name()).ok()? {
@@ -107,10 +105,7 @@ impl PartitionStore {
     /// If no load was begun, or if the store has no content.
     pub fn loaded_rows(&mut self) -> LoadedRows<'_> {
         assert!(self.load == Load::Beside, "a load must be begun first");
-        LoadedRows {
-            shared: &self.shared,
-            failure: None,
-        }
+        LoadedRows { shared: &self.shared, failure: None }
     }
 
     /// Loads the current versions of the rows whose keys are in a table file.
@@ -130,11 +125,7 @@ impl PartitionStore {
     }
 
     /// Replaces the versions of rows that a file has with the current ones. Deleted and unreadable rows are left out.
-    fn read_current(
-        &self,
-        rows: Vec<Row>,
-        unreadable: &mut Unreadable,
-    ) -> Result<Vec<Row>, StoreError> {
+    fn read_current(&self, rows: Vec<Row>, unreadable: &mut Unreadable) -> Result<Vec<Row>, StoreError> {
         let (mut found, db) = (Vec::new(), self.shared.stores.db());
         let Some(family) = self.shared.family() else {
             return Ok(found);
@@ -158,10 +149,7 @@ impl PartitionStore {
     }
 
     fn io_error(&self, action: &'static str, error: io::Error) -> StoreError {
-        StoreError {
-            source: Some(Box::new(error)),
-            ..self.shared.bare_error(action)
-        }
+        StoreError { source: Some(Box::new(error)), ..self.shared.bare_error(action) }
     }
 }
 

@@ -1,8 +1,9 @@
 //! Finds damage in files that nothing reads.
 //!
-//! Without this check, each replica could collect damage unnoticed until no intact copy is left. One thread per node compares
-//! the checksums of all table and blob files, one partition after the other, and reads at most [`BYTES_PER_SECOND`]. It knows
-//! only the paths of files, so it keeps neither the database nor deleted files open for long. Start at [`Scrub::advance`].
+//! Without this check, each replica could collect damage unnoticed until no intact copy is left. One thread per node
+//! compares the checksums of all table and blob files, one partition after the other, and reads at most
+//! [`BYTES_PER_SECOND`]. It knows only the paths of files, so it keeps neither the database nor deleted files open for
+//! long. Start at [`Scrub::advance`].
 
 use std::io;
 use std::path::PathBuf;
@@ -97,15 +98,11 @@ pub(crate) enum Finding {
 
 impl Scrub {
     pub fn new(interval: Duration, now: Instant) -> Self {
-        Self {
-            interval,
-            begun_at: now,
-            running: None,
-        }
+        Self { interval, begun_at: now, running: None }
     }
 
-    /// Starts a check if one is due, or returns the result of one that has ended. `list` returns the current files of the
-    /// partition, and `findings` is the number of findings so far.
+    /// Starts a check if one is due, or returns the result of one that has ended. `list` returns the current files of
+    /// the partition, and `findings` is the number of findings so far.
     pub fn advance(
         &mut self,
         scrubber: &Scrubber,
@@ -133,8 +130,7 @@ impl Scrub {
         // A compaction may have deleted files since the check began.
         let current = list()?;
         let mut failures = failures.iter();
-        let (file, error) =
-            failures.find(|(file, error)| is_damaged_file(error) && current.contains(file))?;
+        let (file, error) = failures.find(|(file, error)| is_damaged_file(error) && current.contains(file))?;
         let reason = format!("cannot read {}: {error}", file.display());
         Some(Finding::Damaged(reason))
     }

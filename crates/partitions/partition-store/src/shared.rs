@@ -90,8 +90,7 @@ impl Shared {
                     format,
                     known: FORMAT,
                 })?);
-                tables = tables_of(&stores, &family)
-                    .or_else(|source| note_damage(source).map(|()| Tables::ALL))?;
+                tables = tables_of(&stores, &family).or_else(|source| note_damage(source).map(|()| Tables::ALL))?;
             }
             Err(source) => position = note_damage(source).map(|()| None)?,
         }
@@ -159,15 +158,8 @@ impl Shared {
     pub fn files(&self) -> Result<Vec<PathBuf>, rocksdb::Error> {
         let mut files = self.table_files(&self.family)?;
         if let Some(family) = self.family() {
-            let described = self
-                .stores
-                .db()
-                .property_value_cf(&family, FILES_PROPERTY)?;
-            files.extend(
-                blob_files(described)
-                    .iter()
-                    .map(|it| self.stores.dir().join(it)),
-            );
+            let described = self.stores.db().property_value_cf(&family, FILES_PROPERTY)?;
+            files.extend(blob_files(described).iter().map(|it| self.stores.dir().join(it)));
         }
         Ok(files)
     }
@@ -192,18 +184,11 @@ impl Shared {
 
     /// An error that says nothing about the files of the partition's rows.
     pub fn other_error(&self, what: &'static str, source: rocksdb::Error) -> StoreError {
-        StoreError {
-            source: Some(Box::new(source)),
-            ..self.bare_error(what)
-        }
+        StoreError { source: Some(Box::new(source)), ..self.bare_error(what) }
     }
 
     pub fn bare_error(&self, what: &'static str) -> StoreError {
-        StoreError {
-            what,
-            place: format!("{} of {}", self.family, self.stores.dir().display()),
-            source: None,
-        }
+        StoreError { what, place: format!("{} of {}", self.family, self.stores.dir().display()), source: None }
     }
 
     /// Writes the frozen changes and their LSN in one batch, and then releases them.
@@ -250,8 +235,7 @@ impl Shared {
     }
 
     pub fn flush(&self, wait: bool) -> Result<(), StoreError> {
-        self.begin_flush(wait)
-            .map_err(|source| self.error("flush rows", source))
+        self.begin_flush(wait).map_err(|source| self.error("flush rows", source))
     }
 
     /// Makes the spilled rows durable.
@@ -284,10 +268,7 @@ impl Shared {
         if !self.spills_are_durable() {
             options.set_read_tier(ReadTier::Persisted);
         }
-        let value = self
-            .stores
-            .db()
-            .get_cf_opt(&family, APPLIED_KEY, &options)?;
+        let value = self.stores.db().get_cf_opt(&family, APPLIED_KEY, &options)?;
         // The format was checked when the store was opened.
         let durable = value.and_then(|value| decode_applied(&value).ok());
         Ok(durable.map(|(applied, _)| applied).unwrap_or_default())
@@ -308,10 +289,7 @@ pub(crate) fn bounds(from: &[u8], to: &[u8]) -> ReadOptions {
 
 /// Reads the metadata row, if there are rows. All writes except those of a load include it, so rows
 /// without it are left over from an aborted load and are dropped.
-fn read_applied(
-    stores: &PartitionStores,
-    partition: PartitionId,
-) -> Result<Option<Vec<u8>>, rocksdb::Error> {
+fn read_applied(stores: &PartitionStores, partition: PartitionId) -> Result<Option<Vec<u8>>, rocksdb::Error> {
     let family = &family_name(partition);
     let value = stores.applied_row(family)?;
     if value.is_none() && stores.may_have_rows(family) {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use abide_types::{Lsn, PartitionId};
 use parking_lot::Mutex;
 use rocksdb::{
-    BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch,
-    WriteBufferManager, WriteOptions,
+    BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch, WriteBufferManager,
+    WriteOptions,
 };
 
 use crate::current::{self, CURRENT_FILE};
@@ -47,15 +47,15 @@ pub struct StoreOptions {
     /// The number of spilled bytes after which a partition is flushed. Higher: fewer and larger
     /// files. Lower: a shorter replay after a crash.
     pub flush_after_bytes: usize,
-    /// The maximum time between flushes, so that the log of an idle partition can be trimmed. It is also the shortest time
-    /// between two background checks of a partition's files.
+    /// The maximum time between flushes, so that the log of an idle partition can be trimmed. It is also the shortest
+    /// time between two background checks of a partition's files.
     pub flush_interval: Duration,
     /// The number of table files that stay open. Higher: fewer files are opened for a read.
     pub open_files_max: usize,
     /// The threads and shards.
     pub parallelism: Parallelism,
-    /// The number of partitions whose column families are created with a new database, if memory allows. For each later one,
-    /// RocksDB writes and parses the options of all families, and reads wait meanwhile.
+    /// The number of partitions whose column families are created with a new database, if memory allows. For each later
+    /// one, RocksDB writes and parses the options of all families, and reads wait meanwhile.
     pub expected_partitions: u16,
     /// Set in simulations, where everything happens on the threads that call the stores.
     pub simulation: Option<Simulation>,
@@ -114,43 +114,30 @@ impl PartitionStores {
     /// If [`OpenError::is_damage`] is true, move the directory away and open the stores again.
     pub fn open(dir: impl AsRef<Path>, options: StoreOptions) -> Result<Arc<Self>, OpenError> {
         let dir = dir.as_ref().to_owned();
-        std::fs::create_dir_all(&dir).map_err(|source| OpenError::Directory {
-            dir: dir.clone(),
-            source,
-        })?;
+        std::fs::create_dir_all(&dir).map_err(|source| OpenError::Directory { dir: dir.clone(), source })?;
         if let Ok(reason) = std::fs::read_to_string(dir.join(CONDEMNED_FILE)) {
             return Err(OpenError::Condemned { dir, reason });
         }
         current::restore(&dir)?;
         let has_files = dir.join(CURRENT_FILE).exists();
         let mut families = match has_files {
-            true => {
-                Db::list_cf(&Options::default(), &dir).map_err(|source| open_error(&dir, source))?
-            }
+            true => Db::list_cf(&Options::default(), &dir).map_err(|source| open_error(&dir, source))?,
             false => vec![DEFAULT_COLUMN_FAMILY_NAME.to_owned()],
         };
         let partitions = families.len().max(options.expected_partitions.into());
         let budget = Budget::of(options.memory_bytes, partitions);
         if !has_files {
-            let count = budget
-                .unused_families_max()
-                .min(options.expected_partitions);
+            let count = budget.unused_families_max().min(options.expected_partitions);
             families.extend((0..count).map(PartitionId).map(family_name));
         }
-        let mut settings = Settings::new(
-            budget,
-            options.flush_after_bytes,
-            options.open_files_max,
-            options.parallelism,
-        );
+        let mut settings =
+            Settings::new(budget, options.flush_after_bytes, options.open_files_max, options.parallelism);
         if options.simulation.is_some() {
             settings.lose_memory_on_close();
         }
-        let families = families
-            .into_iter()
-            .map(|name| ColumnFamilyDescriptor::new(name, settings.family.clone()));
-        let db = Db::open_cf_descriptors(&settings.database, &dir, families)
-            .map_err(|source| open_error(&dir, source))?;
+        let families = families.into_iter().map(|name| ColumnFamilyDescriptor::new(name, settings.family.clone()));
+        let db =
+            Db::open_cf_descriptors(&settings.database, &dir, families).map_err(|source| open_error(&dir, source))?;
         let writers = match options.simulation {
             Some(_) => Writers::default(),
             None => Writers::start(options.parallelism.spill_threads).map_err(OpenError::Thread)?,
@@ -199,8 +186,7 @@ impl PartitionStores {
     /// # Errors
     /// RocksDB cannot list them.
     pub fn partitions(&self) -> Result<Vec<PartitionId>, OpenError> {
-        let names = Db::list_cf(&Options::default(), &self.dir)
-            .map_err(|source| open_error(&self.dir, source))?;
+        let names = Db::list_cf(&Options::default(), &self.dir).map_err(|source| open_error(&self.dir, source))?;
         let used = names.iter().filter(|name| self.may_have_rows(name));
         let mut partitions: Vec<_> = used.filter_map(|name| parse_family(name)).collect();
         partitions.sort();
@@ -255,10 +241,7 @@ impl PartitionStores {
         let dir = dir.as_ref();
         match std::fs::remove_dir_all(dir) {
             Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
-                Err(OpenError::Directory {
-                    dir: dir.to_owned(),
-                    source,
-                })
+                Err(OpenError::Directory { dir: dir.to_owned(), source })
             }
             _ => Ok(()),
         }
@@ -271,10 +254,7 @@ impl PartitionStores {
     /// The marker file cannot be written.
     pub fn condemn(&self, reason: &str) -> Result<(), OpenError> {
         let file = self.dir.join(CONDEMNED_FILE);
-        std::fs::write(file, reason).map_err(|source| OpenError::Directory {
-            dir: self.dir.clone(),
-            source,
-        })
+        std::fs::write(file, reason).map_err(|source| OpenError::Directory { dir: self.dir.clone(), source })
     }
 
     /// The directory of the database.
@@ -333,9 +313,7 @@ impl PartitionStores {
     /// Fails if few file descriptors are left. RocksDB would create half of a column family (see
     /// [`crate::needs_reopening`]), and does not repeat a failed flush, so that a thread could wait for it forever.
     pub(crate) fn check_descriptors(&self) -> Result<(), rocksdb::Error> {
-        let held: Vec<_> = (0..DESCRIPTORS_MIN)
-            .map(|_| File::open(&self.dir))
-            .collect();
+        let held: Vec<_> = (0..DESCRIPTORS_MIN).map(|_| File::open(&self.dir)).collect();
         if held.iter().all(Result::is_ok) {
             return Ok(());
         }
@@ -348,8 +326,7 @@ impl PartitionStores {
 
     /// Whether a failure has stopped all writes. RocksDB recovers by itself only from a full disk.
     pub(crate) fn is_read_only(&self) -> bool {
-        (self.try_write())
-            .is_err_and(|it| it.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&it))
+        (self.try_write()).is_err_and(|it| it.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&it))
     }
 
     /// Whether damage has stopped all writes.
@@ -426,10 +403,7 @@ impl PartitionLock {
         if !stores.open.lock().insert(partition) {
             return Err(OpenError::InUse { partition });
         }
-        Ok(Self {
-            stores: Arc::clone(stores),
-            partition,
-        })
+        Ok(Self { stores: Arc::clone(stores), partition })
     }
 }
 
@@ -451,10 +425,7 @@ pub(crate) fn replacement_name(partition: PartitionId) -> String {
 
 fn parse_family(name: &str) -> Option<PartitionId> {
     let name = name.strip_suffix(REPLACEMENT_SUFFIX).unwrap_or(name);
-    name.strip_prefix("partition-")?
-        .parse()
-        .ok()
-        .map(PartitionId)
+    name.strip_prefix("partition-")?.parse().ok().map(PartitionId)
 }
 
 pub(crate) fn open_error(dir: &Path, source: rocksdb::Error) -> OpenError {

@@ -1,8 +1,8 @@
 //! Looks for damage that no read of a row has found, and keeps RocksDB from stumbling over known damage.
 //!
-//! RocksDB only counts the errors of compactions for the whole database. When the count increases, every partition reads all of
-//! its rows once on a separate thread. Apart from that, [`crate::scrub`] checks all files slowly. Both note what they find in the
-//! partition's [`crate::Health`]. Start at [`Verifier::check`].
+//! RocksDB only counts the errors of compactions for the whole database. When the count increases, every partition
+//! reads all of its rows once on a separate thread. Apart from that, [`crate::scrub`] checks all files slowly. Both
+//! note what they find in the partition's [`crate::Health`]. Start at [`Verifier::check`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -107,8 +107,8 @@ impl Verifier {
     }
 }
 
-/// Returns whether the option was changed. RocksDB repeats a compaction that reads damage forever. Meanwhile new files would pile
-/// up until it stalls the writes of all partitions, which it does not do for a family without compactions.
+/// Returns whether the option was changed. RocksDB repeats a compaction that reads damage forever. Meanwhile new files
+/// would pile up until it stalls the writes of all partitions, which it does not do for a family without compactions.
 fn pause_compactions(shared: &Shared, pauses: bool) -> bool {
     let value = pauses.to_string();
     let options = [("disable_auto_compactions", &*value)];

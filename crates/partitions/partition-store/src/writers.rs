@@ -1,6 +1,7 @@
 //! The threads that write overlays to RocksDB.
 //!
-//! A node has only a few. A write needs two copies of its rows, and glibc keeps freed memory for each thread that allocated it.
+//! A node has only a few. A write needs two copies of its rows, and glibc keeps freed memory for each thread that
+//! allocated it.
 
 use std::future::poll_fn;
 use std::io;
@@ -25,15 +26,12 @@ pub(crate) struct Write {
 
 impl Write {
     /// Also returns the job that performs the write. It must be run, or waiting never ends.
-    pub fn new(
-        write: impl FnOnce() -> Result<(), rocksdb::Error> + Send + 'static,
-    ) -> (Arc<Self>, Job) {
+    pub fn new(write: impl FnOnce() -> Result<(), rocksdb::Error> + Send + 'static) -> (Arc<Self>, Job) {
         let this = Arc::<Self>::default();
         let handle = Arc::clone(&this);
         let job = move || {
             // `write` releases the stores before the outcome is set, so a waiter can close them.
-            this.outcome
-                .get_or_init(|| catch_unwind(AssertUnwindSafe(write)).ok());
+            this.outcome.get_or_init(|| catch_unwind(AssertUnwindSafe(write)).ok());
             this.waiter.wake();
         };
         (handle, Box::new(job))
@@ -47,9 +45,7 @@ impl Write {
     pub async fn finished(&self) {
         poll_fn(|cx| {
             self.waiter.register(cx.waker());
-            self.outcome
-                .get()
-                .map_or(Poll::Pending, |_| Poll::Ready(()))
+            self.outcome.get().map_or(Poll::Pending, |_| Poll::Ready(()))
         })
         .await;
     }
@@ -79,9 +75,7 @@ impl Writers {
     /// Queues a job for the thread of a partition. Without threads, the caller runs it.
     pub fn run(&self, partition: PartitionId, job: Job) {
         match usize::from(partition.0).checked_rem(self.0.len()) {
-            Some(index) => self.0[index]
-                .send(job)
-                .expect("a thread lives as long as its queue"),
+            Some(index) => self.0[index].send(job).expect("a thread lives as long as its queue"),
             None => job(),
         }
     }

@@ -87,10 +87,7 @@ impl Chains {
 }
 
 impl ChainStore for Chains {
-    fn load(
-        &self,
-        partition: PartitionId,
-    ) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
+    fn load(&self, partition: PartitionId) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
         let key = keys::log(partition);
         Box::pin(ask(&self.loads, |answer| Load { key, answer }))
     }
@@ -111,10 +108,9 @@ impl ChainStore for Chains {
 
     fn subscribe(&self, partition: PartitionId) -> watch::Receiver<Arc<LogChain>> {
         let mut followed = self.followed.lock();
-        let followed = followed.entry(partition).or_insert_with(|| Followed {
-            version: 0,
-            chain: watch::Sender::new(Arc::new(LogChain::default())),
-        });
+        let followed = followed
+            .entry(partition)
+            .or_insert_with(|| Followed { version: 0, chain: watch::Sender::new(Arc::new(LogChain::default())) });
         Self::update(partition, followed, &self.metadata.view());
         followed.chain.subscribe()
     }
@@ -140,10 +136,7 @@ struct Publication {
 }
 
 /// Passes the requests that wait to `send`. They gather while [`IN_FLIGHT_MAX`] calls are on their way.
-async fn combine<R, F: Future<Output = ()>>(
-    mut requests: mpsc::Receiver<R>,
-    send: impl FnMut(Vec<R>) -> F,
-) {
+async fn combine<R, F: Future<Output = ()>>(mut requests: mpsc::Receiver<R>, send: impl FnMut(Vec<R>) -> F) {
     let requests = stream::poll_fn(move |context| requests.poll_recv(context));
     let combined = requests.ready_chunks(COMBINED_MAX);
     combined.for_each_concurrent(IN_FLIGHT_MAX, send).await;
@@ -171,10 +164,8 @@ async fn publish_all(metadata: &Metadata, mut waiting: Vec<Publication>) {
         if combined.is_empty() {
             return;
         }
-        let txn = combined.iter().fold(Txn::new(), |txn, it| {
-            txn.expect(&it.key, it.expected)
-                .put(&it.key, it.chain.clone())
-        });
+        let txn =
+            combined.iter().fold(Txn::new(), |txn, it| txn.expect(&it.key, it.expected).put(&it.key, it.chain.clone()));
         let committed = metadata.commit(txn).await;
         for publication in combined {
             let outcome = match &committed {
@@ -204,10 +195,7 @@ fn unavailable(error: impl ToString) -> ChainStoreError {
 }
 
 /// Queues a request and waits for its answer.
-async fn ask<R, T>(
-    queue: &mpsc::Sender<R>,
-    request: impl FnOnce(Answer<T>) -> R,
-) -> Result<T, ChainStoreError> {
+async fn ask<R, T>(queue: &mpsc::Sender<R>, request: impl FnOnce(Answer<T>) -> R) -> Result<T, ChainStoreError> {
     let (answer, answered) = oneshot::channel();
     queue.send(request(answer)).await.map_err(unavailable)?;
     answered.await.map_err(unavailable)?
@@ -215,8 +203,8 @@ async fn ask<R, T>(
 
 /// The chains for one takeover. Its first read comes from the metadata that has granted its epoch.
 ///
-/// That equals a read at the time of the grant, and saves two round trips. Any read is outdated as soon as it is answered,
-/// so a takeover handles later changes anyway.
+/// That equals a read at the time of the grant, and saves two round trips. Any read is outdated as soon as it is
+/// answered, so a takeover handles later changes anyway.
 pub(crate) struct GrantedChains {
     chains: Arc<dyn ChainStore>,
     first: Mutex<Option<(u64, LogChain)>>,
@@ -231,10 +219,7 @@ impl GrantedChains {
 }
 
 impl ChainStore for GrantedChains {
-    fn load(
-        &self,
-        partition: PartitionId,
-    ) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
+    fn load(&self, partition: PartitionId) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
         match self.first.lock().take() {
             Some(first) => Box::pin(std::future::ready(Ok(first))),
             None => self.chains.load(partition),

@@ -46,19 +46,15 @@ pub trait RunAttempts: Send + Sync {
     /// A free slot, if there is one. Every attempt needs one. The leader takes it before it reads the attempt's state.
     fn try_slot(&self) -> Option<OwnedSemaphorePermit>;
 
-    /// A free slot of those that are reserved for parties with few running attempts, and the part of them that was free.
+    /// A free slot of those that are reserved for parties with few running attempts, and the part of them that was
+    /// free.
     fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)>;
 
     /// Waits for a free slot; `None` if the node stops.
     fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>>;
 
     /// Starts an attempt, which reports to `effects` until the returned handle is dropped.
-    fn start(
-        &self,
-        slot: OwnedSemaphorePermit,
-        attempt: Attempt,
-        effects: mpsc::Sender<Effects>,
-    ) -> AttemptHandle;
+    fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle;
 }
 
 impl RunAttempts for Invoker {
@@ -74,12 +70,7 @@ impl RunAttempts for Invoker {
         Box::pin(Invoker::slot(self))
     }
 
-    fn start(
-        &self,
-        slot: OwnedSemaphorePermit,
-        attempt: Attempt,
-        effects: mpsc::Sender<Effects>,
-    ) -> AttemptHandle {
+    fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
         Invoker::start(self, slot, attempt, effects)
     }
 }
@@ -127,14 +118,15 @@ impl Context {
         Timestamp::from_system((self.now)().current)
     }
 
-    /// The time by which retention is measured. Earlier than [`Self::now`] while the clock is in doubt or the cluster is paused.
+    /// The time by which retention is measured. Earlier than [`Self::now`] while the clock is in doubt or the cluster
+    /// is paused.
     pub(crate) fn expiry(&self) -> Timestamp {
         let is_paused = self.views.borrow().is_paused();
         Timestamp::from_system(self.times(is_paused).expiry)
     }
 
-    /// The times for a record. Nothing expires in a paused cluster, because a restored backup can be older than the retention of
-    /// the data for which it was restored.
+    /// The times for a record. Nothing expires in a paused cluster, because a restored backup can be older than the
+    /// retention of the data for which it was restored.
     pub(crate) fn times(&self, is_paused: bool) -> Times {
         let mut times = (self.now)();
         if is_paused {
@@ -145,8 +137,7 @@ impl Context {
 
     /// Sends a message to the leader of a partition. Nothing reports a lost message: the sender repeats it.
     pub(crate) fn post(&self, to: PartitionId, kind: wire::post::Kind) {
-        let leader = (self.views.borrow().partition_table.partitions.get(&to))
-            .and_then(|entry| entry.leader);
+        let leader = (self.views.borrow().partition_table.partitions.get(&to)).and_then(|entry| entry.leader);
         let Some(leader) = leader else { return };
         let post = wire::Post { kind: Some(kind) };
         if leader.node == self.node.node {

@@ -5,8 +5,8 @@
 use abide_partition_client::deployment_of;
 use abide_service_protocol::MessageType;
 use abide_state_machine::proto::{
-    AttemptEffects, Command, Invoke, Message, Target, attempt_effect, change_schedule::Change,
-    command::Kind, message, signal,
+    AttemptEffects, Command, Invoke, Message, Target, attempt_effect, change_schedule::Change, command::Kind, message,
+    signal,
 };
 use abide_state_machine::{ApplyError, StateMachine, proto};
 use abide_types::{InvocationId, Lsn, Timestamp};
@@ -28,10 +28,7 @@ pub struct Described {
 /// It does not parse: it is damaged, or of a later version.
 pub fn batch(lsn: Lsn, payload: Bytes) -> Result<Described, ApplyError> {
     let batch = StateMachine::decode(lsn, payload)?;
-    Ok(Described {
-        at: Timestamp(batch.at),
-        commands: batch.commands.iter().map(command).collect(),
-    })
+    Ok(Described { at: Timestamp(batch.at), commands: batch.commands.iter().map(command).collect() })
 }
 
 #[expect(clippy::too_many_lines, reason = "a flat match")]
@@ -175,10 +172,7 @@ fn of_invoke(invoke: &Invoke) -> Value {
 fn of_effects(effects: &AttemptEffects) -> Value {
     use attempt_effect::Kind as Effect;
     let entry = |what: &str, entry: &proto::Entry| {
-        let name = u16::try_from(entry.ty)
-            .ok()
-            .and_then(MessageType::from_code)
-            .map_or("unknown", MessageType::name);
+        let name = u16::try_from(entry.ty).ok().and_then(MessageType::from_code).map_or("unknown", MessageType::name);
         json!({ "effect": what, "entry": name, "bytes": entry.payload.len() })
     };
     let told = effects.effects.iter().map(|effect| match &effect.kind {
@@ -322,9 +316,7 @@ mod tests {
         };
         let told = batch(Lsn(1), record.encode_to_vec().into()).unwrap();
         assert_eq!(told.at, Timestamp(5));
-        let [invoke, effects] = &told.commands[..] else {
-            panic!("{told:?}")
-        };
+        let [invoke, effects] = &told.commands[..] else { panic!("{told:?}") };
         assert_eq!(invoke["kind"], "invoke");
         assert_eq!(invoke["target"], "Counter/k/add");
         assert_eq!(invoke["input_bytes"], 6);

@@ -15,9 +15,7 @@ pub(crate) enum PartitionError {
     Read(#[from] ReadError),
     #[error("the partition store was rebuilt {0} times and is damaged again: check the disk")]
     DamagedAgain(u32),
-    #[error(
-        "the partition store ends before record {first}, where the log begins, and there is no other replica"
-    )]
+    #[error("the partition store ends before record {first}, where the log begins, and there is no other replica")]
     Lost { first: Lsn },
     #[error("the log was recovered by {epoch} without the records from {at} on that are applied")]
     Superseded { epoch: Epoch, at: Lsn },
@@ -27,12 +25,7 @@ impl PartitionError {
     /// Whether the cause can pass without an operator, as a shortage of files or memory does. Rows that contradict each
     /// other come from a bug, which another start would only repeat.
     pub(crate) fn is_temporary(&self) -> bool {
-        let is_bug = |error: &StoreError| {
-            error
-                .source
-                .as_ref()
-                .is_some_and(|it| it.is::<Contradiction>())
-        };
+        let is_bug = |error: &StoreError| error.source.as_ref().is_some_and(|it| it.is::<Contradiction>());
         self.of_store().is_some_and(|error| !is_bug(error)) || matches!(self, Self::Read(_))
     }
 

@@ -17,10 +17,7 @@ const SNAPSHOT_REQUESTS_MAX: usize = 16;
 const NOTICES_MAX: usize = 4096;
 
 /// A message to the task of a partition.
-#[allow(
-    clippy::large_enum_variant,
-    reason = "most are requests, which would be boxed one by one"
-)]
+#[allow(clippy::large_enum_variant, reason = "most are requests, which would be boxed one by one")]
 pub(crate) enum Event {
     /// A client's request to the leader.
     Request(Request, Responder),
@@ -34,8 +31,8 @@ pub(crate) enum Event {
     Heartbeats(Question<(String, String), Timestamp>),
 }
 
-/// A message that needs no room in the log. These have a queue of their own: behind the requests of an overloaded partition,
-/// granted starts would expire before they arrive.
+/// A message that needs no room in the log. These have a queue of their own: behind the requests of an overloaded
+/// partition, granted starts would expire before they arrive.
 pub(crate) enum Notice {
     /// How much of the log a follower has applied.
     Progress(NodeId, wire::Progress),
@@ -84,16 +81,9 @@ pub(crate) fn queues(options: &ProcessorOptions) -> (Senders, Incoming) {
     let (events, event_receiver) = mpsc::channel(options.events_max);
     let (notices, notice_receiver) = mpsc::channel(NOTICES_MAX);
     let (snapshot_requests, snapshot_request_receiver) = mpsc::channel(SNAPSHOT_REQUESTS_MAX);
-    let senders = Senders {
-        events,
-        notices,
-        snapshot_requests,
-    };
-    let incoming = Incoming {
-        events: event_receiver,
-        notices: notice_receiver,
-        snapshot_requests: snapshot_request_receiver,
-    };
+    let senders = Senders { events, notices, snapshot_requests };
+    let incoming =
+        Incoming { events: event_receiver, notices: notice_receiver, snapshot_requests: snapshot_request_receiver };
     (senders, incoming)
 }
 

@@ -94,12 +94,7 @@ impl Inbox {
         }
     }
 
-    fn ask_about_snapshots(
-        &self,
-        partition: PartitionId,
-        request: wire::ArchiveRequest,
-        responder: Responder,
-    ) {
+    fn ask_about_snapshots(&self, partition: PartitionId, request: wire::ArchiveRequest, responder: Responder) {
         let sender = {
             let partitions = self.partitions.read();
             (partitions.get(&partition)).map(|entry| entry.senders.snapshot_requests.clone())
@@ -205,17 +200,11 @@ impl Handler for Inbox {
 
     fn on_call(&self, from: NodeId, payload: Bytes, reply: Reply) {
         let request = match wire::Request::decode(payload) {
-            Ok(wire::Request {
-                partition,
-                kind: Some(wire::request::Kind::FetchState(fetch)),
-            }) => return self.fetch_state(from, partition, fetch, reply),
-            Ok(wire::Request {
-                partition,
-                kind: Some(wire::request::Kind::SalvageDryRun(is_dry_run)),
-            }) => {
-                return self
-                    .salvages
-                    .send(partition, SalvageRequest { is_dry_run, reply });
+            Ok(wire::Request { partition, kind: Some(wire::request::Kind::FetchState(fetch)) }) => {
+                return self.fetch_state(from, partition, fetch, reply);
+            }
+            Ok(wire::Request { partition, kind: Some(wire::request::Kind::SalvageDryRun(is_dry_run)) }) => {
+                return self.salvages.send(partition, SalvageRequest { is_dry_run, reply });
             }
             Ok(request) => Request::from_wire(request),
             Err(_) => Err(Malformed("request")),

@@ -27,11 +27,7 @@ pub(crate) struct Leftovers {
 impl Leftovers {
     /// Starts with the partitions that have a store.
     pub(crate) fn new(client: PartitionClient, stored: Vec<PartitionId>) -> Self {
-        Self {
-            client,
-            stored: stored.into_iter().collect(),
-            moved: JoinSet::new(),
-        }
+        Self { client, stored: stored.into_iter().collect(), moved: JoinSet::new() }
     }
 
     /// Adds the store of a partition that no longer runs here.
@@ -43,8 +39,7 @@ impl Leftovers {
     pub(crate) fn update(&mut self, table: &PartitionTable, own: NodeId) {
         let moved = |partition: &PartitionId| is_elsewhere(table, *partition, own);
         for partition in self.stored.extract_if(.., moved) {
-            self.moved
-                .spawn(wait_for_leader(self.client.clone(), partition));
+            self.moved.spawn(wait_for_leader(self.client.clone(), partition));
         }
     }
 
@@ -67,9 +62,7 @@ pub(crate) fn is_elsewhere(table: &PartitionTable, partition: PartitionId, own: 
 /// Waits until a leader of the partition answers, which it does only after it has committed a record.
 async fn wait_for_leader(client: PartitionClient, partition: PartitionId) -> PartitionId {
     loop {
-        let question = ArchiveRequest {
-            kind: Some(archive_request::Kind::Describe(Empty {})),
-        };
+        let question = ArchiveRequest { kind: Some(archive_request::Kind::Describe(Empty {})) };
         let answer = client.archive(partition, question, ASK_AGAIN_AFTER).await;
         if answer.is_ok() {
             return partition;
@@ -110,31 +103,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_store_is_kept_until_another_node_leads_its_partition() {
-        let identity = Identity {
-            fingerprint: 1,
-            node: OWN,
-            generation: Generation(1),
-        };
+        let identity = Identity { fingerprint: 1, node: OWN, generation: Generation(1) };
         let fabric = Fabric::new(identity, FabricOptions::default());
         let partitions = [PartitionId(1), LED, PartitionId(3)];
-        let leader = Leader {
-            node: OWN,
-            epoch: Epoch(1),
-        };
+        let leader = Leader { node: OWN, epoch: Epoch(1) };
         let leaders = partitions.map(|partition| (partition, leader));
         let (_leaders, leaders) = watch::channel(leaders.into_iter().collect());
         let client = PartitionClient::new(fabric, leaders, Arc::new(Leaders), 4, ASK_AGAIN_AFTER);
         let mut leftovers = Leftovers::new(client, partitions.to_vec());
 
         let replicas = [vec![NodeId(2)], vec![NodeId(2)], vec![NodeId(2), OWN]];
-        let entries = replicas.map(|replicas| PartitionEntry {
-            replicas,
-            ..Default::default()
-        });
-        let table = PartitionTable {
-            version: 1,
-            partitions: partitions.into_iter().zip(entries).collect(),
-        };
+        let entries = replicas.map(|replicas| PartitionEntry { replicas, ..Default::default() });
+        let table = PartitionTable { version: 1, partitions: partitions.into_iter().zip(entries).collect() };
         leftovers.update(&PartitionTable::default(), OWN);
         assert_eq!(leftovers.moved.len(), 0, "an empty table places nothing");
         leftovers.update(&table, OWN);

@@ -46,6 +46,5 @@ pub use manager::{Dependencies, PartitionManager};
 pub use replica::MAX_SETTLED_LAG_RECORDS;
 pub use snapshots::{ArchiveOptions, Origin, SnapshotRepository};
 pub use status::{
-    HotSpot, LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth,
-    Throughput,
+    HotSpot, LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth, Throughput,
 };

@@ -12,8 +12,8 @@ const RECORDS_BYTES_MAX: usize = 4 << 20;
 /// The headers and metadata of such a message and of its records.
 const HEADERS_BYTES_MAX: usize = 1 << 20;
 
-/// Limits and intervals of partitions. All are greater than zero. A node configures some of them; the simulation chooses
-/// small values for the others as well, so that windows and queues overflow.
+/// Limits and intervals of partitions. All are greater than zero. A node configures some of them; the simulation
+/// chooses small values for the others as well, so that windows and queues overflow.
 #[derive(Debug, Clone)]
 pub struct ProcessorOptions {
     /// Bytes of state that are sent with the start of an attempt; the rest is fetched on demand.
@@ -22,7 +22,8 @@ pub struct ProcessorOptions {
     pub eager_state: bool,
     /// Timers that are kept in memory; later ones stay in the store until they are due soon.
     pub timers_in_memory_max: usize,
-    /// Timers that are on their way into the log. Half of the scheduler's window, so that their invocations fit in memory.
+    /// Timers that are on their way into the log. Half of the scheduler's window, so that their invocations fit in
+    /// memory.
     pub timers_fired_max: usize,
     /// The invocations that wait in memory, how fast they start, and when calls are refused.
     pub scheduler: abide_scheduler::Limits,
@@ -40,8 +41,8 @@ pub struct ProcessorOptions {
     pub record_commands_max: usize,
     /// Their size in bytes; a single command may be larger.
     pub record_bytes_max: usize,
-    /// Records that are appended and not committed. A small number: commands gather while these are written, so that one
-    /// fsync serves more of them.
+    /// Records that are appended and not committed. A small number: commands gather while these are written, so that
+    /// one fsync serves more of them.
     pub records_in_flight_max: usize,
     /// The records that a leader keeps in memory and has on their way to log servers.
     pub sequencer: SequencerLimits,
@@ -65,8 +66,8 @@ pub struct ProcessorOptions {
     pub peer_results_bytes_max: usize,
     /// The pause between two searches for expired state.
     pub cleanup_interval: Duration,
-    /// The pause between two steps of such a search, and between two commands that delete expired invocations. Long enough
-    /// that all partitions together leave room for calls.
+    /// The pause between two steps of such a search, and between two commands that delete expired invocations. Long
+    /// enough that all partitions together leave room for calls.
     pub cleanup_step_interval: Duration,
     /// Rows that one step examines. The partition does nothing else meanwhile.
     pub cleanup_rows_max: usize,

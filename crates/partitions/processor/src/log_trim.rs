@@ -21,8 +21,8 @@ pub enum DurabilityMode {
     Balanced,
     /// On the disks of all replicas.
     ReplicaSetOnly,
-    /// In a snapshot, and applied by every reachable replica, whether or not they are on its disk yet. Without the second
-    /// condition, a replica whose copy takes longer than the time between two snapshots would never catch up.
+    /// In a snapshot, and applied by every reachable replica, whether or not they are on its disk yet. Without the
+    /// second condition, a replica whose copy takes longer than the time between two snapshots would never catch up.
     SnapshotOnly,
     /// In a snapshot and on the disks of all replicas.
     SnapshotAndReplicaSet,
@@ -49,16 +49,8 @@ pub(crate) struct Follower {
 }
 
 /// The last record that may be deleted, if any. `own` is the last record whose effects are on the leader's disk.
-pub(crate) fn point(
-    mode: DurabilityMode,
-    snapshot_lsn: Option<Lsn>,
-    own: Lsn,
-    followers: &[Follower],
-) -> Option<Lsn> {
-    let all = followers
-        .iter()
-        .map(|follower| follower.durable)
-        .fold(own, Lsn::min);
+pub(crate) fn point(mode: DurabilityMode, snapshot_lsn: Option<Lsn>, own: Lsn, followers: &[Follower]) -> Option<Lsn> {
+    let all = followers.iter().map(|follower| follower.durable).fold(own, Lsn::min);
     let in_reach = followers.iter().filter(|follower| follower.in_reach);
     match mode {
         DurabilityMode::Balanced => {
@@ -70,9 +62,7 @@ pub(crate) fn point(
             let applied = in_reach.map(|follower| follower.applied);
             Some(applied.fold(snapshot_lsn?, Lsn::min))
         }
-        DurabilityMode::SnapshotAndReplicaSet => {
-            snapshot_lsn.map(|snapshot_lsn| snapshot_lsn.min(all))
-        }
+        DurabilityMode::SnapshotAndReplicaSet => snapshot_lsn.map(|snapshot_lsn| snapshot_lsn.min(all)),
         DurabilityMode::None => None,
     }
 }
@@ -88,19 +78,10 @@ pub(crate) struct Bounds {
 
 impl Bounds {
     /// `committed` is the position after the last committed record, `applied` is the last applied record.
-    pub fn of(
-        snapshot_lsn: Option<Lsn>,
-        own: Lsn,
-        followers: &[Follower],
-        applied: Lsn,
-        committed: Lsn,
-    ) -> Self {
+    pub fn of(snapshot_lsn: Option<Lsn>, own: Lsn, followers: &[Follower], applied: Lsn, committed: Lsn) -> Self {
         let possible = applied.min(committed.previous());
         let everywhere = point(DurabilityMode::ReplicaSetOnly, None, own, followers);
-        let safe = everywhere
-            .max(snapshot_lsn)
-            .unwrap_or(Lsn::ZERO)
-            .min(possible);
+        let safe = everywhere.max(snapshot_lsn).unwrap_or(Lsn::ZERO).min(possible);
         Self { safe, possible }
     }
 
@@ -130,10 +111,7 @@ impl Delay {
             self.reached.clear();
             return point;
         }
-        let room = self
-            .reached
-            .back()
-            .is_none_or(|(at, last)| *at + delay / WAITING_MAX <= now && *last < point);
+        let room = self.reached.back().is_none_or(|(at, last)| *at + delay / WAITING_MAX <= now && *last < point);
         if room {
             self.reached.push_back((now, point));
         }
@@ -149,8 +127,8 @@ impl Delay {
     }
 }
 
-/// The end of the last closed segment that has a replica on a node outside of the partition's replica set. Records below
-/// should be trimmed as soon as every replica has their effects on disk.
+/// The end of the last closed segment that has a replica on a node outside of the partition's replica set. Records
+/// below should be trimmed as soon as every replica has their effects on disk.
 pub(crate) fn abandoned_end(view: &View, partition: PartitionId) -> Option<Lsn> {
     let entry = view.partition_table.partitions.get(&partition)?;
     let stored = view.raw(&keys::log(partition))?;
@@ -176,19 +154,14 @@ mod tests {
     use super::*;
 
     fn follower(durable: u64, in_reach: bool) -> Follower {
-        Follower {
-            applied: Lsn(durable + 15),
-            durable: Lsn(durable),
-            in_reach,
-        }
+        Follower { applied: Lsn(durable + 15), durable: Lsn(durable), in_reach }
     }
 
     #[test]
     fn each_mode_waits_for_what_it_says() {
         let followers = [follower(70, true), follower(10, false)];
-        let of = |mode, snapshot_lsn: Option<u64>| {
-            point(mode, snapshot_lsn.map(Lsn), Lsn(90), &followers).map(|lsn| lsn.0)
-        };
+        let of =
+            |mode, snapshot_lsn: Option<u64>| point(mode, snapshot_lsn.map(Lsn), Lsn(90), &followers).map(|lsn| lsn.0);
         assert_eq!(of(DurabilityMode::Balanced, Some(80)), Some(70));
         assert_eq!(of(DurabilityMode::Balanced, Some(50)), Some(50));
         assert_eq!(of(DurabilityMode::Balanced, None), None);
@@ -197,10 +170,7 @@ mod tests {
         assert_eq!(of(DurabilityMode::SnapshotOnly, Some(80)), Some(80));
         assert_eq!(of(DurabilityMode::SnapshotOnly, Some(88)), Some(85));
         assert_eq!(of(DurabilityMode::SnapshotOnly, None), None);
-        assert_eq!(
-            of(DurabilityMode::SnapshotAndReplicaSet, Some(80)),
-            Some(10)
-        );
+        assert_eq!(of(DurabilityMode::SnapshotAndReplicaSet, Some(80)), Some(10));
         assert_eq!(of(DurabilityMode::SnapshotAndReplicaSet, None), None);
         assert_eq!(of(DurabilityMode::None, Some(80)), None);
     }
@@ -210,13 +180,7 @@ mod tests {
         let followers = [follower(70, true), follower(10, false)];
         let of = |snapshot_lsn: Option<u64>, applied, committed| {
             let snapshot_lsn = snapshot_lsn.map(Lsn);
-            Bounds::of(
-                snapshot_lsn,
-                Lsn(90),
-                &followers,
-                Lsn(applied),
-                Lsn(committed),
-            )
+            Bounds::of(snapshot_lsn, Lsn(90), &followers, Lsn(applied), Lsn(committed))
         };
         let bounds = of(Some(50), 100, 121);
         assert_eq!((bounds.safe, bounds.possible), (Lsn(50), Lsn(100)));
@@ -235,14 +199,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_is_alone_goes_by_its_own_disk() {
-        assert_eq!(
-            point(DurabilityMode::ReplicaSetOnly, None, Lsn(5), &[]),
-            Some(Lsn(5))
-        );
-        assert_eq!(
-            point(DurabilityMode::Balanced, Some(Lsn(9)), Lsn(5), &[]),
-            Some(Lsn(5))
-        );
+        assert_eq!(point(DurabilityMode::ReplicaSetOnly, None, Lsn(5), &[]), Some(Lsn(5)));
+        assert_eq!(point(DurabilityMode::Balanced, Some(Lsn(9)), Lsn(5), &[]), Some(Lsn(5)));
     }
 
     #[test]
@@ -271,10 +229,7 @@ mod tests {
         assert!(waiting.reached.len() <= WAITING_MAX as usize + 1);
     }
     fn segment(epoch: u64, base: u64, nodes: &[u32]) -> Segment {
-        let member = |node: &u32| Member {
-            node: NodeId(*node),
-            storage: None,
-        };
+        let member = |node: &u32| Member { node: NodeId(*node), storage: None };
         let members = nodes.iter().map(member).collect();
         Segment::open(Epoch(epoch), Lsn(base), members, 1).unwrap()
     }

@@ -67,16 +67,14 @@ pub struct PartitionManager {
 }
 
 impl PartitionManager {
-    /// Starts the partitions that the partition table places here. `worker` is absent on nodes without that role, which only
-    /// route requests.
+    /// Starts the partitions that the partition table places here. `worker` is absent on nodes without that role, which
+    /// only route requests.
     pub fn start(
         dependencies: Dependencies,
         worker: Option<(Arc<PartitionStores>, Arc<dyn RunAttempts>)>,
     ) -> Arc<Self> {
         let inbox = Arc::new(Inbox::new(&dependencies.options));
-        dependencies
-            .fabric
-            .register(Service::Partition, inbox.clone());
+        dependencies.fabric.register(Service::Partition, inbox.clone());
         let figures = Arc::<Figures>::default();
         (dependencies.fabric).register(Service::Figures, figures.clone());
         let router = PartitionClient::new(
@@ -122,20 +120,10 @@ impl PartitionManager {
                 client: router.clone(),
                 stop: stop.clone(),
             };
-            task = Some(abide_supervisor::spawn(
-                "partitions",
-                &stop,
-                placement.follow(chains),
-            ));
+            task = Some(abide_supervisor::spawn("partitions", &stop, placement.follow(chains)));
             context = Some(shared);
         }
-        Arc::new(Self {
-            context,
-            router,
-            figures,
-            stop,
-            task: Mutex::new(task),
-        })
+        Arc::new(Self { context, router, figures, stop, task: Mutex::new(task) })
     }
 
     /// A client for all partitions of the cluster.
@@ -150,16 +138,12 @@ impl PartitionManager {
 
     /// The status of each partition on this node.
     pub fn statuses(&self) -> BTreeMap<PartitionId, PartitionStatus> {
-        self.context
-            .as_ref()
-            .map(|context| context.statuses.all())
-            .unwrap_or_default()
+        self.context.as_ref().map(|context| context.statuses.all()).unwrap_or_default()
     }
 
     /// Whether the replica with this status could replace any other replica of the partition.
     pub fn has_caught_up(&self, partition: PartitionId, status: &PartitionStatus) -> bool {
-        (self.context.as_ref())
-            .is_some_and(|context| replica::has_caught_up(context, partition, status))
+        (self.context.as_ref()).is_some_and(|context| replica::has_caught_up(context, partition, status))
     }
 
     /// The time since a replica of this node has last fetched data, also a file of a snapshot that is not loaded yet.
@@ -284,13 +268,7 @@ impl Placement {
         let opened = self.stores.partition(partition).map(|store| {
             let (senders, incoming) = queues(&context.options);
             (context.inbox).insert(partition, senders, store.reader());
-            Replica::new(
-                context.clone(),
-                metadata.clone(),
-                store,
-                incoming,
-                stop.clone(),
-            )
+            Replica::new(context.clone(), metadata.clone(), store, incoming, stop.clone())
         });
         let stopped = stop.clone();
         let task = async move {
@@ -298,8 +276,7 @@ impl Placement {
                 Ok(replica) => replica::run_until_failure(replica).await,
                 Err(error) => {
                     let reason = error_chain(&error);
-                    replica::wait_for_restart(&context, &metadata, partition, reason, &stopped)
-                        .await
+                    replica::wait_for_restart(&context, &metadata, partition, reason, &stopped).await
                 }
             };
             if restarts {
@@ -307,9 +284,6 @@ impl Placement {
                 let _ = failed.send(partition);
             }
         };
-        Placed {
-            task: tokio::spawn(task),
-            stop,
-        }
+        Placed { task: tokio::spawn(task), stop }
     }
 }

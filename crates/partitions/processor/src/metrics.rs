@@ -121,11 +121,7 @@ impl Metrics {
             Some(counter!("restate_usage_leader_journal_entry_count_total", "entry" => name))
         };
         let first = MessageType::Input.code();
-        let last = MessageType::ALL
-            .iter()
-            .map(|ty| ty.code())
-            .filter(|code| *code < first + ENTRIES_MAX)
-            .max();
+        let last = MessageType::ALL.iter().map(|ty| ty.code()).filter(|code| *code < first + ENTRIES_MAX).max();
         Self {
             partitions: (0..partitions).map(PartitionMetrics::new).collect(),
             append: histogram!("restate_bifrost_sequencer_append_duration_seconds"),
@@ -142,8 +138,7 @@ impl Metrics {
             takeovers_failed: counter!("abide_partition_takeovers_total", "outcome" => "failed"),
             takeover: histogram!("abide_partition_takeover_duration_seconds"),
             timers_fired: counter!("abide_timers_fired_total"),
-            refused: (Refusal::ALL)
-                .map(|it| counter!("abide_calls_refused_total", "reason" => it.name())),
+            refused: (Refusal::ALL).map(|it| counter!("abide_calls_refused_total", "reason" => it.name())),
             outbox_sent: counter!("restate_partition_shuffle_message_total"),
             rebuilds: counter!("abide_partition_rebuilds_total"),
             copied_bytes: counter!("abide_partition_copied_bytes_total"),

@@ -14,8 +14,8 @@ pub(crate) struct SalvageRequest {
     pub(crate) reply: Reply,
 }
 
-/// The replicas of this node that accept requests. These do not pass through the queues of a partition, because the request
-/// has to interrupt the leader that reads them.
+/// The replicas of this node that accept requests. These do not pass through the queues of a partition, because the
+/// request has to interrupt the leader that reads them.
 #[derive(Default)]
 pub(crate) struct SalvageRequests(Mutex<BTreeMap<PartitionId, Sender<SalvageRequest>>>);
 

@@ -104,8 +104,8 @@ pub struct LearnerTarget {
 }
 
 impl LearnerTarget {
-    /// Whether a learner that has applied the record `applied` has caught up. The number of records that are left would not
-    /// be enough to tell, because a few records can be very large.
+    /// Whether a learner that has applied the record `applied` has caught up. The number of records that are left would
+    /// not be enough to tell, because a few records can be very large.
     pub fn is_reached(&self, applied: Lsn) -> bool {
         self.required.is_some_and(|end| end <= applied.next())
             && applied.next().until(self.committed) <= MAX_SETTLED_LAG_RECORDS
@@ -149,23 +149,13 @@ pub struct LogCopy {
 
 impl LogCopies {
     /// Updates the copies from the progress that the sequencer reports.
-    pub(crate) fn update(
-        &mut self,
-        replicas: impl Iterator<Item = (NodeId, bool, Lsn)>,
-        committed: Lsn,
-        now: Instant,
-    ) {
+    pub(crate) fn update(&mut self, replicas: impl Iterator<Item = (NodeId, bool, Lsn)>, committed: Lsn, now: Instant) {
         self.committed = committed;
         let mut count = 0;
         for (node, connected, acknowledged) in replicas {
             if self.copies.get(count).is_none_or(|copy| copy.node != node) {
                 let checkpoint = (committed, now);
-                let copy = LogCopy {
-                    node,
-                    connected,
-                    acknowledged,
-                    checkpoint,
-                };
+                let copy = LogCopy { node, connected, acknowledged, checkpoint };
                 self.copies.truncate(count);
                 self.copies.push(copy);
             }
@@ -275,7 +265,8 @@ pub struct HotSpot {
     pub queue_length: u64,
 }
 
-/// The status of every partition that runs here. Each has its own lock, because a leader reports in each pass of its loop.
+/// The status of every partition that runs here. Each has its own lock, because a leader reports in each pass of its
+/// loop.
 pub(crate) struct Statuses(Box<[Mutex<Option<PartitionStatus>>]>);
 
 impl Statuses {
@@ -316,10 +307,7 @@ impl Statuses {
 
     /// The number of partitions that this node leads.
     pub(crate) fn leading(&self) -> usize {
-        let roles = self
-            .0
-            .iter()
-            .filter_map(|slot| slot.lock().as_ref().map(|it| it.role));
+        let roles = self.0.iter().filter_map(|slot| slot.lock().as_ref().map(|it| it.role));
         roles.filter(|role| *role == PartitionRole::Leader).count()
     }
 }

@@ -1,7 +1,7 @@
 //! Limits the memory of the large results that are leaving a node.
 //!
-//! A result is stored once, but each client and each partition that waits for it gets a copy. A copy therefore reserves its
-//! memory before it is read, and keeps the reservation until its last byte is dropped. Start at [`ValueMemory`].
+//! A result is stored once, but each client and each partition that waits for it gets a copy. A copy therefore reserves
+//! its memory before it is read, and keeps the reservation until its last byte is dropped. Start at [`ValueMemory`].
 
 use std::sync::Arc;
 
@@ -43,10 +43,7 @@ pub(crate) struct Pool {
 impl Pool {
     fn new(bytes: usize) -> Self {
         let pages_max = u32::try_from(bytes.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX);
-        Self {
-            pages: Arc::new(Semaphore::new(pages_max as usize)),
-            pages_max,
-        }
+        Self { pages: Arc::new(Semaphore::new(pages_max as usize)), pages_max }
     }
 
     /// Waits for the memory of a value.
@@ -65,9 +62,7 @@ impl Pool {
     fn pages_for(&self, bytes: usize) -> u32 {
         match bytes {
             ..=FREE_BYTES => 0,
-            _ => {
-                (u32::try_from(bytes.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX)).min(self.pages_max)
-            }
+            _ => (u32::try_from(bytes.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX)).min(self.pages_max),
         }
     }
 }

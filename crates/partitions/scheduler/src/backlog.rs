@@ -1,7 +1,7 @@
 //! Decides which invocations wait on disk, and when they are read again.
 //!
-//! The head of each lane has a window. An invocation that does not fit is deferred: a command appends it to the rows of its
-//! lane. Start at [`Scheduler::take_deferrals`] and [`Scheduler::next_read`].
+//! The head of each lane has a window. An invocation that does not fit is deferred: a command appends it to the rows of
+//! its lane. Start at [`Scheduler::take_deferrals`] and [`Scheduler::next_read`].
 
 use std::time::Duration;
 
@@ -68,7 +68,8 @@ impl Scheduler {
         if entry.has_run && !lane.description.retries {
             return OLDER_WINDOWS * self.window(lane) <= in_memory;
         }
-        // Where no rule counts, it may pass those that are a commit ahead. Otherwise a steady stream would never leave the disk.
+        // Where no rule counts, it may pass those that are a commit ahead. Otherwise a steady stream would never leave
+        // the disk.
         let follows = 0 < lane.on_disk() || 0 < lane.deferring && !lane.levels.is_empty();
         follows || self.window(lane) <= in_memory
     }
@@ -81,11 +82,7 @@ impl Scheduler {
             if let Some((lane, Stage::Deferring(due))) = seat {
                 self.hold(&id);
                 let description = self.lanes[lane].description.clone();
-                deferrals.push(Deferral {
-                    id,
-                    description,
-                    due,
-                });
+                deferrals.push(Deferral { id, description, due });
             }
         }
         deferrals
@@ -98,10 +95,7 @@ impl Scheduler {
             rows.backing_off_max = self.limits.window;
             (rows.length, rows.deferred_at) = (stored.length, stored.deferred_at);
             let known = rows.unread.take().unwrap_or_else(|| new.clone());
-            rows.unread = Some(Unread {
-                from: new.from.min(known.from),
-                due: new.due.min(known.due),
-            });
+            rows.unread = Some(Unread { from: new.from.min(known.from), due: new.due.min(known.due) });
         });
         id
     }
@@ -109,9 +103,9 @@ impl Scheduler {
     /// An invocation has become a row of a lane. Returns whether it has left the memory.
     pub fn on_deferred(&mut self, id: &InvocationId, lane: LaneId) -> bool {
         // An operation can have made it ready again, or have moved it to another lane.
-        let has_arrived = self.entries.get(id).is_some_and(|entry| {
-            matches!(entry.seat, Some((to, Stage::Deferring(_))) if to == lane && entry.holds == 0)
-        });
+        let has_arrived = self.entries.get(id).is_some_and(
+            |entry| matches!(entry.seat, Some((to, Stage::Deferring(_))) if to == lane && entry.holds == 0),
+        );
         match has_arrived {
             true => self.remove(id),
             false => self.set_stored(id, Some(lane)),
@@ -128,9 +122,7 @@ impl Scheduler {
 
     /// Whether a lane has rows.
     pub fn has_rows(&self, lane: LaneId) -> bool {
-        self.lanes
-            .get(lane)
-            .is_some_and(|lane| 0 < lane.rows.length)
+        self.lanes.get(lane).is_some_and(|lane| 0 < lane.rows.length)
     }
 
     /// Rows that are due and have room in memory. [`Self::recall`] follows for each, and then [`Self::on_read`].
@@ -141,17 +133,14 @@ impl Scheduler {
             lane: id,
             from: lane.rows.unread.as_ref()?.from.clone(),
             count: self.window(lane).saturating_sub(lane.head.len()),
-            retries_deferred_at: (lane.description.retries)
-                .then_some(Timestamp(lane.rows.deferred_at)),
+            retries_deferred_at: (lane.description.retries).then_some(Timestamp(lane.rows.deferred_at)),
         })
     }
 
     /// A lane was read up to `unread`.
     pub fn on_read(&mut self, id: LaneId, unread: Option<Unread>) {
         let head_min = self.window(&self.lanes[id]) / 2;
-        (self.lanes).change(id, |it| {
-            (it.rows.unread, it.rows.head_min) = (unread, head_min)
-        });
+        (self.lanes).change(id, |it| (it.rows.unread, it.rows.head_min) = (unread, head_min));
     }
 
     /// Takes an [added](Self::add) invocation from the rows of its lane. If it is a retry, it has to `wait` this long.

@@ -38,14 +38,9 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// Whether a new call would wait longer than `wait_max`, at the speed since the oldest one has arrived. That has to be
-    /// at least `evidence` ago.
-    pub(crate) fn is_longer_than(
-        &self,
-        wait_max: Duration,
-        evidence: Duration,
-        now: Instant,
-    ) -> bool {
+    /// Whether a new call would wait longer than `wait_max`, at the speed since the oldest one has arrived. That has to
+    /// be at least `evidence` ago.
+    pub(crate) fn is_longer_than(&self, wait_max: Duration, evidence: Duration, now: Instant) -> bool {
         self.waiting.values().next().is_some_and(|(since, left)| {
             let observed = now.saturating_duration_since(*since);
             let waits = self.waiting.len() as f64 / (self.left - left).max(1) as f64;
@@ -73,8 +68,9 @@ impl Caller {
 
 /// The accepted calls that have not started.
 ///
-/// A call waits first for its key, and then for its handler. That of a shared handler waits for both at once, but only the first
-/// few of each key count for the handler. A flood on one key therefore never looks like an overloaded handler.
+/// A call waits first for its key, and then for its handler. That of a shared handler waits for both at once, but only
+/// the first few of each key count for the handler. A flood on one key therefore never looks like an overloaded
+/// handler.
 #[derive(Debug)]
 pub(crate) struct Callers {
     pub(crate) queues: HashMap<u64, Queue>,
@@ -86,25 +82,14 @@ pub(crate) struct Callers {
 
 impl Callers {
     pub(crate) fn new(calls_min: usize) -> Self {
-        Self {
-            queues: HashMap::default(),
-            calls: HashMap::default(),
-            few: calls_min.div_ceil(FEW_ONE_OF),
-            arrivals: 0,
-        }
+        Self { queues: HashMap::default(), calls: HashMap::default(), few: calls_min.div_ceil(FEW_ONE_OF), arrivals: 0 }
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = &InvocationId> {
         self.calls.keys()
     }
 
-    pub(crate) fn enter(
-        &mut self,
-        id: InvocationId,
-        call: Admitted,
-        handlers: &Handlers,
-        now: Instant,
-    ) {
+    pub(crate) fn enter(&mut self, id: InvocationId, call: Admitted, handlers: &Handlers, now: Instant) {
         self.leave(&id);
         let has_few = |key| (self.queues.get(&key)).is_none_or(|it| it.waiting.len() < self.few);
         self.arrivals += 1;
@@ -129,17 +114,8 @@ impl Callers {
     }
 
     /// An invocation no longer waits for a key. Returns its queues if it is a call whose client still waits.
-    pub(crate) fn has_key(
-        &mut self,
-        id: &InvocationId,
-        handlers: &Handlers,
-        now: Instant,
-    ) -> Option<Admitted> {
-        let Caller {
-            mut call,
-            has_client,
-            ..
-        } = *self.calls.get(id)?;
+    pub(crate) fn has_key(&mut self, id: &InvocationId, handlers: &Handlers, now: Instant) -> Option<Admitted> {
+        let Caller { mut call, has_client, .. } = *self.calls.get(id)?;
         if !has_client {
             self.leave(id);
             return None;
@@ -150,8 +126,8 @@ impl Callers {
         Some(call)
     }
 
-    /// The client of a call has left. The call stays in the queue of a key that it needs, because it is still ahead of the others.
-    /// Returns its queues if it has left that of its handler.
+    /// The client of a call has left. The call stays in the queue of a key that it needs, because it is still ahead of
+    /// the others. Returns its queues if it has left that of its handler.
     pub(crate) fn depart(&mut self, id: &InvocationId) -> Option<Admitted> {
         let caller = self.calls.get_mut(id)?;
         if caller.call.key_queue.is_some() && !caller.call.is_shared {

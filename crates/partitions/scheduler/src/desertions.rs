@@ -1,8 +1,10 @@
-//! Notices the lanes whose clients give up before their calls start, and keeps the work useful for those that still wait.
+//! Notices the lanes whose clients give up before their calls start, and keeps the work useful for those that still
+//! wait.
 //!
-//! The oldest calls of such a lane would start just before their clients leave too, so the newest start first. A call whose client
-//! has left still runs, as a send. After a long overload these are most of the work, so the lane's sends get few turns until the
-//! calls no longer queue up. The partitions of a node count together. Start at [`Desertions::on_departure`].
+//! The oldest calls of such a lane would start just before their clients leave too, so the newest start first. A call
+//! whose client has left still runs, as a send. After a long overload these are most of the work, so the lane's sends
+//! get few turns until the calls no longer queue up. The partitions of a node count together. Start at
+//! [`Desertions::on_departure`].
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -97,12 +99,7 @@ impl Desertions {
         })
     }
 
-    fn if_deserted<T>(
-        &self,
-        lane: LaneId,
-        now: Instant,
-        act: impl FnOnce(&mut Desertion) -> T,
-    ) -> Option<T> {
+    fn if_deserted<T>(&self, lane: LaneId, now: Instant, act: impl FnOnce(&mut Desertion) -> T) -> Option<T> {
         if !self.has_any.load(Ordering::Relaxed) {
             return None;
         }

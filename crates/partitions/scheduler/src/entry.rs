@@ -44,8 +44,8 @@ pub(crate) struct Entry {
     pub(crate) has_run: bool,
     /// Whether its next or running attempt follows a failure, and has made no progress yet.
     pub(crate) is_retry: bool,
-    /// Its commands that are not applied. The next attempt waits for them: otherwise it would not find their effects in the
-    /// journal, and repeat them.
+    /// Its commands that are not applied. The next attempt waits for them: otherwise it would not find their effects in
+    /// the journal, and repeat them.
     pub(crate) holds: u32,
     /// Only `Scheduler::seat` changes it. `None` while it needs no attempt, because its last one has ended.
     pub(crate) seat: Option<(LaneId, Stage)>,

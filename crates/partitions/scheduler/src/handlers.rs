@@ -1,5 +1,5 @@
-//! The gates of each handler: its service has to keep up, its retries have a budget while many of them fail, and its sends
-//! yield to calls after `desertions`.
+//! The gates of each handler: its service has to keep up, its retries have a budget while many of them fail, and its
+//! sends yield to calls after `desertions`.
 //!
 //! Start at [`Handler::opens_at`].
 
@@ -28,7 +28,8 @@ const ANSWERS: Policy = Policy {
 };
 /// When to look again at a gate that opens without waking the leader, as with the answer of a service.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
-/// A retry that makes progress pays for this many others. Above one, so that the rate grows exponentially after a recovery.
+/// A retry that makes progress pays for this many others. Above one, so that the rate grows exponentially after a
+/// recovery.
 const RETRIES_A_SUCCESS: u32 = 5;
 
 /// Identifies a handler in one scheduler.
@@ -133,20 +134,8 @@ pub(crate) struct Handlers {
 }
 
 impl Handlers {
-    pub(crate) fn new(
-        limits: Limits,
-        partitions: usize,
-        node: Arc<NodeLoad>,
-        now: Instant,
-    ) -> Self {
-        Self {
-            all: Vec::new(),
-            ids: HashMap::default(),
-            limits,
-            partitions,
-            node,
-            begun: now,
-        }
+    pub(crate) fn new(limits: Limits, partitions: usize, node: Arc<NodeLoad>, now: Instant) -> Self {
+        Self { all: Vec::new(), ids: HashMap::default(), limits, partitions, node, begun: now }
     }
 
     /// The handler with the name `service/handler`.
@@ -156,11 +145,7 @@ impl Handlers {
         }
         let (id, load) = (HandlerId(self.all.len()), self.node.of(name));
         let (service, handler) = name.split_once('/').unwrap_or((name, ""));
-        let plain = state::Lane {
-            service: service.to_owned(),
-            handler: handler.to_owned(),
-            ..Default::default()
-        };
+        let plain = state::Lane { service: service.to_owned(), handler: handler.to_owned(), ..Default::default() };
         let unanswered = self.limits.unanswered_min;
         let unanswered_min = unanswered.div_ceil(self.partitions);
         self.all.push(Handler {

@@ -16,10 +16,7 @@ impl Scheduler {
     /// # Panics
     /// If an invariant does not hold.
     pub fn check_invariants(&self) {
-        assert!(
-            !self.wants_slot() || self.lacks_slots,
-            "nothing waits for its turn while capacity is free"
-        );
+        assert!(!self.wants_slot() || self.lacks_slots, "nothing waits for its turn while capacity is free");
         let mut levels = BTreeMap::<&str, u32>::new();
         let mut members = BTreeMap::<LaneId, Vec<Stage>>::new();
         for (id, entry) in &self.entries {
@@ -37,33 +34,20 @@ impl Scheduler {
                     true
                 }
             };
-            assert!(
-                is_right,
-                "{id} waits for something that will come: {entry:?}"
-            );
+            assert!(is_right, "{id} waits for something that will come: {entry:?}");
         }
         let counted = self.rules.levels.iter().filter(|(_, it)| 0 < it.running);
         let counted = counted.map(|(name, level)| (name.as_str(), level.running));
-        assert_eq!(
-            levels,
-            counted.collect(),
-            "the levels count the running attempts"
-        );
+        assert_eq!(levels, counted.collect(), "the levels count the running attempts");
         let is_running = |stage: &&Stage| matches!(stage, Stage::Running(_));
-        assert_eq!(
-            self.running,
-            members.values().flatten().filter(is_running).count()
-        );
+        assert_eq!(self.running, members.values().flatten().filter(is_running).count());
         let alone = self.handlers.iter().map(|(_, it)| it.running_alone.own());
         let for_holders = self.running_of.values().copied();
         assert_eq!(self.running, alone.chain(for_holders).sum::<usize>());
         for (id, lane) in self.lanes.iter() {
             let stages = members.remove(&id).unwrap_or_default();
             let ready = stages.iter().filter(|it| matches!(it, Stage::Ready(_)));
-            assert_eq!(
-                (lane.members, lane.head.len()),
-                (stages.len(), ready.count())
-            );
+            assert_eq!((lane.members, lane.head.len()), (stages.len(), ready.count()));
             assert!(!lane.can_be_forgotten(), "empty lanes are forgotten");
             assert!(self.has_reason(lane), "a lane waits for a reason: {lane:?}");
         }
@@ -83,13 +67,13 @@ impl Scheduler {
             }
             Position::AtLevel(turn, level, _) => {
                 has(&self.rules.levels[level].blocked, *turn)
-                    && (!self.rules.has_room(level, self.tickets.now)
-                        || in_turn().any(|it| it.levels.contains(level)))
+                    && (!self.rules.has_room(level, self.tickets.now) || in_turn().any(|it| it.levels.contains(level)))
             }
         }
     }
 
-    /// Checks that an invocation is in memory or will be read. `row` has its lane and its key there, if it is stored in one.
+    /// Checks that an invocation is in memory or will be read. `row` has its lane and its key there, if it is stored in
+    /// one.
     ///
     /// # Panics
     /// If it is forgotten.

@@ -1,21 +1,23 @@
 //! Grants starts of attempts for subjects that all partitions run, such as services.
 //!
 //! The leader of partition 0 is the *keeper*: it has the only counters of such a subject. The other leaders ask it when
-//! invocations wait, and use the granted starts at once. While a limit is far, they also get `standing` grants for invocations
-//! that will come. The `rules` have their side. Start at [`Keeper::answer`].
+//! invocations wait, and use the granted starts at once. While a limit is far, they also get `standing` grants for
+//! invocations that will come. The `rules` have their side. Start at [`Keeper::answer`].
 //!
-//! **Invariant:** whatever fails, no more attempts start than the rate and the burst allow, and no more run than the limit on
-//! concurrency allows.
+//! **Invariant:** whatever fails, no more attempts start than the rate and the burst allow, and no more run than the
+//! limit on concurrency allows.
 //!
-//! - A start is valid for a short time after the leader *asked* for it, so that a late answer grants nothing. The bucket is
-//!   smaller than the burst by the number of starts in this time.
-//! - A keeper grants only for a limited time after it appended a record that is committed now. Its successor fences the log
-//!   first, waits for this time, and begins with empty buckets.
+//! - A start is valid for a short time after the leader *asked* for it, so that a late answer grants nothing. The
+//!   bucket is smaller than the burst by the number of starts in this time.
+//! - A keeper grants only for a limited time after it appended a record that is committed now. Its successor fences the
+//!   log first, waits for this time, and begins with empty buckets.
 //! - `leases` chooses both times. A keeper uses none that are longer than its successor would wait.
-//! - A leader tells how many attempts run whenever it asks, and when attempts end. Until then, granted starts count as running,
-//!   and so do all attempts that a standing grant allows.
-//! - A new keeper lets further attempts run when all leaders have reported theirs, after the last start of a former keeper.
-//! - The same applies to a new rule: all leaders have to report after they have received it, because they did not ask before.
+//! - A leader tells how many attempts run whenever it asks, and when attempts end. Until then, granted starts count as
+//!   running, and so do all attempts that a standing grant allows.
+//! - A new keeper lets further attempts run when all leaders have reported theirs, after the last start of a former
+//!   keeper.
+//! - The same applies to a new rule: all leaders have to report after they have received it, because they did not ask
+//!   before.
 //!
 //! `model` and `concurrency_model` check this exhaustively.
 
@@ -124,8 +126,8 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// A keeper whose first record was appended at `appended` and is committed at `now`. Former keepers have used at most
-    /// these `leases`.
+    /// A keeper whose first record was appended at `appended` and is committed at `now`. Former keepers have used at
+    /// most these `leases`.
     pub fn new(leases: Leases, appended: Instant, now: Instant) -> Self {
         Self {
             leases,
@@ -158,16 +160,16 @@ impl Keeper {
         self.proposed = false;
     }
 
-    /// Whether to propose a record, because without it the keeper will soon be unable to grant anything. Returns true once for
-    /// each record.
+    /// Whether to propose a record, because without it the keeper will soon be unable to grant anything. Returns true
+    /// once for each record.
     pub fn needs_record(&mut self, now: Instant) -> bool {
         let needs = !self.proposed && self.confirmed + self.leases.keeper / 2 <= now;
         self.proposed |= needs;
         needs
     }
 
-    /// How long starts that former keepers have granted can still be used. Reports about running attempts count if they are
-    /// sent later.
+    /// How long starts that former keepers have granted can still be used. Reports about running attempts count if they
+    /// are sent later.
     pub fn former_starts(&self, now: Instant) -> Duration {
         self.former_starts_end.saturating_duration_since(now)
     }
@@ -180,8 +182,8 @@ impl Keeper {
         is_new
     }
 
-    /// A leader reports all its running attempts under this version of the rules: those that follow in [`Self::answer`], and no
-    /// others. `is_late` tells whether it did so after [`Self::former_starts`].
+    /// A leader reports all its running attempts under this version of the rules: those that follow in
+    /// [`Self::answer`], and no others. `is_late` tells whether it did so after [`Self::former_starts`].
     pub fn hear_all(&mut self, from: PartitionId, rules: u64, is_late: bool) {
         for subject in self.subjects.values_mut() {
             subject.running.remove(&from);
@@ -192,16 +194,16 @@ impl Keeper {
         }
     }
 
-    /// The version of the rules under which all of these leaders have reported their running attempts. `None` if one of them
-    /// has not.
+    /// The version of the rules under which all of these leaders have reported their running attempts. `None` if one of
+    /// them has not.
     pub fn reported(&self, leaders: impl Iterator<Item = PartitionId>) -> Option<u64> {
         let reported = leaders.map(|leader| self.leaders.get(&leader)?.reported);
         reported.min().flatten()
     }
 
-    /// Answers a leader that wants to start attempts of a subject, or has ended some. `knows_all` tells whether all leaders have
-    /// [reported](Self::reported) their running attempts since the rule has changed. Returns the grant, and the leaders that
-    /// should ask because attempts have ended or their standing grants are needed.
+    /// Answers a leader that wants to start attempts of a subject, or has ended some. `knows_all` tells whether all
+    /// leaders have [reported](Self::reported) their running attempts since the rule has changed. Returns the grant,
+    /// and the leaders that should ask because attempts have ended or their standing grants are needed.
     pub fn answer(
         &mut self,
         subject: &str,
@@ -217,11 +219,7 @@ impl Keeper {
         let can_grant = self.begun <= now && now < self.confirmed + self.leases.keeper;
         if !can_grant {
             let wait = self.begun.saturating_duration_since(now);
-            let grant = Grant {
-                starts: 0,
-                ask_again: wait.clamp(ASK_AGAIN.0 * 2, ASK_AGAIN.1),
-                standing: None,
-            };
+            let grant = Grant { starts: 0, ask_again: wait.clamp(ASK_AGAIN.0 * 2, ASK_AGAIN.1), standing: None };
             return (grant, Vec::new());
         }
         subject.set_rate(limits, self.leases, self.begun, now);
@@ -292,8 +290,8 @@ impl Subject {
         is_full && !runs && self.line.places.values().all(|it| it.note.until <= now)
     }
 
-    /// The starts that those before a leader in the line get first. Each party has one turn, however many leaders wait for it.
-    /// One whose priority keeps it in front gets all that it wants.
+    /// The starts that those before a leader in the line get first. Each party has one turn, however many leaders wait
+    /// for it. One whose priority keeps it in front gets all that it wants.
     fn starts_before(&self, leader: PartitionId, now: Instant) -> u32 {
         let (places, mut parties) = (&self.line.places, BTreeSet::new());
         let own = &places[&leader];
@@ -305,16 +303,16 @@ impl Subject {
         starts.fold(0, u32::saturating_add)
     }
 
-    /// Grants a share of what is left after those that are earlier in the line. `free` is the number of further attempts that
-    /// can run, if there is a limit.
+    /// Grants a share of what is left after those that are earlier in the line. `free` is the number of further
+    /// attempts that can run, if there is a limit.
     fn grant(&mut self, need: Need, free: Option<u32>, patience: Duration, now: Instant) -> Grant {
         let Need { from, wanted, .. } = need;
         self.line.places.retain(|_, place| now < place.note.until);
         let until = now;
         (self.line).join(from, need.claim, Waiter { wanted, until }, now);
         let (places, earlier) = (&self.line.places, self.starts_before(from, now));
-        let rivals = (places.iter())
-            .filter(|(leader, other)| **leader != from && !places[&from].stays_before(other, now));
+        let rivals =
+            (places.iter()).filter(|(leader, other)| **leader != from && !places[&from].stays_before(other, now));
         let others = u32::try_from(rivals.count()).unwrap_or(u32::MAX);
         let allowed = (self.bucket.as_ref()).map_or(u32::MAX, |bucket| bucket.available(now));
         let available = allowed.min(free.unwrap_or(u32::MAX));
@@ -350,15 +348,11 @@ impl Subject {
             0 => self.line.leave(from),
             _ => (self.line).join(from, need.claim, Waiter { wanted, until }, now),
         }
-        Grant {
-            starts,
-            ask_again,
-            standing: None,
-        }
+        Grant { starts, ask_again, standing: None }
     }
 
-    /// Grants as much of `need.standing` as can be spared. `free` is the number of further attempts that can run, if there is
-    /// a limit.
+    /// Grants as much of `need.standing` as can be spared. `free` is the number of further attempts that can run, if
+    /// there is a limit.
     fn grant_standing(
         &mut self,
         need: Need,
@@ -368,10 +362,7 @@ impl Subject {
         now: Instant,
     ) -> Option<Standing> {
         let wanted = need.standing.filter(|_| self.line.places.is_empty())?;
-        let mut granted = Standing {
-            starts: u32::MAX,
-            running: u32::MAX,
-        };
+        let mut granted = Standing { starts: u32::MAX, running: u32::MAX };
         if let Some((limit, free)) = limits.concurrency.zip(free) {
             let surplus = standing::spare_attempts(limit, free)?;
             let counted = self.running.entry(need.from).or_default();
@@ -397,14 +388,8 @@ impl Subject {
 
     /// The first `count` leaders that wait, without `from`.
     fn first_in_line(&self, from: PartitionId, count: u32) -> Vec<PartitionId> {
-        let others = self
-            .line
-            .places
-            .iter()
-            .filter(|(leader, _)| **leader != from);
-        let mut others: Vec<_> = others
-            .map(|(leader, place)| (place.rank(), *leader))
-            .collect();
+        let others = self.line.places.iter().filter(|(leader, _)| **leader != from);
+        let mut others: Vec<_> = others.map(|(leader, place)| (place.rank(), *leader)).collect();
         others.sort_unstable();
         others.truncate(count as usize);
         others.into_iter().map(|(_, leader)| leader).collect()
@@ -417,10 +402,7 @@ mod tests {
     use super::*;
 
     fn limits(rate: &str) -> Limits {
-        Limits {
-            rate: Some(rate.parse().unwrap()),
-            ..Limits::default()
-        }
+        Limits { rate: Some(rate.parse().unwrap()), ..Limits::default() }
     }
 
     /// The starts of each leader within ten seconds, if each always wants `wanted` and asks when it should.
@@ -434,21 +416,14 @@ mod tests {
         let leases = Leases::needed(round_trip, round_trip);
         let mut keeper = Keeper::new(leases, begun, begun);
         let first = begun + leases.keeper;
-        let mut asks: BTreeSet<(Instant, usize)> =
-            (0..wanted.len()).map(|leader| (first, leader)).collect();
+        let mut asks: BTreeSet<(Instant, usize)> = (0..wanted.len()).map(|leader| (first, leader)).collect();
         let mut starts = vec![0; wanted.len()];
         while let Some((now, leader)) = asks.pop_first()
             && now < first + Duration::from_secs(10)
         {
             keeper.confirm(now - round_trip);
             let from = PartitionId(u16::try_from(leader).unwrap());
-            let need = Need {
-                from,
-                wanted: wanted[leader],
-                running: 0,
-                claim: Claim::default(),
-                standing: None,
-            };
+            let need = Need { from, wanted: wanted[leader], running: 0, claim: Claim::default(), standing: None };
             let (grant, _) = keeper.answer("service:S", &limits, need, false, now);
             starts[leader] += grant.starts;
             // The answer and the next request take a while.
@@ -460,11 +435,7 @@ mod tests {
 
     #[test]
     fn leaders_share_the_whole_rate() {
-        for (rate, all, burst) in [
-            ("100/s", 1_000, 10),
-            ("2000/s", 20_000, 200),
-            ("2/s", 20, 1),
-        ] {
+        for (rate, all, burst) in [("100/s", 1_000, 10), ("2000/s", 20_000, 200), ("2/s", 20, 1)] {
             let starts = run(rate, &[1_000; 24]);
             let sum: u32 = starts.iter().sum();
             let used = all * 98 / 100 - 1..=all + burst;
@@ -494,13 +465,7 @@ mod tests {
         assert_eq!(keeper.former_starts(begun), former.keeper + former.start);
         let now = begun + former.keeper - Duration::from_millis(1);
         keeper.confirm(now);
-        let need = Need {
-            from: PartitionId(3),
-            wanted: 5,
-            running: 0,
-            claim: Claim::default(),
-            standing: None,
-        };
+        let need = Need { from: PartitionId(3), wanted: 5, running: 0, claim: Claim::default(), standing: None };
         let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
         assert_eq!(grant.starts, 0);
     }
@@ -509,24 +474,11 @@ mod tests {
     fn a_party_with_a_priority_gets_all_that_is_free_in_any_partition() {
         let now = abide_clock::now() + Duration::from_secs(60);
         let mut keeper = Keeper::new(LEASES, now, now - Duration::from_secs(1));
-        let limits = Limits {
-            concurrency: NonZeroU32::new(4),
-            ..Limits::default()
-        };
+        let limits = Limits { concurrency: NonZeroU32::new(4), ..Limits::default() };
         let mut ask = |leader: u16| {
             let head_start = Duration::from_secs(600 * u64::from(leader));
-            let claim = Claim {
-                party: leader.into(),
-                head_start,
-                waited: head_start,
-            };
-            let need = Need {
-                from: PartitionId(leader),
-                wanted: 100,
-                running: 0,
-                claim,
-                standing: None,
-            };
+            let claim = Claim { party: leader.into(), head_start, waited: head_start };
+            let need = Need { from: PartitionId(leader), wanted: 100, running: 0, claim, standing: None };
             let (grant, _) = keeper.answer("service:S", &limits, need, true, now);
             grant.starts
         };
@@ -549,13 +501,7 @@ mod tests {
         for client in 0..10 * SUBJECTS_MIN {
             now += Duration::from_millis(1);
             keeper.confirm(now);
-            let need = Need {
-                from: PartitionId(3),
-                wanted: 1,
-                running: 0,
-                claim: Claim::default(),
-                standing: None,
-            };
+            let need = Need { from: PartitionId(3), wanted: 1, running: 0, claim: Claim::default(), standing: None };
             let client = format!("client:{client}");
             let (grant, _) = keeper.answer(&client, &limits("10/s"), need, false, now);
             assert_eq!(grant.starts, 1);
@@ -568,20 +514,11 @@ mod tests {
         let now = abide_clock::now() + Duration::from_secs(60);
         let mut keeper = Keeper::new(LEASES, now, now - Duration::from_secs(1));
         let leaders = [PartitionId(0), PartitionId(1)];
-        let limits = Limits {
-            concurrency: NonZeroU32::new(4),
-            ..Limits::default()
-        };
+        let limits = Limits { concurrency: NonZeroU32::new(4), ..Limits::default() };
         // The rule has version 5.
         let mut report = |from: usize, rules: u64, running: u32| {
             keeper.hear_all(leaders[from], rules, true);
-            let need = Need {
-                from: leaders[from],
-                wanted: 9,
-                running,
-                claim: Claim::default(),
-                standing: None,
-            };
+            let need = Need { from: leaders[from], wanted: 9, running, claim: Claim::default(), standing: None };
             let knows_all = keeper.reported(leaders.into_iter()) >= Some(5);
             let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
             grant.starts
@@ -597,21 +534,11 @@ mod tests {
         let after = |millis| begun + Duration::from_millis(millis);
         let mut keeper = Keeper::new(LEASES, begun, begun);
         let starts = |keeper: &mut Keeper, now| {
-            let need = Need {
-                from: PartitionId(3),
-                wanted: 5,
-                running: 0,
-                claim: Claim::default(),
-                standing: None,
-            };
+            let need = Need { from: PartitionId(3), wanted: 5, running: 0, claim: Claim::default(), standing: None };
             let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
             grant.starts
         };
-        assert_eq!(
-            starts(&mut keeper, after(299)),
-            0,
-            "a former keeper may grant"
-        );
+        assert_eq!(starts(&mut keeper, after(299)), 0, "a former keeper may grant");
         assert!(keeper.needs_record(after(299)));
         assert_eq!(starts(&mut keeper, after(700)), 0, "it may be deposed");
         keeper.confirm(after(690));

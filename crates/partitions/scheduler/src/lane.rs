@@ -1,6 +1,7 @@
 //! The only kind of queue: a head in memory, and a cursor into the rest on disk.
 //!
-//! A lane has the invocations of one handler that wait for the same things. Its stored description is also its key in memory.
+//! A lane has the invocations of one handler that wait for the same things. Its stored description is also its key in
+//! memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Index;
@@ -83,7 +84,8 @@ pub(crate) struct Lane {
     pub(crate) levels: Vec<String>,
     /// Those that can start.
     pub(crate) head: BTreeMap<Age, InvocationId>,
-    /// Whether its next start has passed [`Gate::Sends`]. The rules come later, so that no granted start waits for that gate.
+    /// Whether its next start has passed [`Gate::Sends`]. The rules come later, so that no granted start waits for that
+    /// gate.
     pub(crate) has_pass: bool,
     pub(crate) position: Position,
     /// The number of a ticket from its last turn.
@@ -115,12 +117,7 @@ pub(crate) fn lane_id(stored: LaneId, clients: Clients) -> LaneId {
 }
 
 impl Lane {
-    pub(crate) fn new(
-        description: state::Lane,
-        stored: LaneId,
-        clients: Clients,
-        handler: HandlerId,
-    ) -> Self {
+    pub(crate) fn new(description: state::Lane, stored: LaneId, clients: Clients, handler: HandlerId) -> Self {
         let flow = description.flow.clone().map(ConcurrencyScope::from);
         let party = Party(match &flow {
             Some(flow) => identify(&flow.scope),

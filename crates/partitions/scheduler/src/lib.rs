@@ -10,15 +10,12 @@
 //! | Why does an invocation wait? | [`Scheduler::why`] | `why` |
 //! | What waits on disk? | [`Scheduler::next_read`] | `backlog` |
 //!
-//! Each invocation (`entry`) waits in a `lane`, the only kind of queue. Lanes take `turns`. A lane whose turn comes has to pass
-//! the `pace` of the partition, the gates of its handler (`handlers`), and the `rules` of operators, some of which the
-//! [`keeper`] counts. The pace and the handlers estimate their load with `pressure`. Leaders that wait for the keeper or for
-//! slots form a `line`.
+//! Each invocation (`entry`) waits in a `lane`, the only kind of queue. Lanes take `turns`. A lane whose turn comes has
+//! to pass the `pace` of the partition, the gates of its handler (`handlers`), and the `rules` of operators, some of
+//! which the [`keeper`] counts. The pace and the handlers estimate their load with `pressure`. Leaders that wait for
+//! the keeper or for slots form a `line`.
 
-#![cfg_attr(
-    test,
-    allow(clippy::disallowed_methods, reason = "tests need a first instant")
-)]
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests need a first instant"))]
 
 mod backlog;
 mod callers;

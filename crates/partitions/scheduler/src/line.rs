@@ -1,7 +1,8 @@
-//! The order of leaders that wait for something that they share: the slots of a node, or the starts that the keeper grants.
+//! The order of leaders that wait for something that they share: the slots of a node, or the starts that the keeper
+//! grants.
 //!
-//! It is the order of `turns` within a partition. Each leader waits with the party whose turn it is there, so a party gains
-//! nothing by having work in many partitions, and a priority works in all of them. Start at [`Line::join`].
+//! It is the order of `turns` within a partition. Each leader waits with the party whose turn it is there, so a party
+//! gains nothing by having work in many partitions, and a priority works in all of them. Start at [`Line::join`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,10 +57,7 @@ pub struct Line<T> {
 
 impl<T> Default for Line<T> {
     fn default() -> Self {
-        Self {
-            places: BTreeMap::new(),
-            numbers: 0,
-        }
+        Self { places: BTreeMap::new(), numbers: 0 }
     }
 }
 
@@ -70,13 +68,7 @@ impl<T> Line<T> {
         let known = self.places.get(&leader).filter(is_same).map(Place::rank);
         self.numbers += 1;
         let (since, number) = known.unwrap_or((before(now, claim.waited), self.numbers));
-        let place = Place {
-            since,
-            number,
-            party: claim.party,
-            head_start: claim.head_start,
-            note,
-        };
+        let place = Place { since, number, party: claim.party, head_start: claim.head_start, note };
         self.places.insert(leader, place);
     }
 
@@ -114,11 +106,7 @@ mod tests {
         let (mut line, begun) = (Line::default(), abide_clock::now());
         for (leader, &(party, seconds)) in (0..).zip(claims) {
             let head_start = Duration::from_secs(seconds);
-            let claim = Claim {
-                party,
-                head_start,
-                waited: head_start,
-            };
+            let claim = Claim { party, head_start, waited: head_start };
             line.join(PartitionId(leader), claim, (), begun);
         }
         let serve = |second| {

@@ -1,7 +1,7 @@
 //! Decides what starts next. Start at [`Scheduler::next`].
 //!
-//! **Invariant:** if a gate or a level is open and lanes wait for it, one of its lanes takes turns. If it opens at a known time,
-//! [`Scheduler::next_wake`] returns that time or an earlier one.
+//! **Invariant:** if a gate or a level is open and lanes wait for it, one of its lanes takes turns. If it opens at a
+//! known time, [`Scheduler::next_wake`] returns that time or an earlier one.
 
 use std::time::Duration;
 
@@ -36,9 +36,8 @@ impl Scheduler {
         self.tickets.advance(now);
         let running = (self.lacks_slots).then(|| self.handlers.node.running());
         while self.wants_slot() {
-            let has_slot = |turn: &Turn| {
-                (running.as_ref()).is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it))
-            };
+            let has_slot =
+                |turn: &Turn| (running.as_ref()).is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it));
             let turn = self.turns.iter().find(has_slot)?;
             if let Some(position) = self.obstacle(turn) {
                 self.turns.remove(turn);
@@ -57,8 +56,9 @@ impl Scheduler {
 
     /// Whether a lane may use a reserved slot, while the node's deployments have these `running` attempts.
     ///
-    /// A party with more than a quarter of them gets none. Its handler then leaves two thirds of the reserve to the others, and
-    /// its deployment one third. Whichever of the three hangs, all that are not part of it thus find a slot.
+    /// A party with more than a quarter of them gets none. Its handler then leaves two thirds of the reserve to the
+    /// others, and its deployment one third. Whichever of the three hangs, all that are not part of it thus find a
+    /// slot.
     fn may_use_reserve(&self, lane: &Lane, running: &HashMap<Option<DeploymentId>, usize>) -> bool {
         let handler = &self.handlers[lane.handler].load;
         let of_party = match lane.holder {
@@ -104,13 +104,12 @@ impl Scheduler {
         Some(Position::AtGate(turn, gate))
     }
 
-    /// Gives a lane its turn. Returns the invocation that starts. A retry only moves to the lane in which it meets the rules.
+    /// Gives a lane its turn. Returns the invocation that starts. A retry only moves to the lane in which it meets the
+    /// rules.
     fn serve(&mut self, turn: Turn) -> Option<InvocationId> {
         let (lane, now) = (&self.lanes[turn.lane], self.tickets.now);
         let desertions = &self.handlers[lane.handler].load.desertions;
-        let first = match lane.clients == Clients::Any
-            && desertions.on_call(lane.stored, lane.head.len(), now)
-        {
+        let first = match lane.clients == Clients::Any && desertions.on_call(lane.stored, lane.head.len(), now) {
             true => lane.head.values().next_back(),
             false => lane.head.values().next(),
         };
@@ -125,9 +124,7 @@ impl Scheduler {
             false => self.rules.enter(&lane.levels, now),
         }
         let served = self.tickets.number();
-        self.lanes.change(turn.lane, |lane| {
-            (lane.served, lane.has_pass) = (served, false)
-        });
+        self.lanes.change(turn.lane, |lane| (lane.served, lane.has_pass) = (served, false));
         self.turns.served(turn, &mut self.tickets);
         self.leave_turn(turn.lane, Position::Aside);
         if is_retry {
@@ -138,8 +135,8 @@ impl Scheduler {
         Some(id)
     }
 
-    /// Whether an invocation that [`Self::next`] returned may start. `subjects` are those with a rule that it belongs to now.
-    /// If they have changed, it waits in their lane instead.
+    /// Whether an invocation that [`Self::next`] returned may start. `subjects` are those with a rule that it belongs
+    /// to now. If they have changed, it waits in their lane instead.
     pub fn confirm(&mut self, id: &InvocationId, subjects: Vec<String>) -> bool {
         let Some(lane) = self.lane_of(id).map(|lane| &self.lanes[lane]) else {
             return false;
@@ -154,11 +151,7 @@ impl Scheduler {
     }
 
     /// The attempt of an invocation was sent to a deployment. [`Self::answered`] follows with the returned handler.
-    pub fn began(
-        &mut self,
-        id: &InvocationId,
-        deployment: Option<DeploymentId>,
-    ) -> Option<HandlerId> {
+    pub fn began(&mut self, id: &InvocationId, deployment: Option<DeploymentId>) -> Option<HandlerId> {
         let handler = self.lanes[self.lane_of(id)?].handler;
         self.change(id, |entry| entry.has_run = true);
         self.callers.leave(id);
@@ -174,11 +167,10 @@ impl Scheduler {
         self.try_gate(handler, Gate::Service);
     }
 
-    /// Whether a running attempt counts toward a limit on concurrency. It then has to give up its place while it only waits for
-    /// others, which may need that place.
+    /// Whether a running attempt counts toward a limit on concurrency. It then has to give up its place while it only
+    /// waits for others, which may need that place.
     pub fn has_limited_place(&self, id: &InvocationId) -> bool {
-        (self.lane_of(id))
-            .is_some_and(|lane| self.rules.limits_concurrency(&self.lanes[lane].levels))
+        (self.lane_of(id)).is_some_and(|lane| self.rules.limits_concurrency(&self.lanes[lane].levels))
     }
 
     /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.
@@ -221,8 +213,8 @@ impl Scheduler {
     fn end_back_off(&mut self, id: &InvocationId) {
         let entry = &self.entries[id];
         let (lane, _) = entry.seat.expect("it backs off in a lane");
-        let is_failing = self.limits.failing_min <= self.handlers[entry.handler].retrying
-            || 0 < self.lanes[lane].rows.length;
+        let is_failing =
+            self.limits.failing_min <= self.handlers[entry.handler].retrying || 0 < self.lanes[lane].rows.length;
         if entry.is_retry && is_failing {
             let stage = entry.ready((0, self.tickets.number()));
             self.seat(id, Some((lane, stage)));

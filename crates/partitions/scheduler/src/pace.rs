@@ -1,8 +1,8 @@
 //! Starts only as many attempts as the partition can carry.
 //!
-//! More attempts than that add delay and memory, and no throughput. The sign is the time until a record is applied, which
-//! grows when CPUs, disks or links are saturated. The limit applies to recent attempts only, so that slow handlers do not use
-//! it up. Start at [`Pace::has_room`].
+//! More attempts than that add delay and memory, and no throughput. The sign is the time until a record is applied,
+//! which grows when CPUs, disks or links are saturated. The limit applies to recent attempts only, so that slow
+//! handlers do not use it up. Start at [`Pace::has_room`].
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ pub(crate) const COMMITS: Policy = Policy {
 };
 /// An attempt is recent in the period of its start and in the next one. A period has at least this length.
 const PERIOD: Duration = Duration::from_millis(500);
-/// It also lasts for this many commits, up to [`PERIOD_MAX`]. Otherwise a slow partition would make all handlers look slow.
+/// It also lasts for this many commits, up to [`PERIOD_MAX`]. Otherwise a slow partition would make all handlers look
+/// slow.
 const COMMITS_A_PERIOD: u32 = 8;
 const PERIOD_MAX: Duration = Duration::from_secs(5);
 
@@ -67,8 +68,7 @@ impl Pace {
     /// Begins the next period if the current one is over. `is_idle` tells that no command is on its way into the log.
     pub(crate) fn advance(&mut self, is_idle: bool, now: Instant) {
         let length = (self.waited * COMMITS_A_PERIOD).clamp(PERIOD, PERIOD_MAX);
-        let periods =
-            now.saturating_duration_since(self.period_begun).as_nanos() / length.as_nanos();
+        let periods = now.saturating_duration_since(self.period_begun).as_nanos() / length.as_nanos();
         if 0 < periods {
             self.recent = [0, if periods == 1 { self.recent[0] } else { 0 }];
             self.period.0 += periods.min(2) as u64;

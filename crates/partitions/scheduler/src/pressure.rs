@@ -1,8 +1,8 @@
 //! The only estimator of load: how much can be in progress before it begins to queue.
 //!
-//! It follows delay-based congestion control. As in CoDel (RFC 8289), only the least delay of an interval counts, because a queue
-//! that empties is harmless. As in TCP (RFC 5681), the limit doubles until there is a queue, then falls by a factor, and grows
-//! slowly for a while. Start at [`Pressure::adjust`].
+//! It follows delay-based congestion control. As in CoDel (RFC 8289), only the least delay of an interval counts,
+//! because a queue that empties is harmless. As in TCP (RFC 5681), the limit doubles until there is a queue, then falls
+//! by a factor, and grows slowly for a while. Start at [`Pressure::adjust`].
 
 use std::time::Duration;
 
@@ -64,8 +64,8 @@ impl Pressure {
         }
     }
 
-    /// Changes the limit if a step is over. `used` are in progress. Without a delay to judge, it grows unless there was a queue
-    /// recently: what is only slow must not be held back.
+    /// Changes the limit if a step is over. `used` are in progress. Without a delay to judge, it grows unless there was
+    /// a queue recently: what is only slow must not be held back.
     pub(crate) fn adjust(&mut self, used: usize, now: Instant) {
         let is_careful = now < self.careful_until;
         if now < self.next_step || is_careful && self.least.is_none() {
@@ -101,11 +101,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     fn pressure(now: Instant) -> Pressure {
-        let policy = Policy {
-            target: 50 * MS,
-            step: 20 * MS,
-            adopt_steps: 128,
-        };
+        let policy = Policy { target: 50 * MS, step: 20 * MS, adopt_steps: 128 };
         Pressure::new(policy, 8, 8, now)
     }
 

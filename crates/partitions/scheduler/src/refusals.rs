@@ -1,7 +1,7 @@
 //! Decides which calls are refused because they would wait too long. Sends never are: they wait on disk.
 //!
-//! Official clients do not retry, so a refusal is the last resort. A call is judged only by the queues that it would join: that
-//! of its key, and that of its handler in its scope. Start at [`Scheduler::admit`].
+//! Official clients do not retry, so a refusal is the last resort. A call is judged only by the queues that it would
+//! join: that of its key, and that of its handler in its scope. Start at [`Scheduler::admit`].
 
 use std::time::Duration;
 
@@ -76,9 +76,7 @@ impl Scheduler {
         self.tickets.advance(now);
         let service = &self.handlers[call.handler].service;
         let admitted = Admitted {
-            key_queue: call
-                .key
-                .map(|key| identify((service, call.scope, key, call.is_shared))),
+            key_queue: call.key.map(|key| identify((service, call.scope, key, call.is_shared))),
             is_shared: call.is_shared,
             handler_queue: identify((call.handler, call.scope)),
             spread: call.scope.is_none().then_some(call.handler),
@@ -86,23 +84,12 @@ impl Scheduler {
         if let Some(queue) = admitted.key_queue {
             self.judge(queue, None, Refusal::Key, now)?;
         }
-        self.judge(
-            admitted.handler_queue,
-            admitted.spread,
-            Refusal::Handler,
-            now,
-        )?;
+        self.judge(admitted.handler_queue, admitted.spread, Refusal::Handler, now)?;
         Ok(admitted)
     }
 
     /// `spread` is the handler whose calls in the other partitions belong to the same queue.
-    fn judge(
-        &self,
-        queue: u64,
-        spread: Option<HandlerId>,
-        refusal: Refusal,
-        now: Instant,
-    ) -> Result<(), Refusal> {
+    fn judge(&self, queue: u64, spread: Option<HandlerId>, refusal: Refusal, now: Instant) -> Result<(), Refusal> {
         let Some((queue, length, overloaded_until)) = self.queue(queue, spread) else {
             return Ok(());
         };
@@ -113,10 +100,8 @@ impl Scheduler {
         // A service that is still starting says little about its speed.
         let evidence = EVIDENCE_MIN.max(limits.call_wait_max / 3);
         let mut until = overloaded_until.lock();
-        if until.is_some_and(|until| now < until)
-            && queue.is_longer_than(OVERLOADED_WAIT, OVERLOADED_WAIT, now)
-            || limits.calls_min <= length
-                && queue.is_longer_than(limits.call_wait_max, evidence, now)
+        if until.is_some_and(|until| now < until) && queue.is_longer_than(OVERLOADED_WAIT, OVERLOADED_WAIT, now)
+            || limits.calls_min <= length && queue.is_longer_than(limits.call_wait_max, evidence, now)
         {
             *until = Some(now + OVERLOAD_LASTS);
             return Err(refusal);
@@ -125,11 +110,7 @@ impl Scheduler {
     }
 
     /// A queue that is not empty, with its length and state in all partitions that it spans.
-    fn queue(
-        &self,
-        name: u64,
-        spread: Option<HandlerId>,
-    ) -> Option<(&Queue, usize, &OverloadedUntil)> {
+    fn queue(&self, name: u64, spread: Option<HandlerId>) -> Option<(&Queue, usize, &OverloadedUntil)> {
         let queue = self.callers.queues.get(&name)?;
         Some(match spread.map(|handler| &self.handlers[handler].load) {
             Some(load) => (queue, load.calls.get(), &load.overloaded_until),
@@ -142,8 +123,7 @@ impl Scheduler {
     /// If many leave a long queue, it is too slow for its clients, whatever its speed.
     pub fn depart(&mut self, id: &InvocationId, now: Instant) {
         let left = self.callers.depart(id);
-        let Some((lane, Stage::Ready(_))) = self.entries.get(id).and_then(|entry| entry.seat)
-        else {
+        let Some((lane, Stage::Ready(_))) = self.entries.get(id).and_then(|entry| entry.seat) else {
             return;
         };
         let lane = &self.lanes[lane];

@@ -24,7 +24,8 @@ impl Scheduler {
         self.rules.has_subjects
     }
 
-    /// Replaces the rules. Running attempts continue and count toward the new limits. `now` and `time` are the same moment.
+    /// Replaces the rules. Running attempts continue and count toward the new limits. `now` and `time` are the same
+    /// moment.
     pub fn set_book(&mut self, book: Arc<RuleBook>, now: Instant, time: Timestamp) {
         self.tickets.advance(now);
         self.rules.set_book(book, time, &mut self.tickets);
@@ -86,9 +87,9 @@ impl Scheduler {
         self.rules.wants_to_ask()
     }
 
-    /// The subjects for which the keeper should grant starts, with what this leader needs. Its partition and a number identify
-    /// the `request`. `is_complete` adds all subjects whose running attempts the keeper counts. Without an answer, it is
-    /// repeated at `lost_at`.
+    /// The subjects for which the keeper should grant starts, with what this leader needs. Its partition and a number
+    /// identify the `request`. `is_complete` adds all subjects whose running attempts the keeper counts. Without an
+    /// answer, it is repeated at `lost_at`.
     pub fn ask_keeper(
         &mut self,
         request: (PartitionId, u64),

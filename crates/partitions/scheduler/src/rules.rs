@@ -1,7 +1,8 @@
 //! Counts attempts under the rules of operators: pauses, concurrency and rates.
 //!
-//! A *level* is a subject of the rule book. A lane starts its head when all its levels have room, and otherwise waits at the
-//! first full one. Only attempts of this leader count, so that a new leader has to restore nothing. Start at [`Rules::block`].
+//! A *level* is a subject of the rule book. A lane starts its head when all its levels have room, and otherwise waits
+//! at the first full one. Only attempts of this leader count, so that a new leader has to restore nothing. Start at
+//! [`Rules::block`].
 
 mod level;
 mod usage;
@@ -44,11 +45,7 @@ impl Rules {
     /// No rules. Other leaders may have started attempts until `now`.
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            context: Context {
-                book: Arc::default(),
-                clock: (now, Timestamp::default()),
-                begun: now,
-            },
+            context: Context { book: Arc::default(), clock: (now, Timestamp::default()), begun: now },
             levels: HashMap::default(),
             paused: BTreeSet::new(),
             freed: Vec::new(),
@@ -136,11 +133,11 @@ impl Rules {
     pub(crate) fn has_room(&self, name: &str, now: Instant) -> bool {
         let level = &self.levels[name];
         let first = level.blocked.iter().next();
-        first.is_some_and(|first| level.room(first, now) == Room::Free)
-            && self.next_wake().is_none_or(|at| now < at)
+        first.is_some_and(|first| level.room(first, now) == Room::Free) && self.next_wake().is_none_or(|at| now < at)
     }
 
-    /// Whether a pause or a limit of this partition would keep a lane from starting, which finds that out only with a slot.
+    /// Whether a pause or a limit of this partition would keep a lane from starting, which finds that out only with a
+    /// slot.
     pub(crate) fn would_block(&self, levels: &[String], turn: Turn, now: Instant) -> bool {
         levels.iter().any(|name| {
             let new = || Level::new(name, &self.context).room(turn, now);
@@ -179,9 +176,7 @@ impl Rules {
 
     /// Stops counting an attempt.
     pub(crate) fn leave(&mut self, levels: &[String], tickets: &mut Tickets) {
-        levels
-            .iter()
-            .for_each(|name| self.level(name).leave(tickets.now));
+        levels.iter().for_each(|name| self.level(name).leave(tickets.now));
         self.pass_on(levels, tickets);
     }
 
@@ -243,13 +238,7 @@ impl Rules {
     }
 
     /// See `Scheduler::grant`.
-    pub(crate) fn grant(
-        &mut self,
-        number: u64,
-        (name, grant): (&str, Grant),
-        lease: Duration,
-        tickets: &mut Tickets,
-    ) {
+    pub(crate) fn grant(&mut self, number: u64, (name, grant): (&str, Grant), lease: Duration, tickets: &mut Tickets) {
         if let Some(level) = self.levels.get_mut(name) {
             level.grant(number, grant, lease, tickets.now);
             // The keeper has to learn which starts were not used.

@@ -22,8 +22,8 @@ use crate::rules::Rules;
 use crate::shared::NodeLoad;
 use crate::turns::{Party, Precedence, Tickets, Turn, Turns};
 
-/// From this number of lanes on, retries of further scopes share the lane of their handler. Each lane needs memory, and a
-/// scope can be a single user.
+/// From this number of lanes on, retries of further scopes share the lane of their handler. Each lane needs memory, and
+/// a scope can be a single user.
 const LANES_MAX: usize = 4096;
 
 /// The scheduler of one partition's leader.
@@ -400,8 +400,8 @@ impl Scheduler {
         (self.lanes).change(turn.lane, |lane| lane.position = Position::InTurn(turn));
     }
 
-    /// Notes that a lane no longer takes turns. It may be the one that an open gate or level had let through, so each of these
-    /// lets the next one through.
+    /// Notes that a lane no longer takes turns. It may be the one that an open gate or level had let through, so each
+    /// of these lets the next one through.
     pub(crate) fn leave_turn(&mut self, id: LaneId, position: Position) {
         self.lanes.change(id, |lane| lane.position = position);
         let lane = &self.lanes[id];

@@ -22,7 +22,8 @@ pub struct NodeLoad {
 pub(crate) struct HandlerLoad {
     /// The calls without a scope that wait for their start, and not for a key.
     pub(crate) calls: Total,
-    /// Until when they count as an overload. It moves between partitions, because these take turns with calls without a key.
+    /// Until when they count as an overload. It moves between partitions, because these take turns with calls without a
+    /// key.
     pub(crate) overloaded_until: Mutex<Option<Instant>>,
     pub(crate) desertions: Desertions,
     /// The leaders with due retries, which share the handler's budget.

@@ -1,8 +1,8 @@
-//! The only order: cancelled lanes first, then those that have waited longest for their turn. A priority counts as an earlier
-//! arrival.
+//! The only order: cancelled lanes first, then those that have waited longest for their turn. A priority counts as an
+//! earlier arrival.
 //!
-//! Turns have two levels. Parties take turns, and so do the lanes of a party. A scope therefore gets no more turns by using many
-//! limit keys, and a handler none by using many keys. Start at [`Turns::served`].
+//! Turns have two levels. Parties take turns, and so do the lanes of a party. A scope therefore gets no more turns by
+//! using many limit keys, and a handler none by using many keys. Start at [`Turns::served`].
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,9 +124,8 @@ impl Turns {
     /// Whether a party with the same rank as `turn` has been waiting since before the ticket with this number.
     pub(crate) fn has_earlier(&self, turn: Turn, number: u64) -> bool {
         let rank = |place: Place| (place.precedence, place.head_start);
-        (self.order.iter()).any(|&(place, party)| {
-            party != turn.party && place.number < number && rank(place) == rank(turn.place)
-        })
+        (self.order.iter())
+            .any(|&(place, party)| party != turn.party && place.number < number && rank(place) == rank(turn.place))
     }
 
     pub(crate) fn insert(&mut self, turn: Turn) {
@@ -147,9 +146,7 @@ impl Turns {
 
     /// Removes a lane that has had its turn. Its party goes to the end.
     pub(crate) fn served(&mut self, turn: Turn, tickets: &mut Tickets) {
-        self.take(turn, |_, next| {
-            tickets.place(next.precedence, next.head_start)
-        });
+        self.take(turn, |_, next| tickets.place(next.precedence, next.head_start));
     }
 
     /// Removes and returns the lane whose turn it is.

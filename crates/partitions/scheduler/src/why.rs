@@ -148,7 +148,8 @@ impl Scheduler {
         matches!(self.stage(id), Some(Stage::Deferring(_)))
     }
 
-    /// The number of invocations that wait for each of [`Blocked::ALL`]. Retries on disk count like the head of their lane.
+    /// The number of invocations that wait for each of [`Blocked::ALL`]. Retries on disk count like the head of their
+    /// lane.
     pub fn waiting(&self) -> [u64; Blocked::ALL.len()] {
         let mut counts = [0; _];
         for (_, lane) in self.lanes.iter() {

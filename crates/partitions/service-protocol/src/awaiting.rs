@@ -124,12 +124,8 @@ impl Tally {
             },
             Combinator::AllCompleted if self.pending == 0 => State::Success,
             Combinator::AllCompleted => State::Pending,
-            Combinator::FirstSucceededOrAllFailed => {
-                self.first_or_all(self.success, State::Success, State::Failure)
-            }
-            Combinator::AllSucceededOrFirstFailed => {
-                self.first_or_all(self.failure, State::Failure, State::Success)
-            }
+            Combinator::FirstSucceededOrAllFailed => self.first_or_all(self.success, State::Success, State::Failure),
+            Combinator::AllSucceededOrFirstFailed => self.first_or_all(self.failure, State::Failure, State::Success),
         }
     }
 
@@ -166,37 +162,18 @@ impl Await {
             if depth > depth_max {
                 return Err(AwaitError::TooDeep(depth_max));
             }
-            let future = proto::Future::decode(bytes)
-                .map_err(|error| AwaitError::Malformed(error.to_string()))?;
+            let future = proto::Future::decode(bytes).map_err(|error| AwaitError::Malformed(error.to_string()))?;
             let index = nodes.len();
-            unread.extend(
-                future
-                    .nested_futures
-                    .into_iter()
-                    .map(|nested| (nested, index, depth + 1)),
-            );
+            unread.extend(future.nested_futures.into_iter().map(|nested| (nested, index, depth + 1)));
             let leaves: Vec<_> = (future.waiting_completions.into_iter())
                 .map(NotificationId::Completion)
-                .chain(
-                    future
-                        .waiting_signals
-                        .into_iter()
-                        .map(NotificationId::Signal),
-                )
+                .chain(future.waiting_signals.into_iter().map(NotificationId::Signal))
                 .chain((future.waiting_named_signals.into_iter()).map(NotificationId::NamedSignal))
                 .collect();
             has_leaf |= !leaves.is_empty();
-            nodes.push(Node {
-                combinator: Combinator::from_wire(future.combinator_type),
-                parent,
-                leaves,
-            });
+            nodes.push(Node { combinator: Combinator::from_wire(future.combinator_type), parent, leaves });
         }
-        if has_leaf {
-            Ok(Self { bytes, nodes })
-        } else {
-            Err(AwaitError::Empty)
-        }
+        if has_leaf { Ok(Self { bytes, nodes }) } else { Err(AwaitError::Empty) }
     }
 
     /// The tree for a suspension up to version 6: any of the notifications resumes the handler.
@@ -235,10 +212,7 @@ impl Await {
 
     /// Whether the handler has to resume. `lookup` returns whether a notification in the journal is
     /// a failure, or `None` if it is not in the journal.
-    pub fn is_satisfied(
-        &self,
-        mut lookup: impl FnMut(&NotificationId) -> Option<IsFailure>,
-    ) -> bool {
+    pub fn is_satisfied(&self, mut lookup: impl FnMut(&NotificationId) -> Option<IsFailure>) -> bool {
         let mut progress = Progress::new(self);
         for leaf in self.leaves() {
             if let Some(failure) = lookup(leaf) {
@@ -276,10 +250,7 @@ impl Progress {
             NodeProgress {
                 combinator: node.combinator,
                 parent: node.parent,
-                tally: Tally {
-                    pending: node.leaves.len(),
-                    ..Tally::default()
-                },
+                tally: Tally { pending: node.leaves.len(), ..Tally::default() },
             }
         };
         let mut nodes: Vec<_> = tree.nodes.iter().enumerate().map(node).collect();
@@ -363,11 +334,7 @@ mod tests {
     /// `success` and `failure`.
     fn tree(text: &str) -> proto::Future {
         let mut stack = vec![proto::Future::default()];
-        for word in text
-            .replace('(', " ( ")
-            .replace(')', " ) ")
-            .split_whitespace()
-        {
+        for word in text.replace('(', " ( ").replace(')', " ) ").split_whitespace() {
             match word {
                 "(" => {}
                 ")" => {
@@ -404,11 +371,7 @@ mod tests {
         awaiting.is_satisfied(|id| match id {
             NotificationId::Completion(id) => {
                 let id = i64::from(*id);
-                if done.contains(&id) {
-                    Some(IsFailure(false))
-                } else {
-                    done.contains(&-id).then_some(IsFailure(true))
-                }
+                if done.contains(&id) { Some(IsFailure(false)) } else { done.contains(&-id).then_some(IsFailure(true)) }
             }
             NotificationId::Signal(1) => done.contains(&1001).then_some(IsFailure(false)),
             _ => None,
@@ -445,8 +408,8 @@ mod tests {
     #[test]
     fn the_nested_example_of_the_protocol_reference_completes() {
         let bytes = [
-            0x12, 0x01, 0x01, 0x22, 0x0d, 0x0a, 0x01, 0x01, 0x22, 0x06, 0x0a, 0x02, 0x02, 0x03,
-            0x28, 0x01, 0x28, 0x04, 0x28, 0x01,
+            0x12, 0x01, 0x01, 0x22, 0x0d, 0x0a, 0x01, 0x01, 0x22, 0x06, 0x0a, 0x02, 0x02, 0x03, 0x28, 0x01, 0x28, 0x04,
+            0x28, 0x01,
         ];
         let expected = tree("first(s1 failure(1 first(2 3)))").encode_to_vec();
         assert_eq!(bytes.as_slice(), expected);
@@ -474,11 +437,7 @@ mod tests {
     }
 
     fn nested(depth: usize) -> Bytes {
-        let mut future = proto::Future {
-            waiting_completions: vec![1],
-            combinator_type: 1,
-            ..Default::default()
-        };
+        let mut future = proto::Future { waiting_completions: vec![1], combinator_type: 1, ..Default::default() };
         for _ in 1..depth {
             future = proto::Future {
                 nested_futures: vec![future.encode_to_vec().into()],

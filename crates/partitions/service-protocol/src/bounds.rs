@@ -32,9 +32,7 @@ pub(crate) fn check(ty: MessageType, payload: &[u8]) -> Result<(), String> {
 }
 
 fn spend(left: &mut usize) -> Result<(), String> {
-    *left = left
-        .checked_sub(1)
-        .ok_or_else(|| format!("more than {FIELDS_MAX} fields"))?;
+    *left = left.checked_sub(1).ok_or_else(|| format!("more than {FIELDS_MAX} fields"))?;
     Ok(())
 }
 
@@ -70,10 +68,7 @@ pub(crate) fn next_field<'a>(rest: &mut &'a [u8]) -> Result<Option<Field<'a>>, S
         }
         kind => return Err(format!("invalid wire type {kind}")),
     };
-    Ok(Some(Field {
-        number: tag >> 3,
-        bytes,
-    }))
+    Ok(Some(Field { number: tag >> 3, bytes }))
 }
 
 fn take<'a>(rest: &mut &'a [u8], length: u64) -> Result<&'a [u8], String> {

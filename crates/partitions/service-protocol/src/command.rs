@@ -319,13 +319,8 @@ impl Command {
             .message_type()
             .filter(|ty| ty.class() == MessageClass::Command)
             .ok_or(CommandError::Type(entry.ty))?;
-        bounds::check(ty, &entry.payload)
-            .map_err(|reason| CommandError::Malformed { ty, reason })?;
-        Reader {
-            ty,
-            payload: &entry.payload,
-        }
-        .command()
+        bounds::check(ty, &entry.payload).map_err(|reason| CommandError::Malformed { ty, reason })?;
+        Reader { ty, payload: &entry.payload }.command()
     }
 }
 
@@ -341,10 +336,7 @@ impl Reader<'_> {
         Ok(match self.ty {
             MessageType::Input => {
                 let message: proto::InputCommand = self.message()?;
-                Command::Input {
-                    headers: headers(message.headers),
-                    value: message.value.unwrap_or_default().content,
-                }
+                Command::Input { headers: headers(message.headers), value: message.value.unwrap_or_default().content }
             }
             MessageType::Output => {
                 use proto::output_command::Result;
@@ -356,10 +348,7 @@ impl Reader<'_> {
             }
             MessageType::GetLazyState => {
                 let message: proto::GetLazyStateCommand = self.message()?;
-                Command::GetLazyState {
-                    key: self.state_key(message.key)?,
-                    completion: message.result_completion_id,
-                }
+                Command::GetLazyState { key: self.state_key(message.key)?, completion: message.result_completion_id }
             }
             MessageType::SetState => {
                 let message: proto::SetStateCommand = self.message()?;
@@ -370,9 +359,7 @@ impl Reader<'_> {
             }
             MessageType::ClearState => {
                 let message: proto::ClearStateCommand = self.message()?;
-                Command::ClearState {
-                    key: self.state_key(message.key)?,
-                }
+                Command::ClearState { key: self.state_key(message.key)? }
             }
             MessageType::ClearAllState => {
                 let _: proto::ClearAllStateCommand = self.message()?;
@@ -380,9 +367,7 @@ impl Reader<'_> {
             }
             MessageType::GetLazyStateKeys => {
                 let message: proto::GetLazyStateKeysCommand = self.message()?;
-                Command::GetLazyStateKeys {
-                    completion: message.result_completion_id,
-                }
+                Command::GetLazyStateKeys { completion: message.result_completion_id }
             }
             MessageType::GetEagerState => {
                 let message: proto::GetEagerStateCommand = self.message()?;
@@ -397,34 +382,23 @@ impl Reader<'_> {
             }
             MessageType::GetPromise => {
                 let message: proto::GetPromiseCommand = self.message()?;
-                Command::GetPromise {
-                    key: message.key,
-                    completion: message.result_completion_id,
-                }
+                Command::GetPromise { key: message.key, completion: message.result_completion_id }
             }
             MessageType::PeekPromise => {
                 let message: proto::PeekPromiseCommand = self.message()?;
-                Command::PeekPromise {
-                    key: message.key,
-                    completion: message.result_completion_id,
-                }
+                Command::PeekPromise { key: message.key, completion: message.result_completion_id }
             }
             MessageType::CompletePromise => self.complete_promise()?,
             MessageType::Sleep => {
                 let message: proto::SleepCommand = self.message()?;
-                Command::Sleep {
-                    wake_up_at: Timestamp(message.wake_up_time),
-                    completion: message.result_completion_id,
-                }
+                Command::Sleep { wake_up_at: Timestamp(message.wake_up_time), completion: message.result_completion_id }
             }
             MessageType::Call => self.call()?,
             MessageType::OneWayCall => self.one_way_call()?,
             MessageType::SendSignal => self.send_signal()?,
             MessageType::Run => {
                 let message: proto::RunCommand = self.message()?;
-                Command::Run {
-                    completion: message.result_completion_id,
-                }
+                Command::Run { completion: message.result_completion_id }
             }
             MessageType::AttachInvocation => {
                 use proto::attach_invocation_command::Target;
@@ -434,10 +408,7 @@ impl Reader<'_> {
                     Target::IdempotentRequestTarget(target) => self.idempotent(target)?,
                     Target::WorkflowTarget(target) => self.workflow(target)?,
                 };
-                Command::AttachInvocation {
-                    target,
-                    completion: message.result_completion_id,
-                }
+                Command::AttachInvocation { target, completion: message.result_completion_id }
             }
             MessageType::GetInvocationOutput => {
                 use proto::get_invocation_output_command::Target;
@@ -447,10 +418,7 @@ impl Reader<'_> {
                     Target::IdempotentRequestTarget(target) => self.idempotent(target)?,
                     Target::WorkflowTarget(target) => self.workflow(target)?,
                 };
-                Command::GetInvocationOutput {
-                    target,
-                    completion: message.result_completion_id,
-                }
+                Command::GetInvocationOutput { target, completion: message.result_completion_id }
             }
             MessageType::CompleteAwakeable => self.complete_awakeable()?,
             other => return Err(CommandError::Type(other.code())),
@@ -533,10 +501,7 @@ impl Reader<'_> {
         })
     }
 
-    fn idempotent(
-        &self,
-        target: proto::IdempotentRequestTarget,
-    ) -> Result<AttachTarget, CommandError> {
+    fn idempotent(&self, target: proto::IdempotentRequestTarget) -> Result<AttachTarget, CommandError> {
         self.scope(target.scope.as_deref(), None)?;
         if target.idempotency_key.is_empty() {
             return Err(CommandError::EmptyIdempotencyKey(self.ty));
@@ -552,25 +517,16 @@ impl Reader<'_> {
 
     fn workflow(&self, target: proto::WorkflowTarget) -> Result<AttachTarget, CommandError> {
         self.scope(target.scope.as_deref(), None)?;
-        Ok(AttachTarget::Workflow {
-            workflow: target.workflow_name,
-            key: target.workflow_key,
-            scope: target.scope,
-        })
+        Ok(AttachTarget::Workflow { workflow: target.workflow_name, key: target.workflow_key, scope: target.scope })
     }
 
     fn message<M: Message + Default>(&self) -> Result<M, CommandError> {
-        M::decode(self.payload.clone()).map_err(|error| CommandError::Malformed {
-            ty: self.ty,
-            reason: error.to_string(),
-        })
+        M::decode(self.payload.clone())
+            .map_err(|error| CommandError::Malformed { ty: self.ty, reason: error.to_string() })
     }
 
     fn present<T>(&self, member: Option<T>, name: &'static str) -> Result<T, CommandError> {
-        member.ok_or(CommandError::Missing {
-            ty: self.ty,
-            member: name,
-        })
+        member.ok_or(CommandError::Missing { ty: self.ty, member: name })
     }
 
     fn state_key(&self, key: Bytes) -> Result<Bytes, CommandError> {
@@ -585,11 +541,7 @@ impl Reader<'_> {
     }
 
     fn id<T: std::str::FromStr<Err = IdError>>(&self, text: String) -> Result<T, CommandError> {
-        text.parse().map_err(|source| CommandError::Id {
-            ty: self.ty,
-            text,
-            source,
-        })
+        text.parse().map_err(|source| CommandError::Id { ty: self.ty, text, source })
     }
 
     fn idempotency_key(&self, key: Option<String>) -> Result<Option<String>, CommandError> {
@@ -600,16 +552,10 @@ impl Reader<'_> {
     }
 
     fn scope(&self, scope: Option<&str>, limit_key: Option<&str>) -> Result<(), CommandError> {
-        scope::check(scope, limit_key).map_err(|source| CommandError::Scope {
-            ty: self.ty,
-            source,
-        })
+        scope::check(scope, limit_key).map_err(|source| CommandError::Scope { ty: self.ty, source })
     }
 }
 
 fn headers(headers: Vec<proto::Header>) -> Vec<(String, String)> {
-    headers
-        .into_iter()
-        .map(|header| (header.key, header.value))
-        .collect()
+    headers.into_iter().map(|header| (header.key, header.value)).collect()
 }

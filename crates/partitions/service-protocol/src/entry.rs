@@ -37,24 +37,16 @@ impl RawEntry {
         if !self.is_command() {
             return String::new();
         }
-        proto::AnyCommand::decode(self.payload.clone())
-            .map(|command| command.name)
-            .unwrap_or_default()
+        proto::AnyCommand::decode(self.payload.clone()).map(|command| command.name).unwrap_or_default()
     }
 
     /// Creates entry 0 of an invocation.
     pub fn input(headers: Vec<(String, String)>, value: Bytes) -> Self {
         let message = proto::InputCommand {
-            headers: headers
-                .into_iter()
-                .map(|(key, value)| proto::Header { key, value })
-                .collect(),
+            headers: headers.into_iter().map(|(key, value)| proto::Header { key, value }).collect(),
             name: String::new(),
             value: Some(proto::Value { content: value }),
         };
-        Self {
-            ty: MessageType::Input.code(),
-            payload: message.encode_to_vec().into(),
-        }
+        Self { ty: MessageType::Input.code(), payload: message.encode_to_vec().into() }
     }
 }

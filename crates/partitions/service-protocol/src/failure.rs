@@ -22,12 +22,7 @@ pub struct Failure {
 impl Failure {
     /// A failure without metadata.
     pub fn new(code: u16, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            metadata: Vec::new(),
-            stacktrace: None,
-        }
+        Self { code, message: message.into(), metadata: Vec::new(), stacktrace: None }
     }
 }
 
@@ -41,11 +36,7 @@ impl From<proto::Failure> for Failure {
         Self {
             code: code_from_wire(failure.code),
             message: failure.message,
-            metadata: failure
-                .metadata
-                .into_iter()
-                .map(|pair| (pair.key, pair.value))
-                .collect(),
+            metadata: failure.metadata.into_iter().map(|pair| (pair.key, pair.value)).collect(),
             stacktrace: None,
         }
     }
@@ -56,11 +47,7 @@ impl From<Failure> for proto::Failure {
         Self {
             code: failure.code.into(),
             message: failure.message,
-            metadata: failure
-                .metadata
-                .into_iter()
-                .map(|(key, value)| proto::FailureMetadata { key, value })
-                .collect(),
+            metadata: failure.metadata.into_iter().map(|(key, value)| proto::FailureMetadata { key, value }).collect(),
         }
     }
 }

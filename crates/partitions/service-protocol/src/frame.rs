@@ -67,11 +67,7 @@ impl FrameDecoder {
     /// Creates a decoder that rejects payloads of more than `payload_length_max` bytes when their
     /// header arrives.
     pub fn new(payload_length_max: usize) -> Self {
-        Self {
-            payload_length_max,
-            partial: BytesMut::new(),
-            chunk: Bytes::new(),
-        }
+        Self { payload_length_max, partial: BytesMut::new(), chunk: Bytes::new() }
     }
 
     /// Adds received data. Call [`Self::next_frame`] until it returns `None` before adding the next
@@ -130,8 +126,7 @@ impl FrameDecoder {
                 let payload = self.chunk.split_to(header.length);
                 return Ok(Some(header.frame(payload)));
             }
-            self.partial
-                .reserve(whole.min(self.chunk.len() + RESERVE_MAX));
+            self.partial.reserve(whole.min(self.chunk.len() + RESERVE_MAX));
         }
         self.partial.extend_from_slice(&self.chunk);
         self.chunk = Bytes::new();
@@ -142,8 +137,7 @@ impl FrameDecoder {
     fn fill_partial(&mut self, length: usize) {
         let wanted = length.saturating_sub(self.partial.len());
         let available = wanted.min(self.chunk.len());
-        self.partial
-            .extend_from_slice(&self.chunk.split_to(available));
+        self.partial.extend_from_slice(&self.chunk.split_to(available));
     }
 
     fn header(&self, mut bytes: &[u8]) -> Result<Option<Header>, FrameError> {
@@ -154,11 +148,7 @@ impl FrameDecoder {
         let flags = bytes.get_u16();
         let length = bytes.get_u32() as usize;
         if length > self.payload_length_max {
-            return Err(FrameError::TooLong {
-                ty,
-                length,
-                max: self.payload_length_max,
-            });
+            return Err(FrameError::TooLong { ty, length, max: self.payload_length_max });
         }
         Ok(Some(Header { ty, flags, length }))
     }
@@ -173,11 +163,7 @@ struct Header {
 
 impl Header {
     fn frame(self, payload: Bytes) -> Frame {
-        Frame {
-            ty: self.ty,
-            requested_ack: self.flags & REQUESTED_ACK != 0,
-            payload,
-        }
+        Frame { ty: self.ty, requested_ack: self.flags & REQUESTED_ACK != 0, payload }
     }
 }
 
@@ -235,14 +221,7 @@ mod tests {
     fn the_length_limit_is_checked_when_the_header_arrives() {
         let mut decoder = FrameDecoder::new(10);
         decoder.push(Bytes::from_static(&[4, 0, 0, 0, 0, 0, 0, 11]));
-        assert_eq!(
-            decoder.next_frame(),
-            Err(FrameError::TooLong {
-                ty: 0x0400,
-                length: 11,
-                max: 10
-            })
-        );
+        assert_eq!(decoder.next_frame(), Err(FrameError::TooLong { ty: 0x0400, length: 11, max: 10 }));
     }
 
     #[test]

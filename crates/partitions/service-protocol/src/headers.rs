@@ -36,9 +36,7 @@ impl RawEntry {
             let start = std::mem::replace(&mut end, payload.len() - rest.len());
             let header = field.bytes.filter(|_| field.number == u64::from(number));
             let header = header.and_then(|bytes| proto::Header::decode(bytes).ok());
-            let change = (header.as_ref()).map_or(HeaderChange::Keep, |header| {
-                change(&header.key, &header.value)
-            });
+            let change = (header.as_ref()).map_or(HeaderChange::Keep, |header| change(&header.key, &header.value));
             if change == HeaderChange::Keep {
                 if let Some(changed) = &mut changed {
                     changed.extend_from_slice(&payload[start..end]);
@@ -66,10 +64,8 @@ mod tests {
     use crate::Command;
 
     fn call(headers: &[(&str, &str)]) -> RawEntry {
-        let headers = headers.iter().map(|(key, value)| proto::Header {
-            key: (*key).to_owned(),
-            value: (*value).to_owned(),
-        });
+        let headers =
+            headers.iter().map(|(key, value)| proto::Header { key: (*key).to_owned(), value: (*value).to_owned() });
         let message = proto::CallCommand {
             service_name: "Greeter".to_owned(),
             handler_name: "greet".to_owned(),
@@ -79,10 +75,7 @@ mod tests {
             result_completion_id: 2,
             ..Default::default()
         };
-        RawEntry {
-            ty: MessageType::Call.code(),
-            payload: message.encode_to_vec().into(),
-        }
+        RawEntry { ty: MessageType::Call.code(), payload: message.encode_to_vec().into() }
     }
 
     #[test]

@@ -19,9 +19,7 @@ pub enum LabelError {
     #[error("too many labels: use at most {LABELS_MAX} headers {PREFIX}NAME")]
     TooMany,
     /// A name is empty or too long, or a value is too long.
-    #[error(
-        "invalid label '{0}': use a name of 1 to {BYTES_MAX} bytes, and a value of at most {BYTES_MAX}"
-    )]
+    #[error("invalid label '{0}': use a name of 1 to {BYTES_MAX} bytes, and a value of at most {BYTES_MAX}")]
     Length(String),
 }
 
@@ -51,11 +49,8 @@ pub fn of_input(mut input: &[u8]) -> Vec<(String, String)> {
             let name = next_field(&mut header).ok().flatten();
             name.and_then(|name| name.bytes).is_some_and(has_prefix)
         };
-        let header = field
-            .bytes
-            .filter(|bytes| field.number == 1 && is_label(bytes));
-        if let Some(proto::Header { key, value }) =
-            header.and_then(|it| proto::Header::decode(it).ok())
+        let header = field.bytes.filter(|bytes| field.number == 1 && is_label(bytes));
+        if let Some(proto::Header { key, value }) = header.and_then(|it| proto::Header::decode(it).ok())
             && let Some(name) = name_of(&key).filter(|name| fits(name, &value))
         {
             labels.push((name.to_ascii_lowercase(), value));
@@ -98,10 +93,7 @@ mod tests {
         let label = |name: &str, bytes| (format!("{PREFIX}{name}"), "v".repeat(bytes));
         let many: Vec<_> = (0..9).map(|name| label(&name.to_string(), 128)).collect();
         assert_eq!(check(&many[..8]), Ok(()));
-        assert_eq!(
-            (check(&many), read(&many).len()),
-            (Err(LabelError::TooMany), 8)
-        );
+        assert_eq!((check(&many), read(&many).len()), (Err(LabelError::TooMany), 8));
         for invalid in [[label("long", 129)], [label("", 1)]] {
             assert!(matches!(check(&invalid), Err(LabelError::Length(_))));
             assert_eq!(read(&invalid), []);

@@ -116,11 +116,7 @@ pub struct Notification {
 
 impl Notification {
     fn completion(ty: MessageType, id: u32, result: NotificationResult) -> Self {
-        Self {
-            ty,
-            id: NotificationId::Completion(id),
-            result,
-        }
+        Self { ty, id: NotificationId::Completion(id), result }
     }
 
     /// The result of reading a state value. `None` if it does not exist.
@@ -190,11 +186,7 @@ impl Notification {
     /// A signal. `result` must be void, a value or a failure. `id` must not be a completion.
     pub fn signal(id: NotificationId, result: NotificationResult) -> Self {
         debug_assert!(!matches!(id, NotificationId::Completion(_)), "a signal");
-        Self {
-            ty: MessageType::Signal,
-            id,
-            result,
-        }
+        Self { ty: MessageType::Signal, id, result }
     }
 
     /// The signal that cancels an invocation.
@@ -216,10 +208,7 @@ impl Notification {
                 NotificationResult::StateKeys(keys) => Result::StateKeys(proto::StateKeys { keys }),
             }),
         };
-        RawEntry {
-            ty: self.ty.code(),
-            payload: message.encode_to_vec().into(),
-        }
+        RawEntry { ty: self.ty.code(), payload: message.encode_to_vec().into() }
     }
 
     /// Decodes an entry.
@@ -228,12 +217,8 @@ impl Notification {
         let ty = MessageType::from_code(entry.ty)
             .filter(|ty| ty.class() == MessageClass::Notification)
             .ok_or(NotificationError::Type(entry.ty))?;
-        let message = proto::Notification::decode(entry.payload.clone()).map_err(|error| {
-            NotificationError::Malformed {
-                ty: entry.ty,
-                reason: error.to_string(),
-            }
-        })?;
+        let message = proto::Notification::decode(entry.payload.clone())
+            .map_err(|error| NotificationError::Malformed { ty: entry.ty, reason: error.to_string() })?;
         let (Some(id), Some(result)) = (message.id, message.result) else {
             return Err(NotificationError::Incomplete(entry.ty));
         };

@@ -5,9 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::{
-    Command, MessageType, Notification, NotificationResult, Outcome, RawEntry, SignalResult, proto,
-};
+use crate::{Command, MessageType, Notification, NotificationResult, Outcome, RawEntry, SignalResult, proto};
 
 impl RawEntry {
     /// The argument of a handler or call, a new state value, or the value of a signal or promise.
@@ -15,18 +13,9 @@ impl RawEntry {
         match Command::decode(self).ok()? {
             Command::Input { value, .. }
             | Command::SetState { value, .. }
-            | Command::CompletePromise {
-                outcome: Outcome::Value(value),
-                ..
-            }
-            | Command::CompleteAwakeable {
-                outcome: Outcome::Value(value),
-                ..
-            }
-            | Command::SendSignal {
-                result: SignalResult::Value(value),
-                ..
-            } => Some(value),
+            | Command::CompletePromise { outcome: Outcome::Value(value), .. }
+            | Command::CompleteAwakeable { outcome: Outcome::Value(value), .. }
+            | Command::SendSignal { result: SignalResult::Value(value), .. } => Some(value),
             Command::Call(call) => Some(call.parameter),
             Command::OneWayCall(call) => Some(call.parameter),
             _ => None,
@@ -44,8 +33,7 @@ impl RawEntry {
                 use proto::get_eager_state_command::Result;
                 // Checks the bounds of the message before it is decoded.
                 Command::decode(self).ok()?;
-                let message: proto::GetEagerStateCommand =
-                    prost::Message::decode(self.payload.clone()).ok()?;
+                let message: proto::GetEagerStateCommand = prost::Message::decode(self.payload.clone()).ok()?;
                 match message.result? {
                     Result::Value(value) => Some(value.content),
                     Result::Void(_) => None,
@@ -54,9 +42,7 @@ impl RawEntry {
             _ => match Notification::decode(self).ok()?.result {
                 NotificationResult::Value(value) => Some(value),
                 NotificationResult::InvocationId(id) => Some(id.into()),
-                NotificationResult::Void
-                | NotificationResult::Failure(_)
-                | NotificationResult::StateKeys(_) => None,
+                NotificationResult::Void | NotificationResult::Failure(_) | NotificationResult::StateKeys(_) => None,
             },
         }
     }
@@ -84,14 +70,8 @@ mod tests {
     use super::*;
 
     fn run(completion: u32) -> RawEntry {
-        let message = proto::RunCommand {
-            result_completion_id: completion,
-            ..Default::default()
-        };
-        RawEntry {
-            ty: MessageType::Run.code(),
-            payload: message.encode_to_vec().into(),
-        }
+        let message = proto::RunCommand { result_completion_id: completion, ..Default::default() };
+        RawEntry { ty: MessageType::Run.code(), payload: message.encode_to_vec().into() }
     }
 
     #[test]
@@ -111,9 +91,6 @@ mod tests {
     fn a_command_names_the_notification_with_its_result() {
         assert_eq!(run(7).result_completion(), Some(7));
         assert_eq!(run(7).output_payload(), None);
-        assert_eq!(
-            Notification::slept(7).into_entry().result_completion(),
-            None
-        );
+        assert_eq!(Notification::slept(7).into_entry().result_completion(), None);
     }
 }

@@ -39,15 +39,12 @@ pub fn check(scope: Option<&str>, limit_key: Option<&str>) -> Result<(), ScopeEr
         Some((first, second)) => is_part(first) && is_part(second),
         None => is_part(key),
     };
-    fits.then_some(())
-        .ok_or_else(|| ScopeError::LimitKey(key.to_owned()))
+    fits.then_some(()).ok_or_else(|| ScopeError::LimitKey(key.to_owned()))
 }
 
 fn is_part(text: &str) -> bool {
     (1..=PART_MAX).contains(&text.len())
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Separates the value of an entry from its other fields, so that a large value can be stored apart.
 //!
-//! A *value* is the data of the user: an input, a result, a failure or the content of a state entry. Cutting it out leaves
-//! bytes whose length prefixes still count it. [`RawEntry::outline`] turns these bytes into a valid message again. Start at
-//! [`RawEntry::value_range`].
+//! A *value* is the data of the user: an input, a result, a failure or the content of a state entry. Cutting it out
+//! leaves bytes whose length prefixes still count it. [`RawEntry::outline`] turns these bytes into a valid message
+//! again. Start at [`RawEntry::value_range`].
 
 use std::ops::Range;
 
@@ -40,25 +40,17 @@ impl RawEntry {
     /// The bytes of an input that precede a value of `size` bytes, which completes the entry.
     pub fn input_head(headers: Vec<(String, String)>, size: u64) -> Self {
         let headers = (headers.into_iter()).map(|(key, value)| proto::Header { key, value });
-        let message = proto::InputCommand {
-            headers: headers.collect(),
-            ..Default::default()
-        };
+        let message = proto::InputCommand { headers: headers.collect(), ..Default::default() };
         let mut head = message.encode_to_vec();
         put_value_prefix(INPUT_VALUE, size, &mut head);
-        Self {
-            ty: MessageType::Input.code(),
-            payload: head.into(),
-        }
+        Self { ty: MessageType::Input.code(), payload: head.into() }
     }
 
     fn value_fields(&self) -> &'static [u32] {
         use MessageType as Type;
         match self.message_type() {
             _ if self.is_notification() => &[NOTIFICATION_VALUE, NOTIFICATION_FAILURE, 17],
-            Some(Type::Input | Type::Output | Type::GetEagerState | Type::GetEagerStateKeys) => {
-                &[14, 15]
-            }
+            Some(Type::Input | Type::Output | Type::GetEagerState | Type::GetEagerStateKeys) => &[14, 15],
             Some(Type::SetState | Type::Call | Type::OneWayCall) => &[3],
             Some(Type::CompletePromise | Type::CompleteAwakeable) => &[2, 3],
             Some(Type::SendSignal) => &[5, 6],
@@ -66,15 +58,12 @@ impl RawEntry {
         }
     }
 
-    /// For a payload that lacks `size` bytes at `offset`: the entry in which the field with these bytes is empty. All other
-    /// fields can be decoded, and a failure remains a failure.
+    /// For a payload that lacks `size` bytes at `offset`: the entry in which the field with these bytes is empty. All
+    /// other fields can be decoded, and a failure remains a failure.
     #[must_use]
     pub fn outline(&self, offset: usize, size: usize) -> Self {
         let payload = outline(&self.payload, offset, size);
-        Self {
-            ty: self.ty,
-            payload: payload.map_or_else(|| self.payload.clone(), Into::into),
-        }
+        Self { ty: self.ty, payload: payload.map_or_else(|| self.payload.clone(), Into::into) }
     }
 }
 
@@ -105,24 +94,18 @@ fn put_value_prefix(number: u32, size: u64, head: &mut Vec<u8>) {
 }
 
 impl Notification {
-    /// The bytes that precede a result of `size` bytes, which completes the entry. The result is an encoded failure if this
-    /// notification has a failure, and the content of a value otherwise.
+    /// The bytes that precede a result of `size` bytes, which completes the entry. The result is an encoded failure if
+    /// this notification has a failure, and the content of a value otherwise.
     pub fn into_head(self, size: u64) -> RawEntry {
         let is_failure = matches!(self.result, NotificationResult::Failure(_));
-        let message = proto::Notification {
-            id: Some(self.id.into()),
-            result: None,
-        };
+        let message = proto::Notification { id: Some(self.id.into()), result: None };
         let mut head = message.encode_to_vec();
         if is_failure {
             put_prefix(NOTIFICATION_FAILURE, size, &mut head);
         } else {
             put_value_prefix(NOTIFICATION_VALUE, size, &mut head);
         }
-        RawEntry {
-            ty: self.ty.code(),
-            payload: head.into(),
-        }
+        RawEntry { ty: self.ty.code(), payload: head.into() }
     }
 }
 
@@ -137,10 +120,7 @@ mod tests {
     fn outline_of(entry: &RawEntry) -> RawEntry {
         let value = entry.value_range().unwrap();
         let rest = [&entry.payload[..value.start], &entry.payload[value.end..]];
-        let rest = RawEntry {
-            ty: entry.ty,
-            payload: rest.concat().into(),
-        };
+        let rest = RawEntry { ty: entry.ty, payload: rest.concat().into() };
         rest.outline(value.start, value.len())
     }
 
@@ -152,14 +132,8 @@ mod tests {
             result_completion_id: 2,
             ..Default::default()
         };
-        let whole = proto::CallCommand {
-            parameter: vec![7; 5000].into(),
-            ..call.clone()
-        };
-        let entry = RawEntry {
-            ty: MessageType::Call.code(),
-            payload: whole.encode_to_vec().into(),
-        };
+        let whole = proto::CallCommand { parameter: vec![7; 5000].into(), ..call.clone() };
+        let entry = RawEntry { ty: MessageType::Call.code(), payload: whole.encode_to_vec().into() };
         assert_eq!(entry.value_range().unwrap().len(), 5000);
         let outline = proto::CallCommand::decode(outline_of(&entry).payload);
         assert_eq!(outline.unwrap(), call);
@@ -181,15 +155,11 @@ mod tests {
     fn a_head_and_its_result_are_the_whole_notification() {
         let id = NotificationId::NamedSignal("n".repeat(300));
         for size in [1, 127, 128, 16_381, 16_384] {
-            let (value, failure) = (
-                Bytes::from(vec![7; size]),
-                Failure::new(400, "x".repeat(size)),
-            );
+            let (value, failure) = (Bytes::from(vec![7; size]), Failure::new(400, "x".repeat(size)));
             let encoded = proto::Failure::from(failure.clone()).encode_to_vec();
-            for (outcome, result) in [
-                (Outcome::Value(value.clone()), value),
-                (Outcome::Failure(failure), encoded.into()),
-            ] {
+            for (outcome, result) in
+                [(Outcome::Value(value.clone()), value), (Outcome::Failure(failure), encoded.into())]
+            {
                 let notification = Notification::signal(id.clone(), outcome.into());
                 let whole = notification.clone().into_entry();
                 let head = notification.clone().into_head(result.len() as u64);
@@ -198,10 +168,7 @@ mod tests {
                 let outline = head.outline(head.payload.len(), result.len());
                 assert_eq!(outline, outline_of(&whole));
                 let outline = Notification::decode(&outline).unwrap();
-                assert_eq!(
-                    (outline.is_failure(), &outline.id),
-                    (notification.is_failure(), &id)
-                );
+                assert_eq!((outline.is_failure(), &outline.id), (notification.is_failure(), &id));
             }
         }
     }

@@ -17,8 +17,8 @@ use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path as ObjectPath;
 use object_store::{
-    BackoffConfig, ClientConfigKey, Error as StoreError, ObjectStore, ObjectStoreExt as _, PutMode,
-    PutOptions, RetryConfig, UpdateVersion, WriteMultipart,
+    BackoffConfig, ClientConfigKey, Error as StoreError, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions,
+    RetryConfig, UpdateVersion, WriteMultipart,
 };
 use tokio::io::AsyncReadExt as _;
 
@@ -47,10 +47,7 @@ pub struct Destination {
 #[derive(Clone)]
 enum Backend {
     Directory(Arc<Path>),
-    Bucket {
-        store: Arc<dyn ObjectStore>,
-        prefix: ObjectPath,
-    },
+    Bucket { store: Arc<dyn ObjectStore>, prefix: ObjectPath },
 }
 
 /// What a listing says about an object.
@@ -84,13 +81,9 @@ impl Destination {
     /// # Errors
     /// The URL or the settings are invalid.
     pub fn open(url: &str, settings: &StoreSettings) -> Result<Self, RepositoryError> {
-        let wrong = |reason: String| RepositoryError::Url {
-            url: url.to_owned(),
-            reason,
-        };
-        let (scheme, rest) = url
-            .split_once("://")
-            .ok_or_else(|| wrong("use file://, s3://, gs:// or az://".to_owned()))?;
+        let wrong = |reason: String| RepositoryError::Url { url: url.to_owned(), reason };
+        let (scheme, rest) =
+            url.split_once("://").ok_or_else(|| wrong("use file://, s3://, gs:// or az://".to_owned()))?;
         let backend = if scheme == "file" {
             if !rest.starts_with('/') {
                 let right = "use file:///DIRECTORY with an absolute path";
@@ -99,9 +92,7 @@ impl Destination {
             Backend::Directory(PathBuf::from(rest).into())
         } else {
             if !matches!(scheme, "s3" | "gs" | "az") {
-                return Err(wrong(format!(
-                    "unknown scheme '{scheme}', use file, s3, gs or az"
-                )));
+                return Err(wrong(format!("unknown scheme '{scheme}', use file, s3, gs or az")));
             }
             let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
             if bucket.is_empty() {
@@ -110,14 +101,10 @@ impl Destination {
             let prefix = ObjectPath::parse(prefix.trim_matches('/'));
             Backend::Bucket {
                 prefix: prefix.map_err(|error| wrong(error.to_string()))?,
-                store: bucket_of(scheme, bucket, settings)
-                    .map_err(|error| wrong(abide_types::error_chain(&error)))?,
+                store: bucket_of(scheme, bucket, settings).map_err(|error| wrong(abide_types::error_chain(&error)))?,
             }
         };
-        Ok(Self {
-            backend,
-            url: url.trim_end_matches('/').into(),
-        })
+        Ok(Self { backend, url: url.trim_end_matches('/').into() })
     }
 
     /// The URL of the destination.
@@ -138,23 +125,11 @@ impl Destination {
     }
 
     pub(crate) fn missing(&self, path: &str) -> RepositoryError {
-        RepositoryError::Missing {
-            path: path.to_owned(),
-            url: self.url.to_string(),
-        }
+        RepositoryError::Missing { path: path.to_owned(), url: self.url.to_string() }
     }
 
-    fn io_error(
-        &self,
-        doing: &'static str,
-        path: &Path,
-        source: std::io::Error,
-    ) -> RepositoryError {
-        RepositoryError::Io {
-            doing,
-            path: path.to_owned(),
-            source,
-        }
+    fn io_error(&self, doing: &'static str, path: &Path, source: std::io::Error) -> RepositoryError {
+        RepositoryError::Io { doing, path: path.to_owned(), source }
     }
 
     /// Performs a file operation on a thread that may block.
@@ -173,15 +148,10 @@ impl Destination {
     pub(crate) async fn document(&self, path: &str) -> Result<Option<Stored>, RepositoryError> {
         match &self.backend {
             Backend::Directory(root) => {
-                let read = self
-                    .on_disk("read", root.join(path), directory::read)
-                    .await?;
+                let read = self.on_disk("read", root.join(path), directory::read).await?;
                 Ok(read.map(|bytes| {
                     let bytes = Bytes::from(bytes);
-                    Stored {
-                        version: Version::Content(bytes.clone()),
-                        bytes,
-                    }
+                    Stored { version: Version::Content(bytes.clone()), bytes }
                 }))
             }
             Backend::Bucket { store, prefix } => {
@@ -214,8 +184,7 @@ impl Destination {
             }
             Backend::Bucket { store, prefix } => {
                 let put = store.put(&below(prefix, path), bytes.into()).await;
-                put.map(drop)
-                    .map_err(|source| self.store_error("write", path, source))
+                put.map(drop).map_err(|source| self.store_error("write", path, source))
             }
         }
     }
@@ -236,8 +205,7 @@ impl Destination {
                     Some(Version::Tag(_)) => return Ok(false),
                     None => None,
                 };
-                let replace =
-                    move |path: &Path| directory::replace(path, &bytes, expected.as_deref());
+                let replace = move |path: &Path| directory::replace(path, &bytes, expected.as_deref());
                 self.on_disk("write", root.join(path), replace).await
             }
             Backend::Bucket { store, prefix } => {
@@ -255,9 +223,7 @@ impl Destination {
                 // fails its condition.
                 match (self.document(path).await, error) {
                     (Ok(Some(stored)), _) if stored.bytes == bytes => Ok(true),
-                    (read, StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }) => {
-                        read.map(|_| false)
-                    }
+                    (read, StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }) => read.map(|_| false),
                     (_, source) => Err(self.store_error("write", path, source)),
                 }
             }
@@ -325,8 +291,7 @@ impl Destination {
                 };
                 let pieces = stream::try_unfold((file, at, here), async |(file, at, here)| {
                     let read = blocking::run(move || read_piece(file)).await;
-                    let (piece, file) =
-                        read.map_err(|source| here.io_error("read", &at, source))?;
+                    let (piece, file) = read.map_err(|source| here.io_error("read", &at, source))?;
                     Ok((!piece.is_empty()).then_some((piece, (file, at, here))))
                 });
                 Ok(pieces.boxed())
@@ -336,18 +301,13 @@ impl Destination {
                 let found = found.map_err(|source| self.store_error("read", path, source))?;
                 let path = path.to_owned();
                 let pieces = found.into_stream();
-                Ok(pieces
-                    .map_err(move |source| here.store_error("read", &path, source))
-                    .boxed())
+                Ok(pieces.map_err(move |source| here.store_error("read", &path, source)).boxed())
             }
         }
     }
 
     /// Lists all objects below a path, by their paths.
-    pub(crate) async fn list(
-        &self,
-        path: &str,
-    ) -> Result<BTreeMap<String, Object>, RepositoryError> {
+    pub(crate) async fn list(&self, path: &str) -> Result<BTreeMap<String, Object>, RepositoryError> {
         match &self.backend {
             Backend::Directory(root) => {
                 let base = Arc::clone(root);
@@ -393,8 +353,7 @@ impl Destination {
         match &self.backend {
             Backend::Directory(root) => {
                 for path in paths {
-                    self.on_disk("delete", root.join(path), directory::remove)
-                        .await?;
+                    self.on_disk("delete", root.join(path), directory::remove).await?;
                 }
                 Ok(())
             }
@@ -422,15 +381,10 @@ fn read_piece(mut file: File) -> std::io::Result<(Bytes, File)> {
 }
 
 fn below(prefix: &ObjectPath, path: &str) -> ObjectPath {
-    path.split('/')
-        .fold(prefix.clone(), |path, part| path.join(part))
+    path.split('/').fold(prefix.clone(), |path, part| path.join(part))
 }
 
-fn bucket_of(
-    scheme: &str,
-    bucket: &str,
-    settings: &StoreSettings,
-) -> Result<Arc<dyn ObjectStore>, StoreError> {
+fn bucket_of(scheme: &str, bucket: &str, settings: &StoreSettings) -> Result<Arc<dyn ObjectStore>, StoreError> {
     // Keep the provider if the process has already installed one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let retry = RetryConfig {
@@ -444,10 +398,7 @@ fn bucket_of(
     };
     // Pass it as an option of the store, so that options from the environment, such as whether TLS
     // is required, still apply.
-    let (key, within) = (
-        ClientConfigKey::Timeout,
-        format!("{}s", REQUEST_WITHIN.as_secs()),
-    );
+    let (key, within) = (ClientConfigKey::Timeout, format!("{}s", REQUEST_WITHIN.as_secs()));
     Ok(match scheme {
         "gs" => Arc::new(
             GoogleCloudStorageBuilder::from_env()

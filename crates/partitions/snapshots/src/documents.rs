@@ -26,10 +26,7 @@ pub struct ClusterId {
 impl ClusterId {
     /// Creates the identity of a cluster.
     pub fn new(name: impl Into<String>, fingerprint: u64) -> Self {
-        Self {
-            name: name.into(),
-            fingerprint: format!("{fingerprint:016x}"),
-        }
+        Self { name: name.into(), fingerprint: format!("{fingerprint:016x}") }
     }
 }
 
@@ -190,8 +187,7 @@ pub struct BackedUpDocument {
 /// An id for a snapshot or a backup. Later ones sort after earlier ones.
 pub fn new_id() -> String {
     let millis = Timestamp::from_system(abide_clock::time_of_day()).0;
-    let random =
-        u128::from(abide_clock::random::bits()) << 64 | u128::from(abide_clock::random::bits());
+    let random = u128::from(abide_clock::random::bits()) << 64 | u128::from(abide_clock::random::bits());
     Ulid::from_parts(millis, random).to_string()
 }
 
@@ -203,22 +199,13 @@ pub(crate) fn encode<T: Serialize>(document: &T) -> Vec<u8> {
 
 /// Decodes a document, if it is intact and this version supports its format.
 pub(crate) fn decode<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T, RepositoryError> {
-    let damaged = |error: serde_json::Error| RepositoryError::Damaged {
-        path: path.to_owned(),
-        problem: error.to_string(),
-    };
+    let damaged =
+        |error: serde_json::Error| RepositoryError::Damaged { path: path.to_owned(), problem: error.to_string() };
     let mut document: Value = serde_json::from_slice(bytes).map_err(damaged)?;
     if let Some(expected) = document.as_object_mut().and_then(|it| it.remove(CHECKSUM)) {
-        compare_checksum(
-            path,
-            expected.as_str().unwrap_or_default(),
-            &checksum(&mut document),
-        )?;
+        compare_checksum(path, expected.as_str().unwrap_or_default(), &checksum(&mut document))?;
     }
-    if let Some(format) = document["format"]
-        .as_u64()
-        .filter(|it| u64::from(FORMAT) < *it)
-    {
+    if let Some(format) = document["format"].as_u64().filter(|it| u64::from(FORMAT) < *it) {
         return Err(RepositoryError::Malformed {
             path: path.to_owned(),
             reason: format!("unsupported format {format}, this version supports up to {FORMAT}"),
@@ -233,11 +220,7 @@ fn checksum(document: &mut Value) -> String {
     sha256(document.to_string().as_bytes())
 }
 
-pub(crate) fn compare_checksum(
-    path: &str,
-    expected: &str,
-    found: &str,
-) -> Result<(), RepositoryError> {
+pub(crate) fn compare_checksum(path: &str, expected: &str, found: &str) -> Result<(), RepositoryError> {
     match expected == found {
         true => Ok(()),
         false => Err(RepositoryError::Damaged {

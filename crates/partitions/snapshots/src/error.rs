@@ -109,12 +109,6 @@ pub enum RepositoryError {
 impl RepositoryError {
     /// Whether the store has answered, but an object is missing or unusable. A retry does not help then.
     pub fn is_damage(&self) -> bool {
-        matches!(
-            self,
-            Self::Missing { .. }
-                | Self::Damaged { .. }
-                | Self::Malformed { .. }
-                | Self::OtherCluster { .. }
-        )
+        matches!(self, Self::Missing { .. } | Self::Damaged { .. } | Self::Malformed { .. } | Self::OtherCluster { .. })
     }
 }

@@ -110,11 +110,7 @@ pub(crate) async fn download(
     bytes: u64,
     sha256: &str,
 ) -> Result<(), RepositoryError> {
-    let io_error = |source| RepositoryError::Io {
-        doing: "write",
-        path: to.to_owned(),
-        source,
-    };
+    let io_error = |source| RepositoryError::Io { doing: "write", path: to.to_owned(), source };
     let path = to.to_owned();
     let mut file = blocking::run(move || File::create(path)).await;
     let mut content = destination.content(from).await?;
@@ -132,10 +128,7 @@ pub(crate) async fn download(
 }
 
 /// Downloads an object only to compute its SHA-256.
-pub(crate) async fn stored_checksum(
-    destination: &Destination,
-    object: &str,
-) -> Result<String, RepositoryError> {
+pub(crate) async fn stored_checksum(destination: &Destination, object: &str) -> Result<String, RepositoryError> {
     let mut content = destination.content(object).await?;
     let mut hasher = Sha256::new();
     while let Some(piece) = content.next().await {

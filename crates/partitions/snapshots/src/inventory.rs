@@ -1,8 +1,8 @@
 //! Checks the stored files of a partition before they are reused or counted on.
 //!
-//! A listing shows files that are missing, have another size, or were written again since this node has read them. It does
-//! not show decay inside the store. A node that reads such a file writes a *note* beside it, which makes all other nodes
-//! read it again. Start at [`Inventory::check`].
+//! A listing shows files that are missing, have another size, or were written again since this node has read them. It
+//! does not show decay inside the store. A node that reads such a file writes a *note* beside it, which makes all other
+//! nodes read it again. Start at [`Inventory::check`].
 
 use std::collections::BTreeMap;
 
@@ -34,10 +34,7 @@ pub(crate) struct Inventory {
 }
 
 impl Inventory {
-    pub(crate) async fn list(
-        destination: &Destination,
-        folder: String,
-    ) -> Result<Self, RepositoryError> {
+    pub(crate) async fn list(destination: &Destination, folder: String) -> Result<Self, RepositoryError> {
         Ok(Self {
             destination: destination.clone(),
             objects: destination.list(&folder).await?,
@@ -66,10 +63,7 @@ impl Inventory {
         known: &KnownFiles,
     ) -> Result<(), RepositoryError> {
         let path = format!("{}/{}", self.folder, file.key);
-        let object = self
-            .objects
-            .get(&path)
-            .ok_or_else(|| self.destination.missing(&path))?;
+        let object = self.objects.get(&path).ok_or_else(|| self.destination.missing(&path))?;
         files::compare_size(&path, file.bytes, object.bytes)?;
         if let Some(found) = self.checksums.get(&path) {
             return compare_checksum(&path, &file.sha256, found);
@@ -101,10 +95,7 @@ impl Inventory {
 /// Makes all nodes read a file again before they reuse it.
 pub(crate) async fn note_damage(destination: &Destination, path: &str) {
     // The id changes the version of an earlier note.
-    if let Err(error) = destination
-        .put(&note_path(path), new_id().into_bytes())
-        .await
-    {
+    if let Err(error) = destination.put(&note_path(path), new_id().into_bytes()).await {
         // A restore may have no permission to write.
         tracing::debug!(path, %error, "cannot note the damage of a file");
     }

@@ -26,8 +26,8 @@ mod settings;
 pub use backup::{Backups, Check, History, ListedBackup, MADE_WITHIN, Marker, Retention};
 pub use destination::Destination;
 pub use documents::{
-    BackedUpDocument, BackedUpPartition, BackupManifest, ClusterId, Pointer, RestoredFrom,
-    SnapshotFile, SnapshotMetadata, SnapshotRef, new_id,
+    BackedUpDocument, BackedUpPartition, BackupManifest, ClusterId, Pointer, RestoredFrom, SnapshotFile,
+    SnapshotMetadata, SnapshotRef, new_id,
 };
 pub use error::RepositoryError;
 pub use files::KnownFiles;

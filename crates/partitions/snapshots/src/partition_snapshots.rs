@@ -25,8 +25,8 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use crate::blocking;
 use crate::destination::{Destination, Version};
 use crate::documents::{
-    ClusterId, FORMAT, Pointer, SnapshotFile, SnapshotMetadata, SnapshotRef, compare_checksum,
-    decode, encode, new_id, sha256,
+    ClusterId, FORMAT, Pointer, SnapshotFile, SnapshotMetadata, SnapshotRef, compare_checksum, decode, encode, new_id,
+    sha256,
 };
 use crate::error::RepositoryError;
 use crate::files::{self, KnownFiles};
@@ -94,12 +94,7 @@ impl PartitionSnapshots {
         Self::below(destination, cluster, partition, "")
     }
 
-    pub(crate) fn below(
-        destination: &Destination,
-        cluster: ClusterId,
-        partition: PartitionId,
-        root: &str,
-    ) -> Self {
+    pub(crate) fn below(destination: &Destination, cluster: ClusterId, partition: PartitionId, root: &str) -> Self {
         Self {
             destination: destination.clone(),
             cluster,
@@ -128,27 +123,16 @@ impl PartitionSnapshots {
     async fn read(&self) -> Result<Read, RepositoryError> {
         let path = self.path(&[POINTER]);
         let Some(stored) = self.destination.document(&path).await? else {
-            return Ok(Read {
-                pointer: Ok(None),
-                version: None,
-            });
+            return Ok(Read { pointer: Ok(None), version: None });
         };
         let pointer = decode::<Pointer>(&path, &stored.bytes);
         if let Ok(pointer) = &pointer {
             self.check_owner(&path, &pointer.cluster, pointer.partition)?;
         }
-        Ok(Read {
-            pointer: pointer.map(Some),
-            version: Some(stored.version),
-        })
+        Ok(Read { pointer: pointer.map(Some), version: Some(stored.version) })
     }
 
-    fn check_owner(
-        &self,
-        path: &str,
-        cluster: &ClusterId,
-        partition: u16,
-    ) -> Result<(), RepositoryError> {
+    fn check_owner(&self, path: &str, cluster: &ClusterId, partition: u16) -> Result<(), RepositoryError> {
         if *cluster != self.cluster {
             return Err(RepositoryError::OtherCluster {
                 path: path.to_string(),
@@ -159,10 +143,7 @@ impl PartitionSnapshots {
         if partition != self.partition.0 {
             return Err(RepositoryError::Malformed {
                 path: path.to_string(),
-                reason: format!(
-                    "it belongs to partition {partition}, expected {}",
-                    self.partition
-                ),
+                reason: format!("it belongs to partition {partition}, expected {}", self.partition),
             });
         }
         Ok(())
@@ -193,10 +174,7 @@ impl PartitionSnapshots {
         if let Some(pointer) = &pointer
             && epoch.0 < pointer.epoch
         {
-            return Err(RepositoryError::Superseded {
-                path: path.to_string(),
-                epoch: Epoch(pointer.epoch),
-            });
+            return Err(RepositoryError::Superseded { path: path.to_string(), epoch: Epoch(pointer.epoch) });
         }
         // The LSNs are not compared: a log that was lost and recreated starts below the stored
         // snapshots.
@@ -217,23 +195,14 @@ impl PartitionSnapshots {
             epoch: epoch.0,
             retained: kept,
         };
-        if !self
-            .destination
-            .replace(&path, encode(&pointer), version)
-            .await?
-        {
-            return Err(RepositoryError::Superseded {
-                path: path.to_string(),
-                epoch,
-            });
+        if !self.destination.replace(&path, encode(&pointer), version).await? {
+            return Err(RepositoryError::Superseded { path: path.to_string(), epoch });
         }
         if cleanup && let Err(error) = self.clean_up(&pointer).await {
             tracing::warn!(partition = %self.partition, %error, "cannot delete all old snapshots; retrying after the next snapshot");
         }
         Ok(Saved {
-            snapshot_lsn: Lsn(pointer
-                .snapshot_lsn()
-                .map_or(snapshot.lsn, |oldest| oldest.lsn)),
+            snapshot_lsn: Lsn(pointer.snapshot_lsn().map_or(snapshot.lsn, |oldest| oldest.lsn)),
             snapshot,
             sent_bytes,
         })
@@ -262,8 +231,8 @@ impl PartitionSnapshots {
         Ok((valid, files))
     }
 
-    /// Stores the files that are missing or damaged, and the metadata document. `key_of` names a file after its checksum.
-    /// Also returns the number of uploaded bytes.
+    /// Stores the files that are missing or damaged, and the metadata document. `key_of` names a file after its
+    /// checksum. Also returns the number of uploaded bytes.
     pub(crate) async fn store(
         &self,
         new: NewSnapshot,
@@ -275,18 +244,10 @@ impl PartitionSnapshots {
         for file in &new.files {
             let (cache, path) = (Arc::clone(known), file.path.clone());
             let hashed = blocking::run(move || cache.of(&path)).await;
-            let (sha256, length) = hashed.map_err(|source| RepositoryError::Io {
-                doing: "read",
-                path: file.path.clone(),
-                source,
-            })?;
+            let (sha256, length) =
+                hashed.map_err(|source| RepositoryError::Io { doing: "read", path: file.path.clone(), source })?;
             bytes += length;
-            let stored = SnapshotFile {
-                name: file.name.clone(),
-                bytes: length,
-                key: key_of(&sha256),
-                sha256,
-            };
+            let stored = SnapshotFile { name: file.name.clone(), bytes: length, key: key_of(&sha256), sha256 };
             if let Err(error) = inventory.check(&stored, Depth::Changed, known).await {
                 if !matches!(error, RepositoryError::Missing { .. }) {
                     tracing::warn!(partition = %self.partition, %error, "uploading a stored file again");
@@ -314,17 +275,8 @@ impl PartitionSnapshots {
         };
         let document = encode(&metadata);
         let metadata_sha256 = sha256(&document);
-        self.destination
-            .put(&self.path(&[&folder, METADATA]), document)
-            .await?;
-        let snapshot = SnapshotRef {
-            id,
-            lsn: new.lsn.0,
-            folder,
-            created_at: new.created_at,
-            bytes,
-            metadata_sha256,
-        };
+        self.destination.put(&self.path(&[&folder, METADATA]), document).await?;
+        let snapshot = SnapshotRef { id, lsn: new.lsn.0, folder, created_at: new.created_at, bytes, metadata_sha256 };
         Ok((snapshot, sent))
     }
 
@@ -332,10 +284,7 @@ impl PartitionSnapshots {
     ///
     /// # Errors
     /// It is missing or damaged.
-    pub async fn metadata(
-        &self,
-        snapshot: &SnapshotRef,
-    ) -> Result<SnapshotMetadata, RepositoryError> {
+    pub async fn metadata(&self, snapshot: &SnapshotRef) -> Result<SnapshotMetadata, RepositoryError> {
         let path = self.path(&[&snapshot.folder, METADATA]);
         let Some(stored) = self.destination.document(&path).await? else {
             return Err(self.destination.missing(&path));
@@ -344,21 +293,20 @@ impl PartitionSnapshots {
         let metadata: SnapshotMetadata = decode(&path, &stored.bytes)?;
         self.check_owner(&path, &metadata.cluster, metadata.partition)?;
         let plain = |file: &SnapshotFile| {
-            let is_plain =
-                |name: &str| !name.is_empty() && !name.contains(['/', '\\']) && name != "..";
+            let is_plain = |name: &str| !name.is_empty() && !name.contains(['/', '\\']) && name != "..";
             is_plain(&file.name) && is_plain(&file.key)
         };
         if metadata.lsn != snapshot.lsn || !metadata.files.iter().all(plain) {
             return Err(RepositoryError::Malformed {
                 path: path.to_string(),
-                reason: "it belongs to another snapshot or refers to files outside of it"
-                    .to_owned(),
+                reason: "it belongs to another snapshot or refers to files outside of it".to_owned(),
             });
         }
         Ok(metadata)
     }
 
-    /// Downloads all files of a snapshot to the existing, empty directory `to`, with pauses between them for `bandwidth`.
+    /// Downloads all files of a snapshot to the existing, empty directory `to`, with pauses between them for
+    /// `bandwidth`.
     ///
     /// # Errors
     /// A file is missing or damaged. The downloaded files must not be used then.
@@ -372,8 +320,7 @@ impl PartitionSnapshots {
         for file in &metadata.files {
             let from = self.path(&[FILES, &file.key]);
             let to = to.join(&file.name);
-            let downloaded =
-                files::download(&self.destination, &from, &to, file.bytes, &file.sha256).await;
+            let downloaded = files::download(&self.destination, &from, &to, file.bytes, &file.sha256).await;
             if let Err(RepositoryError::Damaged { .. }) = downloaded {
                 note_damage(&self.destination, &from).await;
             }
@@ -390,9 +337,7 @@ impl PartitionSnapshots {
     pub async fn verify(&self, snapshot: &SnapshotRef) -> Result<u64, RepositoryError> {
         let metadata = self.metadata(snapshot).await?;
         let (mut inventory, known) = (self.inventory().await?, KnownFiles::default());
-        inventory
-            .check_all(&metadata.files, Depth::All, &known)
-            .await?;
+        inventory.check_all(&metadata.files, Depth::All, &known).await?;
         Ok(metadata.files.iter().map(|file| file.bytes).sum())
     }
 
@@ -406,20 +351,12 @@ impl PartitionSnapshots {
             let metadata = self.metadata(snapshot).await?;
             keys.extend(metadata.files.into_iter().map(|file| file.key));
         }
-        let folders: BTreeSet<&str> = pointer
-            .retained
-            .iter()
-            .map(|kept| kept.folder.as_str())
-            .collect();
+        let folders: BTreeSet<&str> = pointer.retained.iter().map(|kept| kept.folder.as_str()).collect();
         let newest = pointer.latest().map_or(0, |latest| latest.lsn);
         let mut surplus = Vec::new();
         let own = format!("{}/", self.root);
         for found in self.destination.list(&self.path(&[])).await?.into_keys() {
-            let names: Vec<&str> = found
-                .strip_prefix(&own)
-                .unwrap_or_default()
-                .split('/')
-                .collect();
+            let names: Vec<&str> = found.strip_prefix(&own).unwrap_or_default().split('/').collect();
             let delete = match names[..] {
                 [FILES, key] => {
                     let epoch = key.split('-').next().and_then(|epoch| epoch.parse().ok());
@@ -427,9 +364,7 @@ impl PartitionSnapshots {
                 }
                 // Keep snapshots that a later leader has stored and not published yet. Their LSN is
                 // higher.
-                [folder, METADATA] => {
-                    lsn_of(folder).is_some_and(|lsn| lsn <= newest) && !folders.contains(folder)
-                }
+                [folder, METADATA] => lsn_of(folder).is_some_and(|lsn| lsn <= newest) && !folders.contains(folder),
                 _ => false,
             };
             if delete {

@@ -23,9 +23,7 @@ pub(crate) fn builder(
         (Key::SecretAccessKey, &settings.aws_secret_access_key),
         (Key::Token, &settings.aws_session_token),
     ];
-    let options = options
-        .into_iter()
-        .filter_map(|(key, value)| Some((key, value.clone()?)));
+    let options = options.into_iter().filter_map(|(key, value)| Some((key, value.clone()?)));
     let mut builder = AmazonS3Builder::new();
     for (key, value) in variables.into_iter().chain(options) {
         builder = builder.with_config(key, value);
@@ -64,16 +62,9 @@ mod tests {
 
     /// The endpoint and the credentials. No client is created.
     fn chosen(settings: &StoreSettings, variables: &[(&str, &str)]) -> String {
-        let variables = variables
-            .iter()
-            .map(|(name, value)| (name.into(), value.into()));
+        let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
         let builder = builder(settings, variables);
-        let keys = [
-            Key::S3Endpoint,
-            Key::AccessKeyId,
-            Key::SecretAccessKey,
-            Key::Token,
-        ];
+        let keys = [Key::S3Endpoint, Key::AccessKeyId, Key::SecretAccessKey, Key::Token];
         let values = keys.map(|key| builder.get_config_value(&key).unwrap_or_else(|| "-".into()));
         values.join(" ")
     }
@@ -88,14 +79,8 @@ mod tests {
         assert_eq!(chosen(&settings, &VARIABLES), "http://127.0.0.1:2 key - -");
         // Only the secret is kept out of the file.
         let variables = [("AWS_SECRET_ACCESS_KEY", "kept"), ("AWS_SESSION_TOKEN", "")];
-        assert_eq!(
-            chosen(&settings, &variables),
-            "http://127.0.0.1:2 key kept -"
-        );
+        assert_eq!(chosen(&settings, &variables), "http://127.0.0.1:2 key kept -");
         settings.aws_secret_access_key = Some("secret".to_owned());
-        assert_eq!(
-            chosen(&settings, &VARIABLES),
-            "http://127.0.0.1:2 key secret -"
-        );
+        assert_eq!(chosen(&settings, &VARIABLES), "http://127.0.0.1:2 key secret -");
     }
 }

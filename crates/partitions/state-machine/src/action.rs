@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use abide_types::{
-    AwakeableId, ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId,
-    QueueId, Timestamp,
+    AwakeableId, ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, QueueId, Timestamp,
 };
 use bytes::Bytes;
 
@@ -276,7 +275,8 @@ pub enum RestartOutcome {
     Unsupported,
     /// The journal is shorter than the requested prefix, or commands in the prefix have no completion.
     Incomplete,
-    /// This awakeable was answered after the prefix, and the journal does not show whether the prefix has asked for that answer.
+    /// This awakeable was answered after the prefix, and the journal does not show whether the prefix has asked for
+    /// that answer.
     UnclearAnswer(AwakeableId),
 }
 

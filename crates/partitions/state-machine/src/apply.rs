@@ -6,8 +6,9 @@
 //! committed. The effects of single commands are in [`crate::lifecycle`], [`crate::journal`],
 //! [`crate::journal_commands`] and [`crate::operations`].
 //!
-//! Each replica applies a record, and does so again after a restart. A record that needs too much memory would therefore stop
-//! its partition for good. Since version 8, commands pass large values as references, and share [`JOURNAL_ROWS_MAX`].
+//! Each replica applies a record, and does so again after a restart. A record that needs too much memory would
+//! therefore stop its partition for good. Since version 8, commands pass large values as references, and share
+//! [`JOURNAL_ROWS_MAX`].
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -114,13 +115,7 @@ pub struct StateMachine {
 impl StateMachine {
     /// Creates the state machine for `partition` of `partitions`.
     pub fn new(partition: PartitionId, partitions: u16) -> Self {
-        Self {
-            partition,
-            partitions,
-            term: None,
-            waits: Waits::default(),
-            heads: Heads::default(),
-        }
+        Self { partition, partitions, term: None, waits: Waits::default(), heads: Heads::default() }
     }
 
     /// The version that was announced last, as of the last record that this has applied. 0 before the first one.
@@ -139,19 +134,12 @@ impl StateMachine {
     /// A row cannot be read.
     pub fn upkeep(&mut self, store: &dyn Store) -> Result<Upkeep, StoreError> {
         let page = self.heads.expiry.first(store, u64::MAX)?;
-        let of_streams = [
-            self.heads.streams.first(store, u64::MAX)?,
-            self.heads.stream_requests.first(store, u64::MAX)?,
-        ];
-        let streams_due = of_streams
-            .iter()
-            .flatten()
-            .filter_map(|(key, _)| keys::number_in(key));
+        let of_streams =
+            [self.heads.streams.first(store, u64::MAX)?, self.heads.stream_requests.first(store, u64::MAX)?];
+        let streams_due = of_streams.iter().flatten().filter_map(|(key, _)| keys::number_in(key));
         Ok(Upkeep {
             streams_due: streams_due.min().map(Timestamp),
-            expires_at: page
-                .and_then(|(key, _)| keys::number_in(&key))
-                .map(Timestamp),
+            expires_at: page.and_then(|(key, _)| keys::number_in(&key)).map(Timestamp),
             has_other_work: matches!(self.term, Some((_, Indexed::Below(_))))
                 || self.heads.garbage.first(store, u64::MAX)?.is_some(),
         })
@@ -163,12 +151,7 @@ impl StateMachine {
     }
 
     /// Applies one committed record to `store`.
-    pub fn apply(
-        &mut self,
-        store: &mut dyn Store,
-        lsn: Lsn,
-        batch: proto::Batch,
-    ) -> Result<Applied, ApplyError> {
+    pub fn apply(&mut self, store: &mut dyn Store, lsn: Lsn, batch: proto::Batch) -> Result<Applied, ApplyError> {
         let failed = |source| ApplyError::Store { lsn, source };
         let reads = &Reads::default();
         let store = &mut Counting { store, reads };
@@ -179,10 +162,7 @@ impl StateMachine {
             if let Some(Kind::AnnounceLeader(announce)) = &command.kind
                 && announce.state_machine_version > VERSION
             {
-                return Err(ApplyError::Version {
-                    lsn,
-                    wanted: announce.state_machine_version,
-                });
+                return Err(ApplyError::Version { lsn, wanted: announce.state_machine_version });
             }
             let reply = transaction
                 .command(command)
@@ -192,21 +172,14 @@ impl StateMachine {
         }
         let expired = transaction.do_upkeep().map_err(failed)?;
         transaction.deliver_local().map_err(failed)?;
-        debug_assert!(
-            !is_bounded || !reads.has_value.get(),
-            "record {lsn} has read a value that it only refers to"
-        );
+        debug_assert!(!is_bounded || !reads.has_value.get(), "record {lsn} has read a value that it only refers to");
         let (known, actions) = ((transaction.term, transaction.indexed), transaction.actions);
         self.term = Some(known);
-        Ok(Applied {
-            actions,
-            replies,
-            expired,
-        })
+        Ok(Applied { actions, replies, expired })
     }
 
-    /// Changes rows outside of the log, as if at the end of the applied record `lsn`. Only a [salvage](crate::salvage) may do
-    /// that. The actions are dropped, because the next leader derives them from the rows.
+    /// Changes rows outside of the log, as if at the end of the applied record `lsn`. Only a [salvage](crate::salvage)
+    /// may do that. The actions are dropped, because the next leader derives them from the rows.
     pub(crate) fn amend(
         &mut self,
         store: &mut dyn Store,
@@ -214,10 +187,7 @@ impl StateMachine {
         at: Timestamp,
         change: impl FnOnce(&mut Transaction<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let batch = proto::Batch {
-            at: at.0,
-            ..proto::Batch::default()
-        };
+        let batch = proto::Batch { at: at.0, ..proto::Batch::default() };
         let reads = Reads::default();
         let mut transaction = self.begin(store, &reads, lsn, &batch)?;
         // Above all numbers that the record has used, so that other partitions accept the new messages.
@@ -344,8 +314,7 @@ impl Transaction<'_> {
     fn announce(&mut self, announce: &proto::AnnounceLeader) -> Result<(), StoreError> {
         if let Some(term) = self.term.after(announce) {
             self.term = term;
-            self.store
-                .put(keys::table_start(Table::Term), term.to_bytes());
+            self.store.put(keys::table_start(Table::Term), term.to_bytes());
         }
         self.begin_names()?;
         self.begin_index()
@@ -357,10 +326,7 @@ impl Transaction<'_> {
     }
 
     /// Lets `work` use the rows of journals that this record has left.
-    pub(crate) fn with_journal_rows<T>(
-        &mut self,
-        work: impl FnOnce(&mut Self, &mut usize) -> T,
-    ) -> T {
+    pub(crate) fn with_journal_rows<T>(&mut self, work: impl FnOnce(&mut Self, &mut usize) -> T) -> T {
         if !self.has(Feature::BoundedRecords) {
             return work(self, &mut { usize::MAX });
         }
@@ -382,9 +348,7 @@ impl Transaction<'_> {
 
     /// The time by which retention is measured. Earlier than `at` while the clock is in doubt.
     pub(crate) fn expiry(&self) -> Timestamp {
-        self.expiry
-            .filter(|_| self.has(Feature::Expiry))
-            .unwrap_or(self.at)
+        self.expiry.filter(|_| self.has(Feature::Expiry)).unwrap_or(self.at)
     }
 
     /// When the retention of what is written now starts, if that is after `at` because the clock is in doubt.

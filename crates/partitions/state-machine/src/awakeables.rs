@@ -1,8 +1,8 @@
 //! How the answers to awakeables reach the restarts of an invocation.
 //!
-//! A restart that copies steps does not repeat them. If such a step has sent the id of an awakeable to another system, the
-//! answer names the old invocation. The restart therefore uses the same ids for its awakeables, and the run in these ids is
-//! their *owner*. An answer can arrive at three times:
+//! A restart that copies steps does not repeat them. If such a step has sent the id of an awakeable to another system,
+//! the answer names the old invocation. The restart therefore uses the same ids for its awakeables, and the run in
+//! these ids is their *owner*. An answer can arrive at three times:
 //!
 //! - Before the owner has completed. It is in the journal, and [`answers_to_copy`] decides whether the restart gets it.
 //! - Between the completion and the restart. It is appended to the journal as long as that is retained.
@@ -58,11 +58,10 @@ impl Transaction<'_> {
         }
         let prefix = keys::restarts_of(id, RunTag(signal.run));
         let mut restarts = Vec::new();
-        self.store
-            .scan(&prefix, &keys::prefix_end(&prefix), &mut |key, _| {
-                restarts.extend(InvocationId::from_bytes(&key[prefix.len()..]));
-                ControlFlow::Continue(())
-            })?;
+        self.store.scan(&prefix, &keys::prefix_end(&prefix), &mut |key, _| {
+            restarts.extend(InvocationId::from_bytes(&key[prefix.len()..]));
+            ControlFlow::Continue(())
+        })?;
         for id in restarts {
             if let Some(restart) = self.load(&id)? {
                 self.store_answer(&id, restart, answer.clone(), signal.request_id.clone())?;
@@ -93,8 +92,8 @@ impl Transaction<'_> {
 
     /// Whether a completed invocation can still be restarted from one of its steps.
     fn has_steps_to_copy(&self, invocation: &Invocation) -> bool {
-        let is_workflow = (invocation.target.as_ref())
-            .is_some_and(|target| target.service_kind() == ServiceKind::Workflow);
+        let is_workflow =
+            (invocation.target.as_ref()).is_some_and(|target| target.service_kind() == ServiceKind::Workflow);
         !is_workflow
             && invocation.pinned.is_some()
             && 0 < invocation.journal_length
@@ -108,10 +107,7 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         (owner, run): (InvocationId, RunTag),
     ) {
-        invocation.awakeable_owner = Some(Box::new(proto::AwakeableOwner {
-            id: Bytes::from(owner),
-            run: run.0,
-        }));
+        invocation.awakeable_owner = Some(Box::new(proto::AwakeableOwner { id: Bytes::from(owner), run: run.0 }));
         self.store.put(keys::restart(&owner, run, id), Bytes::new());
     }
 
@@ -134,19 +130,16 @@ pub(crate) struct Answers {
 
 /// Selects the answers for a restart that copies the first `length` entries of a journal.
 ///
-/// If a copied step has asked for an answer, the restart needs it, because no step asks again. If a later step has asked, that
-/// step runs again, and the old answer must not preempt the new one. The journal shows neither when an awakeable was created,
-/// nor what a run has sent. For example, the journal "run, run, answer, output" fits both cases for a restart between its runs.
+/// If a copied step has asked for an answer, the restart needs it, because no step asks again. If a later step has
+/// asked, that step runs again, and the old answer must not preempt the new one. The journal shows neither when an
+/// awakeable was created, nor what a run has sent. For example, the journal "run, run, answer, output" fits both cases
+/// for a restart between its runs.
 pub(crate) fn answers_to_copy(
     journal: &[StoredEntry],
     length: usize,
     (invocation, run): (InvocationId, RunTag),
 ) -> Answers {
-    let awakeable = |signal| AwakeableId {
-        invocation,
-        run,
-        signal,
-    };
+    let awakeable = |signal| AwakeableId { invocation, run, signal };
     let mut answers = Answers::default();
     let later = first_answers(journal, length);
     if later.is_empty() {
@@ -182,13 +175,9 @@ fn first_answers(journal: &[StoredEntry], length: usize) -> Vec<(usize, u32)> {
     answers.collect()
 }
 
-/// The first entry that contains the id of each awakeable with the same owner as `example`. Of the entries from `length` on,
-/// only commands count that can pass the id on again.
-fn first_mentions(
-    journal: &[StoredEntry],
-    length: usize,
-    example: AwakeableId,
-) -> BTreeMap<u32, usize> {
+/// The first entry that contains the id of each awakeable with the same owner as `example`. Of the entries from
+/// `length` on, only commands count that can pass the id on again.
+fn first_mentions(journal: &[StoredEntry], length: usize, example: AwakeableId) -> BTreeMap<u32, usize> {
     let example = example.to_string();
     // The index changes at most the last seven characters.
     let start = &example.as_bytes()[..example.len() - 7];
@@ -222,8 +211,8 @@ fn first_repeated_run(journal: &[StoredEntry], length: usize) -> Option<usize> {
     (length..journal.len()).find(|at| is_opaque(&journal[*at]) && !has_failed(&journal[*at]))
 }
 
-/// Whether a command can have passed on an id that its row does not show. A command with a large value counts like a run,
-/// because a restart does not read values.
+/// Whether a command can have passed on an id that its row does not show. A command with a large value counts like a
+/// run, because a restart does not read values.
 fn is_opaque(entry: &StoredEntry) -> bool {
     use MessageType::{GetEagerState, GetEagerStateKeys, Input, Output, Run};
     match entry.rest.message_type() {

@@ -1,7 +1,7 @@
 //! The backlog: invoked invocations that wait on disk, because the leader has no room for them.
 //!
-//! It consists of lanes. The leader reads the head of a lane and starts attempts without a command. An invocation leaves
-//! its lane with the first effect of an attempt. Start at [`Transaction::defer`].
+//! It consists of lanes. The leader reads the head of a lane and starts attempts without a command. An invocation
+//! leaves its lane with the first effect of an attempt. Start at [`Transaction::defer`].
 
 use std::ops::ControlFlow;
 
@@ -34,9 +34,7 @@ impl Transaction<'_> {
     /// Appends an invocation to a lane.
     pub(crate) fn defer(&mut self, defer: proto::Defer) -> Result<(), StoreError> {
         let found = self.invoked(&defer.id, defer.incarnation, defer.start)?;
-        let (Some((id, mut invocation)), Some(lane), true) =
-            (found, defer.lane, self.has(Feature::Backlog))
-        else {
+        let (Some((id, mut invocation)), Some(lane), true) = (found, defer.lane, self.has(Feature::Backlog)) else {
             return Ok(());
         };
         self.unlist(&id, &mut invocation)?;
@@ -52,11 +50,8 @@ impl Transaction<'_> {
             attempts: defer.attempts,
         };
         let former = self.load_lane(deferred.lane_id())?;
-        let stored = StoredLane {
-            lane: Some(lane),
-            length: former.length + 1,
-            deferred_at: former.deferred_at.max(self.at.0),
-        };
+        let stored =
+            StoredLane { lane: Some(lane), length: former.length + 1, deferred_at: former.deferred_at.max(self.at.0) };
         self.save_lane(deferred.lane_id(), &stored);
         let key = keys::backlog(&id, &deferred);
         self.store.put(key.clone(), Bytes::new());
@@ -97,21 +92,15 @@ impl Transaction<'_> {
             return Ok(None);
         };
         if deferred.attempts.is_some() && self.has(Feature::Safeguards) {
-            invocation.retry = Some(Box::new(proto::Retry {
-                attempts: deferred.attempts.take(),
-                ..Default::default()
-            }));
+            invocation.retry =
+                Some(Box::new(proto::Retry { attempts: deferred.attempts.take(), ..Default::default() }));
         }
         self.store.put(keys::invoked(id), Bytes::new());
         self.unlist(id, invocation)
     }
 
     /// Like [`Self::undefer`], for an invocation that the leader may not have in memory.
-    pub(crate) fn recall(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn recall(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
         if let Some(lane) = self.undefer(id, invocation)? {
             self.ask_for_attempt(id, invocation, lane.subjects);
         }

@@ -1,11 +1,11 @@
 //! Cancels and kills invocations: see `docs/interfaces/service-protocol.md`, "Cancel and kill".
 //!
-//! A second cancellation signal interrupts the compensation of the first one. An invocation therefore gets it only if it is
-//! named for the second time. Start at [`Transaction::cancel`].
+//! A second cancellation signal interrupts the compensation of the first one. An invocation therefore gets it only if
+//! it is named for the second time. Start at [`Transaction::cancel`].
 //!
-//! A compensation can span several invocations, which have no cancellation of their own. For example, a cancelled booking
-//! calls a refund, or a trip calls a refund because its booking was cancelled. Their rows record this, and a bulk
-//! cancellation spares them, also if a caller passes it on. A kill ends them like all others.
+//! A compensation can span several invocations, which have no cancellation of their own. For example, a cancelled
+//! booking calls a refund, or a trip calls a refund because its booking was cancelled. Their rows record this, and a
+//! bulk cancellation spares them, also if a caller passes it on. A kill ends them like all others.
 
 use abide_service_protocol::{MessageType, Notification, NotificationResult, RawEntry};
 use abide_types::{Feature, InvocationId, Timestamp};
@@ -50,8 +50,8 @@ impl<'a> Origin<'a> {
         match self {
             Self::Operator | Self::Handler | Self::Inherited => false,
             Self::Bulk => is_compensation(invocation),
-            // A handler can make calls between the arrival of its cancellation and the moment when it notices that. They
-            // look like a compensation, and only the handler knows better: it cancels them.
+            // A handler can make calls between the arrival of its cancellation and the moment when it notices that.
+            // They look like a compensation, and only the handler knows better: it cancels them.
             Self::InheritedFromBulk(sender) if sender == &invocation.compensating_caller[..] => {
                 invocation.has_interrupted_callee
             }
@@ -69,8 +69,8 @@ impl<'a> Origin<'a> {
 }
 
 impl Transaction<'_> {
-    /// Sends the cancellation signal to the handler. An invocation that has not started completes immediately. A repeated
-    /// request only gets its answer again.
+    /// Sends the cancellation signal to the handler. An invocation that has not started completes immediately. A
+    /// repeated request only gets its answer again.
     pub(crate) fn cancel(
         &mut self,
         id: &InvocationId,
@@ -84,9 +84,7 @@ impl Transaction<'_> {
         let is_completed = invocation.status() == Status::Completed;
         let was_cancelled = invocation.cancelled && self.has(Feature::Safeguards);
         // In a bulk cancellation, its caller can have been faster.
-        if has_request(&invocation, &request)
-            || is_completed && was_cancelled && origin == Origin::Bulk
-        {
+        if has_request(&invocation, &request) || is_completed && was_cancelled && origin == Origin::Bulk {
             return Ok(match is_completed {
                 true => OperateOutcome::Done,
                 false => OperateOutcome::Appended,
@@ -112,8 +110,7 @@ impl Transaction<'_> {
         if self.has_not_started(&invocation, waits) {
             return self.end_unstarted(id, invocation);
         }
-        invocation.cancelled_directly |=
-            (is_named || origin == Origin::Bulk) && self.has(Feature::Safeguards);
+        invocation.cancelled_directly |= (is_named || origin == Origin::Bulk) && self.has(Feature::Safeguards);
         if is_delivered {
             invocation.cancelled = self.has(Feature::Rules);
             if let Some(retry) = &mut invocation.retry {
@@ -130,23 +127,14 @@ impl Transaction<'_> {
     }
 
     /// Completes a cancelled invocation that waits for its first attempt.
-    pub(crate) fn end_cancelled(
-        &mut self,
-        id: &InvocationId,
-    ) -> Result<OperateOutcome, StoreError> {
+    pub(crate) fn end_cancelled(&mut self, id: &InvocationId) -> Result<OperateOutcome, StoreError> {
         match self.load_retained(id)? {
-            Some(invocation) if self.has_not_started(&invocation, true) => {
-                self.end_unstarted(id, invocation)
-            }
+            Some(invocation) if self.has_not_started(&invocation, true) => self.end_unstarted(id, invocation),
             _ => Ok(OperateOutcome::WrongState),
         }
     }
 
-    fn end_unstarted(
-        &mut self,
-        id: &InvocationId,
-        mut invocation: Invocation,
-    ) -> Result<OperateOutcome, StoreError> {
+    fn end_unstarted(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<OperateOutcome, StoreError> {
         invocation.cancelled |= self.has(Feature::Safeguards);
         disable_retention(&mut invocation);
         self.complete(id, invocation, proto::Outcome::failed(409, "canceled"))?;
@@ -162,9 +150,7 @@ impl Transaction<'_> {
         caller: &Bytes,
     ) -> Result<OperateOutcome, StoreError> {
         // The id in the caller's journal can belong to a later run by now.
-        let is_meant = |row: &Invocation| {
-            caller.is_empty() || !self.has(Feature::Safeguards) || works_for(row, caller)
-        };
+        let is_meant = |row: &Invocation| caller.is_empty() || !self.has(Feature::Safeguards) || works_for(row, caller);
         let Some(mut invocation) = self.load_retained(id)?.filter(is_meant) else {
             return Ok(OperateOutcome::NotFound);
         };
@@ -184,7 +170,8 @@ impl Transaction<'_> {
         Ok(OperateOutcome::Done)
     }
 
-    /// Kills as many callees as the record has room for, and leaves the others to a timer. The caller saves the invocation.
+    /// Kills as many callees as the record has room for, and leaves the others to a timer. The caller saves the
+    /// invocation.
     pub(crate) fn continue_kill(
         &mut self,
         id: &InvocationId,
@@ -236,12 +223,7 @@ impl Transaction<'_> {
 
 /// The timer that continues the kill of an invocation.
 pub(crate) fn kill_timer(id: &InvocationId, killed_at: Timestamp) -> TimerKey {
-    TimerKey {
-        due: killed_at,
-        kind: TimerKind::Kill,
-        invocation: *id,
-        completion_id: 0,
-    }
+    TimerKey { due: killed_at, kind: TimerKind::Kill, invocation: *id, completion_id: 0 }
 }
 
 /// The invocation that an entry names as the callee of a call.
@@ -255,30 +237,22 @@ fn callee_in(entry: &RawEntry) -> Option<InvocationId> {
 
 /// Whether a call that `caller` makes now is part of a compensation.
 ///
-/// A loop that starts its own handler again has tolerated the failure of its callee and continues its work. Otherwise one
-/// killed callee would protect all later rounds from bulk cancellations.
+/// A loop that starts its own handler again has tolerated the failure of its callee and continues its work. Otherwise
+/// one killed callee would protect all later rounds from bulk cancellations.
 pub(crate) fn calls_compensation(caller: &Invocation, callee: Option<&proto::Target>) -> bool {
     let is_next_round = (caller.target.as_ref().zip(callee))
         .is_some_and(|(own, to)| own.service == to.service && own.handler == to.handler);
-    caller.cancelled
-        || !caller.compensating_caller.is_empty()
-        || caller.has_interrupted_callee && !is_next_round
+    caller.cancelled || !caller.compensating_caller.is_empty() || caller.has_interrupted_callee && !is_next_round
 }
 
 /// Whether the invocation is part of a compensation.
 fn is_compensation(invocation: &Invocation) -> bool {
-    invocation.cancelled
-        || invocation.has_interrupted_callee
-        || !invocation.compensating_caller.is_empty()
+    invocation.cancelled || invocation.has_interrupted_callee || !invocation.compensating_caller.is_empty()
 }
 
 /// Whether `caller` has created the invocation, or is among the first that wait for its result.
 fn works_for(invocation: &Invocation, caller: &Bytes) -> bool {
-    invocation.invoked_by == caller
-        || invocation
-            .sinks
-            .iter()
-            .any(|sink| sink.invocation == caller)
+    invocation.invoked_by == caller || invocation.sinks.iter().any(|sink| sink.invocation == caller)
 }
 
 /// An invocation that is ended before it started is not retained.

@@ -1,4 +1,5 @@
-//! Reduces a message to its cause, which is the same for messages that differ only in ids and numbers. Start at [`cause_of`].
+//! Reduces a message to its cause, which is the same for messages that differ only in ids and numbers. Start at
+//! [`cause_of`].
 //!
 //! The keys of tallies depend on it, so a change needs a new version of the state machine.
 
@@ -44,7 +45,8 @@ fn word_length(text: &str) -> usize {
     }
 }
 
-/// Whether a word is a number or an id. Random ids can lack digits: they are hexadecimal, or mix the cases unlike a name.
+/// Whether a word is a number or an id. Random ids can lack digits: they are hexadecimal, or mix the cases unlike a
+/// name.
 fn is_value(word: &str) -> bool {
     let count = |is_kind: fn(&u8) -> bool| word.bytes().filter(is_kind).count();
     let (upper, lower) = (count(u8::is_ascii_uppercase), count(u8::is_ascii_lowercase));

@@ -57,19 +57,13 @@ impl From<&proto::Target> for InvocationTarget {
 
 impl From<ConcurrencyScope> for proto::ConcurrencyScope {
     fn from(flow: ConcurrencyScope) -> Self {
-        Self {
-            scope: flow.scope,
-            limit_key: flow.limit_key,
-        }
+        Self { scope: flow.scope, limit_key: flow.limit_key }
     }
 }
 
 impl From<proto::ConcurrencyScope> for ConcurrencyScope {
     fn from(flow: proto::ConcurrencyScope) -> Self {
-        Self {
-            scope: flow.scope,
-            limit_key: flow.limit_key,
-        }
+        Self { scope: flow.scope, limit_key: flow.limit_key }
     }
 }
 
@@ -124,9 +118,7 @@ pub fn outcome_to_stored(outcome: Outcome) -> proto::Outcome {
 }
 
 pub(crate) fn signal_result(outcome: Option<proto::Outcome>) -> NotificationResult {
-    outcome.map_or(NotificationResult::Void, |outcome| {
-        outcome_from_stored(outcome).into()
-    })
+    outcome.map_or(NotificationResult::Void, |outcome| outcome_from_stored(outcome).into())
 }
 
 impl From<proto::Failure> for Failure {
@@ -134,11 +126,7 @@ impl From<proto::Failure> for Failure {
         Self {
             code: u16::try_from(failure.code).unwrap_or(500),
             message: failure.message,
-            metadata: failure
-                .metadata
-                .into_iter()
-                .map(|pair| (pair.key, pair.value))
-                .collect(),
+            metadata: failure.metadata.into_iter().map(|pair| (pair.key, pair.value)).collect(),
             stacktrace: failure.stacktrace,
         }
     }
@@ -149,11 +137,7 @@ impl From<Failure> for proto::Failure {
         Self {
             code: failure.code.into(),
             message: failure.message,
-            metadata: failure
-                .metadata
-                .into_iter()
-                .map(|(key, value)| proto::Pair { key, value })
-                .collect(),
+            metadata: failure.metadata.into_iter().map(|(key, value)| proto::Pair { key, value }).collect(),
             stacktrace: failure.stacktrace,
         }
     }

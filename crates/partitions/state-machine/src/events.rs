@@ -25,19 +25,13 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         kind: Kind,
     ) -> Result<(), StoreError> {
-        if matches!(kind, Kind::TransientError(_))
-            && self.last_event(id, invocation)?.as_ref() == Some(&kind)
-        {
+        if matches!(kind, Kind::TransientError(_)) && self.last_event(id, invocation)?.as_ref() == Some(&kind) {
             return Ok(());
         }
-        let event = JournalEvent {
-            at: self.at.0,
-            after_index: invocation.journal_length.saturating_sub(1),
-            kind: Some(kind),
-        };
+        let event =
+            JournalEvent { at: self.at.0, after_index: invocation.journal_length.saturating_sub(1), kind: Some(kind) };
         let number = invocation.event_count;
-        self.store
-            .put(keys::event(id, number), event.encode_to_vec().into());
+        self.store.put(keys::event(id, number), event.encode_to_vec().into());
         if let Some(oldest) = number.checked_sub(EVENTS_MAX) {
             self.store.delete(keys::event(id, oldest));
         }
@@ -45,11 +39,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    fn last_event(
-        &self,
-        id: &InvocationId,
-        invocation: &Invocation,
-    ) -> Result<Option<Kind>, StoreError> {
+    fn last_event(&self, id: &InvocationId, invocation: &Invocation) -> Result<Option<Kind>, StoreError> {
         let Some(number) = invocation.event_count.checked_sub(1) else {
             return Ok(None);
         };
@@ -67,8 +57,7 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         awaiting: &Bytes,
     ) -> Result<(), StoreError> {
-        let has_trees = (invocation.pinned.as_ref())
-            .is_some_and(|pinned| pinned.protocol >= PROTOCOL_WITH_TREES);
+        let has_trees = (invocation.pinned.as_ref()).is_some_and(|pinned| pinned.protocol >= PROTOCOL_WITH_TREES);
         if !has_trees {
             return Ok(());
         }
@@ -77,9 +66,7 @@ impl Transaction<'_> {
 
     /// Records an event that the leader reported, and the back-off that follows it.
     pub(crate) fn record_event(&mut self, record: proto::RecordEvent) -> Result<(), StoreError> {
-        let Some((id, mut invocation)) =
-            self.invoked(&record.id, record.incarnation, record.start)?
-        else {
+        let Some((id, mut invocation)) = self.invoked(&record.id, record.incarnation, record.start)? else {
             return Ok(());
         };
         if let Some(kind) = record.event.and_then(|event| event.kind) {

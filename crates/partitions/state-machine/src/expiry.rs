@@ -1,11 +1,12 @@
 //! The index of completed invocations by the time when they expire.
 //!
-//! A row costs more than its bytes, so a *page* has the ids of many invocations: those of one [tally](crate::history) that
-//! expire in the same second. An id stays on its page if the invocation is deleted earlier, so each is checked when it is due.
+//! A row costs more than its bytes, so a *page* has the ids of many invocations: those of one [tally](crate::history)
+//! that expire in the same second. An id stays on its page if the invocation is deleted earlier, so each is checked
+//! when it is due.
 //!
 //! The pages of a tally link to each other in the order of their completions, so that a new leader finds the latest
-//! invocations. An invocation whose journal expires first is on a second page for that time, which is outside of this order.
-//! Start at [`Transaction::enqueue`] and [`Transaction::expire_due`].
+//! invocations. An invocation whose journal expires first is on a second page for that time, which is outside of this
+//! order. Start at [`Transaction::enqueue`] and [`Transaction::expire_due`].
 
 use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
@@ -30,25 +31,18 @@ pub(crate) fn page_time(at: Timestamp) -> u64 {
 ///
 /// # Errors
 /// The row cannot be read.
-pub fn read_page(
-    store: &dyn Store,
-    tally: TallyId,
-    link: &PageLink,
-) -> Result<Option<ExpiryPage>, StoreError> {
+pub fn read_page(store: &dyn Store, tally: TallyId, link: &PageLink) -> Result<Option<ExpiryPage>, StoreError> {
     let key = keys::expiry(tally, link);
-    store
-        .get(&key)?
-        .map(|row| decode_page(&key, row))
-        .transpose()
+    store.get(&key)?.map(|row| decode_page(&key, row)).transpose()
 }
 
 pub(crate) fn decode_page(key: &[u8], row: Bytes) -> Result<ExpiryPage, StoreError> {
-    ExpiryPage::decode(row)
-        .map_err(|_| StoreError::contradiction("decode expiring invocations", key))
+    ExpiryPage::decode(row).map_err(|_| StoreError::contradiction("decode expiring invocations", key))
 }
 
 impl Transaction<'_> {
-    /// Adds a completed invocation to the pages of its tally, for the times when its rows expire. The caller saves the tally.
+    /// Adds a completed invocation to the pages of its tally, for the times when its rows expire. The caller saves the
+    /// tally.
     pub(crate) fn enqueue(
         &mut self,
         id: &InvocationId,
@@ -60,22 +54,17 @@ impl Transaction<'_> {
         if due < last_due && self.has(Feature::BoundedHistory) {
             let hash = !tally_id.hash;
             let pages = (TallyId { hash, ..tally_id }, tally.last_journals);
-            let first = ExpiryPage {
-                is_for_journals: true,
-                ..ExpiryPage::default()
-            };
+            let first = ExpiryPage { is_for_journals: true, ..ExpiryPage::default() };
             tally.last_journals = Some(self.add_to_page(id, invocation, due, pages, first)?);
             due = last_due;
         }
-        let first = ExpiryPage {
-            previous: tally.last,
-            ..ExpiryPage::default()
-        };
+        let first = ExpiryPage { previous: tally.last, ..ExpiryPage::default() };
         tally.last = Some(self.add_to_page(id, invocation, due, (tally_id, tally.last), first)?);
         Ok(())
     }
 
-    /// Adds an invocation to the page `previous` or to a later one, and returns that page. A new page begins as `first`.
+    /// Adds an invocation to the page `previous` or to a later one, and returns that page. A new page begins as
+    /// `first`.
     fn add_to_page(
         &mut self,
         id: &InvocationId,
@@ -87,31 +76,21 @@ impl Transaction<'_> {
         let mut link = PageLink {
             due,
             number: previous.map_or(0, |last| last.number.wrapping_add((last.due != due).into())),
-            created_until: previous
-                .map_or(0, |last| last.created_until)
-                .max(invocation.created_at),
+            created_until: previous.map_or(0, |last| last.created_until).max(invocation.created_at),
         };
-        let addition = ExpiryPage {
-            ids: vec![Bytes::from(id)],
-            ..ExpiryPage::default()
-        };
+        let addition = ExpiryPage { ids: vec![Bytes::from(id)], ..ExpiryPage::default() };
         loop {
             let key = keys::expiry(tally_id, &link);
             match self.store.get(&key)? {
-                Some(page) if PAGE_BYTES_MAX <= page.len() => {
-                    link.number = link.number.wrapping_add(1)
-                }
+                Some(page) if PAGE_BYTES_MAX <= page.len() => link.number = link.number.wrapping_add(1),
                 // Concatenated messages decode as one.
                 Some(page) => {
-                    break self
-                        .store
-                        .put(key, [&page[..], &addition.encode_to_vec()].concat().into());
+                    break self.store.put(key, [&page[..], &addition.encode_to_vec()].concat().into());
                 }
                 None => {
                     let ids = addition.ids;
                     self.heads.expiry.note(&key);
-                    break (self.store)
-                        .create(key, ExpiryPage { ids, ..first }.encode_to_vec().into());
+                    break (self.store).create(key, ExpiryPage { ids, ..first }.encode_to_vec().into());
                 }
             }
         }
@@ -124,18 +103,12 @@ impl Transaction<'_> {
         while 0 < rows
             && let Some((key, row)) = self.heads.expiry.first(self.store, time.0)?
         {
-            let (mut page, due) = (
-                decode_page(&key, row)?,
-                keys::number_in(&key).unwrap_or_default(),
-            );
+            let (mut page, due) = (decode_page(&key, row)?, keys::number_in(&key).unwrap_or_default());
             while let Some(id) = page.ids.last().filter(|_| 0 < rows) {
                 let step = match InvocationId::from_bytes(id) {
                     Some(id) => self.expire(&id, due, page.is_for_journals, &mut rows)?,
                     None => {
-                        return Err(StoreError::contradiction(
-                            "decode expiring invocations",
-                            &key,
-                        ));
+                        return Err(StoreError::contradiction("decode expiring invocations", &key));
                     }
                 };
                 deleted += u64::from(step == Step::Deleted);
@@ -159,16 +132,11 @@ impl Transaction<'_> {
         is_for_journals: bool,
         rows: &mut usize,
     ) -> Result<Step, StoreError> {
-        match self
-            .load(id)?
-            .filter(|row| row.status() == Status::Completed)
-        {
-            Some(row) if expires_at(&row) <= self.expiry() => {
-                Ok(match self.forget_within(id, row, rows)? {
-                    true => Step::Deleted,
-                    false => Step::Unfinished,
-                })
-            }
+        match self.load(id)?.filter(|row| row.status() == Status::Completed) {
+            Some(row) if expires_at(&row) <= self.expiry() => Ok(match self.forget_within(id, row, rows)? {
+                true => Step::Deleted,
+                false => Step::Unfinished,
+            }),
             Some(mut row) if page_time(journal_expires_at(&row)) == due => {
                 *rows -= usize::from(row.journal_length == 0);
                 self.shorten_journal(id, &mut row, rows)?;

@@ -39,10 +39,7 @@ pub(crate) struct Head {
 
 impl Head {
     fn of(table: Table) -> Self {
-        Self {
-            table,
-            from: keys::table_start(table),
-        }
+        Self { table, from: keys::table_start(table) }
     }
 
     /// Takes note of a new row.
@@ -53,11 +50,7 @@ impl Head {
     }
 
     /// The first row, if its number is at most `until`.
-    pub(crate) fn first(
-        &mut self,
-        store: &dyn Store,
-        until: u64,
-    ) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+    pub(crate) fn first(&mut self, store: &dyn Store, until: u64) -> Result<Option<(Bytes, Bytes)>, StoreError> {
         if self.is_later(&self.from, until) {
             return Ok(None);
         }
@@ -70,17 +63,11 @@ impl Head {
             })?;
             self.from = next;
         }
-        Ok((first.filter(|_| !self.is_later(&self.from, until)))
-            .map(|value| (self.from.clone(), value)))
+        Ok((first.filter(|_| !self.is_later(&self.from, until))).map(|value| (self.from.clone(), value)))
     }
 
     /// Deletes up to `rows` rows whose numbers are at most `until`.
-    pub(crate) fn delete(
-        &mut self,
-        store: &mut dyn Store,
-        until: u64,
-        rows: usize,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn delete(&mut self, store: &mut dyn Store, until: u64, rows: usize) -> Result<(), StoreError> {
         if self.is_later(&self.from, until) {
             return Ok(());
         }

@@ -1,8 +1,9 @@
-//! What a new leader reads instead of all invocations: the ids of the unfinished ones, and counts of the completed ones.
+//! What a new leader reads instead of all invocations: the ids of the unfinished ones, and counts of the completed
+//! ones.
 //!
-//! A *tally* counts the completed invocations of a service whose retention ends at the same time, and which have succeeded or
-//! failed for the same cause. A retention has a thousand such times. The tally also points to the pages on which its
-//! invocations wait for their [expiry](crate::expiry), the latest first.
+//! A *tally* counts the completed invocations of a service whose retention ends at the same time, and which have
+//! succeeded or failed for the same cause. A retention has a thousand such times. The tally also points to the pages on
+//! which its invocations wait for their [expiry](crate::expiry), the latest first.
 //!
 //! Messages can contain names, which would give each failure a cause of its own. A handler therefore has at most
 //! [`CAUSES_MAX`] causes for each time, and one more tally counts its other failures.
@@ -37,9 +38,7 @@ impl TallyId {
         let until = listed_status(row).map_or(Timestamp(0), |_| counted_until(row));
         let service = row.target.as_ref().map_or("", |target| &target.service);
         let mut group = [&until.0.to_be_bytes(), service.as_bytes()].concat();
-        let Some((trouble, (code, message))) =
-            trouble.and_then(|it| Some((it, it.failure.as_ref()?)))
-        else {
+        let Some((trouble, (code, message))) = trouble.and_then(|it| Some((it, it.failure.as_ref()?))) else {
             let hash = xxh3_128(&group);
             return Self { until, hash };
         };
@@ -117,8 +116,7 @@ impl Transaction<'_> {
         })?;
         self.indexed = next.map_or(Indexed::All, Indexed::Below);
         let progress = next.map(Bytes::from).unwrap_or_default();
-        self.store
-            .put(keys::table_start(Table::Unfinished), progress);
+        self.store.put(keys::table_start(Table::Unfinished), progress);
         for (id, row) in rows {
             let row: Invocation = decode_row("decode invocation", &id, row)?;
             match row.status() {
@@ -139,11 +137,7 @@ impl Transaction<'_> {
         }
     }
 
-    pub(crate) fn index_completion(
-        &mut self,
-        id: &InvocationId,
-        row: &Invocation,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn index_completion(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         if self.indexed.contains(id) {
             self.store.delete(keys::unfinished(id));
         }
@@ -194,11 +188,7 @@ impl Transaction<'_> {
     }
 
     /// Removes a completed invocation from its tally.
-    pub(crate) fn uncount(
-        &mut self,
-        id: &InvocationId,
-        row: &Invocation,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn uncount(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         if self.indexed.contains(id) {
             let (tally_id, mut tally) = self.tally_with(id, row)?;
             tally.count = tally.count.saturating_sub(1);
@@ -208,27 +198,18 @@ impl Transaction<'_> {
     }
 
     /// Lets an invocation that version 7 has counted wait for the expiry of the rest, after its journal has expired.
-    pub(crate) fn enqueue_again(
-        &mut self,
-        id: &InvocationId,
-        row: &Invocation,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn enqueue_again(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         let (tally_id, mut tally) = self.tally_with(id, row)?;
         self.enqueue(id, row, (tally_id, &mut tally))?;
         self.save_tally(tally_id, &tally);
         Ok(())
     }
 
-    fn tally_with(
-        &self,
-        id: &InvocationId,
-        row: &Invocation,
-    ) -> Result<(TallyId, Tally), StoreError> {
+    fn tally_with(&self, id: &InvocationId, row: &Invocation) -> Result<(TallyId, Tally), StoreError> {
         let tally_id = TallyId::of(row, Trouble::of(row).as_ref());
         let tally = self.load_tally(tally_id)?;
-        let tally = tally.ok_or_else(|| {
-            StoreError::contradiction("find the tally of an invocation", &id.to_bytes())
-        })?;
+        let tally =
+            tally.ok_or_else(|| StoreError::contradiction("find the tally of an invocation", &id.to_bytes()))?;
         Ok((tally_id, tally))
     }
 
@@ -241,9 +222,7 @@ impl Transaction<'_> {
     fn save_tally(&mut self, id: TallyId, tally: &Tally) {
         match tally.count {
             0 => self.store.delete(keys::tally(id)),
-            _ => self
-                .store
-                .put(keys::tally(id), tally.encode_to_vec().into()),
+            _ => self.store.put(keys::tally(id), tally.encode_to_vec().into()),
         }
     }
 }

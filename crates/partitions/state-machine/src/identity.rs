@@ -1,7 +1,7 @@
 //! Distinguishes a new invocation from all others, also from earlier ones with the same id.
 //!
-//! The id of a workflow's run follows from its key, and that of an idempotent request from its idempotency key. Both keys
-//! can be used again when their retention has passed.
+//! The id of a workflow's run follows from its key, and that of an idempotent request from its idempotency key. Both
+//! keys can be used again when their retention has passed.
 
 use abide_types::{Feature, InvocationId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -23,8 +23,7 @@ impl Transaction<'_> {
         run[32..].copy_from_slice(&self.at.0.to_be_bytes());
         let hash = xxh3_128(&run);
         invocation.random_seed = (hash as u64).max(1);
-        let is_workflow = (invocation.target.as_ref())
-            .is_some_and(|target| target.handler_kind() == HandlerKind::Run);
+        let is_workflow = (invocation.target.as_ref()).is_some_and(|target| target.handler_kind() == HandlerKind::Run);
         if is_workflow || invocation.idempotency_key.is_some() {
             invocation.run = ((hash >> 64) as u32).max(1);
         }

@@ -13,10 +13,7 @@ use crate::proto;
 use crate::store::StoreError;
 
 impl Transaction<'_> {
-    pub(crate) fn change_instances(
-        &mut self,
-        change: proto::ChangeInstances,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn change_instances(&mut self, change: proto::ChangeInstances) -> Result<(), StoreError> {
         let service = change.service;
         let mut removed = Vec::new();
         for instance in change.remove {
@@ -37,11 +34,7 @@ impl Transaction<'_> {
             registered = Some(Box::new(instance));
         }
         if registered.is_some() || !removed.is_empty() {
-            self.actions.push(Action::InstancesChanged {
-                service,
-                registered,
-                removed,
-            });
+            self.actions.push(Action::InstancesChanged { service, registered, removed });
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! What holds for the rows of a partition after every command. Start at [`check_invariants`].
 //!
-//! The check reads nearly all rows, so only tests and the simulation call it. It assumes SDKs that use each completion id once.
+//! The check reads nearly all rows, so only tests and the simulation call it. It assumes SDKs that use each completion
+//! id once.
 
 mod history;
 mod streams;
@@ -48,15 +49,17 @@ macro_rules! ensure {
 }
 use ensure;
 
-/// Checks that the tables agree with each other, and that each unfinished invocation can continue. Returns the number of rows
-/// that it has read.
+/// Checks that the tables agree with each other, and that each unfinished invocation can continue. Returns the number
+/// of rows that it has read.
 ///
-/// - Each invoked invocation is in the invoked table or in the backlog, and lanes count theirs. A completed one has a result and no waiters.
+/// - Each invoked invocation is in the invoked table or in the backlog, and lanes count theirs. A completed one has a
+///   result and no waiters.
 /// - Journals, events and waiters belong to an invocation, and it has as many as its row says.
 /// - No command is completed twice. Each sleep is completed or has a timer. A suspended handler lacks what it awaits.
 /// - A lock belongs to a started and unfinished invocation of its object, and each such invocation holds its lock.
 /// - Each entry of an inbox waits for a holder, and each inboxed invocation has an entry.
-/// - Delayed invocations and schedules have one timer, for their time. A kill that has not reached all callees has one too.
+/// - Delayed invocations and schedules have one timer, for their time. A kill that has not reached all callees has one
+///   too.
 /// - The index of notifications agrees with the journals.
 /// - No handler waits for a completed promise.
 /// - Answers reach exactly the restarts that use the awakeables of an earlier run.
@@ -68,12 +71,7 @@ use ensure;
 /// # Errors
 /// The first invariant that does not hold, or a failure of the store.
 pub fn check_invariants(store: &dyn Store) -> Result<usize, CheckError> {
-    let mut check = Check {
-        store,
-        invocations: BTreeMap::new(),
-        timers: BTreeMap::new(),
-        read: 0,
-    };
+    let mut check = Check { store, invocations: BTreeMap::new(), timers: BTreeMap::new(), read: 0 };
     for (key, value) in check.rows(Table::Invocation)? {
         let id = id_in(&key)?;
         let row = decode_row("decode invocation", &id, value)?;
@@ -85,9 +83,7 @@ pub fn check_invariants(store: &dyn Store) -> Result<usize, CheckError> {
     check.names()?;
     check.restarts()?;
     check.numbered(Table::Journal, journal_rows)?;
-    check.numbered(Table::Event, |row| {
-        row.event_count.saturating_sub(EVENTS_MAX)..row.event_count
-    })?;
+    check.numbered(Table::Event, |row| row.event_count.saturating_sub(EVENTS_MAX)..row.event_count)?;
     for (id, row) in &check.invocations {
         if row.status() != Status::Completed {
             check.journal(id, row)?;
@@ -113,16 +109,10 @@ impl Check<'_> {
     fn statuses(&mut self) -> Result<(), CheckError> {
         let invoked = self.owners(Table::Invoked)?;
         let expected = self.ids(|row| row.status() == Status::Invoked && row.deferred.is_none());
-        ensure!(
-            invoked == expected,
-            "the invoked table has {invoked:?} instead of {expected:?}"
-        );
+        ensure!(invoked == expected, "the invoked table has {invoked:?} instead of {expected:?}");
         let awaited = self.owners(Table::Sink)?;
         let expected = self.ids(|row| row.has_more_sinks);
-        ensure!(
-            awaited == expected,
-            "there are rows of waiters for {awaited:?} instead of {expected:?}"
-        );
+        ensure!(awaited == expected, "there are rows of waiters for {awaited:?} instead of {expected:?}");
         let indexed = self.owners(Table::Notification)?;
         ensure!(
             indexed.is_subset(&self.ids(|row| 0 < row.indexed_from)),
@@ -134,15 +124,11 @@ impl Check<'_> {
                     let is_awaited = !row.sinks.is_empty() || row.has_more_sinks;
                     row.outcome.is_some() && !is_awaited && !row.mutations_wait
                 }
-                status => {
-                    row.journal_length > 0 && row.inbox.is_some() == (status == Status::Inboxed)
-                }
+                status => row.journal_length > 0 && row.inbox.is_some() == (status == Status::Inboxed),
             };
             ensure!(is_consistent, "{id} contradicts its status: {row:?}");
             ensure!(
-                row.interruption() == Interruption::NoOperator
-                    || row.cancelled
-                    || row.status() == Status::Completed,
+                row.interruption() == Interruption::NoOperator || row.cancelled || row.status() == Status::Completed,
                 "{id} was interrupted, but is neither cancelled nor completed"
             );
         }
@@ -153,10 +139,7 @@ impl Check<'_> {
         let found: BTreeSet<Bytes> = self.rows(Table::Restart)?.into_keys().collect();
         let expected = (self.invocations.iter()).filter_map(|(id, row)| restart_key(id, row));
         let expected: BTreeSet<Bytes> = expected.collect();
-        ensure!(
-            found == expected,
-            "the restarts are {found:x?} instead of {expected:x?}"
-        );
+        ensure!(found == expected, "the restarts are {found:x?} instead of {expected:x?}");
         Ok(())
     }
 
@@ -173,10 +156,7 @@ impl Check<'_> {
             expected.extend(names.map(|name| keys::name(name, id)));
         }
         let found: BTreeSet<Bytes> = found.into_keys().collect();
-        ensure!(
-            found == expected,
-            "the names are {found:x?} instead of {expected:x?}"
-        );
+        ensure!(found == expected, "the names are {found:x?} instead of {expected:x?}");
         Ok(())
     }
 
@@ -188,26 +168,17 @@ impl Check<'_> {
                 "{id} has a retry, but is not in the memory of the leader"
             );
             if let Some(deferred) = &row.deferred {
-                ensure!(
-                    row.status() == Status::Invoked,
-                    "{id} is deferred and not invoked"
-                );
+                ensure!(row.status() == Status::Invoked, "{id} is deferred and not invoked");
                 expected.insert(keys::backlog(id, deferred));
                 *lengths.entry(deferred.lane_id()).or_default() += 1;
             }
         }
         let found: BTreeSet<Bytes> = self.rows(Table::Backlog)?.into_keys().collect();
-        ensure!(
-            found == expected,
-            "the backlog has {found:x?} instead of {expected:x?}"
-        );
+        ensure!(found == expected, "the backlog has {found:x?} instead of {expected:x?}");
         let lanes = read_lanes(self.store)?.into_iter();
         let lanes = lanes.map(|stored| (stored.lane.unwrap_or_default().id(), stored.length));
         let lanes: BTreeMap<_, _> = lanes.collect();
-        ensure!(
-            lanes == lengths,
-            "the lanes count {lanes:?} instead of {lengths:?}"
-        );
+        ensure!(lanes == lengths, "the lanes count {lanes:?} instead of {lengths:?}");
         Ok(())
     }
 
@@ -231,10 +202,7 @@ impl Check<'_> {
             ControlFlow::Break(())
         })?;
         let (found, expected) = difference.unwrap_or_else(|| (None, expected.next()));
-        ensure!(
-            found == expected,
-            "the table {table:?} has {found:?} instead of {expected:?}"
-        );
+        ensure!(found == expected, "the table {table:?} has {found:?} instead of {expected:?}");
         Ok(())
     }
 
@@ -251,9 +219,7 @@ impl Check<'_> {
         );
         let mut wait = None;
         if row.status() == Status::Suspended {
-            wait = Await::decode(row.awaiting.clone())
-                .ok()
-                .map(|tree| Progress::new(&tree));
+            wait = Await::decode(row.awaiting.clone()).ok().map(|tree| Progress::new(&tree));
             ensure!(wait.is_some(), "{id} is suspended and awaits nothing");
         }
         let mut completed = BTreeSet::new();
@@ -262,10 +228,7 @@ impl Check<'_> {
                 continue;
             };
             if let NotificationId::Completion(completion) = notification.id {
-                ensure!(
-                    completed.insert(completion),
-                    "the journal of {id} has completion {completion} twice"
-                );
+                ensure!(completed.insert(completion), "the journal of {id} has completion {completion} twice");
             }
             let may_be_consumed = index < row.replayed && notification.id.can_repeat();
             if let Some(wait) = wait.as_mut().filter(|_| !may_be_consumed) {
@@ -276,15 +239,9 @@ impl Check<'_> {
             wait.is_none_or(|wait| !wait.is_satisfied()),
             "{id} is suspended, although its journal has what it awaits"
         );
-        let sleeps = journal
-            .iter()
-            .filter(|entry| entry.ty == MessageType::Sleep.code());
+        let sleeps = journal.iter().filter(|entry| entry.ty == MessageType::Sleep.code());
         for sleep in sleeps.flat_map(Command::decode) {
-            if let Command::Sleep {
-                wake_up_at,
-                completion,
-            } = sleep
-            {
+            if let Command::Sleep { wake_up_at, completion } = sleep {
                 let timer = timer_key(wake_up_at, TimerKind::Sleep, id, completion);
                 ensure!(
                     completed.contains(&completion) || self.has_timer(&timer, id, row)?,
@@ -311,10 +268,7 @@ impl Check<'_> {
             found.insert(Bytes::copy_from_slice(key), value.clone());
             ControlFlow::Continue(())
         })?;
-        ensure!(
-            found == expected.collect(),
-            "the index of notifications differs from the journal of {id}"
-        );
+        ensure!(found == expected.collect(), "the index of notifications differs from the journal of {id}");
         Ok(())
     }
 
@@ -340,10 +294,7 @@ impl Check<'_> {
             }
             let lock = locks.get(&keys::lock(&service, &key));
             let place = lock.and_then(|lock| lock.strip_prefix(&id.to_bytes()));
-            ensure!(
-                place.is_some(),
-                "{id} has started without the lock of {service}/{key}"
-            );
+            ensure!(place.is_some(), "{id} has started without the lock of {service}/{key}");
             held += 1;
             let inbox = keys::inbox_of(&service, &key);
             let after = [&inbox[..], place.unwrap_or_default()].concat();
@@ -353,15 +304,10 @@ impl Check<'_> {
         for entry in inboxes.keys() {
             let inbox = keys::parse_object(entry).map(|of| keys::inbox_of(of.service, of.key));
             let after = inbox.and_then(|inbox| served.get(&inbox));
-            ensure!(
-                after.is_some_and(|after| after < entry),
-                "no holder will serve the entry {entry:?} of an inbox"
-            );
+            ensure!(after.is_some_and(|after| after < entry), "no holder will serve the entry {entry:?} of an inbox");
         }
         for (id, entry) in queued {
-            let waiting = inboxes
-                .remove(&entry)
-                .and_then(|value| Waiting::read(&value));
+            let waiting = inboxes.remove(&entry).and_then(|value| Waiting::read(&value));
             ensure!(
                 matches!(waiting, Some(Waiting::Invocation(waiting)) if waiting == *id),
                 "{id} is missing in its inbox"
@@ -369,10 +315,7 @@ impl Check<'_> {
         }
         for (entry, value) in &inboxes {
             ensure!(
-                matches!(
-                    Waiting::read(value),
-                    Some(Waiting::Mutation(_) | Waiting::Entry(_))
-                ),
+                matches!(Waiting::read(value), Some(Waiting::Mutation(_) | Waiting::Entry(_))),
                 "the entry {entry:?} of an inbox belongs to no inboxed invocation"
             );
         }
@@ -385,27 +328,16 @@ impl Check<'_> {
             let id = id_in(&key)?;
             let schedule: Schedule = decode_row("decode schedule", &id, value)?;
             if schedule.due > 0 {
-                ensure!(
-                    !schedule.paused,
-                    "the paused schedule '{}' is due",
-                    schedule.name
-                );
+                ensure!(!schedule.paused, "the paused schedule '{}' is due", schedule.name);
                 let timer = timer_key(Timestamp(schedule.due), TimerKind::Schedule, &id, 0);
-                ensure!(
-                    self.timers.contains_key(&timer),
-                    "the schedule '{}' has no timer",
-                    schedule.name
-                );
+                ensure!(self.timers.contains_key(&timer), "the schedule '{}' has no timer", schedule.name);
                 expected.insert(timer);
             }
         }
         for (id, row) in &self.invocations {
             if row.status() == Status::Scheduled {
                 let timer = timer_key(Timestamp(row.execute_at), TimerKind::Start, id, 0);
-                ensure!(
-                    self.has_timer(&timer, id, row)?,
-                    "{id} is delayed and has no timer"
-                );
+                ensure!(self.has_timer(&timer, id, row)?, "{id} is delayed and has no timer");
                 expected.insert(timer);
             }
             if 0 < row.next_callee {
@@ -443,11 +375,7 @@ impl Check<'_> {
             };
             let name = String::from_utf8_lossy(of.rest);
             let prefix = keys::promise_waiters_of(of.service, of.key, &name);
-            if waiters
-                .range(prefix.clone()..keys::prefix_end(&prefix))
-                .next()
-                .is_some()
-            {
+            if waiters.range(prefix.clone()..keys::prefix_end(&prefix)).next().is_some() {
                 let promise = <Promise as prost::Message>::decode(value);
                 ensure!(
                     promise.is_ok_and(|promise| promise.outcome.is_none()),
@@ -461,12 +389,7 @@ impl Check<'_> {
     }
 
     /// Whether a timer exists and belongs to this incarnation.
-    fn has_timer(
-        &self,
-        key: &Bytes,
-        id: &InvocationId,
-        row: &Invocation,
-    ) -> Result<bool, StoreError> {
+    fn has_timer(&self, key: &Bytes, id: &InvocationId, row: &Invocation) -> Result<bool, StoreError> {
         let Some(value) = self.timers.get(key) else {
             return Ok(false);
         };
@@ -498,17 +421,10 @@ impl Check<'_> {
 
 /// The id with which a key begins.
 fn id_in(key: &[u8]) -> Result<InvocationId, CheckError> {
-    let id = key
-        .get(1..=InvocationId::LENGTH)
-        .and_then(InvocationId::from_bytes);
+    let id = key.get(1..=InvocationId::LENGTH).and_then(InvocationId::from_bytes);
     id.ok_or_else(|| CheckError::Violated(format!("invalid key {key:x?}")))
 }
 
 fn timer_key(due: Timestamp, kind: TimerKind, id: &InvocationId, completion_id: u32) -> Bytes {
-    keys::timer(&TimerKey {
-        due,
-        kind,
-        invocation: *id,
-        completion_id,
-    })
+    keys::timer(&TimerKey { due, kind, invocation: *id, completion_id })
 }

@@ -77,12 +77,7 @@ impl Transaction<'_> {
             Some(StateValue::Inline(value)) => (Some(value), None),
             None => (None, None),
         };
-        self.notify_shared(
-            id,
-            invocation,
-            Notification::state(completion, inline),
-            shared,
-        )
+        self.notify_shared(id, invocation, Notification::state(completion, inline), shared)
     }
 
     fn pass_on(
@@ -94,19 +89,13 @@ impl Transaction<'_> {
         notification_id: NotificationId,
     ) -> Result<(), StoreError> {
         match invocation.status() {
-            Status::Invoked => self.actions.push(Action::Notify {
-                id: *id,
-                index,
-                entry,
-            }),
+            Status::Invoked => self.actions.push(Action::Notify { id: *id, index, entry }),
             Status::Suspended => {
                 if self.should_resume(id, invocation, Some(&notification_id))? {
                     self.start(id, invocation);
                 }
             }
-            Status::Paused if notification_id == NotificationId::CANCEL => {
-                self.start(id, invocation)
-            }
+            Status::Paused if notification_id == NotificationId::CANCEL => self.start(id, invocation),
             Status::Paused | Status::Scheduled | Status::Inboxed | Status::Completed => {}
         }
         Ok(())
@@ -144,8 +133,7 @@ impl Transaction<'_> {
     ) -> Result<bool, StoreError> {
         // The invoker decoded it before it was proposed. If it fails here nevertheless, resume: a
         // spurious wake-up is harmless, a missed one blocks the handler forever.
-        let Some(mut wait) = (self.waits.take(id, invocation)).or_else(|| Wait::of(invocation))
-        else {
+        let Some(mut wait) = (self.waits.take(id, invocation)).or_else(|| Wait::of(invocation)) else {
             return Ok(true);
         };
         if newest.is_none_or(|newest| wait.progress.awaits(newest)) {
@@ -190,9 +178,7 @@ impl Transaction<'_> {
                 true => signal.request_id.clone(),
                 false => Bytes::new(),
             };
-            return self
-                .cancel(&id, Origin::of(&signal), false, request)
-                .map(drop);
+            return self.cancel(&id, Origin::of(&signal), false, request).map(drop);
         }
         if name.awakeable().is_some() && self.has(Feature::RestartedAwakeables) {
             return self.answer_awakeable(&id, name, signal);
@@ -200,17 +186,15 @@ impl Transaction<'_> {
         let Some(mut invocation) = self.load(&id)? else {
             return Ok(());
         };
-        let is_for_other_run = name.awakeable().is_some()
-            && signal.run != invocation.run
-            && self.has(Feature::Safeguards);
+        let is_for_other_run =
+            name.awakeable().is_some() && signal.run != invocation.run && self.has(Feature::Safeguards);
         if invocation.status() == Status::Completed
             || is_for_other_run
             || !remember_request(&mut invocation, signal.request_id)
         {
             return Ok(());
         }
-        let notification =
-            Notification::signal(name, crate::convert::signal_result(signal.outcome));
+        let notification = Notification::signal(name, crate::convert::signal_result(signal.outcome));
         self.notify(&id, &mut invocation, notification)?;
         self.save(&id, &mut invocation);
         Ok(())
@@ -236,21 +220,14 @@ impl Transaction<'_> {
         if invocation.incarnation != sink.incarnation || invocation.status() == Status::Completed {
             return Ok(());
         }
-        invocation.has_interrupted_callee |=
-            response.is_interrupted && self.has(Feature::Compensations);
+        invocation.has_interrupted_callee |= response.is_interrupted && self.has(Feature::Compensations);
         let outcome = response.outcome.map(crate::convert::outcome_from_stored);
         let completion_id = sink.completion_id;
         let notification = match (sink.kind(), outcome) {
-            (proto::SinkKind::Output, outcome) => {
-                Notification::invocation_output(completion_id, outcome)
-            }
+            (proto::SinkKind::Output, outcome) => Notification::invocation_output(completion_id, outcome),
             (proto::SinkKind::Call, Some(outcome)) => Notification::call(completion_id, outcome),
-            (proto::SinkKind::Attach, Some(outcome)) => {
-                Notification::attached(completion_id, outcome)
-            }
-            (proto::SinkKind::Promise, Some(outcome)) => {
-                Notification::promise(completion_id, outcome)
-            }
+            (proto::SinkKind::Attach, Some(outcome)) => Notification::attached(completion_id, outcome),
+            (proto::SinkKind::Promise, Some(outcome)) => Notification::promise(completion_id, outcome),
             (proto::SinkKind::Schedule | proto::SinkKind::Stream, _) | (_, None) => return Ok(()),
         };
         self.notify_shared(&id, &mut invocation, notification, response.shared_outcome)?;

@@ -4,12 +4,11 @@
 use std::ops::ControlFlow;
 
 use abide_service_protocol::{
-    AttachTarget, Call, Command, MessageType, Notification, NotificationId, NotificationResult,
-    OneWayCall, Outcome, RawEntry, SignalId, SignalResult,
+    AttachTarget, Call, Command, MessageType, Notification, NotificationId, NotificationResult, OneWayCall, Outcome,
+    RawEntry, SignalId, SignalResult,
 };
 use abide_types::{
-    Feature, HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKeys, ServiceKind,
-    Timestamp, parse_limit_key,
+    Feature, HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKeys, ServiceKind, Timestamp, parse_limit_key,
 };
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
@@ -45,20 +44,13 @@ struct Appended {
 
 impl Transaction<'_> {
     /// Applies the effects of one attempt, in order. Loads and saves the invocation once.
-    pub(crate) fn attempt_effects(
-        &mut self,
-        effects: proto::AttemptEffects,
-    ) -> Result<(), StoreError> {
-        let Some((id, mut invocation)) =
-            self.invoked(&effects.id, effects.incarnation, effects.start)?
-        else {
+    pub(crate) fn attempt_effects(&mut self, effects: proto::AttemptEffects) -> Result<(), StoreError> {
+        let Some((id, mut invocation)) = self.invoked(&effects.id, effects.incarnation, effects.start)? else {
             return Ok(());
         };
         self.undefer(&id, &mut invocation)?;
         self.span = effects.span;
-        self.state_limits = (effects.state_limits)
-            .filter(|_| self.has(Feature::StateLimits))
-            .unwrap_or_default();
+        self.state_limits = (effects.state_limits).filter(|_| self.has(Feature::StateLimits)).unwrap_or_default();
         for effect in effects.effects {
             use attempt_effect::Kind;
             match effect.kind {
@@ -116,11 +108,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    fn complete_with_output(
-        &mut self,
-        id: &InvocationId,
-        mut invocation: Invocation,
-    ) -> Result<(), StoreError> {
+    fn complete_with_output(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<(), StoreError> {
         match self.outcome_for_waiter(&mut invocation, |_, _| {})? {
             Some(output) => self.complete_with(id, invocation, output),
             // The invoker rejects an End without an Output.
@@ -163,16 +151,11 @@ impl Transaction<'_> {
         sharing: proto::Sharing,
     ) -> Result<(), StoreError> {
         let value = sharing.value.unwrap_or_default();
-        let entry = StoredEntry {
-            rest: raw_entry(entry),
-            shared: Some(Box::new(value.clone())),
-        };
+        let entry = StoredEntry { rest: raw_entry(entry), shared: Some(Box::new(value.clone())) };
         self.note_seen(sharing.seen);
         self.append_shared(id, invocation, &entry, &sharing.pieces)?;
         match entry.rest.message_type() {
-            Some(MessageType::SetState) => {
-                self.set_state(invocation, &sharing.name, Some(StateValue::Shared(value)))
-            }
+            Some(MessageType::SetState) => self.set_state(invocation, &sharing.name, Some(StateValue::Shared(value))),
             Some(MessageType::Output) => {
                 let output = StoredOutcome {
                     inline: outcome_to_stored(Outcome::Value(Bytes::new())),
@@ -195,19 +178,12 @@ impl Transaction<'_> {
     ) -> Result<(), StoreError> {
         match command {
             // Their results are in the entry, or arrive as a proposal.
-            Command::Input { .. }
-            | Command::GetEagerState
-            | Command::GetEagerStateKeys
-            | Command::Run { .. } => Ok(()),
+            Command::Input { .. } | Command::GetEagerState | Command::GetEagerStateKeys | Command::Run { .. } => Ok(()),
             // The last output takes effect.
-            Command::Output(outcome) => {
-                (self.set_outcome(invocation, outcome_to_stored(outcome))).map(drop)
-            }
+            Command::Output(outcome) => (self.set_outcome(invocation, outcome_to_stored(outcome))).map(drop),
             Command::GetLazyState { key, completion } => {
                 let value = match object(invocation) {
-                    Some(object) => {
-                        self.share_state(keys::state(&object.service, &object.key, &key))?
-                    }
+                    Some(object) => self.share_state(keys::state(&object.service, &object.key, &key))?,
                     None => None,
                 };
                 self.notify_state(id, invocation, completion, value)
@@ -216,32 +192,17 @@ impl Transaction<'_> {
                 let names = self.state_names(invocation)?;
                 self.notify(id, invocation, Notification::state_keys(completion, names))
             }
-            Command::SetState { key, value } => {
-                self.set_state(invocation, &key, Some(StateValue::Inline(value)))
-            }
+            Command::SetState { key, value } => self.set_state(invocation, &key, Some(StateValue::Inline(value))),
             Command::ClearState { key } => self.set_state(invocation, &key, None),
             Command::ClearAllState => self.clear_state(invocation),
-            Command::GetPromise { key, completion } => {
-                self.get_promise(id, invocation, &key, completion)
+            Command::GetPromise { key, completion } => self.get_promise(id, invocation, &key, completion),
+            Command::PeekPromise { key, completion } => self.peek_promise(id, invocation, &key, completion),
+            Command::CompletePromise { key, outcome, completion } => {
+                self.complete_promise(id, invocation, &key, outcome, completion)
             }
-            Command::PeekPromise { key, completion } => {
-                self.peek_promise(id, invocation, &key, completion)
-            }
-            Command::CompletePromise {
-                key,
-                outcome,
-                completion,
-            } => self.complete_promise(id, invocation, &key, outcome, completion),
-            Command::Sleep {
-                wake_up_at,
-                completion,
-            } => {
-                let timer = TimerKey {
-                    due: wake_up_at,
-                    kind: TimerKind::Sleep,
-                    invocation: *id,
-                    completion_id: completion,
-                };
+            Command::Sleep { wake_up_at, completion } => {
+                let timer =
+                    TimerKey { due: wake_up_at, kind: TimerKind::Sleep, invocation: *id, completion_id: completion };
                 self.arm_timer(timer, invocation);
                 Ok(())
             }
@@ -253,18 +214,8 @@ impl Transaction<'_> {
                 Some(callee) => self.call(id, invocation, entry, call.into(), callee),
                 None => Ok(()),
             },
-            Command::SendSignal {
-                target,
-                signal,
-                result,
-            } => {
-                self.send_signal(
-                    (id, invocation),
-                    &target,
-                    RunTag::NONE,
-                    signal.into(),
-                    result,
-                );
+            Command::SendSignal { target, signal, result } => {
+                self.send_signal((id, invocation), &target, RunTag::NONE, signal.into(), result);
                 Ok(())
             }
             Command::AttachInvocation { target, completion } => {
@@ -275,10 +226,7 @@ impl Transaction<'_> {
                 self.send_attach(id, invocation, &target, completion, SinkKind::Output);
                 Ok(())
             }
-            Command::CompleteAwakeable {
-                id: awakeable,
-                outcome,
-            } => {
+            Command::CompleteAwakeable { id: awakeable, outcome } => {
                 self.send_signal(
                     (id, invocation),
                     &awakeable.invocation,
@@ -295,11 +243,10 @@ impl Transaction<'_> {
         let mut names = Vec::new();
         if let Some(object) = object(invocation) {
             let prefix = keys::state_of(&object.service, &object.key);
-            self.store
-                .scan(&prefix, &keys::prefix_end(&prefix), &mut |key, _| {
-                    names.push(Bytes::copy_from_slice(&key[prefix.len()..]));
-                    ControlFlow::Continue(())
-                })?;
+            self.store.scan(&prefix, &keys::prefix_end(&prefix), &mut |key, _| {
+                names.push(Bytes::copy_from_slice(&key[prefix.len()..]));
+                ControlFlow::Continue(())
+            })?;
         }
         Ok(names)
     }
@@ -323,11 +270,7 @@ impl Transaction<'_> {
             request.idempotency_key.as_deref(),
             self.term,
         );
-        self.notify(
-            id,
-            invocation,
-            Notification::call_invocation_id(request.invocation_id_completion, &callee_id),
-        )?;
+        self.notify(id, invocation, Notification::call_invocation_id(request.invocation_id_completion, &callee_id))?;
         if let Some(call) = callee.stream {
             let sink = match request.reply {
                 Reply::Under(completion) => Some(sink(id, invocation, completion, SinkKind::Call)),
@@ -342,8 +285,8 @@ impl Transaction<'_> {
             }
             Reply::None { at } => (at.0, None, self.trace_of_send(invocation, &callee_id)),
         };
-        let is_compensation = self.has(Feature::Compensations)
-            && calls_compensation(invocation, callee.target.as_ref());
+        let is_compensation =
+            self.has(Feature::Compensations) && calls_compensation(invocation, callee.target.as_ref());
         // The callee refers to the large parameter that the caller's journal has stored.
         let shared = (entry.shared).filter(|it| it.size == request.parameter.len() as u64);
         let input = match &shared {
@@ -380,8 +323,7 @@ impl Transaction<'_> {
         result: SignalResult,
     ) {
         use proto::signal::Signal;
-        let is_inherited =
-            signal == NotificationId::CANCEL && sender.cancelled && self.has(Feature::Safeguards);
+        let is_inherited = signal == NotificationId::CANCEL && sender.cancelled && self.has(Feature::Safeguards);
         let bulk_sender = match is_inherited && sender.interruption() == Interruption::InBulk {
             true => Bytes::from(sender_id),
             false => Bytes::new(),
@@ -394,9 +336,7 @@ impl Transaction<'_> {
         };
         let outcome = match NotificationResult::from(result) {
             NotificationResult::Value(value) => Some(outcome_to_stored(Outcome::Value(value))),
-            NotificationResult::Failure(failure) => {
-                Some(outcome_to_stored(Outcome::Failure(failure)))
-            }
+            NotificationResult::Failure(failure) => Some(outcome_to_stored(Outcome::Failure(failure))),
             _ => None,
         };
         self.send(
@@ -495,30 +435,15 @@ impl From<OneWayCall> for Request {
     }
 }
 
-pub(crate) fn sink(
-    id: &InvocationId,
-    invocation: &Invocation,
-    completion_id: u32,
-    kind: SinkKind,
-) -> Sink {
-    Sink {
-        invocation: Bytes::from(id),
-        completion_id,
-        kind: kind as i32,
-        incarnation: invocation.incarnation,
-    }
+pub(crate) fn sink(id: &InvocationId, invocation: &Invocation, completion_id: u32, kind: SinkKind) -> Sink {
+    Sink { invocation: Bytes::from(id), completion_id, kind: kind as i32, incarnation: invocation.incarnation }
 }
 
 /// The concurrency scope of a callee. The invoker has validated both parts.
 fn flow(scope: Option<String>, limit_key: Option<String>) -> Option<Box<proto::ConcurrencyScope>> {
     let limit_key = limit_key.as_deref().unwrap_or_default();
     let limit_key = parse_limit_key(limit_key).ok().flatten();
-    scope.map(|scope| {
-        Box::new(proto::ConcurrencyScope {
-            scope,
-            limit_key: limit_key.map(str::to_owned),
-        })
-    })
+    scope.map(|scope| Box::new(proto::ConcurrencyScope { scope, limit_key: limit_key.map(str::to_owned) }))
 }
 
 /// The id of a callee: deterministic, so that replicas and replays agree.
@@ -536,8 +461,7 @@ fn callee_id(
     seed[24..32].copy_from_slice(&invocation.incarnation.to_be_bytes());
     seed[32..].copy_from_slice(&index.to_be_bytes());
     let random = xxh3_128(&seed);
-    let target =
-        InvocationTarget::from(callee.target.as_ref().unwrap_or(&proto::Target::default()));
+    let target = InvocationTarget::from(callee.target.as_ref().unwrap_or(&proto::Target::default()));
     let is_plain = target.service_kind == ServiceKind::Service && idempotency_key.is_none();
     if is_plain && flow.is_none() && index < LOCAL_CALLS_MAX {
         return InvocationId::new(id.partition_key(), random.to_be_bytes());
@@ -545,13 +469,7 @@ fn callee_id(
     let scope = flow.map(|flow| flow.scope.as_str());
     // Without an idempotency key, only this journal has to find the callee again.
     let keys = idempotency_key.map_or(ServiceKeys::Many, |_| term.service_keys);
-    id_in(
-        (term.version, keys),
-        &target,
-        scope,
-        idempotency_key,
-        random,
-    )
+    id_in((term.version, keys), &target, scope, idempotency_key, random)
 }
 
 /// The id that all replicas of a version derive.
@@ -575,37 +493,17 @@ fn id_in(
 pub fn attach_target_id(target: &AttachTarget, version: u32, keys: ServiceKeys) -> InvocationId {
     match target {
         AttachTarget::Invocation(id) => *id,
-        AttachTarget::Idempotent {
-            service,
-            key,
-            handler,
-            idempotency_key,
-            scope,
-        } => {
+        AttachTarget::Idempotent { service, key, handler, idempotency_key, scope } => {
             let target = InvocationTarget {
                 service: service.clone(),
                 key: key.clone(),
                 handler: handler.clone(),
-                service_kind: if key.is_some() {
-                    ServiceKind::VirtualObject
-                } else {
-                    ServiceKind::Service
-                },
+                service_kind: if key.is_some() { ServiceKind::VirtualObject } else { ServiceKind::Service },
                 handler_kind: HandlerKind::Shared,
             };
-            id_in(
-                (version, keys),
-                &target,
-                scope.as_deref(),
-                Some(idempotency_key),
-                0,
-            )
+            id_in((version, keys), &target, scope.as_deref(), Some(idempotency_key), 0)
         }
-        AttachTarget::Workflow {
-            workflow,
-            key,
-            scope,
-        } => InvocationTarget {
+        AttachTarget::Workflow { workflow, key, scope } => InvocationTarget {
             service: workflow.clone(),
             key: Some(key.clone()),
             handler: "run".to_owned(),
@@ -633,10 +531,7 @@ mod tests {
 
     #[test]
     fn the_calls_of_one_handler_spread_over_thirty_nodes() {
-        let (caller, row) = (
-            InvocationId::new(PartitionKey(1), [2; 16]),
-            Invocation::default(),
-        );
+        let (caller, row) = (InvocationId::new(PartitionKey(1), [2; 16]), Invocation::default());
         let mut term = Term::default();
         term.version = crate::VERSION;
         for service in ["S", "greeter", "Checkout"] {
@@ -647,10 +542,7 @@ mod tests {
                 service_kind: ServiceKind::Service,
                 handler_kind: HandlerKind::Plain,
             };
-            let callee = proto::Callee {
-                target: Some((&target).into()),
-                ..Default::default()
-            };
+            let callee = proto::Callee { target: Some((&target).into()), ..Default::default() };
             let mut nodes = [0; 30];
             for index in 0..60_000 {
                 let id = callee_id(&caller, &row, index, &callee, None, None, term);

@@ -22,13 +22,7 @@ pub struct StoredEntry {
 
 impl From<JournalEntry> for StoredEntry {
     fn from(entry: JournalEntry) -> Self {
-        Self {
-            rest: RawEntry {
-                ty: entry.ty as u16,
-                payload: entry.payload,
-            },
-            shared: entry.shared,
-        }
+        Self { rest: RawEntry { ty: entry.ty as u16, payload: entry.payload }, shared: entry.shared }
     }
 }
 
@@ -69,10 +63,7 @@ pub fn read_journal(
 }
 
 /// The entries in a row of a journal.
-pub fn unpack_entries(
-    id: &InvocationId,
-    row: Bytes,
-) -> Result<impl Iterator<Item = JournalEntry> + use<>, StoreError> {
+pub fn unpack_entries(id: &InvocationId, row: Bytes) -> Result<impl Iterator<Item = JournalEntry> + use<>, StoreError> {
     let mut first: JournalEntry = decode_row("decode journal entry", id, row)?;
     let packed = std::mem::take(&mut first.packed);
     Ok(std::iter::once(first).chain(packed))

@@ -89,10 +89,7 @@ impl Transaction<'_> {
             && row.len() + entry.payload.len() <= PACKED_BYTES_MAX
         {
             // Concatenated messages decode as one.
-            let more = JournalEntry {
-                packed: vec![entry],
-                ..JournalEntry::default()
-            };
+            let more = JournalEntry { packed: vec![entry], ..JournalEntry::default() };
             let mut longer = Vec::with_capacity(row.len() + more.encoded_len());
             longer.extend_from_slice(&row);
             more.encode(&mut longer).expect("a vector grows");
@@ -119,8 +116,7 @@ impl Transaction<'_> {
             let key = keys::journal(id, index);
             if invocation.shares_values
                 && let Some(row) = self.store.get(&key)?
-                && let Some(value) =
-                    decode_row::<JournalEntry>("decode journal entry", id, row)?.shared
+                && let Some(value) = decode_row::<JournalEntry>("decode journal entry", id, row)?.shared
             {
                 self.release(&value.root)?;
             }
@@ -137,13 +133,7 @@ impl Transaction<'_> {
     }
 
     /// Adds the last entry of a journal to the index, if the journal is long.
-    fn index_notification(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-        index: u32,
-        entry: &StoredEntry,
-    ) {
+    fn index_notification(&mut self, id: &InvocationId, invocation: &mut Invocation, index: u32, entry: &StoredEntry) {
         if index < INDEXED_FROM || !self.has(Feature::BoundedRecords) {
             return;
         }

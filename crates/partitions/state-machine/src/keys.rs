@@ -68,8 +68,8 @@ pub enum Table {
     /// `hash(8) id(24)` → empty: the invocations by the hash of a name. Empty key → 1 if none is
     /// missing, otherwise 0. Since version 6.
     Name = 22,
-    /// `id(24)` → empty: the invocations that are not completed. Empty key → the id(24) from which on this table and the
-    /// next two lack invocations, or empty. This table and the following ones exist since version 7.
+    /// `id(24)` → empty: the invocations that are not completed. Empty key → the id(24) from which on this table and
+    /// the next two lack invocations, or empty. This table and the following ones exist since version 7.
     Unfinished = 23,
     /// `until(8) hash(16)` → `Tally`.
     Tally = 24,
@@ -92,13 +92,14 @@ pub enum Table {
     StreamData = 32,
     /// `deadline(8) request` → `StreamReply`.
     StreamRequest = 33,
-    /// `due(8) id(24) incarnation(8)` → empty: when to look whether a stream has expired. With the time 0, the stream is gone, and
-    /// the value is the key at which the deletion of its parts continues.
+    /// `due(8) id(24) incarnation(8)` → empty: when to look whether a stream has expired. With the time 0, the stream
+    /// is gone, and the value is the key at which the deletion of its parts continues.
     StreamExpiry = 34,
-    /// `owner(24) run(4) id(24)` → empty: the restarts that use the ids of awakeables of an earlier run. Since version 8.
+    /// `owner(24) run(4) id(24)` → empty: the restarts that use the ids of awakeables of an earlier run. Since version
+    /// 8.
     Restart = 35,
-    /// `id(24) hash(16) index(4)` → 1 for a failure, otherwise 0: the notifications of a long journal, by the hash of their
-    /// ids. Since version 8.
+    /// `id(24) hash(16) index(4)` → 1 for a failure, otherwise 0: the notifications of a long journal, by the hash of
+    /// their ids. Since version 8.
     Notification = 36,
 }
 
@@ -305,10 +306,7 @@ pub(crate) fn tally(id: TallyId) -> Bytes {
 
 /// Reads a key of [`Table::Tally`].
 pub(crate) fn parse_tally(key: &[u8]) -> Option<TallyId> {
-    Some(TallyId {
-        until: Timestamp(number_in(key)?),
-        hash: u128::from_be_bytes(key.get(1 + 8..)?.try_into().ok()?),
-    })
+    Some(TallyId { until: Timestamp(number_in(key)?), hash: u128::from_be_bytes(key.get(1 + 8..)?.try_into().ok()?) })
 }
 
 /// Key of [`Table::Expiry`].
@@ -358,9 +356,7 @@ pub(crate) fn restarts_of(owner: &InvocationId, run: RunTag) -> Bytes {
 
 /// Key of [`Table::Restart`].
 pub(crate) fn restart(owner: &InvocationId, run: RunTag, id: &InvocationId) -> Bytes {
-    [&restarts_of(owner, run)[..], &id.to_bytes()]
-        .concat()
-        .into()
+    [&restarts_of(owner, run)[..], &id.to_bytes()].concat().into()
 }
 
 /// Key of [`Table::Notification`].
@@ -435,11 +431,7 @@ pub struct ObjectKey<'a> {
 pub fn parse_object(key: &[u8]) -> Option<ObjectKey<'_>> {
     let (object_key, rest) = take_text(key.get(1..)?)?;
     let (service, rest) = take_text(rest)?;
-    Some(ObjectKey {
-        key: object_key,
-        service,
-        rest,
-    })
+    Some(ObjectKey { key: object_key, service, rest })
 }
 
 fn take_text(bytes: &[u8]) -> Option<(&str, &[u8])> {
@@ -533,13 +525,7 @@ pub fn promise_waiters_of(service: &str, workflow_key: &str, name: &str) -> Byte
 }
 
 /// Key of [`Table::PromiseWaiter`].
-pub fn promise_waiter(
-    service: &str,
-    workflow_key: &str,
-    name: &str,
-    lsn: Lsn,
-    index: u32,
-) -> Bytes {
+pub fn promise_waiter(service: &str, workflow_key: &str, name: &str, lsn: Lsn, index: u32) -> Bytes {
     let mut key = promise_waiter_start(service, workflow_key, name, 12);
     key.put_u64(lsn.0);
     key.put_u32(index);
@@ -619,11 +605,8 @@ pub fn parse_outbox(key: &[u8]) -> Option<(PartitionId, OutboxPosition)> {
         rest => (0, rest),
     };
     let (lsn, index) = rest.split_first_chunk::<8>()?;
-    let position = OutboxPosition {
-        term,
-        lsn: u64::from_be_bytes(*lsn),
-        index: u32::from_be_bytes(index.try_into().ok()?),
-    };
+    let position =
+        OutboxPosition { term, lsn: u64::from_be_bytes(*lsn), index: u32::from_be_bytes(index.try_into().ok()?) };
     Some((PartitionId(u16::from_be_bytes(*to)), position))
 }
 
@@ -654,29 +637,14 @@ mod tests {
     #[test]
     fn keys_have_pinned_bytes() {
         let id = InvocationId::new(PartitionKey(1), [2; 16]);
-        assert_eq!(
-            journal(&id, 3)[..],
-            [&[2, 0, 0, 0, 0, 0, 0, 0, 1][..], &[2; 16], &[0, 0, 0, 3]].concat()
-        );
+        assert_eq!(journal(&id, 3)[..], [&[2, 0, 0, 0, 0, 0, 0, 0, 1][..], &[2; 16], &[0, 0, 0, 3]].concat());
         assert_eq!(state("S", "k", b"n")[..], *b"\x04\0\0\0\x01k\0\0\0\x01Sn");
-        let key = TimerKey {
-            due: Timestamp(5),
-            kind: TimerKind::Start,
-            invocation: id,
-            completion_id: 9,
-        };
+        let key = TimerKey { due: Timestamp(5), kind: TimerKind::Start, invocation: id, completion_id: 9 };
         assert_eq!(parse_timer(&timer(&key)), Some(key));
         assert_eq!(parse_journal(&journal(&id, 3)), Some((id, 3)));
-        let object = ObjectKey {
-            key: "k",
-            service: "S",
-            rest: b"n",
-        };
+        let object = ObjectKey { key: "k", service: "S", rest: b"n" };
         assert_eq!(parse_object(&state("S", "k", b"n")), Some(object));
-        assert_eq!(
-            ids_of(Table::Journal, PartitionKey(1))[..],
-            journal(&id, 3)[..9]
-        );
+        assert_eq!(ids_of(Table::Journal, PartitionKey(1))[..], journal(&id, 3)[..9]);
         assert_eq!(prefix_end(&[3, 255, 255])[..], [4]);
     }
 

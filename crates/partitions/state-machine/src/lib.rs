@@ -96,8 +96,7 @@ pub mod proto {
 }
 
 pub use action::{
-    Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome,
-    Trouble, TroubleKind,
+    Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome, Trouble, TroubleKind,
 };
 pub use apply::{Applied, ApplyError, Expired, JOURNAL_ROWS_MAX, StateMachine, Upkeep};
 pub use awakeables::awakeable_owner;

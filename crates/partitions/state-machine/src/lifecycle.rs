@@ -38,10 +38,7 @@ impl Transaction<'_> {
     }
 
     /// Like [`Self::load`], but ignores rows that are only kept to detect retries.
-    pub(crate) fn load_retained(
-        &self,
-        id: &InvocationId,
-    ) -> Result<Option<Invocation>, StoreError> {
+    pub(crate) fn load_retained(&self, id: &InvocationId) -> Result<Option<Invocation>, StoreError> {
         let row = self.load(id)?;
         Ok(row.filter(|invocation| !is_forgotten(invocation, self.expiry())))
     }
@@ -54,8 +51,7 @@ impl Transaction<'_> {
     /// Saves a change that users do not see as one, so that `modified_at` stays.
     pub(crate) fn save_unmodified(&mut self, id: &InvocationId, invocation: &Invocation) {
         self.report_trouble(id, Some(invocation));
-        self.store
-            .put(keys::invocation(id), invocation.encode_to_vec().into());
+        self.store.put(keys::invocation(id), invocation.encode_to_vec().into());
     }
 
     fn set_status(&mut self, id: &InvocationId, invocation: &mut Invocation, status: Status) {
@@ -100,19 +96,13 @@ impl Transaction<'_> {
         invoke: proto::Invoke,
         shared: Option<Box<proto::SharedValue>>,
     ) -> Result<Reply, StoreError> {
-        let (Some(id), Some(target)) = (InvocationId::from_bytes(&invoke.id), &invoke.target)
-        else {
+        let (Some(id), Some(target)) = (InvocationId::from_bytes(&invoke.id), &invoke.target) else {
             return Ok(Reply::None);
         };
         if let Some(producer) = &invoke.producer
             && !self.accept_position(producer)?
         {
-            return Ok(Reply::Invoked(Invoked {
-                new: false,
-                is_created: false,
-                execute_at: None,
-                finished: None,
-            }));
+            return Ok(Reply::Invoked(Invoked { new: false, is_created: false, execute_at: None, finished: None }));
         }
         if let Some(existing) = self.load(&id)? {
             if !is_forgotten(&existing, self.expiry()) || is_same_request(&existing, &invoke) {
@@ -155,12 +145,7 @@ impl Transaction<'_> {
             self.start_or_queue(&id, &mut invocation)?;
         }
         self.save(&id, &mut invocation);
-        Ok(Reply::Invoked(Invoked {
-            new: true,
-            is_created: true,
-            execute_at,
-            finished: None,
-        }))
+        Ok(Reply::Invoked(Invoked { new: true, is_created: true, execute_at, finished: None }))
     }
 
     /// Begins the journal, and indexes the labels in the headers of the input.
@@ -184,8 +169,7 @@ impl Transaction<'_> {
 
     /// The caller, if it is part of a compensation.
     fn compensating_caller(&self, invoke: &proto::Invoke) -> Option<Bytes> {
-        (invoke.is_compensation && self.has(Feature::Compensations))
-            .then(|| invoke.invoked_by.clone())
+        (invoke.is_compensation && self.has(Feature::Compensations)).then(|| invoke.invoked_by.clone())
     }
 
     /// Delays the invocation until its start time.
@@ -234,13 +218,9 @@ impl Transaction<'_> {
             self.save_unmodified(id, &existing);
         }
         if let Some(sink) = invoke.sink {
-            let is_run = invoke
-                .target
-                .as_ref()
-                .is_some_and(|target| target.handler_kind() == proto::HandlerKind::Run);
+            let is_run = invoke.target.as_ref().is_some_and(|target| target.handler_kind() == proto::HandlerKind::Run);
             // A schedule asks for the result of a nominal time, also if that has run before.
-            let is_schedule =
-                sink.kind() == proto::SinkKind::Schedule && self.has(Feature::Safeguards);
+            let is_schedule = sink.kind() == proto::SinkKind::Schedule && self.has(Feature::Safeguards);
             if is_run && !is_schedule {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
                 self.respond(sink, Some(proto::Outcome::failed(code, message).into()))?;
@@ -251,10 +231,8 @@ impl Transaction<'_> {
                 self.save(id, &mut existing);
             }
         }
-        let finished = completed.then(|| Finished {
-            expires_at: expires_at(&existing),
-            outcome: outcome.unwrap_or_default(),
-        });
+        let finished =
+            completed.then(|| Finished { expires_at: expires_at(&existing), outcome: outcome.unwrap_or_default() });
         let scheduled = existing.status() == Status::Scheduled;
         Ok(Reply::Invoked(Invoked {
             new: same_request,
@@ -265,11 +243,7 @@ impl Transaction<'_> {
     }
 
     /// Starts the invocation, or queues it if another one holds its key.
-    pub(crate) fn start_or_queue(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn start_or_queue(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
         let Some((service, key)) = exclusive_object(invocation) else {
             self.start(id, invocation);
             return Ok(());
@@ -281,13 +255,8 @@ impl Transaction<'_> {
             return Ok(());
         }
         let (lsn, index) = self.unique();
-        self.store
-            .create(keys::inbox(&service, &key, lsn, index), Bytes::from(id));
-        invocation.inbox = Some(proto::OutboxPosition {
-            lsn: lsn.0,
-            index,
-            term: 0,
-        });
+        self.store.create(keys::inbox(&service, &key, lsn, index), Bytes::from(id));
+        invocation.inbox = Some(proto::OutboxPosition { lsn: lsn.0, index, term: 0 });
         self.set_status(id, invocation, Status::Inboxed);
         if invocation.inboxed_at == 0 {
             invocation.inboxed_at = self.at.0;
@@ -315,12 +284,7 @@ impl Transaction<'_> {
     }
 
     /// Asks the leader for an attempt of the last start. `subjects` are those whose rules are known to apply.
-    pub(crate) fn ask_for_attempt(
-        &mut self,
-        id: &InvocationId,
-        invocation: &Invocation,
-        subjects: Vec<String>,
-    ) {
+    pub(crate) fn ask_for_attempt(&mut self, id: &InvocationId, invocation: &Invocation, subjects: Vec<String>) {
         let flow = (invocation.flow.as_deref()).map(|flow| flow.clone().into());
         let has_queue = flow.is_some() || !subjects.is_empty();
         self.actions.push(Action::Start {
@@ -359,8 +323,8 @@ impl Transaction<'_> {
         self.complete_with(id, invocation, outcome)
     }
 
-    /// Completes the invocation with the result in its row: replies to its waiters, releases its key, applies the retention,
-    /// and saves it.
+    /// Completes the invocation with the result in its row: replies to its waiters, releases its key, applies the
+    /// retention, and saves it.
     pub(crate) fn complete_with(
         &mut self,
         id: &InvocationId,
@@ -368,8 +332,7 @@ impl Transaction<'_> {
         outcome: StoredOutcome,
     ) -> Result<(), StoreError> {
         let is_interrupted = outcome.is_failure()
-            && (invocation.interruption() != Interruption::NoOperator
-                || invocation.has_interrupted_callee);
+            && (invocation.interruption() != Interruption::NoOperator || invocation.has_interrupted_callee);
         for sink in self.take_sinks(id, &mut invocation)? {
             self.respond_with(sink, Some(outcome.clone()), is_interrupted)?;
         }
@@ -384,18 +347,11 @@ impl Transaction<'_> {
         invocation.retained_from = self.latest().map_or(0, |latest| latest.0);
         self.actions.push(Action::Completed {
             id: *id,
-            target: InvocationTarget::from(
-                invocation
-                    .target
-                    .as_ref()
-                    .unwrap_or(&proto::Target::default()),
-            ),
+            target: InvocationTarget::from(invocation.target.as_ref().unwrap_or(&proto::Target::default())),
             outcome,
             trace: invocation.trace.clone(),
             deployment: (invocation.pinned.as_ref()).map(|pinned| pinned.deployment.clone()),
-            took: self
-                .at
-                .since(Timestamp(invocation.created_at.max(invocation.execute_at))),
+            took: self.at.since(Timestamp(invocation.created_at.max(invocation.execute_at))),
         });
         if invocation.journal_retention_ms == 0 {
             self.delete_journal(id, &mut invocation)?;
@@ -430,24 +386,13 @@ impl Transaction<'_> {
     }
 
     fn leave_inbox(&mut self, invocation: &mut Invocation) {
-        if let (Some((service, key)), Some(place)) =
-            (exclusive_object(invocation), invocation.inbox.take())
-        {
-            self.store.delete(keys::inbox(
-                &service,
-                &key,
-                abide_types::Lsn(place.lsn),
-                place.index,
-            ));
+        if let (Some((service, key)), Some(place)) = (exclusive_object(invocation), invocation.inbox.take()) {
+            self.store.delete(keys::inbox(&service, &key, abide_types::Lsn(place.lsn), place.index));
         }
     }
 
     /// Releases the key, if the invocation holds it, and passes it to the first entry of the inbox.
-    fn release_key(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-    ) -> Result<(), StoreError> {
+    fn release_key(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
         if std::mem::take(&mut invocation.mutations_wait)
             && let Some(target) = &invocation.target
         {
@@ -483,11 +428,7 @@ impl Transaction<'_> {
     }
 
     /// Sends the outcome to the partition of the waiting invocation.
-    pub(crate) fn respond(
-        &mut self,
-        sink: proto::Sink,
-        outcome: Option<StoredOutcome>,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn respond(&mut self, sink: proto::Sink, outcome: Option<StoredOutcome>) -> Result<(), StoreError> {
         self.respond_with(sink, outcome, false)
     }
 
@@ -503,11 +444,7 @@ impl Transaction<'_> {
         let is_for_schedule = sink.kind() == proto::SinkKind::Schedule;
         // A stream only needs to know that its owner has ended.
         let outcome = outcome.filter(|_| sink.kind() != proto::SinkKind::Stream);
-        let mut response = proto::Response {
-            sink: Some(sink),
-            is_interrupted,
-            ..Default::default()
-        };
+        let mut response = proto::Response { sink: Some(sink), is_interrupted, ..Default::default() };
         match outcome {
             // A schedule only records whether its run succeeded.
             Some(outcome) if is_for_schedule => {
@@ -544,27 +481,17 @@ impl Transaction<'_> {
 
     /// Adds a waiter for the result. Only the first ones are in the row of the invocation, so that a
     /// further one does not rewrite all others.
-    pub(crate) fn add_sink(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-        sink: proto::Sink,
-    ) {
+    pub(crate) fn add_sink(&mut self, id: &InvocationId, invocation: &mut Invocation, sink: proto::Sink) {
         if invocation.sinks.len() < SINKS_MAX || !self.has(Feature::Terms) {
             invocation.sinks.push(sink);
             return;
         }
         invocation.has_more_sinks = true;
         let (lsn, index) = self.unique();
-        self.store
-            .put(keys::sink(id, lsn, index), sink.encode_to_vec().into());
+        self.store.put(keys::sink(id, lsn, index), sink.encode_to_vec().into());
     }
 
-    fn take_sinks(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-    ) -> Result<Vec<proto::Sink>, StoreError> {
+    fn take_sinks(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<Vec<proto::Sink>, StoreError> {
         let mut sinks = std::mem::take(&mut invocation.sinks);
         if std::mem::take(&mut invocation.has_more_sinks) {
             sinks.extend(self.take_rows(id, &keys::rows_of(Table::Sink, id))?);
@@ -573,17 +500,12 @@ impl Transaction<'_> {
     }
 
     /// Removes the sinks in the rows with this prefix. `id` is for errors.
-    pub(crate) fn take_rows(
-        &mut self,
-        id: &InvocationId,
-        prefix: &Bytes,
-    ) -> Result<Vec<proto::Sink>, StoreError> {
+    pub(crate) fn take_rows(&mut self, id: &InvocationId, prefix: &Bytes) -> Result<Vec<proto::Sink>, StoreError> {
         let mut rows = Vec::new();
-        self.store
-            .scan(prefix, &keys::prefix_end(prefix), &mut |key, value| {
-                rows.push((Bytes::copy_from_slice(key), value.clone()));
-                ControlFlow::Continue(())
-            })?;
+        self.store.scan(prefix, &keys::prefix_end(prefix), &mut |key, value| {
+            rows.push((Bytes::copy_from_slice(key), value.clone()));
+            ControlFlow::Continue(())
+        })?;
         let mut sinks = Vec::with_capacity(rows.len());
         for (key, value) in rows {
             sinks.push(decode_row("decode a waiter", id, value)?);
@@ -594,23 +516,15 @@ impl Transaction<'_> {
 
     pub(crate) fn arm_timer(&mut self, timer: TimerKey, invocation: &Invocation) {
         let key = keys::timer(&timer);
-        let row = proto::Timer {
-            incarnation: invocation.incarnation,
-        };
+        let row = proto::Timer { incarnation: invocation.incarnation };
         self.store.put(key.clone(), row.encode_to_vec().into());
-        self.actions.push(Action::ArmTimer {
-            key,
-            due: timer.due,
-        });
+        self.actions.push(Action::ArmTimer { key, due: timer.due });
     }
 
     pub(crate) fn disarm_timer(&mut self, timer: &TimerKey) {
         let key = keys::timer(timer);
         self.store.delete(key.clone());
-        self.actions.push(Action::DisarmTimer {
-            key,
-            due: timer.due,
-        });
+        self.actions.push(Action::DisarmTimer { key, due: timer.due });
     }
 
     pub(crate) fn fire_timer(&mut self, key: &Bytes) -> Result<(), StoreError> {
@@ -630,9 +544,7 @@ impl Transaction<'_> {
             return Ok(());
         }
         match timer.kind {
-            TimerKind::Sleep => {
-                self.complete_sleep(&timer.invocation, invocation, timer.completion_id)
-            }
+            TimerKind::Sleep => self.complete_sleep(&timer.invocation, invocation, timer.completion_id),
             TimerKind::Start if invocation.status() == Status::Scheduled => {
                 self.start_or_queue(&timer.invocation, &mut invocation)?;
                 self.save(&timer.invocation, &mut invocation);
@@ -658,14 +570,8 @@ pub fn listed_status(invocation: &Invocation) -> Option<Status> {
 }
 
 /// All stored statuses, in the order of their numbers.
-pub const STATUSES: [Status; 6] = [
-    Status::Scheduled,
-    Status::Inboxed,
-    Status::Invoked,
-    Status::Suspended,
-    Status::Paused,
-    Status::Completed,
-];
+pub const STATUSES: [Status; 6] =
+    [Status::Scheduled, Status::Inboxed, Status::Invoked, Status::Suspended, Status::Paused, Status::Completed];
 
 /// The end of the retention of a completed invocation, rounded up to a second or a thousandth of the retention. There
 /// is a count for each such time.
@@ -684,8 +590,7 @@ pub fn expires_at(invocation: &Invocation) -> Timestamp {
 
 /// When the next rows of a completed invocation can be deleted: its journal, or all.
 pub(crate) fn purge_at(invocation: &Invocation) -> Timestamp {
-    let journal = (0 < invocation.journal_length)
-        .then(|| retained_until(invocation, invocation.journal_retention_ms));
+    let journal = (0 < invocation.journal_length).then(|| retained_until(invocation, invocation.journal_retention_ms));
     let whole = expires_at(invocation);
     journal.map_or(whole, |journal| journal.min(whole))
 }
@@ -703,8 +608,7 @@ pub(crate) fn retained_until(invocation: &Invocation, retention_ms: u64) -> Time
 /// answer retries of the request that created it. For all other requests the invocation no longer
 /// exists.
 pub fn is_forgotten(invocation: &Invocation, at: Timestamp) -> bool {
-    invocation.status() == Status::Completed
-        && retained_until(invocation, invocation.completion_retention_ms) <= at
+    invocation.status() == Status::Completed && retained_until(invocation, invocation.completion_retention_ms) <= at
 }
 
 fn is_same_request(existing: &Invocation, invoke: &proto::Invoke) -> bool {

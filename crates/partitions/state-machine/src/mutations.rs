@@ -37,13 +37,9 @@ impl Waiting {
             0..InvocationId::LENGTH => None,
             InvocationId::LENGTH => InvocationId::from_bytes(value).map(Self::Invocation),
             _ if value.starts_with(&ENTRY_TAG) => {
-                MutateEntry::decode(value.slice(InvocationId::LENGTH..))
-                    .ok()
-                    .map(Self::Entry)
+                MutateEntry::decode(value.slice(InvocationId::LENGTH..)).ok().map(Self::Entry)
             }
-            _ => MutateState::decode(value.slice(InvocationId::LENGTH..))
-                .ok()
-                .map(Self::Mutation),
+            _ => MutateState::decode(value.slice(InvocationId::LENGTH..)).ok().map(Self::Mutation),
         }
     }
 
@@ -51,9 +47,7 @@ impl Waiting {
     pub(crate) fn values(self) -> Vec<SharedValue> {
         match self {
             Self::Invocation(_) => Vec::new(),
-            Self::Mutation(it) => {
-                Vec::from_iter(it.entries.into_iter().filter_map(|it| it.shared_value))
-            }
+            Self::Mutation(it) => Vec::from_iter(it.entries.into_iter().filter_map(|it| it.shared_value)),
             Self::Entry(change) => Vec::from_iter(change.shared_value),
         }
     }
@@ -63,9 +57,7 @@ impl Waiting {
 fn waiting_value(tag: &[u8], mutation: &impl prost::Message) -> Bytes {
     let mut value = tag.to_vec();
     // The value must be longer than an id. This holds because the service is never empty.
-    mutation
-        .encode(&mut value)
-        .expect("encoding to a vector cannot fail");
+    mutation.encode(&mut value).expect("encoding to a vector cannot fail");
     value.into()
 }
 
@@ -76,15 +68,9 @@ impl Transaction<'_> {
             return Ok(());
         }
         // Only an inbox has references.
-        mutation
-            .entries
-            .iter_mut()
-            .for_each(|it| it.shared_value = None);
+        mutation.entries.iter_mut().for_each(|it| it.shared_value = None);
         if let Some(scope) = &mutation.scope {
-            let flow = proto::ConcurrencyScope {
-                scope: scope.clone(),
-                limit_key: None,
-            };
+            let flow = proto::ConcurrencyScope { scope: scope.clone(), limit_key: None };
             mutation.service = keys::service_in(Some(&flow), &mutation.service).into_owned();
         }
         let (service, key) = (&mutation.service, &mutation.key);
@@ -103,17 +89,11 @@ impl Transaction<'_> {
 
     /// Changes an entry now (`Done`), or queues the change if an invocation holds the key
     /// (`Appended`). `WrongState`: the entry has another version.
-    pub(crate) fn mutate_entry(
-        &mut self,
-        mut change: MutateEntry,
-    ) -> Result<OperateOutcome, StoreError> {
+    pub(crate) fn mutate_entry(&mut self, mut change: MutateEntry) -> Result<OperateOutcome, StoreError> {
         // Only an inbox has references.
         change.shared_value = None;
         let (kind, service, key) = (change.service_kind(), &change.service, &change.key);
-        if !self.has(Feature::EntryChanges)
-            || service.is_empty()
-            || kind == proto::ServiceKind::Service
-        {
+        if !self.has(Feature::EntryChanges) || service.is_empty() || kind == proto::ServiceKind::Service {
             return Ok(OperateOutcome::NotFound);
         }
         if let Some(outcome) = self.settled(&change)? {
@@ -129,12 +109,7 @@ impl Transaction<'_> {
     }
 
     /// Whether an invocation holds the key. If so, the caller has to queue its mutation.
-    fn must_wait(
-        &mut self,
-        kind: proto::ServiceKind,
-        service: &str,
-        key: &str,
-    ) -> Result<bool, StoreError> {
+    fn must_wait(&mut self, kind: proto::ServiceKind, service: &str, key: &str) -> Result<bool, StoreError> {
         match kind {
             proto::ServiceKind::Workflow => self.mark_running_workflow(service, key),
             _ => Ok(self.store.get(&keys::lock(service, key))?.is_some()),
@@ -166,8 +141,7 @@ impl Transaction<'_> {
         }
         if !run.mutations_wait {
             run.mutations_wait = true;
-            self.store
-                .put(keys::invocation(&id), run.encode_to_vec().into());
+            self.store.put(keys::invocation(&id), run.encode_to_vec().into());
         }
         Ok(true)
     }
@@ -185,11 +159,10 @@ impl Transaction<'_> {
         let mut from = Bytes::from([&prefix[..], after.unwrap_or_default()].concat());
         loop {
             let mut first = None;
-            self.store
-                .scan(&from, &keys::prefix_end(&prefix), &mut |key, value| {
-                    first = Some((Bytes::copy_from_slice(key), value.clone()));
-                    ControlFlow::Break(())
-                })?;
+            self.store.scan(&from, &keys::prefix_end(&prefix), &mut |key, value| {
+                first = Some((Bytes::copy_from_slice(key), value.clone()));
+                ControlFlow::Break(())
+            })?;
             let Some((place, value)) = first else {
                 return Ok(None);
             };
@@ -217,9 +190,7 @@ impl Transaction<'_> {
         if let Some(wanted) = &mutation.version {
             let mut version = StateVersion::default();
             visit_state(self.store, &prefix, &mut |name, value| {
-                let value = self
-                    .reads
-                    .allowing_values(|| value.into_bytes(self.store))?;
+                let value = self.reads.allowing_values(|| value.into_bytes(self.store))?;
                 version.add(name, &value);
                 Ok(ControlFlow::Continue(()))
             })?;
@@ -246,9 +217,7 @@ impl Transaction<'_> {
         };
         let name = change.name.as_bytes();
         let row = keys::state(&change.service, &change.key, name);
-        let current = self
-            .reads
-            .allowing_values(|| read_state(self.store, &row))?;
+        let current = self.reads.allowing_values(|| read_state(self.store, &row))?;
         if entry_version(name, current.as_deref()) == *expected {
             return Ok(None);
         }
@@ -271,10 +240,7 @@ impl Transaction<'_> {
 }
 
 fn state_value(inline: &Bytes, shared: Option<&SharedValue>) -> StateValue {
-    shared.map_or_else(
-        || StateValue::Inline(inline.clone()),
-        |it| StateValue::Shared(it.clone()),
-    )
+    shared.map_or_else(|| StateValue::Inline(inline.clone()), |it| StateValue::Shared(it.clone()))
 }
 
 /// The version of one entry, which is that of a state with no other one. Without a value, it is `none`.
@@ -328,15 +294,9 @@ mod tests {
 
     #[test]
     fn versions_match_the_client_tools() {
-        assert_eq!(
-            state_version(&[]),
-            "47DEQpj8HBSa-_TImW-5JCeuQeRkm5NMpJWZG3hSuFU"
-        );
+        assert_eq!(state_version(&[]), "47DEQpj8HBSa-_TImW-5JCeuQeRkm5NMpJWZG3hSuFU");
         let entry = (Bytes::from_static(b"name"), Bytes::from_static(b"bob"));
-        assert_eq!(
-            state_version(&[entry]),
-            "tDqA04Lj3_qJ-PgNPTecXDGZgpwy6jm2Ni2BYqJIthM"
-        );
+        assert_eq!(state_version(&[entry]), "tDqA04Lj3_qJ-PgNPTecXDGZgpwy6jm2Ni2BYqJIthM");
     }
 
     #[test]
@@ -344,12 +304,8 @@ mod tests {
         for length in 0..60 {
             let _ = Waiting::read(&vec![0xff; length].into());
         }
-        let mutation = MutateState {
-            service: "S".to_owned(),
-            ..Default::default()
-        };
-        let Some(Waiting::Mutation(read)) = Waiting::read(&waiting_value(&STATE_TAG, &mutation))
-        else {
+        let mutation = MutateState { service: "S".to_owned(), ..Default::default() };
+        let Some(Waiting::Mutation(read)) = Waiting::read(&waiting_value(&STATE_TAG, &mutation)) else {
             panic!("expected a mutation");
         };
         assert_eq!(read, mutation);

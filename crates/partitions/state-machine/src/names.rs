@@ -1,5 +1,5 @@
-//! The index of invocations by their idempotency keys, the values of their labels, and their keys within scopes. Other keys
-//! need none, because they determine the partition key.
+//! The index of invocations by their idempotency keys, the values of their labels, and their keys within scopes. Other
+//! keys need none, because they determine the partition key.
 //!
 //! It leaves out the keys that an ingress generates, so that a call without a key costs nothing.
 //! Invocations from before the index are missing too, until [`crate::history`] has passed them. A search scans the
@@ -34,10 +34,7 @@ pub(crate) fn lacks_name(invocation: &Invocation) -> bool {
 
 pub(crate) fn names_of(invocation: &Invocation) -> BTreeSet<&str> {
     let scoped = (invocation.target.as_ref()).filter(|_| invocation.flow.is_some());
-    let keys = [
-        invocation.idempotency_key.as_deref(),
-        scoped.and_then(|it| it.key.as_deref()),
-    ];
+    let keys = [invocation.idempotency_key.as_deref(), scoped.and_then(|it| it.key.as_deref())];
     let values = invocation.labels.iter().map(|label| label.value.as_str());
     let names = keys.into_iter().flatten().chain(values);
     names.filter(|name| is_name(name)).collect()
@@ -45,12 +42,7 @@ pub(crate) fn names_of(invocation: &Invocation) -> BTreeSet<&str> {
 
 impl Transaction<'_> {
     /// Gives a new invocation the labels of its input, and adds it to the table.
-    pub(crate) fn add_names(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-        input: &[u8],
-    ) {
+    pub(crate) fn add_names(&mut self, id: &InvocationId, invocation: &mut Invocation, input: &[u8]) {
         if !self.has(Feature::Names) {
             return;
         }

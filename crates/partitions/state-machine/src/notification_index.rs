@@ -1,8 +1,8 @@
 //! Finds the notifications of a long journal by their ids.
 //!
-//! When a handler suspends, each replica has to know which of the awaited notifications have arrived. Reading the journal
-//! for this would make the cost of a suspension grow with its length. From [`INDEXED_FROM`] on, each notification therefore
-//! has a row in [`keys::Table::Notification`]. Start at [`first_arrival`].
+//! When a handler suspends, each replica has to know which of the awaited notifications have arrived. Reading the
+//! journal for this would make the cost of a suspension grow with its length. From [`INDEXED_FROM`] on, each
+//! notification therefore has a row in [`keys::Table::Notification`]. Start at [`first_arrival`].
 
 use std::ops::ControlFlow;
 
@@ -32,11 +32,7 @@ pub(crate) fn row_of(id: &InvocationId, index: u32, entry: &StoredEntry) -> Opti
     let outline = entry.rest.is_notification().then(|| entry.outline())?;
     let notification = Notification::decode(&outline).ok()?;
     let key = keys::notification(id, hash_of(&notification.id), index);
-    let value: &[u8] = if notification.is_failure() {
-        &[1]
-    } else {
-        &[0]
-    };
+    let value: &[u8] = if notification.is_failure() { &[1] } else { &[0] };
     Some((key, Bytes::from_static(value)))
 }
 

@@ -1,7 +1,7 @@
 //! The state of objects and workflows, and the limits for that of objects: a maximum size, and an expiry.
 //!
-//! The state of an object expires when it was not used for some time. The leader searches for such objects, because only it
-//! knows the settings of their services. Start at [`Transaction::set_state`] and [`Transaction::expire_state`].
+//! The state of an object expires when it was not used for some time. The leader searches for such objects, because
+//! only it knows the settings of their services. Start at [`Transaction::set_state`] and [`Transaction::expire_state`].
 
 use std::ops::ControlFlow;
 
@@ -53,8 +53,8 @@ impl Transaction<'_> {
         self.delete_prefix(&keys::state_of(&object.service, &object.key))
     }
 
-    /// Whether the size of the object's state allows this change, which it counts. Changes that do not enlarge the state are
-    /// always allowed.
+    /// Whether the size of the object's state allows this change, which it counts. Changes that do not enlarge the
+    /// state are always allowed.
     fn has_room(
         &mut self,
         invocation: &mut Invocation,
@@ -68,9 +68,7 @@ impl Transaction<'_> {
             return Ok(true);
         }
         let size_of = |value: &StateValue| name.len() as u64 + value.size();
-        let former = StateValue::read(self.store, row)?
-            .as_ref()
-            .map_or(0, size_of);
+        let former = StateValue::read(self.store, row)?.as_ref().map_or(0, size_of);
         let size = match invocation.state_size {
             Some(size) => size,
             None => size_of_state(self.store, object)?,
@@ -103,8 +101,7 @@ impl Transaction<'_> {
         if let Some(object) = object(invocation) {
             let prefix = keys::state_of(&object.service, &object.key);
             if is_empty(self.store, &prefix)? {
-                self.store
-                    .delete(keys::state_use(&object.service, &object.key));
+                self.store.delete(keys::state_use(&object.service, &object.key));
             } else {
                 self.put_state_use(&object.service, &object.key);
             }
@@ -127,9 +124,7 @@ impl Transaction<'_> {
             let key = keys::table_start(keys::Table::StateUse);
             match expire.position.is_empty() {
                 true => self.store.delete(key),
-                false => self
-                    .store
-                    .put(key, Bytes::copy_from_slice(&expire.position)),
+                false => self.store.put(key, Bytes::copy_from_slice(&expire.position)),
             }
         }
         let mut rows = expire.rows_max as usize;
@@ -164,12 +159,7 @@ impl Transaction<'_> {
     }
 
     /// Deletes up to `rows` entries of an object. Returns whether all are deleted.
-    fn delete_expired(
-        &mut self,
-        service: &str,
-        key: &str,
-        rows: &mut usize,
-    ) -> Result<bool, StoreError> {
+    fn delete_expired(&mut self, service: &str, key: &str, rows: &mut usize) -> Result<bool, StoreError> {
         let is_complete = self.delete_some(&keys::state_of(service, key), rows)?;
         if is_complete {
             self.store.delete(keys::state_use(service, key));
@@ -179,8 +169,8 @@ impl Transaction<'_> {
     }
 }
 
-/// Whether the object of an invocation has state that was not used after `used_before`. State never expires under a handler
-/// that may have read it: this one, or another one that holds the key.
+/// Whether the object of an invocation has state that was not used after `used_before`. State never expires under a
+/// handler that may have read it: this one, or another one that holds the key.
 pub fn has_expired_state(
     store: &dyn Store,
     id: &InvocationId,
@@ -190,33 +180,23 @@ pub fn has_expired_state(
     let Some(Object { service, key }) = object(invocation) else {
         return Ok(false);
     };
-    if invocation.pinned.is_some()
-        || last_state_use(store, &service, &key)?.is_some_and(|used| used_before < used)
-    {
+    if invocation.pinned.is_some() || last_state_use(store, &service, &key)?.is_some_and(|used| used_before < used) {
         return Ok(false);
     }
     let holder = store.get(&keys::lock(&service, &key))?;
-    Ok(
-        holder.is_none_or(|holder| holder.starts_with(&id.to_bytes()))
-            && !is_empty(store, &keys::state_of(&service, &key))?,
-    )
+    Ok(holder.is_none_or(|holder| holder.starts_with(&id.to_bytes()))
+        && !is_empty(store, &keys::state_of(&service, &key))?)
 }
 
 /// When an object was last used, if that was recorded.
-pub fn last_state_use(
-    store: &dyn Store,
-    service: &str,
-    key: &str,
-) -> Result<Option<Timestamp>, StoreError> {
+pub fn last_state_use(store: &dyn Store, service: &str, key: &str) -> Result<Option<Timestamp>, StoreError> {
     let row = store.get(&keys::state_use(service, key))?;
     let at = row.map(|row| row[..].try_into().map(u64::from_be_bytes));
-    at.transpose()
-        .map(|at| at.map(Timestamp))
-        .map_err(|source: std::array::TryFromSliceError| StoreError {
-            what: "decode the last use of an object",
-            place: format!("{service}/{key}"),
-            source: Some(Box::new(source)),
-        })
+    at.transpose().map(|at| at.map(Timestamp)).map_err(|source: std::array::TryFromSliceError| StoreError {
+        what: "decode the last use of an object",
+        place: format!("{service}/{key}"),
+        source: Some(Box::new(source)),
+    })
 }
 
 fn size_of_state(store: &dyn Store, object: &Object) -> Result<u64, StoreError> {

@@ -59,8 +59,7 @@ impl Transaction<'_> {
                 self.actions.push(Action::RetryNow { id: *id });
             }
             Status::Suspended | Status::Paused => {
-                if let Some(deployment) = deployment.filter(|pinned| !pinned.deployment.is_empty())
-                {
+                if let Some(deployment) = deployment.filter(|pinned| !pinned.deployment.is_empty()) {
                     invocation.pinned = Some(*deployment);
                 }
                 self.start(id, &mut invocation);
@@ -107,11 +106,7 @@ impl Transaction<'_> {
         Ok(OperateOutcome::Done)
     }
 
-    fn pause(
-        &mut self,
-        id: &InvocationId,
-        pause: proto::Operate,
-    ) -> Result<OperateOutcome, StoreError> {
+    fn pause(&mut self, id: &InvocationId, pause: proto::Operate) -> Result<OperateOutcome, StoreError> {
         let Some(mut invocation) = self.load_retained(id)? else {
             return Ok(OperateOutcome::NotFound);
         };
@@ -129,11 +124,7 @@ impl Transaction<'_> {
                     invocation.awaiting = pause.awaiting;
                 }
                 self.stop(id, &mut invocation, Status::Paused)?;
-                self.record_pause(
-                    id,
-                    &mut invocation,
-                    pause.last_failure.map(|failure| *failure),
-                )?;
+                self.record_pause(id, &mut invocation, pause.last_failure.map(|failure| *failure))?;
                 self.save(id, &mut invocation);
                 Ok(OperateOutcome::Appended)
             }
@@ -142,14 +133,10 @@ impl Transaction<'_> {
 
     /// Pauses an invocation that has used up its attempts, until an operator resumes it.
     pub(crate) fn pause_by(&mut self, pause: proto::Pause) -> Result<(), StoreError> {
-        if let Some((id, mut invocation)) =
-            self.invoked(&pause.id, pause.incarnation, pause.start)?
-        {
+        if let Some((id, mut invocation)) = self.invoked(&pause.id, pause.incarnation, pause.start)? {
             self.stop(&id, &mut invocation, Status::Paused)?;
-            let failure = pause.last_failure.unwrap_or(proto::AttemptFailure {
-                failure: pause.failure,
-                ..Default::default()
-            });
+            let failure =
+                pause.last_failure.unwrap_or(proto::AttemptFailure { failure: pause.failure, ..Default::default() });
             self.record_pause(&id, &mut invocation, Some(failure))?;
             self.save(&id, &mut invocation);
         }
@@ -172,9 +159,7 @@ impl Transaction<'_> {
     pub(crate) fn fail_by(&mut self, fail: proto::Fail) -> Result<(), StoreError> {
         if let Some((id, invocation)) = self.invoked(&fail.id, fail.incarnation, fail.start)? {
             let failure = fail.failure.unwrap_or_default();
-            let outcome = proto::Outcome {
-                outcome: Some(proto::outcome::Outcome::Failure(failure)),
-            };
+            let outcome = proto::Outcome { outcome: Some(proto::outcome::Outcome::Failure(failure)) };
             self.complete(&id, invocation, outcome)?;
         }
         Ok(())
@@ -246,9 +231,6 @@ impl Transaction<'_> {
         } else {
             self.store.delete(keys::queue(&queue));
         }
-        self.actions.push(Action::PauseQueue {
-            queue,
-            paused: pause.paused,
-        });
+        self.actions.push(Action::PauseQueue { queue, paused: pause.paused });
     }
 }

@@ -1,7 +1,9 @@
-//! Messages between invocations. Those for another partition wait in the outbox until their receiver has acknowledged them.
+//! Messages between invocations. Those for another partition wait in the outbox until their receiver has acknowledged
+//! them.
 //!
-//! Start at [`Transaction::send`]. The row of a large message refers to a [shared value](crate::values): to the input of a call,
-//! to the result of a response, or else to the whole message. The leader reads the value with [`whole_message`].
+//! Start at [`Transaction::send`]. The row of a large message refers to a [shared value](crate::values): to the input
+//! of a call, to the result of a response, or else to the whole message. The leader reads the value with
+//! [`whole_message`].
 
 use abide_types::{InvocationId, PartitionId, partition_of};
 use bytes::Bytes;
@@ -49,9 +51,7 @@ pub fn value_of_message(row: &Bytes) -> Option<proto::SharedValue> {
 /// A piece of its value cannot be read.
 pub fn whole_message(rows: &(impl Lookup + ?Sized), row: &Bytes) -> Result<Bytes, StoreError> {
     if let Some(value) = large_message(row) {
-        let Some(Kind::Invoke(mut invoke)) =
-            proto::Message::decode(row.clone()).unwrap_or_default().kind
-        else {
+        let Some(Kind::Invoke(mut invoke)) = proto::Message::decode(row.clone()).unwrap_or_default().kind else {
             return read_value(rows, &value);
         };
         invoke.input = splice_value(rows, &value, &invoke.input)?;
@@ -73,10 +73,7 @@ impl Transaction<'_> {
     /// through the outbox.
     pub(crate) fn send(&mut self, to: &InvocationId, message: Kind) {
         let Some(partition) = self.other_partition(to) else {
-            return self.local.push_back(LocalMessage {
-                kind: message,
-                shared_input: None,
-            });
+            return self.local.push_back(LocalMessage { kind: message, shared_input: None });
         };
         // Calls and responses refer to their values already.
         let can_be_large = !matches!(message, Kind::Invoke(_) | Kind::Response(_));
@@ -88,7 +85,8 @@ impl Transaction<'_> {
         self.add_to_outbox(partition, row.into());
     }
 
-    /// Like [`Self::send`], for a call whose input can lack a stored value. The outbox keeps the value until the call is acknowledged.
+    /// Like [`Self::send`], for a call whose input can lack a stored value. The outbox keeps the value until the call
+    /// is acknowledged.
     pub(crate) fn send_call(
         &mut self,
         to: &InvocationId,
@@ -101,13 +99,8 @@ impl Transaction<'_> {
             (Some(partition), None) => self.add_to_outbox(partition, encode(kind).into()),
             (Some(partition), Some(value)) => {
                 self.retain(&value, &[])?;
-                let large = proto::LargeMessage {
-                    value: Some(*value),
-                };
-                self.add_to_outbox(
-                    partition,
-                    [large.encode_to_vec(), encode(kind)].concat().into(),
-                );
+                let large = proto::LargeMessage { value: Some(*value) };
+                self.add_to_outbox(partition, [large.encode_to_vec(), encode(kind)].concat().into());
             }
         }
         Ok(())
@@ -122,21 +115,12 @@ impl Transaction<'_> {
             lsn: lsn.0,
             index,
         };
-        self.store
-            .put(keys::outbox(partition, position), message.clone());
-        self.actions.push(Action::Send {
-            to: partition,
-            position,
-            message,
-        });
+        self.store.put(keys::outbox(partition, position), message.clone());
+        self.actions.push(Action::Send { to: partition, position, message });
     }
 
     /// Like [`Self::send`]. A response in the outbox keeps its value until it is acknowledged.
-    pub(crate) fn send_response(
-        &mut self,
-        to: &InvocationId,
-        response: proto::Response,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn send_response(&mut self, to: &InvocationId, response: proto::Response) -> Result<(), StoreError> {
         if let (Some(value), Some(_)) = (&response.shared_outcome, self.other_partition(to)) {
             self.retain(value, &[])?;
         }
@@ -178,10 +162,7 @@ impl Transaction<'_> {
         let from = PartitionId(from);
         let position = OutboxPosition::from(delivery.position.unwrap_or_default());
         let key = keys::inbound(from);
-        let last = self
-            .store
-            .get(&key)?
-            .and_then(|value| OutboxPosition::from_bytes(&value));
+        let last = self.store.get(&key)?.and_then(|value| OutboxPosition::from_bytes(&value));
         if last.is_none_or(|last| last < position) {
             self.store.put(key, position.to_bytes());
             let mut message = delivery.message.unwrap_or_default();
@@ -191,8 +172,7 @@ impl Transaction<'_> {
             }
             self.message(message)?;
         }
-        self.actions
-            .push(Action::AckDelivery { to: from, position });
+        self.actions.push(Action::AckDelivery { to: from, position });
         Ok(())
     }
 

@@ -1,4 +1,5 @@
-//! Stores and releases the [results](crate::outcomes) in the rows of invocations and promises. Start at [`Transaction::set_outcome`].
+//! Stores and releases the [results](crate::outcomes) in the rows of invocations and promises. Start at
+//! [`Transaction::set_outcome`].
 
 use prost::Message as _;
 
@@ -40,8 +41,8 @@ impl Transaction<'_> {
         shared.map_or(Ok(()), |value| self.release(&value.root))
     }
 
-    /// The result of a row, for one more waiter. If an earlier version has left a large value in the row, the value moves out
-    /// and `save` stores the row, so that the next waiter does not read it again.
+    /// The result of a row, for one more waiter. If an earlier version has left a large value in the row, the value
+    /// moves out and `save` stores the row, so that the next waiter does not read it again.
     pub(crate) fn outcome_for_waiter<Row: HasOutcome>(
         &mut self,
         row: &mut Row,
@@ -71,10 +72,7 @@ impl Transaction<'_> {
             Some(outcome::Outcome::Failure(failure)) => self.store_failure(failure),
             None => None,
         };
-        StoredOutcome {
-            inline,
-            shared: shared.map(Box::new),
-        }
+        StoredOutcome { inline, shared: shared.map(Box::new) }
     }
 
     /// The value has no stack trace, so that it is also the failure of a notification.

@@ -1,7 +1,7 @@
 //! The results of invocations and promises, which can refer to a [shared value](crate::values).
 //!
-//! A large result is stored once. Each waiter gets a reference, and only the leader reads the bytes, when they leave the node.
-//! Start at [`StoredOutcome`].
+//! A large result is stored once. Each waiter gets a reference, and only the leader reads the bytes, when they leave
+//! the node. Start at [`StoredOutcome`].
 
 use prost::Message as _;
 
@@ -9,7 +9,8 @@ use crate::pieces::read_value;
 use crate::proto::{Failure, Invocation, Outcome, Promise, Response, SharedValue, outcome};
 use crate::store::{Lookup, StoreError};
 
-/// The bytes of a large failure's message that stay in its row, up to the last whole character. Incidents and schedules show less.
+/// The bytes of a large failure's message that stay in its row, up to the last whole character. Incidents and schedules
+/// show less.
 pub const MESSAGE_BYTES_KEPT: usize = 2048;
 
 /// A result as a row has it.
@@ -23,10 +24,7 @@ pub struct StoredOutcome {
 
 impl From<Outcome> for StoredOutcome {
     fn from(inline: Outcome) -> Self {
-        Self {
-            inline,
-            shared: None,
-        }
+        Self { inline, shared: None }
     }
 }
 
@@ -52,18 +50,13 @@ impl StoredOutcome {
         let bytes = read_value(rows, &value)?;
         let whole = match self.inline.outcome {
             Some(outcome::Outcome::Failure(Failure { stacktrace, .. })) => {
-                let failure = Failure::decode(bytes)
-                    .map_err(|_| StoreError::contradiction("decode a failure", &value.root))?;
-                outcome::Outcome::Failure(Failure {
-                    stacktrace,
-                    ..failure
-                })
+                let failure =
+                    Failure::decode(bytes).map_err(|_| StoreError::contradiction("decode a failure", &value.root))?;
+                outcome::Outcome::Failure(Failure { stacktrace, ..failure })
             }
             _ => outcome::Outcome::Success(bytes),
         };
-        Ok(Outcome {
-            outcome: Some(whole),
-        })
+        Ok(Outcome { outcome: Some(whole) })
     }
 }
 
@@ -75,10 +68,7 @@ pub trait HasOutcome {
     /// Removes the result.
     fn take_outcome(&mut self) -> Option<StoredOutcome> {
         let (inline, shared) = self.outcome_fields();
-        Some(StoredOutcome {
-            inline: inline.take()?,
-            shared: shared.take(),
-        })
+        Some(StoredOutcome { inline: inline.take()?, shared: shared.take() })
     }
 
     /// Replaces the result. The caller counts the references.

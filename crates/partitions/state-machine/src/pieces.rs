@@ -13,8 +13,9 @@ pub const SHARED_BYTES_MIN: usize = 4096;
 /// The size of the leaves of a value that is not split by its content. A reader holds one leaf at a time.
 pub const LEAF_BYTES_MAX: usize = 1 << 20;
 
-/// The name of a piece: whether it is a node (1), and the beginning of the SHA-256 of its content (23). Clients choose the
-/// content, so the hash has to resist collisions. Instead of the hash, it can have incarnation(8) number(4) and zeros.
+/// The name of a piece: whether it is a node (1), and the beginning of the SHA-256 of its content (23). Clients choose
+/// the content, so the hash has to resist collisions. Instead of the hash, it can have incarnation(8) number(4) and
+/// zeros.
 pub(crate) type PieceId = [u8; 24];
 
 pub(crate) const NODE: u8 = 1;
@@ -57,10 +58,7 @@ pub(crate) enum Use {
 
 impl Use {
     /// `None` if the piece is not stored.
-    pub(crate) fn read(
-        rows: &(impl Lookup + ?Sized),
-        id: &[u8],
-    ) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn read(rows: &(impl Lookup + ?Sized), id: &[u8]) -> Result<Option<Self>, StoreError> {
         let Some(mut row) = rows.row(&keys::piece(Table::PieceUse, id))? else {
             return Ok(None);
         };
@@ -96,11 +94,7 @@ pub struct ValueReader {
 impl ValueReader {
     /// A reader at the beginning of `value`.
     pub fn new(value: &SharedValue) -> Self {
-        Self {
-            root: value.root.clone(),
-            open: vec![value.root.clone()],
-            bytes_left: value.size,
-        }
+        Self { root: value.root.clone(), open: vec![value.root.clone()], bytes_left: value.size }
     }
 
     /// The next bytes. `None` after the last ones.
@@ -127,10 +121,7 @@ impl ValueReader {
 }
 
 /// Reads a value.
-pub(crate) fn read_value(
-    rows: &(impl Lookup + ?Sized),
-    value: &SharedValue,
-) -> Result<Bytes, StoreError> {
+pub(crate) fn read_value(rows: &(impl Lookup + ?Sized), value: &SharedValue) -> Result<Bytes, StoreError> {
     splice_value(rows, value, &[])
 }
 

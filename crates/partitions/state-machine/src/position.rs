@@ -42,21 +42,13 @@ impl OutboxPosition {
 
 impl From<proto::OutboxPosition> for OutboxPosition {
     fn from(position: proto::OutboxPosition) -> Self {
-        Self {
-            term: position.term,
-            lsn: position.lsn,
-            index: position.index,
-        }
+        Self { term: position.term, lsn: position.lsn, index: position.index }
     }
 }
 
 impl From<OutboxPosition> for proto::OutboxPosition {
     fn from(position: OutboxPosition) -> Self {
-        Self {
-            lsn: position.lsn,
-            index: position.index,
-            term: position.term,
-        }
+        Self { lsn: position.lsn, index: position.index, term: position.term }
     }
 }
 
@@ -66,11 +58,7 @@ mod tests {
 
     #[test]
     fn the_stored_bytes_are_pinned() {
-        let old = OutboxPosition {
-            term: 0,
-            lsn: 1,
-            index: 2,
-        };
+        let old = OutboxPosition { term: 0, lsn: 1, index: 2 };
         assert_eq!(old.to_bytes()[..], *b"\0\0\0\0\0\0\0\x01\0\0\0\x02");
         let new = OutboxPosition { term: 3, ..old };
         assert_eq!(new.to_bytes()[12..], *b"\0\0\0\0\0\0\0\x03");

@@ -26,19 +26,13 @@ impl Transaction<'_> {
         let Some(object) = object(invocation) else {
             return Ok(None);
         };
-        let row = self
-            .store
-            .get(&keys::promise(&object.service, &object.key, name))?;
-        row.map(|row| decode_row("decode promise", id, row))
-            .transpose()
+        let row = self.store.get(&keys::promise(&object.service, &object.key, name))?;
+        row.map(|row| decode_row("decode promise", id, row)).transpose()
     }
 
     fn save_promise(&mut self, invocation: &Invocation, name: &str, promise: &Promise) {
         if let Some(object) = object(invocation) {
-            self.store.put(
-                keys::promise(&object.service, &object.key, name),
-                promise.encode_to_vec().into(),
-            );
+            self.store.put(keys::promise(&object.service, &object.key, name), promise.encode_to_vec().into());
         }
     }
 
@@ -48,9 +42,7 @@ impl Transaction<'_> {
         name: &str,
         promise: &mut Promise,
     ) -> Result<Option<StoredOutcome>, StoreError> {
-        self.outcome_for_waiter(promise, |this, row| {
-            this.save_promise(invocation, name, row)
-        })
+        self.outcome_for_waiter(promise, |this, row| this.save_promise(invocation, name, row))
     }
 
     pub(crate) fn get_promise(
@@ -64,8 +56,7 @@ impl Transaction<'_> {
         let is_new = promise.is_none();
         let mut promise = promise.unwrap_or_default();
         if let Some(outcome) = self.promise_outcome(invocation, name, &mut promise)? {
-            let notification =
-                Notification::promise(completion, outcome_from_stored(outcome.inline));
+            let notification = Notification::promise(completion, outcome_from_stored(outcome.inline));
             return self.notify_shared(id, invocation, notification, outcome.shared);
         }
         let waiter = sink(id, invocation, completion, SinkKind::Promise);
@@ -108,8 +99,7 @@ impl Transaction<'_> {
     pub(crate) fn delete_promise(&mut self, key: Bytes) -> Result<(), StoreError> {
         if let Some(row) = self.store.get(&key)? {
             let promise = Promise::decode(row);
-            let mut promise =
-                promise.map_err(|_| StoreError::contradiction("decode promise", &key))?;
+            let mut promise = promise.map_err(|_| StoreError::contradiction("decode promise", &key))?;
             self.release_outcome(&mut promise)?;
         }
         self.store.delete(key);
@@ -141,8 +131,7 @@ impl Transaction<'_> {
     ) -> Result<(), StoreError> {
         let promise = self.load_promise(id, invocation, name)?;
         let mut promise = promise.unwrap_or_default();
-        let refused =
-            (promise.outcome.is_some()).then(|| Failure::new(409, "promise was already completed"));
+        let refused = (promise.outcome.is_some()).then(|| Failure::new(409, "promise was already completed"));
         // An invocation without a key stores no promise, so nothing would release the value.
         if refused.is_none() && object(invocation).is_some() {
             let outcome = self.set_outcome(&mut promise, outcome_to_stored(outcome))?;
@@ -153,10 +142,6 @@ impl Transaction<'_> {
             }
             self.save_promise(invocation, name, &promise);
         }
-        self.notify(
-            id,
-            invocation,
-            Notification::promise_completed(completion, refused),
-        )
+        self.notify(id, invocation, Notification::promise_completed(completion, refused))
     }
 }

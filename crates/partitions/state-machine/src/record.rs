@@ -1,8 +1,9 @@
 //! The bytes of a record: a batch of commands, which can be compressed.
 //!
-//! The commands of a busy partition repeat the same names and headers, so compression halves what its log writes and sends.
-//! A compressed record is a zero byte, the size of the batch (4 bytes, little endian) and a block of LZ4. No protobuf message
-//! begins with a zero byte, so an older program stops at such a record instead of skipping it. Start at [`encode_record`].
+//! The commands of a busy partition repeat the same names and headers, so compression halves what its log writes and
+//! sends. A compressed record is a zero byte, the size of the batch (4 bytes, little endian) and a block of LZ4. No
+//! protobuf message begins with a zero byte, so an older program stops at such a record instead of skipping it. Start
+//! at [`encode_record`].
 
 use abide_types::Feature;
 use bytes::Bytes;
@@ -31,9 +32,7 @@ pub enum RecordError {
 /// Encodes a batch for replicas that know this `version` of the state machine.
 pub fn encode_record(batch: &Batch, version: u32) -> Bytes {
     let plain = batch.encode_to_vec();
-    if !Feature::CompressedRecords.is_in(version)
-        || !(BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&plain.len())
-    {
+    if !Feature::CompressedRecords.is_in(version) || !(BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&plain.len()) {
         return plain.into();
     }
     let block = lz4_flex::block::compress(&plain);
@@ -56,9 +55,7 @@ pub(crate) fn decode_record(record: Bytes) -> Result<Batch, RecordError> {
     };
     let plain = (size <= BATCH_BYTES_MAX).then(|| lz4_flex::block::decompress(block, size).ok());
     let plain = plain.flatten().filter(|plain| plain.len() == size);
-    Ok(Batch::decode(Bytes::from(
-        plain.ok_or(RecordError::Compression)?,
-    ))?)
+    Ok(Batch::decode(Bytes::from(plain.ok_or(RecordError::Compression)?))?)
 }
 
 /// The size of the batch and the block of a compressed record.
@@ -76,18 +73,9 @@ mod tests {
     use crate::proto::{Command, Fail, command::Kind};
 
     fn batch(id: impl Into<Bytes>) -> Batch {
-        let fail = Fail {
-            id: id.into(),
-            ..Fail::default()
-        };
-        let commands = vec![Command {
-            kind: Some(Kind::Fail(fail)),
-        }];
-        Batch {
-            at: 1,
-            commands,
-            ..Batch::default()
-        }
+        let fail = Fail { id: id.into(), ..Fail::default() };
+        let commands = vec![Command { kind: Some(Kind::Fail(fail)) }];
+        Batch { at: 1, commands, ..Batch::default() }
     }
 
     #[test]
@@ -101,14 +89,10 @@ mod tests {
 
     #[test]
     fn a_record_is_plain_for_version_7_or_if_it_is_tiny_large_or_random() {
-        let random = (0..1000_u64)
-            .flat_map(|it| xxhash_rust::xxh3::xxh3_64(&it.to_le_bytes()).to_le_bytes());
-        for (id, version) in [
-            (vec![7; 300], 7),
-            (vec![7; 200], 8),
-            (vec![7; BATCH_BYTES_MAX], 8),
-            (random.collect(), 8),
-        ] {
+        let random = (0..1000_u64).flat_map(|it| xxhash_rust::xxh3::xxh3_64(&it.to_le_bytes()).to_le_bytes());
+        for (id, version) in
+            [(vec![7; 300], 7), (vec![7; 200], 8), (vec![7; BATCH_BYTES_MAX], 8), (random.collect(), 8)]
+        {
             let batch = batch(id);
             assert_eq!(encode_record(&batch, version), batch.encode_to_vec());
         }
@@ -119,16 +103,8 @@ mod tests {
         let record = encode_record(&batch(vec![7; 300]), 8);
         let size = batch_bytes(&record) as u32;
         for wrong in [0, size - 1, size + 1, u32::MAX] {
-            let changed = [
-                &[COMPRESSED],
-                &wrong.to_le_bytes()[..],
-                &record[HEAD_BYTES..],
-            ]
-            .concat();
-            assert!(
-                matches!(decode_record(changed.into()), Err(RecordError::Compression)),
-                "{wrong}"
-            );
+            let changed = [&[COMPRESSED], &wrong.to_le_bytes()[..], &record[HEAD_BYTES..]].concat();
+            assert!(matches!(decode_record(changed.into()), Err(RecordError::Compression)), "{wrong}");
         }
     }
 

@@ -20,14 +20,10 @@ use crate::proto::{self, Invocation, Status, command::Kind};
 use crate::store::StoreError;
 
 impl Transaction<'_> {
-    pub(crate) fn restart_as_new(
-        &mut self,
-        restart: proto::RestartAsNew,
-    ) -> Result<Reply, StoreError> {
-        let (Some(id), Some(new_id)) = (
-            InvocationId::from_bytes(&restart.id),
-            InvocationId::from_bytes(&restart.new_id),
-        ) else {
+    pub(crate) fn restart_as_new(&mut self, restart: proto::RestartAsNew) -> Result<Reply, StoreError> {
+        let (Some(id), Some(new_id)) =
+            (InvocationId::from_bytes(&restart.id), InvocationId::from_bytes(&restart.new_id))
+        else {
             return Ok(Reply::RestartOutcome(RestartOutcome::NotFound));
         };
         if 0 < restart.from
@@ -36,8 +32,7 @@ impl Transaction<'_> {
         {
             return Ok(Reply::Repeat(Box::new(Kind::RestartAsNew(restart))));
         }
-        self.restart(&id, new_id, &restart)
-            .map(Reply::RestartOutcome)
+        self.restart(&id, new_id, &restart).map(Reply::RestartOutcome)
     }
 
     fn restart(
@@ -60,19 +55,12 @@ impl Transaction<'_> {
             return Ok(refused);
         }
         // The completions of the copied commands can be anywhere in the journal. The input has none.
-        let needed = if restart.from == 0 {
-            1
-        } else {
-            old.journal_length
-        };
+        let needed = if restart.from == 0 { 1 } else { old.journal_length };
         let mut journal = Vec::new();
         visit_journal(self.store, id, &old, 0..needed, &mut |it| journal.push(it))?;
         let length = (restart.from as usize).saturating_add(1);
-        let owner = (0 < restart.from && self.has(Feature::RestartedAwakeables))
-            .then(|| awakeable_owner(id, &old));
-        let answers = owner.map_or_else(Answers::default, |owner| {
-            answers_to_copy(&journal, length, owner)
-        });
+        let owner = (0 < restart.from && self.has(Feature::RestartedAwakeables)).then(|| awakeable_owner(id, &old));
+        let answers = owner.map_or_else(Answers::default, |owner| answers_to_copy(&journal, length, owner));
         let Some(copied) = prefix(journal, length, &answers.copied) else {
             return Ok(RestartOutcome::Incomplete);
         };
@@ -126,9 +114,7 @@ impl Transaction<'_> {
         if let Some(input) = copied.first() {
             self.add_names(id, new, &input.outline().payload);
         }
-        let mut shared_outcome = old
-            .take_outcome()
-            .filter(|it| it.shared.is_some() && !it.is_failure());
+        let mut shared_outcome = old.take_outcome().filter(|it| it.shared.is_some() && !it.is_failure());
         for entry in copied {
             new.command_count += u32::from(entry.rest.is_command());
             let is_output = entry.rest.ty == MessageType::Output.code();
@@ -168,30 +154,21 @@ fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[Store
 
 /// Why the invocation cannot be restarted, as far as its row shows.
 fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOutcome> {
-    let is_workflow = (old.target.as_ref())
-        .is_some_and(|target| target.service_kind() == proto::ServiceKind::Workflow);
+    let is_workflow = (old.target.as_ref()).is_some_and(|target| target.service_kind() == proto::ServiceKind::Workflow);
     match old.status() {
         Status::Scheduled | Status::Inboxed => Some(RestartOutcome::NotStarted),
         Status::Invoked | Status::Suspended | Status::Paused => Some(RestartOutcome::StillRunning),
         Status::Completed if is_workflow => Some(RestartOutcome::Unsupported),
         // A long journal without a retention is deleted over several records.
-        Status::Completed if old.journal_length == 0 || old.journal_retention_ms == 0 => {
-            Some(RestartOutcome::NoInput)
-        }
-        Status::Completed if restart.from > 0 && old.pinned.is_none() => {
-            Some(RestartOutcome::Unsupported)
-        }
+        Status::Completed if old.journal_length == 0 || old.journal_retention_ms == 0 => Some(RestartOutcome::NoInput),
+        Status::Completed if restart.from > 0 && old.pinned.is_none() => Some(RestartOutcome::Unsupported),
         Status::Completed => None,
     }
 }
 
 /// Returns the first `length` entries, all completions of the commands among them, and the entries at the positions
 /// `answers`. Returns `None` if a completion is missing or the journal is shorter.
-fn prefix(
-    journal: Vec<StoredEntry>,
-    length: usize,
-    answers: &BTreeSet<usize>,
-) -> Option<Vec<StoredEntry>> {
+fn prefix(journal: Vec<StoredEntry>, length: usize, answers: &BTreeSet<usize>) -> Option<Vec<StoredEntry>> {
     if journal.len() < length {
         return None;
     }

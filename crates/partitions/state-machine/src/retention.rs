@@ -22,8 +22,8 @@ pub(crate) const EXPIRED_ROWS_MAX: usize = 10_000;
 const ALL: usize = usize::MAX;
 
 impl Transaction<'_> {
-    /// Orders upkeep, or deletes the invocations that a leader before version 7 has found. It read an earlier state, so each
-    /// one is checked again.
+    /// Orders upkeep, or deletes the invocations that a leader before version 7 has found. It read an earlier state, so
+    /// each one is checked again.
     pub(crate) fn purge_expired(&mut self, purge: &proto::Purge) -> Result<(), StoreError> {
         if purge.completes_names {
             self.complete_names();
@@ -46,11 +46,7 @@ impl Transaction<'_> {
             let Some(mut invocation) = self.load(&id)? else {
                 continue;
             };
-            let due = if expired.journal_only {
-                journal_expires_at(&invocation)
-            } else {
-                expires_at(&invocation)
-            };
+            let due = if expired.journal_only { journal_expires_at(&invocation) } else { expires_at(&invocation) };
             if invocation.incarnation != expired.incarnation
                 || invocation.status() != Status::Completed
                 || self.expiry() < due
@@ -68,11 +64,7 @@ impl Transaction<'_> {
     }
 
     /// Deletes all rows of a completed invocation, because a new one takes its id.
-    pub(crate) fn forget(
-        &mut self,
-        id: &InvocationId,
-        invocation: Invocation,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn forget(&mut self, id: &InvocationId, invocation: Invocation) -> Result<(), StoreError> {
         self.forget_within(id, invocation, &mut { ALL }).map(drop)
     }
 
@@ -103,11 +95,7 @@ impl Transaction<'_> {
     }
 
     /// Deletes the journal and the events, as far as the record has room. The caller saves the invocation.
-    pub(crate) fn delete_journal(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn delete_journal(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
         self.with_journal_rows(|this, rows| this.shorten_journal(id, invocation, rows))
     }
 
@@ -131,11 +119,7 @@ impl Transaction<'_> {
     }
 
     /// Deletes the state and promises of a workflow. What follows belongs to its next run.
-    pub(crate) fn expire_workflow(
-        &mut self,
-        timer: TimerKey,
-        mut invocation: Invocation,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn expire_workflow(&mut self, timer: TimerKey, mut invocation: Invocation) -> Result<(), StoreError> {
         // If the clock is in doubt, the rows remain until the invocation is purged.
         let is_early = self.has(Feature::Expiry) && self.expiry() < timer.due;
         if invocation.status() != Status::Completed || is_early {
@@ -151,11 +135,7 @@ impl Transaction<'_> {
     }
 
     /// Deletes up to `rows` rows of the invocation's workflow. Returns whether all are deleted.
-    fn delete_workflow(
-        &mut self,
-        invocation: &Invocation,
-        rows: &mut usize,
-    ) -> Result<bool, StoreError> {
+    fn delete_workflow(&mut self, invocation: &Invocation, rows: &mut usize) -> Result<bool, StoreError> {
         let Some((service, key)) = workflow_of(invocation) else {
             return Ok(true);
         };
@@ -173,22 +153,17 @@ impl Transaction<'_> {
     }
 
     /// Deletes up to `rows` rows with a prefix. Returns whether all are deleted.
-    pub(crate) fn delete_some(
-        &mut self,
-        prefix: &Bytes,
-        rows: &mut usize,
-    ) -> Result<bool, StoreError> {
+    pub(crate) fn delete_some(&mut self, prefix: &Bytes, rows: &mut usize) -> Result<bool, StoreError> {
         let mut found = Vec::new();
         let mut complete = true;
-        self.store
-            .scan(prefix, &keys::prefix_end(prefix), &mut |key, _| {
-                if found.len() == *rows {
-                    complete = false;
-                    return ControlFlow::Break(());
-                }
-                found.push(Bytes::copy_from_slice(key));
-                ControlFlow::Continue(())
-            })?;
+        self.store.scan(prefix, &keys::prefix_end(prefix), &mut |key, _| {
+            if found.len() == *rows {
+                complete = false;
+                return ControlFlow::Break(());
+            }
+            found.push(Bytes::copy_from_slice(key));
+            ControlFlow::Continue(())
+        })?;
         *rows -= found.len();
         for row in found {
             match row[0] {

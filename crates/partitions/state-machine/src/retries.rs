@@ -22,8 +22,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// An attempt has stored an entry. The failures still count toward the maximum of the handler, but not toward that of
-    /// the next step.
+    /// An attempt has stored an entry. The failures still count toward the maximum of the handler, but not toward that
+    /// of the next step.
     pub(crate) fn note_progress(&self, invocation: &mut Invocation) {
         let Some(retry) = &mut invocation.retry else {
             return;

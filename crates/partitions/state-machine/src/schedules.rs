@@ -22,9 +22,7 @@ use crate::action::{Action, Reply, ScheduleOutcome};
 use crate::apply::Transaction;
 use crate::keys::{self, TimerKey, TimerKind};
 use crate::proto::change_schedule::Change;
-use crate::proto::{
-    self, Backfill, Operation, Overlap, Schedule, ScheduleRun, SkipReason, StepSchedule,
-};
+use crate::proto::{self, Backfill, Operation, Overlap, Schedule, ScheduleRun, SkipReason, StepSchedule};
 use crate::store::{StoreError, decode_row};
 
 /// The number of backfills that wait behind the one that runs. They are part of the row of the schedule.
@@ -55,10 +53,7 @@ impl proto::ScheduleDefinition {
 
 impl Transaction<'_> {
     /// Applies a change by a client.
-    pub(crate) fn change_schedule(
-        &mut self,
-        change: proto::ChangeSchedule,
-    ) -> Result<Reply, StoreError> {
+    pub(crate) fn change_schedule(&mut self, change: proto::ChangeSchedule) -> Result<Reply, StoreError> {
         let outcome = if self.has(Feature::Schedules) {
             self.change_supported_schedule(change)?
         } else {
@@ -67,10 +62,7 @@ impl Transaction<'_> {
         Ok(Reply::ScheduleOutcome(outcome))
     }
 
-    fn change_supported_schedule(
-        &mut self,
-        change: proto::ChangeSchedule,
-    ) -> Result<ScheduleOutcome, StoreError> {
+    fn change_supported_schedule(&mut self, change: proto::ChangeSchedule) -> Result<ScheduleOutcome, StoreError> {
         let id = schedule_id(&change.name);
         let existing = self.load_schedule(&id)?;
         let version = existing.as_ref().map_or(0, |schedule| schedule.version);
@@ -85,15 +77,12 @@ impl Transaction<'_> {
         }
         let schedule = match (existing, &change.change) {
             (Some(schedule), Some(_)) => schedule,
-            (None, Some(Change::Put(_))) => Schedule {
-                name: change.name.clone(),
-                created_at: self.at.0,
-                ..Default::default()
-            },
+            (None, Some(Change::Put(_))) => {
+                Schedule { name: change.name.clone(), created_at: self.at.0, ..Default::default() }
+            }
             _ => return Ok(ScheduleOutcome::NotFound),
         };
-        if matches!(change.change, Some(Change::Backfill(_)))
-            && QUEUED_BACKFILLS_MAX <= schedule.queued_backfills.len()
+        if matches!(change.change, Some(Change::Backfill(_))) && QUEUED_BACKFILLS_MAX <= schedule.queued_backfills.len()
         {
             return Ok(ScheduleOutcome::Busy);
         }
@@ -101,12 +90,7 @@ impl Transaction<'_> {
         Ok(ScheduleOutcome::Done)
     }
 
-    fn apply_change(
-        &mut self,
-        id: &InvocationId,
-        mut schedule: Schedule,
-        change: proto::ChangeSchedule,
-    ) {
+    fn apply_change(&mut self, id: &InvocationId, mut schedule: Schedule, change: proto::ChangeSchedule) {
         match change.change {
             Some(Change::Put(definition)) => {
                 schedule.done_until = self.done_before_change(&schedule);
@@ -123,13 +107,8 @@ impl Transaction<'_> {
                 schedule.note.clear();
                 schedule.done_until = self.at.0;
             }
-            Some(Change::Backfill(wanted))
-                if schedule.backfill.is_some() && self.has(Feature::BackfillQueue) =>
-            {
-                schedule.queued_backfills.push(Backfill {
-                    running: 0,
-                    ..wanted
-                });
+            Some(Change::Backfill(wanted)) if schedule.backfill.is_some() && self.has(Feature::BackfillQueue) => {
+                schedule.queued_backfills.push(Backfill { running: 0, ..wanted });
             }
             Some(Change::Backfill(wanted)) => {
                 // Without the queue, the rest of an earlier one is dropped, except for the run that has started.
@@ -197,8 +176,8 @@ impl Transaction<'_> {
         if ended {
             schedule.queued = 0;
         }
-        let backfill_waits = self.has(Feature::BackfillQueue)
-            && (schedule.backfill).is_some_and(|backfill| backfill.running == 0);
+        let backfill_waits =
+            self.has(Feature::BackfillQueue) && (schedule.backfill).is_some_and(|backfill| backfill.running == 0);
         let due = match (backfill_waits, schedule.problem.is_empty()) {
             (true, true) => self.at.0,
             (false, _) if ended => 0,
@@ -210,13 +189,7 @@ impl Transaction<'_> {
     }
 
     /// Starts a run, if the previous one allows it.
-    fn run_schedule(
-        &mut self,
-        id: &InvocationId,
-        schedule: &mut Schedule,
-        nominal: u64,
-        run: proto::ScheduledRun,
-    ) {
+    fn run_schedule(&mut self, id: &InvocationId, schedule: &mut Schedule, nominal: u64, run: proto::ScheduledRun) {
         if !self.may_start(schedule, nominal) {
             return;
         }
@@ -228,12 +201,7 @@ impl Transaction<'_> {
     }
 
     /// Starts the next run of a backfill, or ends it and begins the next one.
-    fn continue_backfill(
-        &mut self,
-        id: &InvocationId,
-        schedule: &mut Schedule,
-        step: proto::BackfillStep,
-    ) {
+    fn continue_backfill(&mut self, id: &InvocationId, schedule: &mut Schedule, step: proto::BackfillStep) {
         match (schedule.backfill.as_mut(), step.run) {
             (Some(backfill), Some(run)) => {
                 backfill.done_until = step.nominal;
@@ -288,8 +256,7 @@ impl Transaction<'_> {
     /// Applies the overlap policy if the previous run has not ended.
     fn may_start(&mut self, schedule: &mut Schedule, nominal: u64) -> bool {
         let last = schedule.last_run().filter(|last| last.running);
-        let Some(previous) = last.and_then(|last| InvocationId::from_bytes(&last.invocation))
-        else {
+        let Some(previous) = last.and_then(|last| InvocationId::from_bytes(&last.invocation)) else {
             return true;
         };
         let definition = schedule.definition.as_ref();
@@ -369,21 +336,14 @@ impl Transaction<'_> {
 
     fn load_schedule(&self, id: &InvocationId) -> Result<Option<Schedule>, StoreError> {
         let row = self.store.get(&keys::schedule(id))?;
-        row.map(|row| decode_row("decode schedule", id, row))
-            .transpose()
+        row.map(|row| decode_row("decode schedule", id, row)).transpose()
     }
 
     fn save_schedule(&mut self, id: &InvocationId, schedule: &Schedule) {
-        self.store
-            .put(keys::schedule(id), schedule.encode_to_vec().into());
+        self.store.put(keys::schedule(id), schedule.encode_to_vec().into());
     }
 }
 
 fn timer(id: &InvocationId, due: u64) -> TimerKey {
-    TimerKey {
-        due: Timestamp(due),
-        kind: TimerKind::Schedule,
-        invocation: *id,
-        completion_id: 0,
-    }
+    TimerKey { due: Timestamp(due), kind: TimerKind::Schedule, invocation: *id, completion_id: 0 }
 }

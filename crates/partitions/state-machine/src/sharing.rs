@@ -1,8 +1,8 @@
-//! What a leader does before it proposes a large value: it cuts the value out of its entry, splits it into pieces, and leaves
-//! out those that the partition has.
+//! What a leader does before it proposes a large value: it cuts the value out of its entry, splits it into pieces, and
+//! leaves out those that the partition has.
 //!
-//! The content decides where pieces end, so that an edit changes only the pieces around it. Replicas store what the command
-//! says, so the way of splitting can change without a new version. Start at [`Sharer::share`].
+//! The content decides where pieces end, so that an edit changes only the pieces around it. Replicas store what the
+//! command says, so the way of splitting can change without a new version. Start at [`Sharer::share`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,8 @@ use crate::pieces::{LEAF_BYTES_MAX, PieceId, SHARED_BYTES_MIN, Use, children, le
 use crate::proto::{AttemptEffect, Entry, Piece, SharedValue, Sharing, attempt_effect::Kind};
 use crate::store::{Store, StoreError};
 
-/// The least, the usual and the largest size of a leaf. An edit writes a leaf or two again, and each leaf costs two rows.
+/// The least, the usual and the largest size of a leaf. An edit writes a leaf or two again, and each leaf costs two
+/// rows.
 const LEAF_BYTES: [usize; 3] = [1 << 10, 4 << 10, 16 << 10];
 /// The usual and the largest number of names in a node.
 const CHILDREN: u8 = 16;
@@ -32,23 +33,16 @@ pub struct Sharer<'a> {
 }
 
 impl<'a> Sharer<'a> {
-    /// For a `store` after the record `applied`. `earlier` are the effects of the same start that are not applied. A handler
-    /// without a key has no state that its result could resemble, so the result gets few large leaves.
+    /// For a `store` after the record `applied`. `earlier` are the effects of the same start that are not applied. A
+    /// handler without a key has no state that its result could resemble, so the result gets few large leaves.
     pub fn new<'e>(
         store: &'a dyn Store,
         applied: Lsn,
         is_keyed: bool,
         earlier: impl Iterator<Item = &'e AttemptEffect>,
     ) -> Self {
-        let pieces = earlier
-            .filter_map(|it| it.sharing.as_ref())
-            .flat_map(|it| &it.pieces);
-        Self {
-            store,
-            applied,
-            is_keyed,
-            sent: pieces.map(|piece| piece.id.clone()).collect(),
-        }
+        let pieces = earlier.filter_map(|it| it.sharing.as_ref()).flat_map(|it| &it.pieces);
+        Self { store, applied, is_keyed, sent: pieces.map(|piece| piece.id.clone()).collect() }
     }
 
     /// Whether an effect is large enough for [`Self::share`] to change it.
@@ -56,8 +50,8 @@ impl<'a> Sharer<'a> {
         matches!(&effect.kind, Some(Kind::Command(entry)) if SHARED_BYTES_MIN <= entry.payload.len())
     }
 
-    /// Cuts the value out of an effect that reads or sets a large state value, or returns a large result. Returns whether it has
-    /// left out pieces.
+    /// Cuts the value out of an effect that reads or sets a large state value, or returns a large result. Returns
+    /// whether it has left out pieces.
     ///
     /// # Errors
     /// A row cannot be read.
@@ -65,23 +59,17 @@ impl<'a> Sharer<'a> {
         let Some(Kind::Command(entry)) = &mut effect.kind else {
             return Ok(false);
         };
-        let Some((name, value)) = value_in(entry).filter(|(_, it)| SHARED_BYTES_MIN <= it.len())
-        else {
+        let Some((name, value)) = value_in(entry).filter(|(_, it)| SHARED_BYTES_MIN <= it.len()) else {
             return Ok(false);
         };
         // The decoder returns slices of its input.
-        let Some(offset) = value
-            .first()
-            .and_then(|first| entry.payload.element_offset(first))
-        else {
+        let Some(offset) = value.first().and_then(|first| entry.payload.element_offset(first)) else {
             return Ok(false);
         };
         let (root, mut all) = split(&value, self.is_keyed);
         let (mut pieces, mut open) = (Vec::new(), vec![root]);
         while let Some(id) = open.pop() {
-            if self.sent.contains(&id[..])
-                || matches!(Use::read(self.store, &id)?, Some(Use::References(_)))
-            {
+            if self.sent.contains(&id[..]) || matches!(Use::read(self.store, &id)?, Some(Use::References(_))) {
                 continue;
             }
             let content = all.remove(&id).expect("a piece of the tree is sent once");
@@ -90,10 +78,7 @@ impl<'a> Sharer<'a> {
             self.sent.insert(id.clone());
             pieces.push(Piece { id, content });
         }
-        let rest = [
-            &entry.payload[..offset],
-            &entry.payload[offset + value.len()..],
-        ];
+        let rest = [&entry.payload[..offset], &entry.payload[offset + value.len()..]];
         effect.sharing = Some(Box::new(Sharing {
             value: Some(SharedValue {
                 root: Bytes::copy_from_slice(&root),
@@ -118,10 +103,7 @@ fn value_in(entry: &Entry) -> Option<(Bytes, Bytes)> {
             let command = wire::SetStateCommand::decode(payload).ok()?;
             Some((command.key, command.value?.content))
         }
-        MessageType::GetEagerState => match wire::GetEagerStateCommand::decode(payload)
-            .ok()?
-            .result?
-        {
+        MessageType::GetEagerState => match wire::GetEagerStateCommand::decode(payload).ok()?.result? {
             get_eager_state_command::Result::Value(value) => Some((Bytes::new(), value.content)),
             get_eager_state_command::Result::Void(_) => None,
         },
@@ -137,9 +119,9 @@ fn value_in(entry: &Entry) -> Option<(Bytes, Bytes)> {
 fn split(value: &Bytes, by_content: bool) -> (PieceId, BTreeMap<PieceId, Bytes>) {
     let [least, usual, most] = LEAF_BYTES;
     let leaves: Vec<Bytes> = match by_content {
-        true => FastCDC::new(value, least, usual, most)
-            .map(|it| value.slice(it.offset..it.offset + it.length))
-            .collect(),
+        true => {
+            FastCDC::new(value, least, usual, most).map(|it| value.slice(it.offset..it.offset + it.length)).collect()
+        }
         false => (value.chunks(LEAF_BYTES_MAX).map(|it| value.slice_ref(it))).collect(),
     };
     let mut pieces = BTreeMap::new();
@@ -147,10 +129,7 @@ fn split(value: &Bytes, by_content: bool) -> (PieceId, BTreeMap<PieceId, Bytes>)
         pieces.insert(id, content);
         id
     };
-    let mut level: Vec<PieceId> = leaves
-        .into_iter()
-        .map(|leaf| add(leaf_id(&leaf), leaf))
-        .collect();
+    let mut level: Vec<PieceId> = leaves.into_iter().map(|leaf| add(leaf_id(&leaf), leaf)).collect();
     while 1 < level.len() {
         let mut rest = &level[..];
         let mut nodes = Vec::new();

@@ -1,8 +1,8 @@
 //! How the entries of a state are stored.
 //!
 //! The row of an entry has its value. For a [shared value](crate::values) that row is empty, and one in
-//! [`Table::StateValue`](keys::Table::StateValue) has the reference, so that no bytes of a handler can pass for one. Start at
-//! [`StateValue::read`] and [`Transaction::put_state`].
+//! [`Table::StateValue`](keys::Table::StateValue) has the reference, so that no bytes of a handler can pass for one.
+//! Start at [`StateValue::read`] and [`Transaction::put_state`].
 
 use std::ops::ControlFlow;
 
@@ -31,9 +31,7 @@ impl StateValue {
     /// # Errors
     /// A row cannot be read.
     pub fn read(rows: &(impl Lookup + ?Sized), key: &[u8]) -> Result<Option<Self>, StoreError> {
-        rows.row(key)?
-            .map(|row| Self::of(rows, key, row))
-            .transpose()
+        rows.row(key)?.map(|row| Self::of(rows, key, row)).transpose()
     }
 
     /// The entry that has this key and row.
@@ -70,9 +68,7 @@ impl StateValue {
 /// # Errors
 /// A row cannot be read.
 pub fn read_state(rows: &(impl Lookup + ?Sized), key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-    StateValue::read(rows, key)?
-        .map(|value| value.into_bytes(rows))
-        .transpose()
+    StateValue::read(rows, key)?.map(|value| value.into_bytes(rows)).transpose()
 }
 
 /// What [`visit_state`] passes the name and the value of each entry to.
@@ -82,24 +78,16 @@ pub type VisitState<'a> = dyn FnMut(&[u8], StateValue) -> Result<ControlFlow<()>
 ///
 /// # Errors
 /// A row cannot be read, or `visit` fails.
-pub fn visit_state(
-    store: &dyn Store,
-    prefix: &[u8],
-    visit: &mut VisitState<'_>,
-) -> Result<(), StoreError> {
+pub fn visit_state(store: &dyn Store, prefix: &[u8], visit: &mut VisitState<'_>) -> Result<(), StoreError> {
     let mut result = Ok(ControlFlow::Continue(()));
     store.scan(prefix, &keys::prefix_end(prefix), &mut |key, row| {
-        result = StateValue::of(store, key, row.clone())
-            .and_then(|value| visit(&key[prefix.len()..], value));
+        result = StateValue::of(store, key, row.clone()).and_then(|value| visit(&key[prefix.len()..], value));
         *result.as_ref().unwrap_or(&ControlFlow::Break(()))
     })?;
     result.map(drop)
 }
 
-fn reference_of(
-    rows: &(impl Lookup + ?Sized),
-    key: &[u8],
-) -> Result<Option<SharedValue>, StoreError> {
+fn reference_of(rows: &(impl Lookup + ?Sized), key: &[u8]) -> Result<Option<SharedValue>, StoreError> {
     let row = rows.row(&keys::state_value(key))?;
     let reference = row.map(SharedValue::decode).transpose();
     reference.map_err(|_| StoreError::contradiction("decode the reference of a state entry", key))
@@ -133,9 +121,7 @@ impl Transaction<'_> {
     /// not each read copies it.
     pub(crate) fn share_state(&mut self, key: Bytes) -> Result<Option<StateValue>, StoreError> {
         match StateValue::read(self.store, &key)? {
-            Some(StateValue::Inline(value))
-                if SHARED_BYTES_MIN <= value.len() && self.has(Feature::SharedValues) =>
-            {
+            Some(StateValue::Inline(value)) if SHARED_BYTES_MIN <= value.len() && self.has(Feature::SharedValues) => {
                 let value = match self.is_large(value.len()) {
                     true => self.store_value(&value),
                     false => self.retain_whole(value)?,
@@ -149,8 +135,7 @@ impl Transaction<'_> {
 
     fn refer_to(&mut self, key: Bytes, value: SharedValue) {
         let value = SharedValue { offset: 0, ..value };
-        self.store
-            .put(keys::state_value(&key), value.encode_to_vec().into());
+        self.store.put(keys::state_value(&key), value.encode_to_vec().into());
         self.store.put(key, Bytes::new());
     }
 

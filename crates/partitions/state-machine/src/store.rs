@@ -21,19 +21,15 @@ pub struct StoreError {
     pub source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
-/// The source of a [`StoreError`] if rows contradict each other, such as a count of references that is too low. The rows have
-/// passed their checksums, so this is a bug that all replicas have. Replacing the store would not help.
+/// The source of a [`StoreError`] if rows contradict each other, such as a count of references that is too low. The
+/// rows have passed their checksums, so this is a bug that all replicas have. Replacing the store would not help.
 #[derive(Debug, thiserror::Error)]
 #[error("the rows contradict each other, which is a bug")]
 pub struct Contradiction;
 
 impl StoreError {
     pub(crate) fn contradiction(what: &'static str, key: &[u8]) -> Self {
-        Self {
-            what,
-            place: format!("the row {key:02x?}"),
-            source: Some(Box::new(Contradiction)),
-        }
+        Self { what, place: format!("the row {key:02x?}"), source: Some(Box::new(Contradiction)) }
     }
 }
 
@@ -135,9 +131,5 @@ pub(crate) fn decode_row<M: prost::Message + Default>(
     id: &InvocationId,
     value: Bytes,
 ) -> Result<M, StoreError> {
-    M::decode(value).map_err(|source| StoreError {
-        what,
-        place: id.to_string(),
-        source: Some(Box::new(source)),
-    })
+    M::decode(value).map_err(|source| StoreError { what, place: id.to_string(), source: Some(Box::new(source)) })
 }

@@ -95,10 +95,7 @@ impl Term {
             epoch: row.try_get_u64().ok()?,
             keeper_leases: match row.len() <= 1 {
                 true => None,
-                false => Some(KeeperLeases {
-                    start_ms: row.try_get_u32().ok()?,
-                    keeper_ms: row.try_get_u32().ok()?,
-                }),
+                false => Some(KeeperLeases { start_ms: row.try_get_u32().ok()?, keeper_ms: row.try_get_u32().ok()? }),
             },
             service_keys: match row {
                 [] => ServiceKeys::Few,
@@ -114,11 +111,7 @@ mod tests {
     use super::*;
 
     fn announce(term: Term, epoch: u64, version: u32) -> Option<Term> {
-        term.after(&AnnounceLeader {
-            epoch,
-            state_machine_version: version,
-            ..Default::default()
-        })
+        term.after(&AnnounceLeader { epoch, state_machine_version: version, ..Default::default() })
     }
 
     #[test]
@@ -135,16 +128,10 @@ mod tests {
 
     #[test]
     fn a_successor_finds_the_leases_of_the_keeper() {
-        let keeper_leases = Some(KeeperLeases {
-            start_ms: 500,
-            keeper_ms: 1_400,
-        });
+        let keeper_leases = Some(KeeperLeases { start_ms: 500, keeper_ms: 1_400 });
         let with_leases = |state_machine_version| {
-            let term = Term::default().after(&AnnounceLeader {
-                state_machine_version,
-                keeper_leases,
-                ..Default::default()
-            });
+            let term =
+                Term::default().after(&AnnounceLeader { state_machine_version, keeper_leases, ..Default::default() });
             term.expect("the version has terms")
         };
         assert_eq!(with_leases(5).keeper_leases, None);
@@ -175,10 +162,7 @@ mod tests {
         let mut incarnations = vec![term.incarnation(Lsn(1_000_000))];
         // Each recovery of the metadata starts a new range of epochs.
         let ranges = [0, 1, 0xffff, 2 * 0xffff, 100 * 0xffff];
-        for epoch in ranges
-            .iter()
-            .flat_map(|range| [1, 2, 99].map(|n| (range << 32) + n))
-        {
+        for epoch in ranges.iter().flat_map(|range| [1, 2, 99].map(|n| (range << 32) + n)) {
             term = announce(term, epoch, 3).expect("version 3 has terms");
             incarnations.extend([1, 1_000_000].map(|lsn| term.incarnation(Lsn(lsn))));
         }

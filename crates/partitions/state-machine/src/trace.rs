@@ -21,11 +21,7 @@ impl Transaction<'_> {
 
     /// The trace context of a callee that the caller does not await: a new trace, linked to the
     /// calling attempt.
-    pub(crate) fn trace_of_send(
-        &self,
-        caller: &Invocation,
-        callee: &InvocationId,
-    ) -> Option<Box<proto::TraceContext>> {
+    pub(crate) fn trace_of_send(&self, caller: &Invocation, callee: &InvocationId) -> Option<Box<proto::TraceContext>> {
         let stored = caller.trace.as_deref()?;
         let context = context_of(stored)?;
         let linked = context.with_span(self.span).parent();
@@ -35,10 +31,7 @@ impl Transaction<'_> {
             sampled: context.sampled,
             state: String::new(),
         };
-        Some(Box::new(proto::TraceContext {
-            linked,
-            ..(&own).into()
-        }))
+        Some(Box::new(proto::TraceContext { linked, ..(&own).into() }))
     }
 
     /// Reports the creation of an invocation that is traced.
@@ -46,12 +39,7 @@ impl Transaction<'_> {
         if let Some(trace) = &invocation.trace
             && let Some(target) = &invocation.target
         {
-            self.actions.push(Action::Created {
-                id: *id,
-                target: target.into(),
-                at: self.at,
-                trace: trace.clone(),
-            });
+            self.actions.push(Action::Created { id: *id, target: target.into(), at: self.at, trace: trace.clone() });
         }
     }
 }
@@ -63,10 +51,6 @@ pub fn context_of(stored: &proto::TraceContext) -> Option<TraceContext> {
 
 impl From<&TraceContext> for proto::TraceContext {
     fn from(context: &TraceContext) -> Self {
-        Self {
-            traceparent: context.parent(),
-            tracestate: context.state.clone(),
-            linked: String::new(),
-        }
+        Self { traceparent: context.parent(), tracestate: context.state.clone(), linked: String::new() }
     }
 }

@@ -14,29 +14,23 @@ use crate::proto::{AttemptFailure, Failure, Invocation, Status, Tally, outcome::
 const MESSAGE_BYTES_MAX: usize = 1000;
 
 impl Trouble {
-    /// The trouble that a row shows. A retry counts only in the backlog: the leader knows the others better than their rows.
+    /// The trouble that a row shows. A retry counts only in the backlog: the leader knows the others better than their
+    /// rows.
     pub fn of(row: &Invocation) -> Option<Self> {
         match listed_status(row)? {
             Status::Invoked => {
                 let past = row.deferred.as_ref()?.attempts.as_ref()?;
                 let failure = past.last_failure.as_ref().filter(|_| 0 < past.streak)?;
-                Some(Self::retrying(
-                    row,
-                    failure,
-                    DeploymentId::from_bytes(&past.deployment),
-                ))
+                Some(Self::retrying(row, failure, DeploymentId::from_bytes(&past.deployment)))
             }
             Status::Paused => {
                 let last = row.last_failure.as_deref();
                 let failure = last.and_then(|last| last.failure.as_ref());
                 let trouble = Self::new(row, TroubleKind::Paused, failure);
                 Some(Self {
-                    documented_code: last
-                        .map(|it| it.documented_code.clone())
-                        .unwrap_or_default(),
+                    documented_code: last.map(|it| it.documented_code.clone()).unwrap_or_default(),
                     // An invocation is pinned only with its first step.
-                    deployment: (trouble.deployment)
-                        .or_else(|| DeploymentId::from_bytes(&last?.deployment)),
+                    deployment: (trouble.deployment).or_else(|| DeploymentId::from_bytes(&last?.deployment)),
                     ..trouble
                 })
             }
@@ -69,11 +63,7 @@ impl Trouble {
     }
 
     /// The trouble of an invocation whose last attempt has failed at the deployment `attempted`.
-    pub fn retrying(
-        row: &Invocation,
-        failure: &AttemptFailure,
-        attempted: Option<DeploymentId>,
-    ) -> Self {
+    pub fn retrying(row: &Invocation, failure: &AttemptFailure, attempted: Option<DeploymentId>) -> Self {
         let trouble = Self::new(row, TroubleKind::Retrying, failure.failure.as_ref());
         Self {
             documented_code: failure.documented_code.clone(),
@@ -90,8 +80,7 @@ impl Trouble {
             kind,
             failure: failure.map(|it| (it.code, first_line(&it.message).to_owned())),
             documented_code: String::new(),
-            deployment: (row.pinned.as_ref())
-                .and_then(|it| DeploymentId::from_bytes(&it.deployment)),
+            deployment: (row.pinned.as_ref()).and_then(|it| DeploymentId::from_bytes(&it.deployment)),
             since: Timestamp(row.modified_at),
             until: Timestamp(u64::MAX),
         }
@@ -114,11 +103,7 @@ impl Transaction<'_> {
             None => known.remove(id),
         };
         if from != to {
-            self.actions.push(Action::TroubleChanged {
-                id: *id,
-                from: from.map(Box::new),
-                to: to.map(Box::new),
-            });
+            self.actions.push(Action::TroubleChanged { id: *id, from: from.map(Box::new), to: to.map(Box::new) });
         }
     }
 }
@@ -126,11 +111,7 @@ impl Transaction<'_> {
 /// Whether an operator or a caller has ended the invocation. SDKs spell a cancellation in several ways.
 fn is_interruption(row: &Invocation, failure: &Failure) -> bool {
     let is_message = |word: &str| failure.message.eq_ignore_ascii_case(word);
-    failure.code == 409
-        && (row.cancelled
-            || ["killed", "canceled", "cancelled"]
-                .into_iter()
-                .any(is_message))
+    failure.code == 409 && (row.cancelled || ["killed", "canceled", "cancelled"].into_iter().any(is_message))
 }
 
 fn first_line(message: &str) -> &str {

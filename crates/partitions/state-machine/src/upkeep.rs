@@ -1,16 +1,16 @@
 //! The work that each record does after its commands: it deletes what has expired, collects garbage, and indexes the
 //! invocations of earlier versions.
 //!
-//! A record earns this work by what it writes, so deleting keeps up with any rate, whichever replica leads. An idle leader
-//! orders more with a `Purge`. Start at [`Transaction::do_upkeep`].
+//! A record earns this work by what it writes, so deleting keeps up with any rate, whichever replica leads. An idle
+//! leader orders more with a `Purge`. Start at [`Transaction::do_upkeep`].
 
 use abide_types::{Feature, Lsn};
 
 use crate::apply::{Allowance, Expired, Transaction};
 use crate::store::StoreError;
 
-/// The rows that a record may delete for each journal entry and each piece that it writes. An invocation has one row more than
-/// it has entries.
+/// The rows that a record may delete for each journal entry and each piece that it writes. An invocation has one row
+/// more than it has entries.
 const ROWS_A_WRITE: usize = 2;
 
 impl Transaction<'_> {
@@ -32,10 +32,7 @@ impl Transaction<'_> {
         }
         self.index_earlier(rows)?;
         let before = self.reads.rows.get();
-        let expired = Expired {
-            invocations: self.expire_due(rows)?,
-            rows_read: self.reads.rows.get() - before,
-        };
+        let expired = Expired { invocations: self.expire_due(rows)?, rows_read: self.reads.rows.get() - before };
         self.expire_streams(rows)?;
         if let Some(seen) = seen {
             self.collect_garbage(seen, rows)?;

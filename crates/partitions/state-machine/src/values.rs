@@ -1,14 +1,14 @@
 //! Large values that rows refer to instead of containing them.
 //!
-//! A value is a tree of *pieces*: leaves have bytes of the value, and nodes have the names of other pieces. Each piece has a
-//! count of the rows and nodes that refer to it. The leader names the pieces of states and results by their hashes, so that
-//! versions of a value share the pieces that they have in common. Other values rarely repeat, and their pieces are named by
-//! the record that has stored them.
+//! A value is a tree of *pieces*: leaves have bytes of the value, and nodes have the names of other pieces. Each piece
+//! has a count of the rows and nodes that refer to it. The leader names the pieces of states and results by their
+//! hashes, so that versions of a value share the pieces that they have in common. Other values rarely repeat, and their
+//! pieces are named by the record that has stored them.
 //!
-//! A command leaves out the pieces that its leader has seen in use (see [`crate::sharing`]). An earlier command can remove
-//! their last reference meanwhile. Such a piece therefore becomes *garbage* first, and is deleted only after a command whose
-//! leader has seen that. For the same reason, the leader can still read the values in the actions of the last record. Start at
-//! [`Transaction::store_value`], [`Transaction::retain`] and [`crate::ValueReader`].
+//! A command leaves out the pieces that its leader has seen in use (see [`crate::sharing`]). An earlier command can
+//! remove their last reference meanwhile. Such a piece therefore becomes *garbage* first, and is deleted only after a
+//! command whose leader has seen that. For the same reason, the leader can still read the values in the actions of the
+//! last record. Start at [`Transaction::store_value`], [`Transaction::retain`] and [`crate::ValueReader`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,26 +17,18 @@ use bytes::Bytes;
 
 use crate::apply::Transaction;
 use crate::keys::{self, LEAF, Table};
-use crate::pieces::{
-    LEAF_BYTES_MAX, NODE, PieceId, SHARED_BYTES_MIN, Use, children, is_node, leaf_id, read_piece,
-};
+use crate::pieces::{LEAF_BYTES_MAX, NODE, PieceId, SHARED_BYTES_MIN, Use, children, is_node, leaf_id, read_piece};
 use crate::proto::{Piece, SharedValue};
 use crate::store::StoreError;
 
 /// The pieces that a command brings, by their names.
 fn by_id(pieces: &[Piece]) -> BTreeMap<&[u8], &[u8]> {
-    (pieces.iter())
-        .map(|piece| (&piece.id[..], &piece.content[..]))
-        .collect()
+    (pieces.iter()).map(|piece| (&piece.id[..], &piece.content[..])).collect()
 }
 
 impl Transaction<'_> {
     /// Whether each piece of a value is stored or among `pieces`.
-    pub(crate) fn is_available(
-        &self,
-        value: &SharedValue,
-        pieces: &[Piece],
-    ) -> Result<bool, StoreError> {
+    pub(crate) fn is_available(&self, value: &SharedValue, pieces: &[Piece]) -> Result<bool, StoreError> {
         let pieces = by_id(pieces);
         let (mut open, mut seen) = (vec![&value.root[..]], BTreeSet::new());
         while let Some(id) = open.pop() {
@@ -51,29 +43,23 @@ impl Transaction<'_> {
         Ok(true)
     }
 
-    /// Counts a new reference to a value that [is available](Self::is_available), and stores the `pieces` that it needs.
-    pub(crate) fn retain(
-        &mut self,
-        value: &SharedValue,
-        pieces: &[Piece],
-    ) -> Result<(), StoreError> {
+    /// Counts a new reference to a value that [is available](Self::is_available), and stores the `pieces` that it
+    /// needs.
+    pub(crate) fn retain(&mut self, value: &SharedValue, pieces: &[Piece]) -> Result<(), StoreError> {
         let pieces = by_id(pieces);
         let mut open = vec![&value.root[..]];
         while let Some(id) = open.pop() {
             let key = keys::piece(Table::PieceUse, id);
             let first = Use::References(1).to_bytes();
             match Use::read(self.store, id)? {
-                Some(Use::References(count)) => {
-                    self.store.put(key, Use::References(count + 1).to_bytes())
-                }
+                Some(Use::References(count)) => self.store.put(key, Use::References(count + 1).to_bytes()),
                 Some(Use::GarbageSince(since)) => {
                     self.store.delete(keys::garbage(since, id));
                     self.store.put(key, first);
                 }
                 None => {
-                    let content = pieces
-                        .get(id)
-                        .ok_or_else(|| StoreError::contradiction("find a piece of a value", id))?;
+                    let content =
+                        pieces.get(id).ok_or_else(|| StoreError::contradiction("find a piece of a value", id))?;
                     self.create_piece(id, content);
                     open.extend(children(id, content).iter().map(|child| &child[..]));
                 }
@@ -95,11 +81,7 @@ impl Transaction<'_> {
             [only] => only,
             _ => self.store_piece(NODE, leaves.as_flattened()),
         };
-        SharedValue {
-            root: Bytes::copy_from_slice(&root),
-            size: content.len() as u64,
-            offset: 0,
-        }
+        SharedValue { root: Bytes::copy_from_slice(&root), size: content.len() as u64, offset: 0 }
     }
 
     /// Moves a large value out of a message, and leaves it empty there.
@@ -118,10 +100,7 @@ impl Transaction<'_> {
     }
 
     fn create_piece(&mut self, id: &[u8], content: &[u8]) {
-        let (first, content) = (
-            Use::References(1).to_bytes(),
-            Bytes::copy_from_slice(content),
-        );
+        let (first, content) = (Use::References(1).to_bytes(), Bytes::copy_from_slice(content));
         self.store.create(keys::piece(Table::PieceUse, id), first);
         self.store.create(keys::piece(Table::Piece, id), content);
         self.earn_upkeep();
@@ -129,11 +108,8 @@ impl Transaction<'_> {
 
     /// Stores a value as one piece that is named by its hash, with one reference. Version 7 does so.
     pub(crate) fn retain_whole(&mut self, content: Bytes) -> Result<SharedValue, StoreError> {
-        let value = SharedValue {
-            root: Bytes::copy_from_slice(&leaf_id(&content)),
-            size: content.len() as u64,
-            offset: 0,
-        };
+        let value =
+            SharedValue { root: Bytes::copy_from_slice(&leaf_id(&content)), size: content.len() as u64, offset: 0 };
         let id = value.root.clone();
         self.retain(&value, &[Piece { id, content }])?;
         Ok(value)
@@ -152,8 +128,7 @@ impl Transaction<'_> {
             Some(Use::References(count)) => Use::References(count - 1),
             _ => return Err(StoreError::contradiction("release a piece of a value", id)),
         };
-        self.store
-            .put(keys::piece(Table::PieceUse, id), remaining.to_bytes());
+        self.store.put(keys::piece(Table::PieceUse, id), remaining.to_bytes());
         Ok(())
     }
 

@@ -31,7 +31,8 @@ pub(crate) struct Wait {
     pub(crate) progress: Progress,
     /// The first entry of the journal that is not evaluated.
     next: u32,
-    /// Whether the tree has a named signal that the handler has seen. It may need another one, or only the rest of the tree.
+    /// Whether the tree has a named signal that the handler has seen. It may need another one, or only the rest of the
+    /// tree.
     is_ambiguous: bool,
     /// Whether any other awaited notification has arrived.
     has_news: bool,

@@ -2,10 +2,7 @@
 //!
 //! Listens on a free port and prints `listening on 127.0.0.1:PORT`.
 
-#![allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#![allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -20,10 +17,7 @@ static ATTEMPTS: Mutex<Option<HashMap<String, u32>>> = Mutex::new(None);
 
 fn count_attempt(name: &str) -> u32 {
     let mut attempts = ATTEMPTS.lock().unwrap_or_else(|broken| broken.into_inner());
-    let count = attempts
-        .get_or_insert_default()
-        .entry(name.to_owned())
-        .or_default();
+    let count = attempts.get_or_insert_default().entry(name.to_owned()).or_default();
     *count += 1;
     *count
 }
@@ -75,10 +69,8 @@ impl RustBasics {
         let mut done = Vec::new();
         for step in 1..=3 {
             let text = text.clone();
-            let result: String = ctx
-                .run(move || async move { Ok(format!("{text}-{step}")) })
-                .name(format!("step-{step}"))
-                .await?;
+            let result: String =
+                ctx.run(move || async move { Ok(format!("{text}-{step}")) }).name(format!("step-{step}")).await?;
             done.push(result);
         }
         Ok(Json(done))
@@ -93,29 +85,17 @@ impl RustBasics {
     #[handler(name = "callStore")]
     async fn call_store(&self, ctx: Context<'_>, addition: Json<Addition>) -> HandlerResult<i64> {
         let Json(Addition { key, amount }) = addition;
-        let count = ctx
-            .object_client::<RustStoreClient>(key)
-            .add(amount)
-            .call()
-            .await?;
+        let count = ctx.object_client::<RustStoreClient>(key).add(amount).call().await?;
         Ok(count)
     }
 
     #[handler(name = "failTerminal")]
-    async fn fail_terminal(
-        &self,
-        _ctx: Context<'_>,
-        failing: Json<Failing>,
-    ) -> HandlerResult<String> {
+    async fn fail_terminal(&self, _ctx: Context<'_>, failing: Json<Failing>) -> HandlerResult<String> {
         Err(TerminalError::new_with_code(failing.0.code, failing.0.message).into())
     }
 
     #[handler(name = "failThenSucceed")]
-    async fn fail_then_succeed(
-        &self,
-        _ctx: Context<'_>,
-        retried: Json<Retried>,
-    ) -> HandlerResult<u32> {
+    async fn fail_then_succeed(&self, _ctx: Context<'_>, retried: Json<Retried>) -> HandlerResult<u32> {
         let attempt = count_attempt(&retried.0.name);
         if attempt <= retried.0.times {
             return Err(OnPurpose(attempt).into());
@@ -136,11 +116,7 @@ impl RustStore {
     }
 
     #[handler(name = "slowAdd")]
-    async fn slow_add(
-        &self,
-        ctx: ObjectContext<'_>,
-        slow: Json<SlowAddition>,
-    ) -> HandlerResult<i64> {
+    async fn slow_add(&self, ctx: ObjectContext<'_>, slow: Json<SlowAddition>) -> HandlerResult<i64> {
         let count = ctx.get::<i64>("count").await?.unwrap_or(0);
         ctx.sleep(Duration::from_millis(slow.0.ms)).await?;
         ctx.set("count", count + slow.0.amount);
@@ -182,11 +158,7 @@ async fn main() -> std::io::Result<()> {
     let port = std::env::var("PORT").unwrap_or_else(|_| "0".to_owned());
     let listener = TcpListener::bind(format!("127.0.0.1:{port}")).await?;
     println!("listening on {}", listener.local_addr()?);
-    let endpoint = Endpoint::builder()
-        .bind(RustBasics)
-        .bind(RustStore)
-        .bind(RustFlow)
-        .build();
+    let endpoint = Endpoint::builder().bind(RustBasics).bind(RustStore).bind(RustFlow).build();
     HttpServer::new(endpoint).serve(listener).await;
     Ok(())
 }

@@ -54,11 +54,7 @@ async fn main() -> ExitCode {
 
 /// Returns how often leaders moved.
 async fn full_load(arguments: &Arguments) -> usize {
-    let load = Load {
-        clients: arguments.clients,
-        pause: Duration::ZERO,
-        ..Load::default()
-    };
+    let load = Load { clients: arguments.clients, pause: Duration::ZERO, ..Load::default() };
     let drill = UnderLoad::with(Cluster::prepare(3, Options::default()), load).await;
     let mut history = History::new(&drill.cluster, 0).await;
     let (begun, before) = (Instant::now(), drill.clients.acknowledged());
@@ -112,26 +108,19 @@ struct History {
 
 impl History {
     async fn new(cluster: &Cluster, observer: usize) -> Self {
-        let mut history = Self {
-            after: "0".to_owned(),
-        };
+        let mut history = Self { after: "0".to_owned() };
         history.moves(cluster, observer).await;
         history
     }
 
     /// The changes since the last call.
     async fn moves(&mut self, cluster: &Cluster, observer: usize) -> Moves {
-        let url = format!(
-            "{}/api/v1/cluster/events?after={}",
-            cluster.admin(observer),
-            self.after
-        );
+        let url = format!("{}/api/v1/cluster/events?after={}", cluster.admin(observer), self.after);
         let answer = cluster.api().get(&url).await.expect_success();
         self.after = answer["next"].as_str().expect("a position").to_owned();
         let mut moves = Moves::new();
         for event in answer["events"].as_array().expect("a list") {
-            if let (Some(partition), Some(node)) =
-                (event["partition"].as_u64(), event["node"].as_str())
+            if let (Some(partition), Some(node)) = (event["partition"].as_u64(), event["node"].as_str())
                 && is_leader_change(event)
             {
                 moves.entry(partition).or_default().push(node.to_owned());

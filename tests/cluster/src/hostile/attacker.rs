@@ -29,11 +29,7 @@ pub(super) struct Attacker {
 
 impl Attacker {
     pub(super) fn new(targets: Arc<Targets>, seed: u64, patience: Duration) -> Self {
-        Self {
-            targets,
-            random: StdRng::seed_from_u64(seed),
-            patience,
-        }
+        Self { targets, random: StdRng::seed_from_u64(seed), patience }
     }
 
     /// A number up to `max`. Small numbers are as likely as large ones, so that most attacks are cheap.

@@ -42,13 +42,7 @@ impl Attacker {
     /// Opens connections that send nothing, or begin a TLS handshake that they do not complete.
     pub(super) async fn occupy(&mut self) -> Outcome {
         let count = self.size(CONNECTIONS_MAX);
-        let start = self.choose(&[
-            b"".as_slice(),
-            TLS_START,
-            b"ABIDE",
-            b"GET / HT",
-            b"PRI * HTTP/2.0",
-        ]);
+        let start = self.choose(&[b"".as_slice(), TLS_START, b"ABIDE", b"GET / HT", b"PRI * HTTP/2.0"]);
         let mut streams = Vec::new();
         for _ in 0..count {
             let mut stream = self.targets.connect_plain(&mut self.random).await?;
@@ -57,12 +51,7 @@ impl Attacker {
             streams.push(stream);
         }
         let until = Instant::now() + self.patience;
-        let closed = join_all(
-            streams
-                .iter_mut()
-                .map(|stream| is_closed_before(stream, until)),
-        )
-        .await;
+        let closed = join_all(streams.iter_mut().map(|stream| is_closed_before(stream, until))).await;
         let closed = closed.into_iter().filter(|closed| *closed).count();
         Ok(match closed {
             0 => "open".to_owned(),
@@ -95,15 +84,9 @@ impl Attacker {
         let fast = self.random.random_range(0..=request.len());
         let port = self.port();
         let mut connection = self.connect(port).await?;
-        connection
-            .stream
-            .write_all(&request.as_bytes()[..fast])
-            .await?;
+        connection.stream.write_all(&request.as_bytes()[..fast]).await?;
         let until = Instant::now() + self.patience;
-        for byte in request.as_bytes()[fast..]
-            .iter()
-            .chain([b'x'].iter().cycle())
-        {
+        for byte in request.as_bytes()[fast..].iter().chain([b'x'].iter().cycle()) {
             if until < Instant::now() {
                 return Ok("still reads".to_owned());
             }
@@ -176,20 +159,14 @@ impl Attacker {
         let length = self.size(BODY_BYTES_MAX);
         let claimed = self.choose(&[length as u64, u64::MAX, i64::MAX as u64, 1 << 32]);
         let (framing, part) = match self.random.random_bool(0.5) {
-            true => (
-                format!("content-length: {claimed}\r\n\r\n"),
-                vec![b'['; 1 << 16],
-            ),
+            true => (format!("content-length: {claimed}\r\n\r\n"), vec![b'['; 1 << 16]),
             false => {
                 let part = [b"10000\r\n", vec![b'['; 1 << 16].as_slice(), b"\r\n"].concat();
                 ("transfer-encoding: chunked\r\n\r\n".to_owned(), part)
             }
         };
         let mut connection = self.connect(port).await?;
-        connection
-            .stream
-            .write_all((head + &framing).as_bytes())
-            .await?;
+        connection.stream.write_all((head + &framing).as_bytes()).await?;
         let until = Instant::now() + self.patience;
         for _ in 0..length >> 16 {
             let sent = tokio::time::timeout_at(until, connection.stream.write_all(&part)).await;
@@ -197,15 +174,11 @@ impl Attacker {
                 break;
             }
         }
-        Ok(summary(
-            &read(&mut connection.stream, REACTION_TIMEOUT).await,
-        ))
+        Ok(summary(&read(&mut connection.stream, REACTION_TIMEOUT).await))
     }
 }
 
 async fn is_closed_before(stream: &mut TcpStream, until: Instant) -> bool {
     let mut response = Vec::new();
-    tokio::time::timeout_at(until, stream.read_to_end(&mut response))
-        .await
-        .is_ok()
+    tokio::time::timeout_at(until, stream.read_to_end(&mut response)).await.is_ok()
 }

@@ -60,16 +60,9 @@ fn field(name: &str, value: &str, index: bool) -> Vec<u8> {
 }
 
 fn head(method: &str, path: &str, more: &[(&str, &str)]) -> Vec<u8> {
-    let own = [
-        (":method", method),
-        (":scheme", "http"),
-        (":authority", "127.0.0.1"),
-        (":path", path),
-    ];
+    let own = [(":method", method), (":scheme", "http"), (":authority", "127.0.0.1"), (":path", path)];
     let fields = own.iter().chain(more);
-    fields
-        .flat_map(|(name, value)| field(name, value, false))
-        .collect()
+    fields.flat_map(|(name, value)| field(name, value, false)).collect()
 }
 
 /// What the server answered in HTTP/2. `None` for other protocols.
@@ -104,8 +97,7 @@ impl Attacker {
             4 => (0..count).for_each(|_| bytes.extend(frame(SETTINGS, 0, 0, &[0, 1, 0, 0, 16, 0]))),
             5 => repeat_table_entry(&mut bytes, count),
             6 => (0..count).for_each(|_| bytes.extend(frame(DATA, 0, 1, &[]))),
-            7 => (0..count as u32)
-                .for_each(|id| bytes.extend(frame(PRIORITY, 0, id, &[0, 0, 0, 3, 9]))),
+            7 => (0..count as u32).for_each(|id| bytes.extend(frame(PRIORITY, 0, id, &[0, 0, 0, 3, 9]))),
             _ => self.random_frames(&mut bytes, count),
         }
         self.play(port, &bytes).await
@@ -127,10 +119,7 @@ impl Attacker {
     /// Many requests on one connection whose bodies never end.
     fn open_streams(&mut self, bytes: &mut Vec<u8>, count: usize) {
         let token = format!("Bearer {}", self.targets.tokens.caller);
-        let more = [
-            ("content-type", "application/json"),
-            ("authorization", &token),
-        ];
+        let more = [("content-type", "application/json"), ("authorization", &token)];
         let head = head("POST", "/DrillOrders/process", &more);
         for number in 0..count as u32 {
             let stream = 2 * number + 1;
@@ -155,12 +144,7 @@ impl Attacker {
             let length = self.size(300);
             let payload = self.bytes(length);
             let (kind, flags) = (self.random.random_range(0..12), self.random.random());
-            bytes.extend(frame(
-                kind,
-                flags,
-                self.random.random_range(0..20),
-                &payload,
-            ));
+            bytes.extend(frame(kind, flags, self.random.random_range(0..20), &payload));
         }
     }
 
@@ -173,12 +157,7 @@ impl Attacker {
         let path = self.choose(&["/openapi", "/metrics", "/api/v1/cluster/stats", "/ui/"]);
         let head = head("GET", path, &[("authorization", &token)]);
         for number in 0..self.size(200) as u32 {
-            bytes.extend(frame(
-                HEADERS,
-                END_HEADERS | END_STREAM,
-                2 * number + 1,
-                &head,
-            ));
+            bytes.extend(frame(HEADERS, END_HEADERS | END_STREAM, 2 * number + 1, &head));
         }
         let port = self.choose(&[Port::Admin, Port::Node]);
         let mut connection = self.connect(port).await?;
@@ -186,9 +165,7 @@ impl Attacker {
         tokio::time::sleep(self.patience).await;
         let update = frame(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 1]);
         connection.stream.write_all(&update).await?;
-        Ok(summarize(
-            &read(&mut connection.stream, REACTION_TIMEOUT).await,
-        ))
+        Ok(summarize(&read(&mut connection.stream, REACTION_TIMEOUT).await))
     }
 
     /// Sends invalid records to the ingestion API, which is a gRPC service.
@@ -201,12 +178,7 @@ impl Attacker {
         let claimed = self.choose(&[length, length, 0, length + 1, 64 << 20, u32::MAX]);
         body.extend_from_slice(&claimed.to_be_bytes());
         body.append(&mut messages);
-        self.call_grpc(
-            Port::Ingress,
-            "/dev.restate.ingress.ingestion.v1.IngestionSvc/Ingest",
-            &body,
-        )
-        .await
+        self.call_grpc(Port::Ingress, "/dev.restate.ingress.ingestion.v1.IngestionSvc/Ingest", &body).await
     }
 
     /// Sends bytes that are no valid message to the services of the node port.

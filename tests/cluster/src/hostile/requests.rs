@@ -156,8 +156,7 @@ impl Attacker {
         let more = format!("accept: {format}\r\naccept-encoding: {encoding}\r\n");
         let token = self.targets.tokens.viewer.clone();
         let body = json!({ "query": sql }).to_string();
-        self.request(Port::Admin, "POST /query", &token, &more, &body)
-            .await
+        self.request(Port::Admin, "POST /query", &token, &more, &body).await
     }
 
     /// Calls functions with random arguments, which are mostly invalid.
@@ -171,19 +170,14 @@ impl Attacker {
             }
             expression = match self.random.random_range(0..6) {
                 0 => {
-                    let operator =
-                        self.choose(&[" + ", " - ", " * ", " / ", " % ", " || ", " ~ ", " << "]);
+                    let operator = self.choose(&[" + ", " - ", " * ", " / ", " % ", " || ", " ~ ", " << "]);
                     format!("({})", arguments.join(operator))
                 }
                 _ => format!("{}({})", self.choose(FUNCTIONS), arguments.join(", ")),
             };
         }
         // With a table, the value is not computed while the query is planned.
-        let from = self.choose(&[
-            "",
-            " from (values ('a'), ('b')) as t(id)",
-            " from sys_invocation limit 100",
-        ]);
+        let from = self.choose(&["", " from (values ('a'), ('b')) as t(id)", " from sys_invocation limit 100"]);
         format!("select {expression}{from}")
     }
 
@@ -231,31 +225,16 @@ impl Attacker {
             (Port::Admin, "GET /deployments"),
             (Port::Admin, "POST /query"),
             (Port::Admin, "GET /metrics"),
-            (
-                Port::Admin,
-                "PATCH /invocations/inv_1aVxz5VnrTfW74EXtlccSr4S3ip54ZhTIY/kill",
-            ),
+            (Port::Admin, "PATCH /invocations/inv_1aVxz5VnrTfW74EXtlccSr4S3ip54ZhTIY/kill"),
             (Port::Ingress, "POST /DrillCounter/guarded/get"),
-            (
-                Port::Ingress,
-                "GET /restate/output/inv_1aVxz5VnrTfW74EXtlccSr4S3ip54ZhTIY",
-            ),
+            (Port::Ingress, "GET /restate/output/inv_1aVxz5VnrTfW74EXtlccSr4S3ip54ZhTIY"),
         ]);
         let body = json!({ "query": "select 1" }).to_string();
-        self.request_expecting(port, line, &token, "", &body, true)
-            .await
+        self.request_expecting(port, line, &token, "", &body, true).await
     }
 
-    async fn request(
-        &mut self,
-        port: Port,
-        line: &str,
-        token: &str,
-        more: &str,
-        body: &str,
-    ) -> Outcome {
-        self.request_expecting(port, line, token, more, body, false)
-            .await
+    async fn request(&mut self, port: Port, line: &str, token: &str, more: &str, body: &str) -> Outcome {
+        self.request_expecting(port, line, token, more, body, false).await
     }
 
     async fn request_expecting(
@@ -284,9 +263,7 @@ impl Attacker {
         };
         if must_be_refused && connection.is_protected && !is_refused {
             let token: String = token.chars().take(80).collect();
-            self.targets.report(format!(
-                "{line} with the token '{token}' was not refused: {outcome}"
-            ));
+            self.targets.report(format!("{line} with the token '{token}' was not refused: {outcome}"));
         }
         match sent {
             Err(error) if response.is_empty() => Err(error),
@@ -297,16 +274,11 @@ impl Attacker {
 
 /// Each level doubles the length of a text.
 fn double(levels: usize) -> String {
-    let (open, close) = (
-        "(select s || s as s from ".repeat(levels),
-        ") as t".repeat(levels),
-    );
+    let (open, close) = ("(select s || s as s from ".repeat(levels), ") as t".repeat(levels));
     format!("select length(s) from {open}(values ('x')) as t(s){close}")
 }
 
 fn cross_join(tables: usize, columns: &str) -> String {
-    let tables: Vec<String> = (0..tables.max(2))
-        .map(|number| format!("sys_invocation a{number}"))
-        .collect();
+    let tables: Vec<String> = (0..tables.max(2)).map(|number| format!("sys_invocation a{number}")).collect();
     format!("select {columns} from {}", tables.join(", "))
 }

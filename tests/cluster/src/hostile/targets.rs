@@ -90,10 +90,7 @@ impl Targets {
             }
             false => Box::new(stream),
         };
-        Ok(Connection {
-            stream,
-            is_protected: node.is_protected,
-        })
+        Ok(Connection { stream, is_protected: node.is_protected })
     }
 
     /// Connects to a random port without TLS, even if it is required.

@@ -72,15 +72,10 @@ struct Seen {
 impl Trial {
     /// Starts the nodes and the ordinary clients.
     pub async fn start() -> Trial {
-        let config =
-            "rocksdb-total-memory-size = \"128 MiB\"\ndefault-num-partitions = 6".to_owned();
+        let config = "rocksdb-total-memory-size = \"128 MiB\"\ndefault-num-partitions = 6".to_owned();
         let mut cluster = Cluster::prepare(
             NODES,
-            Options {
-                config,
-                ingress: "memory-limit = \"32 MiB\"".to_owned(),
-                ..Options::default()
-            },
+            Options { config, ingress: "memory-limit = \"32 MiB\"".to_owned(), ..Options::default() },
         );
         let certificates = Certificates::create(&cluster).await;
         for node in 0..NODES {
@@ -102,10 +97,7 @@ impl Trial {
         for node in 0..NODES {
             let url = format!("{}/restate/health", secure(&cluster.ingress(node)));
             let api = certificates.client(DEADLINE);
-            eventually(&url, async || {
-                success(api.request(http::Method::GET, &url, &[], "").await)
-            })
-            .await;
+            eventually(&url, async || success(api.request(http::Method::GET, &url, &[], "").await)).await;
         }
         let admin = create_token(&cluster, &certificates, "admin", "admin").await;
         let api = Api::with_token(DEADLINE, &certificates.authority(), &admin);
@@ -120,11 +112,7 @@ impl Trial {
             }
         }
         let targets = targets(&cluster, &certificates).await;
-        let load = Load {
-            clients: 1,
-            pause: PAUSE,
-            ..Load::default()
-        };
+        let load = Load { clients: 1, pause: PAUSE, ..Load::default() };
         Trial {
             clients: Clients::start(api.clone(), ingresses, ledger, load),
             cluster,
@@ -143,9 +131,7 @@ impl Trial {
             Arc::clone(&self.targets),
             Arc::clone(&self.seen),
             settings.clone(),
-            (0..NODES)
-                .filter_map(|node| self.cluster.id(node))
-                .collect(),
+            (0..NODES).filter_map(|node| self.cluster.id(node)).collect(),
         ));
         let start = Instant::now();
         let mut checked = Ok(());
@@ -159,10 +145,7 @@ impl Trial {
             if Duration::from_secs(60) <= reported.elapsed() {
                 reported = Instant::now();
                 let calls = self.clients.acknowledged();
-                println!(
-                    "{:?}: {calls} calls, {memory} MiB per node",
-                    start.elapsed()
-                );
+                println!("{:?}: {calls} calls, {memory} MiB per node", start.elapsed());
             }
         }
         attacking.abort();
@@ -171,10 +154,7 @@ impl Trial {
         self.print_summary(memory_max);
         if let Err(problem) = checked {
             let recent: Vec<_> = lock(&self.seen.recent).drain(..).collect();
-            return Err(format!(
-                "{problem}\nthe last attacks:\n{}",
-                recent.join("\n")
-            ));
+            return Err(format!("{problem}\nthe last attacks:\n{}", recent.join("\n")));
         }
         self.clients.stop_and_audit().await;
         self.cluster.assert_running();
@@ -190,20 +170,12 @@ impl Trial {
     async fn check(&mut self, memory_max: u64) -> Result<(), String> {
         for node in 0..NODES {
             if !self.cluster.is_running(node) {
-                return Err(format!(
-                    "node {node} exited:\n{}",
-                    end_of(&self.cluster.output(node))
-                ));
+                return Err(format!("node {node} exited:\n{}", end_of(&self.cluster.output(node))));
             }
             let url = format!("https://{}/metrics", self.cluster.node_address(node));
-            let metrics = self
-                .observer
-                .request(http::Method::GET, &url, &[], "")
-                .await;
+            let metrics = self.observer.request(http::Method::GET, &url, &[], "").await;
             let metrics = metrics.map_err(|error| format!("{url}: {error:?}"))?.text();
-            let panics = metrics
-                .lines()
-                .find(|line| line.starts_with("abide_panics_total"));
+            let panics = metrics.lines().find(|line| line.starts_with("abide_panics_total"));
             if !panics.is_some_and(|line| line.ends_with(" 0")) {
                 let output = self.cluster.output(node);
                 return Err(format!("node {node}: {panics:?}\n{}", panics_in(&output)));
@@ -216,22 +188,14 @@ impl Trial {
         let violations = self.clients.violations().join("\n");
         match breaches.is_empty() && violations.is_empty() {
             true => Ok(()),
-            false => Err(format!(
-                "{breaches}\nordinary clients saw errors:\n{violations}"
-            )),
+            false => Err(format!("{breaches}\nordinary clients saw errors:\n{violations}")),
         }
     }
 
     fn print_summary(&self, memory_max: u64) {
         for (attack, outcomes) in lock(&self.seen.outcomes).iter() {
-            let outcomes = outcomes
-                .iter()
-                .map(|(outcome, count)| format!("{count} {outcome}"));
-            println!(
-                "{}: {}",
-                attack.name(),
-                outcomes.collect::<Vec<_>>().join(", ")
-            );
+            let outcomes = outcomes.iter().map(|(outcome, count)| format!("{count} {outcome}"));
+            println!("{}: {}", attack.name(), outcomes.collect::<Vec<_>>().join(", "));
         }
         let (slowest, operation) = self.clients.take_longest_wait();
         let calls = self.clients.acknowledged();
@@ -241,12 +205,7 @@ impl Trial {
 }
 
 /// Starts one attack after the other, as fast as the limit of CPU time allows.
-async fn attack(
-    targets: Arc<Targets>,
-    seen: Arc<Seen>,
-    settings: Settings,
-    mut processes: Vec<u32>,
-) {
+async fn attack(targets: Arc<Targets>, seen: Arc<Seen>, settings: Settings, mut processes: Vec<u32>) {
     processes.push(std::process::id());
     let used = || processes.iter().copied().map(cpu_seconds).sum::<f64>();
     let (start, used_before) = (Instant::now(), used());
@@ -259,22 +218,14 @@ async fn attack(
         }
         let mut attacker = Attacker::new(Arc::clone(&targets), seed, settings.patience);
         let attack = Attack::choose(&mut attacker, &settings.attacks);
-        seen.note(format!(
-            "{:?} --seed {seed}: {}",
-            start.elapsed(),
-            attack.name()
-        ));
+        seen.note(format!("{:?} --seed {seed}: {}", start.elapsed(), attack.name()));
         let seen = Arc::clone(&seen);
         attacks.spawn(async move {
             let outcome = match attack.run(&mut attacker).await {
                 Ok(outcome) => outcome,
                 Err(error) => format!("{:?}", error.kind()),
             };
-            *lock(&seen.outcomes)
-                .entry(attack)
-                .or_default()
-                .entry(outcome)
-                .or_default() += 1;
+            *lock(&seen.outcomes).entry(attack).or_default().entry(outcome).or_default() += 1;
         });
     }
 }
@@ -313,22 +264,13 @@ async fn targets(cluster: &Cluster, certificates: &Certificates) -> Targets {
             })
             .collect(),
         connector: connector(&certificates.authority()),
-        tokens: Tokens {
-            viewer,
-            caller,
-            revoked,
-        },
+        tokens: Tokens { viewer, caller, revoked },
         fingerprint: u64::from_str_radix(fingerprint, 16).expect("the node has joined"),
         breaches: Mutex::default(),
     }
 }
 
-async fn create_token(
-    cluster: &Cluster,
-    certificates: &Certificates,
-    name: &str,
-    grant: &str,
-) -> String {
+async fn create_token(cluster: &Cluster, certificates: &Certificates, name: &str, grant: &str) -> String {
     let create = ["access", "token", "create", name, "--grant", grant];
     certificates.operate(cluster, &create).await
 }

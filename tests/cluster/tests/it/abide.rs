@@ -14,9 +14,7 @@ use std::time::Duration;
 
 use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::scripted::{Script, ScriptedEndpoint, output};
-use abide_test_cluster::{
-    Api, Cluster, CommandLine, Language, Options, Process, Services, ToolOutput,
-};
+use abide_test_cluster::{Api, Cluster, CommandLine, Language, Options, Process, Services, ToolOutput};
 use abide_test_cluster::{beside_the_test, free_ports, node};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
@@ -62,9 +60,7 @@ impl Abide {
     pub(crate) fn json(&self, arguments: impl CommandLine) -> Vec<Value> {
         let arguments = [arguments.words(), vec!["--json"]].concat();
         let text = self.prints(&arguments);
-        text.lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect()
+        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
     /// Checks the exit code and the error of a command, which contains `words` and a hint.
@@ -72,10 +68,7 @@ impl Abide {
     pub(crate) fn rejects(&self, arguments: impl CommandLine, code: i32, words: &str) {
         let output = self.run(arguments);
         let is_explained = output.stderr.contains(words) && output.stderr.contains("hint: ");
-        assert!(
-            output.code == Some(code) && is_explained,
-            "{arguments:?}: {output:?}"
-        );
+        assert!(output.code == Some(code) && is_explained, "{arguments:?}: {output:?}");
     }
 
     /// Repeats a command until it succeeds.
@@ -102,10 +95,7 @@ async fn commands_work_on_a_cluster() {
     let services = Services::start(Language::Rust).await;
     let mut cluster = Cluster::start(3, Options::small()).await;
     // The nodes are equal, so the two APIs can be on different ones.
-    let abide = Abide {
-        admin: cluster.admin(0),
-        ingress: cluster.ingress(1),
-    };
+    let abide = Abide { admin: cluster.admin(0), ingress: cluster.ingress(1) };
     let registered = abide.prints(&["services", "register", &services.uri()]);
     assert!(registered.contains("RustStore"), "{registered}");
     let listed = abide.json("services");
@@ -126,11 +116,7 @@ async fn commands_work_on_a_cluster() {
 async fn calls(abide: &Abide) {
     // The other node learns about the registration a moment later.
     abide.succeeds(&["call", "RustBasics/echo", "\"x\""]).await;
-    assert_eq!(
-        abide.prints("call RustStore/a/b/add 2"),
-        "2",
-        "a key can contain slashes"
-    );
+    assert_eq!(abide.prints("call RustStore/a/b/add 2"), "2", "a key can contain slashes");
     let header = ["-H", "x-tenant: acme", "RustBasics/header", "\"x-tenant\""];
     assert_eq!(abide.prints(&[&["call"], &header[..]].concat()), "\"acme\"");
     let key = ["--idempotency-key", "once", "RustStore/idem/add", "1"];
@@ -138,17 +124,10 @@ async fn calls(abide: &Abide) {
         assert_eq!(abide.prints(&[&["call"], &key[..]].concat()), "1");
     }
     let failing = r#"{"code": 418, "message": "no coffee"}"#;
-    abide.rejects(
-        &["call", "RustBasics/failTerminal", failing],
-        1,
-        "no coffee",
-    );
+    abide.rejects(&["call", "RustBasics/failTerminal", failing], 1, "no coffee");
     let id = abide.prints(&["call", "RustBasics/echo", "\"x\"", "--send"]);
     abide.until(&id, "succeeded").await;
-    let rows = abide.json(&[
-        "sql",
-        &format!("select target from sys_invocation where id = '{id}'"),
-    ]);
+    let rows = abide.json(&["sql", &format!("select target from sys_invocation where id = '{id}'")]);
     assert_eq!(rows, [json!({"target": "RustBasics/echo"})]);
     let latest = abide.json("invocations list --service RustBasics");
     assert!(latest.iter().any(|row| row["id"] == *id), "{latest:?}");
@@ -169,10 +148,7 @@ async fn reasons(abide: &Abide) {
     assert_eq!(causes, ["call", "key", "sleep"]);
     assert_eq!(chain[2]["id"], *holder);
     let sentence = abide.prints(&["invocations", "why", &caller]);
-    assert!(
-        sentence.contains("waits for the key 'busy', held by RustStore/busy/slowAdd"),
-        "{sentence}"
-    );
+    assert!(sentence.contains("waits for the key 'busy', held by RustStore/busy/slowAdd"), "{sentence}");
 
     abide.rejects(&["invocations", "cancel", &holder], 1, "not confirmed");
     abide.prints(&["invocations", "cancel", &holder, "--yes"]);
@@ -203,20 +179,14 @@ async fn restarts(abide: &Abide) {
         let shown = abide.json(&["invocations", "show", id]).remove(0);
         let steps = shown["steps"].as_array().unwrap().iter();
         let steps = steps.filter(|step| step["kind"] == "Run");
-        steps
-            .map(|step| (step["name"].to_string(), step["begin"].to_string()))
-            .collect()
+        steps.map(|step| (step["name"].to_string(), step["begin"].to_string())).collect()
     };
     let second = abide.prints(&["invocations", "restart", &first, "--from", "step-2"]);
     assert_ne!(first, second);
     abide.until(&second, "succeeded").await;
     let (old, new) = (steps(&first), steps(&second));
     assert_eq!((old.len(), new.len()), (3, 3), "{old:?} {new:?}");
-    abide.rejects(
-        &["invocations", "restart", &first, "--from", "step-9"],
-        1,
-        "step 'step-9' does not exist",
-    );
+    abide.rejects(&["invocations", "restart", &first, "--from", "step-9"], 1, "step 'step-9' does not exist");
 }
 
 async fn state(abide: &Abide) {
@@ -225,10 +195,7 @@ async fn state(abide: &Abide) {
     assert_eq!(abide.prints(get), "3");
     abide.prints("state set RustStore s count 10");
     assert_eq!(abide.prints("call RustStore/s/add 1"), "11");
-    assert_eq!(
-        abide.json("state get RustStore s"),
-        [json!({"name": "count", "value": 11})]
-    );
+    assert_eq!(abide.json("state get RustStore s"), [json!({"name": "count", "value": 11})]);
     let keys = abide.json("state get RustStore");
     assert!(keys.iter().any(|row| row["key"] == "s"), "{keys:?}");
     abide.rejects("state clear RustStore s", 1, "not confirmed");
@@ -247,12 +214,7 @@ async fn schedules(abide: &Abide) {
     let run = abide.prints("schedules trigger add");
     abide.until(&run, "succeeded").await;
     assert_eq!(abide.prints("call RustStore/scheduled/add 1"), "2");
-    let new_year = [
-        "--from",
-        "2026-01-01T00:00:00Z",
-        "--until",
-        "2026-01-01T02:00:00Z",
-    ];
+    let new_year = ["--from", "2026-01-01T00:00:00Z", "--until", "2026-01-01T02:00:00Z"];
     abide.prints(&[&["schedules", "backfill", "add"], &new_year[..]].concat());
     eventually("three runs have succeeded", async || {
         let shown = abide.json("schedules show add").remove(0);
@@ -287,18 +249,15 @@ async fn schedules(abide: &Abide) {
     std::fs::write(&file, format!("# Nightly\r\n{report}cron = '0 25 * * *'")).unwrap();
     let refused = abide.run(&apply).stderr;
     assert!(refused.contains("schedules.toml:6: "), "{refused}");
-    std::fs::write(
-        &file,
-        format!("{report}time-zone = 'Mars'\ncron = '@daily'"),
-    )
-    .unwrap();
+    std::fs::write(&file, format!("{report}time-zone = 'Mars'\ncron = '@daily'")).unwrap();
     let refused = abide.run(&apply).stderr;
     assert!(refused.contains("schedules.toml:5: "), "{refused}");
     abide.prints("schedules delete report --yes");
     abide.rejects("schedules show report", 1, "does not exist");
 }
 
-/// Calls the tools with the official client of the Model Context Protocol, in its versions with and without a handshake.
+/// Calls the tools with the official client of the Model Context Protocol, in its versions with and without a
+/// handshake.
 fn tools(abide: &Abide) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/typescript/mcp-client.js");
     let client = |mode: &str, calls: &Value, options: &[&str]| -> Value {
@@ -324,19 +283,9 @@ fn tools(abide: &Abide) {
         assert!(tools.contains(&json!("explain_invocation")), "{tools:?}");
         assert!(!tools.contains(&json!("call_handler")), "{tools:?}");
         let results = reply["results"].as_array().unwrap();
-        let failed: Vec<bool> = results
-            .iter()
-            .map(|result| result["isError"] == true)
-            .collect();
-        assert_eq!(
-            failed,
-            [false, false, true, true, false],
-            "{mode}: {results:?}"
-        );
-        assert!(
-            results[4]["notes"].to_string().contains("showing 1 of"),
-            "{results:?}"
-        );
+        let failed: Vec<bool> = results.iter().map(|result| result["isError"] == true).collect();
+        assert_eq!(failed, [false, false, true, true, false], "{mode}: {results:?}");
+        assert!(results[4]["notes"].to_string().contains("showing 1 of"), "{results:?}");
         assert!(results[0]["text"].as_str().unwrap().contains("RustStore"));
 
         let reply = client(mode, &json!([call]), &["--allow-changes"]);
@@ -352,10 +301,7 @@ fn errors(abide: &Abide) {
     abide.rejects("services register http://127.0.0.1:1", 1, "META0003");
     abide.rejects("invocations cancel inv_x --yes", 1, "inv");
     abide.rejects(&["sql", "select * from nope"], 1, "nope");
-    let nowhere = Abide {
-        admin: "http://127.0.0.1:1".to_owned(),
-        ingress: "http://127.0.0.1:1".to_owned(),
-    };
+    let nowhere = Abide { admin: "http://127.0.0.1:1".to_owned(), ingress: "http://127.0.0.1:1".to_owned() };
     nowhere.rejects("services", 1, "cannot connect to the admin API");
     nowhere.rejects("call A/b", 1, "cannot connect to the ingress");
 }
@@ -386,12 +332,7 @@ impl Restartable {
                 });
             }
         });
-        Self {
-            address,
-            target,
-            connections,
-            _accepting: accepting,
-        }
+        Self { address, target, connections, _accepting: accepting }
     }
 
     fn restart_as(&self, uri: &str) {
@@ -439,8 +380,7 @@ async fn a_changed_service_is_registered_again_and_its_calls_are_printed() {
 
     let ingress = ready["ingress"].as_str().unwrap();
     let api = Api::default();
-    let call =
-        async |target: &str, input: Value| api.post(&format!("{ingress}/{target}"), &input).await;
+    let call = async |target: &str, input: Value| api.post(&format!("{ingress}/{target}"), &input).await;
     let answer = call("RustBasics/echo", json!("hi")).await;
     assert_eq!(answer.expect_success(), "hi");
     let done = [("target", "RustBasics/echo"), ("status", "succeeded")];
@@ -452,11 +392,7 @@ async fn a_changed_service_is_registered_again_and_its_calls_are_printed() {
     let scripts = BTreeMap::from([("run".to_owned(), Script::send([output("1")]))]);
     let changed = ScriptedEndpoint::start("Changed", scripts).await.unwrap();
     service.restart_as(&changed.uri());
-    event(
-        &mut process,
-        &[("event", "registered"), ("services", "Changed")],
-    )
-    .await;
+    event(&mut process, &[("event", "registered"), ("services", "Changed")]).await;
 
     process.signal("TERM");
     assert!(process.wait_for_exit(WITHIN).await);
@@ -468,9 +404,6 @@ async fn a_changed_service_is_registered_again_and_its_calls_are_printed() {
 async fn a_port_in_use_is_reported_with_the_option_that_changes_it() {
     let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
-    let abide = Abide {
-        admin: "http://127.0.0.1:1".to_owned(),
-        ingress: "http://127.0.0.1:1".to_owned(),
-    };
+    let abide = Abide { admin: "http://127.0.0.1:1".to_owned(), ingress: "http://127.0.0.1:1".to_owned() };
     abide.rejects(&["dev", "--ingress-port", &port], 1, "--ingress-port");
 }

@@ -18,11 +18,8 @@ async fn start() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_times_of_overlapping_backfills_run() {
     let cluster = start().await;
-    let yearly =
-        json!({"service": "DrillNapper", "handler": "nap", "key": "k", "cron": ["@yearly"]});
-    cluster
-        .configure(Method::PUT, "/schedules/nap", &yearly)
-        .await;
+    let yearly = json!({"service": "DrillNapper", "handler": "nap", "key": "k", "cron": ["@yearly"]});
+    cluster.configure(Method::PUT, "/schedules/nap", &yearly).await;
     for from in [2001, 2011, 2021] {
         let at = |year| format!("{year}-01-01T00:00:00Z");
         let range = json!({"from": at(from), "until": at(from + 2)});
@@ -40,9 +37,7 @@ async fn all_times_of_overlapping_backfills_run() {
 async fn expired_state_is_empty_for_handlers_and_operators() {
     let cluster = start().await;
     let retention = json!({"state_retention": "1s"});
-    cluster
-        .configure(Method::PATCH, "/services/DrillCounter", &retention)
-        .await;
+    cluster.configure(Method::PATCH, "/services/DrillCounter", &retention).await;
     let add = format!("{}/DrillCounter/k/add", cluster.ingress(0));
     for _ in 0..2 {
         assert_eq!(cluster.api().post_empty(&add).await.expect_success(), 1);

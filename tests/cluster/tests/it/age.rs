@@ -1,9 +1,9 @@
 //! Nothing grows with the age of a cluster.
 //!
-//! Three nodes run a constant load with changing keys, scopes and errors. Their intervals are short, so that minutes hold the
-//! flushes, snapshots, backups, deployments and takeovers of days. The test records each kind of file and what the processes
-//! use, and fails if anything stays larger in the last third of the run than it was in the middle one. `ABIDE_TEST_MINUTES` sets its
-//! length.
+//! Three nodes run a constant load with changing keys, scopes and errors. Their intervals are short, so that minutes
+//! hold the flushes, snapshots, backups, deployments and takeovers of days. The test records each kind of file and what
+//! the processes use, and fails if anything stays larger in the last third of the run than it was in the middle one.
+//! `ABIDE_TEST_MINUTES` sets its length.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
@@ -24,16 +24,11 @@ const ROUND: Duration = Duration::from_secs(5);
 /// The last node is killed once in this many rounds. The others run all the time, so that a leak in memory shows.
 const ROUNDS_A_KILL: u64 = 8;
 const RESTARTED: usize = 2;
-/// These files are cut at a fixed length, which a run does not reach: the log of the metadata at 6,000 entries, RocksDB's own
-/// logs at 1 or 4 MiB, and the audit log at 64 MiB. Their sums on all nodes are compared with [`CUT_KIB_MAX`] instead.
-const CUT: [&str; 6] = [
-    "metadata/*.sst",
-    "metadata/spare/*.sst",
-    "metadata/LOG",
-    "log/db/LOG",
-    "partitions/LOG",
-    "audit/change-*.jsonl",
-];
+/// These files are cut at a fixed length, which a run does not reach: the log of the metadata at 6,000 entries,
+/// RocksDB's own logs at 1 or 4 MiB, and the audit log at 64 MiB. Their sums on all nodes are compared with
+/// [`CUT_KIB_MAX`] instead.
+const CUT: [&str; 6] =
+    ["metadata/*.sst", "metadata/spare/*.sst", "metadata/LOG", "log/db/LOG", "partitions/LOG", "audit/change-*.jsonl"];
 const CUT_KIB_MAX: f64 = 16.0 * 1024.0;
 const UNFINISHED: &str = "select id, target, status, last_failure from sys_invocation \
     where status <> 'completed' and created_at < now() - interval '30 seconds'";
@@ -60,12 +55,8 @@ fn config(snapshots: &Path) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_grows_under_a_constant_load() {
     let minutes = std::env::var("ABIDE_TEST_MINUTES").map_or(15, |it| it.parse().unwrap());
-    let (place, services) = (
-        TempDir::new().unwrap(),
-        Services::start(Language::Age).await,
-    );
-    let options = (Options::small().with_partitions(PARTITIONS))
-        .with_config(config(&place.path().join("snapshots")));
+    let (place, services) = (TempDir::new().unwrap(), Services::start(Language::Age).await);
+    let options = (Options::small().with_partitions(PARTITIONS)).with_config(config(&place.path().join("snapshots")));
     let load = Load {
         profile: Profile::Soak,
         ingresses: Some(RESTARTED),
@@ -77,32 +68,18 @@ async fn nothing_grows_under_a_constant_load() {
     let mut load = UnderLoad::with(Cluster::prepare(3, options), load).await;
     let mut deployments = VecDeque::from([load.cluster.register(&services.uri()).await]);
     let schedule = json!({"service": "Shop", "handler": "ping", "interval": "1s"});
-    load.cluster
-        .configure(Method::PUT, "/schedules/ping", &schedule)
-        .await;
+    load.cluster.configure(Method::PUT, "/schedules/ping", &schedule).await;
     let backups = format!("file://{}", place.path().join("backups").display());
-    load.cluster
-        .operator(&[
-            "backup", "schedule", "--every", "10s", "--keep", "3", "--to", &backups,
-        ])
-        .await;
+    load.cluster.operator(&["backup", "schedule", "--every", "10s", "--keep", "3", "--to", &backups]).await;
     let shoppers = tokio::spawn(shop(load.cluster.ingress(0)));
 
     let (begun, mut samples, mut start) = (Instant::now(), Vec::new(), Duration::ZERO);
     for round in (0..).take_while(|_| begun.elapsed() < Duration::from_secs(60 * minutes)) {
         let (next, cluster) = (tokio::time::sleep(ROUND), &mut load.cluster);
-        deploy(
-            cluster,
-            &mut deployments,
-            &format!("{}/v{round}", services.uri()),
-        )
-        .await;
+        deploy(cluster, &mut deployments, &format!("{}/v{round}", services.uri())).await;
         let (partition, node) = (round % u64::from(PARTITIONS), round % 3 + 1);
         let command = format!("--yes partitions move {partition} --to node{node}");
-        eventually("a leader moves", async || {
-            cluster.try_operator(command.as_str()).await
-        })
-        .await;
+        eventually("a leader moves", async || cluster.try_operator(command.as_str()).await).await;
         if round % ROUNDS_A_KILL == 0 {
             cluster.kill(RESTARTED);
             let killed = Instant::now();
@@ -113,10 +90,7 @@ async fn nothing_grows_under_a_constant_load() {
         next.await;
         cluster.assert_running();
         if shoppers.is_finished() {
-            panic!(
-                "a call has failed, and these are old: {:#?}",
-                cluster.query(0, UNFINISHED).await
-            );
+            panic!("a call has failed, and these are old: {:#?}", cluster.query(0, UNFINISHED).await);
         }
         let mut sample = sample(cluster, place.path()).await;
         sample.insert("seconds to start".to_owned(), (start.as_secs_f64(), 2.0));
@@ -144,10 +118,7 @@ async fn deploy(cluster: &Cluster, deployments: &mut VecDeque<Value>, uri: &str)
 
 /// Calls handlers at a constant rate, each time with another name.
 async fn shop(ingress: String) {
-    let (api, mut ticks) = (
-        Api::default(),
-        tokio::time::interval(Duration::from_millis(100)),
-    );
+    let (api, mut ticks) = (Api::default(), tokio::time::interval(Duration::from_millis(100)));
     let mut calls = tokio::task::JoinSet::new();
     for number in 0_u64.. {
         ticks.tick().await;
@@ -155,9 +126,7 @@ async fn shop(ingress: String) {
             called.unwrap();
         }
         // Letters, because digits do not count toward the cause of a failure.
-        let name: String = (number.to_string().bytes())
-            .map(|it| char::from(it - b'0' + b'k'))
-            .collect();
+        let name: String = (number.to_string().bytes()).map(|it| char::from(it - b'0' + b'k')).collect();
         let (path, status) = match number % 4 {
             0 => ("Shop/find".to_owned(), 404),
             1 => ("Shop/fetch".to_owned(), 200),
@@ -175,47 +144,20 @@ async fn sample(cluster: &Cluster, place: &Path) -> Sample {
     (0..cluster.len()).for_each(|node| add_files(&mut sample, &cluster.data(node), "nodes"));
     for node in 0..RESTARTED {
         let process = cluster.id(node).unwrap();
-        let metrics = cluster
-            .api()
-            .get(&format!("http://{}/metrics", cluster.node_address(node)))
-            .await
-            .text();
-        let threads = fs::read_dir(format!("/proc/{process}/task"))
-            .unwrap()
-            .count();
-        add(
-            &mut sample,
-            "MiB of memory",
-            memory_mib(process, "VmRSS") as f64,
-            32.0,
-        );
+        let metrics = cluster.api().get(&format!("http://{}/metrics", cluster.node_address(node))).await.text();
+        let threads = fs::read_dir(format!("/proc/{process}/task")).unwrap().count();
+        add(&mut sample, "MiB of memory", memory_mib(process, "VmRSS") as f64, 32.0);
         add(&mut sample, "open files", descriptors(process) as f64, 20.0);
         add(&mut sample, "threads", threads as f64, 10.0);
-        add(
-            &mut sample,
-            "series of metrics",
-            metrics.lines().count() as f64,
-            50.0,
-        );
+        add(&mut sample, "series of metrics", metrics.lines().count() as f64, 50.0);
     }
     for listed in cluster.operator("metadata get").await {
         let key = listed["key"].as_str().unwrap();
-        let bytes = cluster
-            .tool(0, &["metadata", "get", key])
-            .await
-            .stdout
-            .len();
-        add(
-            &mut sample,
-            &format!("bytes of the document {}", kind_of(key)),
-            bytes as f64,
-            2000.0,
-        );
+        let bytes = cluster.tool(0, &["metadata", "get", key]).await.stdout.len();
+        add(&mut sample, &format!("bytes of the document {}", kind_of(key)), bytes as f64, 2000.0);
     }
     for name in CUT {
-        let (kib, _) = sample
-            .remove(&format!("KiB in nodes/{name}"))
-            .unwrap_or_default();
+        let (kib, _) = sample.remove(&format!("KiB in nodes/{name}")).unwrap_or_default();
         assert!(kib < CUT_KIB_MAX, "{name} has {kib} KiB");
     }
     sample
@@ -235,12 +177,7 @@ fn add_files(sample: &mut Sample, folder: &Path, prefix: &str) {
         add(sample, &format!("number of {kind}"), 1.0, 10.0);
         match metadata.is_dir() {
             true => add_files(sample, &entry.path(), &kind),
-            false => add(
-                sample,
-                &format!("KiB in {kind}"),
-                metadata.len() as f64 / 1024.0,
-                64.0,
-            ),
+            false => add(sample, &format!("KiB in {kind}"), metadata.len() as f64 / 1024.0, 64.0),
         }
     }
 }
@@ -259,17 +196,11 @@ fn kind_of(name: &str) -> String {
 
 /// Describes what still grows.
 fn growing(samples: &[Sample]) -> Vec<String> {
-    let names: BTreeMap<_, _> = samples
-        .iter()
-        .flatten()
-        .map(|(name, (_, noise))| (name, *noise))
-        .collect();
+    let names: BTreeMap<_, _> = samples.iter().flatten().map(|(name, (_, noise))| (name, *noise)).collect();
     let audit = |(name, noise): (&String, f64)| {
         let value = |sample: &Sample| sample.get(name).map_or(0.0, |it| it.0);
         let mut growth = Growth::new([(name.as_str(), noise)]);
-        samples
-            .iter()
-            .for_each(|sample| growth.add([value(sample)]));
+        samples.iter().for_each(|sample| growth.add([value(sample)]));
         let problems = growth.audit().expect("the run is long enough");
         // Files that come and go, such as exports, have means that depend on the moments of the samples.
         let third = samples.len() / 3;

@@ -22,10 +22,7 @@ struct Shop {
     charged: Arc<Mutex<Vec<u64>>>,
 }
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -80,10 +77,7 @@ async fn start() -> (Cluster, Shop) {
 async fn pause(cluster: &Cluster, node: usize, paused: bool) {
     let url = format!("{}/limits/rules", cluster.admin(node));
     let body = json!([{"pattern": "service:Shop/charge", "paused": paused}]);
-    eventually("the rule is changed", async || {
-        success(cluster.api().json(Method::PATCH, &url, &body).await)
-    })
-    .await;
+    eventually("the rule is changed", async || success(cluster.api().json(Method::PATCH, &url, &body).await)).await;
 }
 
 async fn send_all(cluster: &Cluster) {
@@ -140,8 +134,7 @@ async fn held_invocations_wait_on_disk_and_complete_after_a_failover() {
     let (mut cluster, shop) = start().await;
     pause(&cluster, 0, true).await;
     send_all(&cluster).await;
-    let held =
-        "select count(*) as found from sys_invocation where waits_for_rule = 'service:Shop/charge'";
+    let held = "select count(*) as found from sys_invocation where waits_for_rule = 'service:Shop/charge'";
     wait_for(&cluster, 0, held, json!(WAITING)).await;
     shop.is_open.store(true, Ordering::SeqCst);
     let node = kill_leader(&mut cluster).await;

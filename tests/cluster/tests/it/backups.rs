@@ -15,11 +15,7 @@ use tempfile::TempDir;
 const WITHIN: Duration = Duration::from_secs(180);
 
 /// Waits until the only object that a command prints has a property, and returns it.
-async fn printed(
-    cluster: &Cluster,
-    arguments: impl CommandLine,
-    is_wanted: impl Fn(&Value) -> bool,
-) -> Value {
+async fn printed(cluster: &Cluster, arguments: impl CommandLine, is_wanted: impl Fn(&Value) -> bool) -> Value {
     within(WITHIN, &format!("{arguments:?}"), async || {
         let lines = cluster.try_operator(arguments).await?;
         let found = lines.iter().find(|line| is_wanted(line));
@@ -40,8 +36,7 @@ async fn status(cluster: &Cluster, is_wanted: impl Fn(&str) -> bool) -> String {
 
 /// Waits for a successful run with another backup than that in `schedule`.
 async fn next_backup(cluster: &Cluster, schedule: &Value) -> Value {
-    let is_new =
-        |it: &Value| it["last_backup"] != schedule["last_backup"] && it["failure"].is_null();
+    let is_new = |it: &Value| it["last_backup"] != schedule["last_backup"] && it["failure"].is_null();
     printed(cluster, "backup schedule", is_new).await
 }
 
@@ -51,9 +46,7 @@ async fn scheduled_backups_survive_their_node_and_their_store() {
     let url = format!("file://{}", place.path().display());
     let mut cluster = Cluster::start(3, Options::small()).await;
     let manual = cluster.operator(&["backup", "create", "--to", &url]).await;
-    let set = [
-        "backup", "schedule", "--every", "1s", "--keep", "2", "--to", &url,
-    ];
+    let set = ["backup", "schedule", "--every", "1s", "--keep", "2", "--to", &url];
     let mut schedule = cluster.operator(&set).await.remove(0);
     for _ in 0..3 {
         schedule = next_backup(&cluster, &schedule).await;
@@ -81,9 +74,7 @@ async fn scheduled_backups_survive_their_node_and_their_store() {
     assert!(status.stdout.contains("[backup-failed]"), "{status:?}");
     cluster.operator("backup schedule --off").await;
     let last = failed["last_backup"].as_str().unwrap();
-    cluster
-        .operator(&["backup", "verify", last, "--at", &url])
-        .await;
+    cluster.operator(&["backup", "verify", last, "--at", &url]).await;
     let listed = cluster.operator(&["backup", "list", "--at", &url]).await;
     assert_eq!(listed[0]["id"], manual[0]["id"]);
     // The failure can fall between a backup and the deletion of the oldest.

@@ -60,8 +60,7 @@ async fn the_ingress_explains_invalid_requests() {
     expect(ingress, JSON, cases).await;
     let text = "POST /RustBasics/echo x => 400: input validation error: Content-type 'text/plain' does not match";
     expect(ingress, TEXT, text).await;
-    let keyed =
-        r#"POST /RustFlow/w/run "x" => 400: cannot use the idempotency key with workflow handlers"#;
+    let keyed = r#"POST /RustFlow/w/run "x" => 400: cannot use the idempotency key with workflow handlers"#;
     expect(ingress, &[JSON[0], ("idempotency-key", "k")], keyed).await;
     cluster.assert_running();
 }
@@ -71,15 +70,7 @@ async fn invalid_ids_are_rejected() {
     let (mut cluster, _services) = start().await;
     let (ingress, admin) = (&cluster.ingress(0), &cluster.admin(0));
     let unknown = "inv_1aVxz5VnrTfW74EXtlccSr4S3ip54ZhTIY";
-    for id in [
-        "x",
-        "inv_",
-        "inv_1",
-        "inv_2abc",
-        "inv_1$$$",
-        "dp_15lNk3dHh4I0P0CdYbUf9jr",
-        &"inv_1".repeat(500),
-    ] {
+    for id in ["x", "inv_", "inv_1", "inv_2abc", "inv_1$$$", "dp_15lNk3dHh4I0P0CdYbUf9jr", &"inv_1".repeat(500)] {
         let attach = format!("GET /restate/attach/{id} => 400: bad invocation id");
         expect(ingress, &[], &attach).await;
         let kill = format!("PATCH /invocations/{id}/kill => 400: invocation_id");
@@ -141,9 +132,7 @@ async fn the_admin_api_explains_invalid_requests() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_survives_garbage_on_every_port() {
     let (mut cluster, _services) = start().await;
-    let noise: Vec<u8> = (0..200_000u32)
-        .map(|i| (i.wrapping_mul(2_654_435_761) >> 13) as u8)
-        .collect();
+    let noise: Vec<u8> = (0..200_000u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
     let mut preface = b"ABIDEFB1".to_vec();
     preface.extend_from_slice(&noise[..1000]);
     let mut huge = b"ABIDEFB1".to_vec();
@@ -161,18 +150,10 @@ async fn a_node_survives_garbage_on_every_port() {
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff".to_vec(),
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03".to_vec(),
     ];
-    let addresses = [
-        cluster.node_address(0),
-        cluster.ingress(0).replace("http://", ""),
-        cluster.admin(0).replace("http://", ""),
-    ];
+    let addresses =
+        [cluster.node_address(0), cluster.ingress(0).replace("http://", ""), cluster.admin(0).replace("http://", "")];
     for address in &addresses {
-        join_all(
-            greetings
-                .iter()
-                .map(|greeting| send_bytes(address, greeting)),
-        )
-        .await;
+        join_all(greetings.iter().map(|greeting| send_bytes(address, greeting))).await;
     }
     let answer = cluster.call(0, "RustBasics/echo", &json!("alive")).await;
     assert_eq!(answer.expect_success(), json!("alive"));

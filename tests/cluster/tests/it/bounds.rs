@@ -29,23 +29,14 @@ impl World {
     async fn start(nodes: usize, size: usize) -> World {
         let services = Services::start(Language::Bounds).await;
         // No flush by time, so that a start applies much of the log again.
-        let config =
-            format!("memory-limit = \"{MEMORY_MIB}MiB\"\nworker.storage.flush-interval = \"1h\"");
+        let config = format!("memory-limit = \"{MEMORY_MIB}MiB\"\nworker.storage.flush-interval = \"1h\"");
         let mut cluster = Cluster::start(nodes, Options::small().with_config(config)).await;
         cluster.set_api(Api::new(Duration::from_secs(300)));
         cluster.register(&services.uri()).await;
         // The version of the state machine is raised shortly after the start.
         (cluster.configure(Method::PUT, "/api/v1/state/Reader/other/value", &json!(1))).await;
-        let digest = cluster
-            .call(0, "Values/digest", &json!(size))
-            .await
-            .expect_success();
-        World {
-            cluster,
-            size,
-            digest,
-            _services: services,
-        }
+        let digest = cluster.call(0, "Values/digest", &json!(size)).await.expect_success();
+        World { cluster, size, digest, _services: services }
     }
 
     async fn call(&self, target: &str, input: Value) -> Value {
@@ -74,10 +65,7 @@ impl World {
         for node in 0..self.cluster.len() {
             let peak = memory_mib(self.cluster.id(node).unwrap(), "VmHWM");
             println!("{when}: node {node} has needed {peak} MiB");
-            assert!(
-                (1..=MEMORY_MIB).contains(&peak),
-                "{when}: node {node} has needed {peak} MiB"
-            );
+            assert!((1..=MEMORY_MIB).contains(&peak), "{when}: node {node} has needed {peak} MiB");
         }
     }
 
@@ -91,36 +79,17 @@ impl World {
     async fn results(&mut self) {
         let id = self.cluster.send(0, "Values/make", &json!(self.size)).await;
         for _ in ["while it runs", "afterwards"] {
-            self.call_many(
-                |key| format!("Reader/{key}/attach"),
-                json!(id),
-                &self.digest,
-            )
-            .await;
+            self.call_many(|key| format!("Reader/{key}/attach"), json!(id), &self.digest).await;
         }
         let request = async |node: usize, path: &str| {
-            let url = format!(
-                "{}/Values/make{path}",
-                self.cluster.ingress(node % self.cluster.len())
-            );
-            let headers = [
-                ("idempotency-key", "today"),
-                ("content-type", "application/json"),
-            ];
-            let answer =
-                self.cluster
-                    .api()
-                    .request(Method::POST, &url, &headers, self.size.to_string());
+            let url = format!("{}/Values/make{path}", self.cluster.ingress(node % self.cluster.len()));
+            let headers = [("idempotency-key", "today"), ("content-type", "application/json")];
+            let answer = self.cluster.api().request(Method::POST, &url, &headers, self.size.to_string());
             let answer = answer.await.unwrap();
             (answer.status.is_success(), answer.body.len())
         };
         assert_eq!(request(0, "").await, (true, self.size));
-        assert!(
-            join_all((0..150).map(|node| request(node, "/send")))
-                .await
-                .iter()
-                .all(|it| it.0)
-        );
+        assert!(join_all((0..150).map(|node| request(node, "/send"))).await.iter().all(|it| it.0));
         let calls = join_all((0..READERS).map(|node| request(node, ""))).await;
         assert_eq!(calls, [(true, self.size); READERS]);
         self.replay("results").await;
@@ -129,38 +98,21 @@ impl World {
     async fn failures_and_promises(&mut self) {
         let size = self.size / 10;
         let id = self.cluster.send(0, "Values/fail", &json!(size)).await;
-        self.call_many(
-            |key| format!("Reader/{key}/attach"),
-            json!(id),
-            &json!(size),
-        )
-        .await;
-        let query =
-            format!("select length(completion_failure) as n from sys_invocation where id = '{id}'");
-        assert_eq!(
-            self.cluster.query(0, &query).await[0]["n"],
-            size + "[422] ".len()
-        );
+        self.call_many(|key| format!("Reader/{key}/attach"), json!(id), &json!(size)).await;
+        let query = format!("select length(completion_failure) as n from sys_invocation where id = '{id}'");
+        assert_eq!(self.cluster.query(0, &query).await[0]["n"], size + "[422] ".len());
 
         let id = self.cluster.send(0, "Values/fail", &json!(self.size)).await;
         let attach = async |_| {
             let answer = self.cluster.attach(0, &id).await;
             (answer.status.as_u16(), self.size < answer.body.len())
         };
-        assert_eq!(
-            join_all((0..READERS).map(attach)).await,
-            [(422, true); READERS]
-        );
+        assert_eq!(join_all((0..READERS).map(attach)).await, [(422, true); READERS]);
         self.replay("failures").await;
         self.descriptions_of_failures(&id).await;
 
         self.call("Report/today/run", json!(self.size)).await;
-        self.call_many(
-            |_| "Report/today/read".to_owned(),
-            Value::Null,
-            &self.digest,
-        )
-        .await;
+        self.call_many(|_| "Report/today/read".to_owned(), Value::Null, &self.digest).await;
         assert_eq!(self.count("sys_promise where completed").await, 1);
         self.replay("failures and promises").await;
     }
@@ -177,10 +129,7 @@ impl World {
         let url = format!("{}/restate/status/{id}", self.cluster.ingress(0));
         let status = self.cluster.api().request(Method::GET, &url, &[], "");
         let status = status.await.unwrap().expect_success();
-        assert_eq!(
-            status["error"]["message"].as_str().unwrap().len(),
-            self.size
-        );
+        assert_eq!(status["error"]["message"].as_str().unwrap().len(), self.size);
 
         for _ in 1..FAILURES {
             let failed = self.cluster.call(0, "Values/fail", &json!(self.size)).await;
@@ -194,44 +143,28 @@ impl World {
             let list = read(path).await;
             let items = list[field].as_array().unwrap().iter();
             let found = items.filter(|it| length(it) == whole).count();
-            assert_eq!(
-                (found, &list["complete"]),
-                (FAILURES, &json!(true)),
-                "{path}"
-            );
+            assert_eq!((found, &list["complete"]), (FAILURES, &json!(true)), "{path}");
         }
     }
 
     async fn eager_state(&mut self) {
         for key in 0..READERS {
-            self.call(&format!("Eager/{key}/set"), json!(self.size))
-                .await;
+            self.call(&format!("Eager/{key}/set"), json!(self.size)).await;
         }
-        self.call_many(|key| format!("Eager/{key}/get"), Value::Null, &self.digest)
-            .await;
+        self.call_many(|key| format!("Eager/{key}/get"), Value::Null, &self.digest).await;
         self.replay("eager state").await;
     }
 
     async fn journals_with_values(&mut self) {
-        let passed = self
-            .call("Values/pass", json!({"size": self.size, "together": 0}))
-            .await;
+        let passed = self.call("Values/pass", json!({"size": self.size, "together": 0})).await;
         assert_eq!(passed, json!([self.digest, "secret"]));
         self.call("Reader/k/set", json!(self.size)).await;
         assert_eq!(self.call("Reader/k/get", json!(4)).await, self.digest);
         let download = async |_| {
             let path = "/api/v1/state/Reader/k/value";
-            (self
-                .cluster
-                .ask(0, Method::GET, path, &Value::Null)
-                .await
-                .body)
-                .len()
+            (self.cluster.ask(0, Method::GET, path, &Value::Null).await.body).len()
         };
-        assert_eq!(
-            join_all((0..READERS).map(download)).await,
-            [self.size; READERS]
-        );
+        assert_eq!(join_all((0..READERS).map(download)).await, [self.size; READERS]);
         // Queries have an eighth of the memory, which a value of 30 MB and its copies exceed.
         for query in ["select * from sys_journal", "select * from state"] {
             let body = json!({"query": query});
@@ -251,27 +184,15 @@ impl World {
         .await;
         let shown = Abide::at(&self.cluster, 0).json(&["invocations", "show", &id]);
         assert_eq!(shown[0]["steps"].as_array().unwrap().len(), 1 + READERS);
-        let lengths = format!(
-            "sys_journal where id = '{id}' and raw_length > {}",
-            self.size
-        );
+        let lengths = format!("sys_journal where id = '{id}' and raw_length > {}", self.size);
         assert_eq!(self.count(&lengths).await, READERS);
-        assert_eq!(
-            self.count(&format!("state where value_length = {}", self.size))
-                .await,
-            1
-        );
+        assert_eq!(self.count(&format!("state where value_length = {}", self.size)).await, 1);
         self.operate(&id, "kill").await;
-        let restarted = self
-            .operate(&id, &format!("restart-as-new?from={}", entries - 1))
-            .await;
+        let restarted = self.operate(&id, &format!("restart-as-new?from={}", entries - 1)).await;
         let restarted = restarted["new_invocation_id"].as_str().unwrap();
         self.operate(&id, "purge").await;
         self.call("Control/signal", json!(restarted)).await;
-        assert_eq!(
-            self.cluster.attach(0, restarted).await.expect_success(),
-            self.digest
-        );
+        assert_eq!(self.cluster.attach(0, restarted).await.expect_success(), self.digest);
         self.replay("journals with values").await;
     }
 
@@ -279,14 +200,14 @@ impl World {
     async fn large_calls(&mut self) {
         let expected = json!([self.digest, "secret"]);
         let input = json!({"size": self.size, "together": READERS});
-        self.call_many(|_| "Values/pass".to_owned(), input, &expected)
-            .await;
+        self.call_many(|_| "Values/pass".to_owned(), input, &expected).await;
         self.replay("large calls").await;
     }
 
     async fn long_journal(&mut self, entries: usize) {
         let id = self.cluster.send(0, "Values/long", &json!(entries)).await;
-        let waiting = "select count(*) as found from sys_invocation where target_handler_name = 'wait' and status <> 'completed'";
+        let waiting =
+            "select count(*) as found from sys_invocation where target_handler_name = 'wait' and status <> 'completed'";
         observe::wait_for(&self.cluster, 0, waiting, 1).await;
         observe::invocation(&self.cluster, &id, "suspended").await;
         for operation in ["pause", "resume", "kill"] {
@@ -294,17 +215,11 @@ impl World {
         }
         // Its call is the last entry of the journal.
         observe::wait_for(&self.cluster, 0, waiting, 0).await;
-        let restarted = self
-            .operate(&id, &format!("restart-as-new?from={entries}"))
-            .await;
+        let restarted = self.operate(&id, &format!("restart-as-new?from={entries}")).await;
         self.operate(&id, "purge").await;
-        assert_eq!(
-            self.count(&format!("sys_journal where id = '{id}'")).await,
-            0
-        );
+        assert_eq!(self.count(&format!("sys_journal where id = '{id}'")).await, 0);
         observe::wait_for(&self.cluster, 0, waiting, 1).await;
-        self.operate(restarted["new_invocation_id"].as_str().unwrap(), "cancel")
-            .await;
+        self.operate(restarted["new_invocation_id"].as_str().unwrap(), "cancel").await;
         observe::wait_for(&self.cluster, 0, waiting, 0).await;
         self.replay("a long journal").await;
     }

@@ -30,10 +30,7 @@ impl World {
         let options = Options::default().with_config(config);
         let cluster = Cluster::start(3, options).await;
         drill::register(&cluster).await;
-        let mut world = World {
-            cluster,
-            counts: [0; COUNTERS],
-        };
+        let mut world = World { cluster, counts: [0; COUNTERS] };
         for node in 0..3 {
             world.count(node).await;
         }
@@ -118,10 +115,7 @@ impl World {
             if leader == VICTIM {
                 break;
             }
-            assert!(
-                Instant::now() < deadline,
-                "the victim did not become the leader"
-            );
+            assert!(Instant::now() < deadline, "the victim did not become the leader");
             self.cluster.kill(leader);
             self.count(VICTIM).await;
             self.check(VICTIM).await;
@@ -143,12 +137,8 @@ impl World {
 }
 
 fn files(dir: &Path, fits: impl Fn(&str) -> bool) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    entries
-        .filter(|path| fits(&path.file_name().unwrap().to_string_lossy()))
-        .collect()
+    let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    entries.filter(|path| fits(&path.file_name().unwrap().to_string_lossy())).collect()
 }
 
 /// Changes a byte in every block of a file except the last.
@@ -195,9 +185,7 @@ async fn a_lost_or_damaged_store_is_rebuilt_from_another_replica() {
     world.start_the_victim().await;
     world.wait_until_logged(rebuilt, 3).await;
     assert!(world.logged("moved its files aside") > 0);
-    let aside = files(&world.cluster.data(VICTIM), |name| {
-        name.starts_with("partitions.damaged-")
-    });
+    let aside = files(&world.cluster.data(VICTIM), |name| name.starts_with("partitions.damaged-"));
     assert_eq!(aside.len(), 1);
     world.make_the_victim_lead().await;
 
@@ -230,9 +218,7 @@ async fn a_leader_that_finds_damage_hands_over_and_returns_no_wrong_result() {
     world.make_the_victim_lead().await;
     // Opening the store reads little of it. This reads all invocations.
     world.repeat(1).await;
-    world
-        .wait_until_logged("partition store rebuilt from another replica", 1)
-        .await;
+    world.wait_until_logged("partition store rebuilt from another replica", 1).await;
     assert!(world.logged("partition store is damaged") > 0);
     world.cluster.wait_until_node_serves(VICTIM).await;
     world.make_the_victim_lead().await;
@@ -248,9 +234,7 @@ async fn a_node_rejects_a_damaged_log_and_restores_it_once_it_is_moved_away() {
     }
     world.cluster.terminate(VICTIM).await;
     let log = world.cluster.data(VICTIM).join("log");
-    let journal = files(&log.join("journal"), |name| name.ends_with(".journal"))
-        .pop()
-        .unwrap();
+    let journal = files(&log.join("journal"), |name| name.ends_with(".journal")).pop().unwrap();
     let bytes = fs::metadata(&journal).unwrap().len();
     let file = File::options().write(true).open(&journal).unwrap();
     file.set_len(bytes / 2).unwrap();

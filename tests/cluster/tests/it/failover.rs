@@ -1,6 +1,7 @@
 //! Kills, pauses and restarts nodes under steady load. No operation may be lost, applied twice or rejected.
 //!
-//! `ABIDE_DRILL_ROUNDS` sets the number of kills [default: 8]. Each round prints the longest request at a surviving node.
+//! `ABIDE_DRILL_ROUNDS` sets the number of kills [default: 8]. Each round prints the longest request at a surviving
+//! node.
 
 use std::env;
 
@@ -25,10 +26,7 @@ async fn kill_nodes(rounds: usize, options: Options) {
         let leader = drill.cluster.leader_of(drill.partition).await.node;
         let (what, victims) = match round % 4 {
             0 => ("a leader", vec![leader]),
-            1 => (
-                "the metadata leader",
-                vec![drill.cluster.metadata_leader().await],
-            ),
+            1 => ("the metadata leader", vec![drill.cluster.metadata_leader().await]),
             2 => ("a follower", vec![(leader + 1) % 3]),
             _ => ("all three", vec![0, 1, 2]),
         };
@@ -51,9 +49,7 @@ async fn a_paused_leader_is_fenced() {
     drill.cluster.resume(before.node);
     drill.cluster.wait_until_node_serves(before.node).await;
     drill.clients.expect_up(before.node);
-    drill
-        .wait_for_progress("after the former leader was resumed")
-        .await;
+    drill.wait_for_progress("after the former leader was resumed").await;
 
     let after = drill.cluster.leader_of(drill.partition).await;
     assert!(after.epoch > before.epoch, "{before:?}, then {after:?}");

@@ -17,10 +17,7 @@ fn network() -> Arc<Network> {
 }
 
 async fn start(network: &Arc<Network>) -> UnderLoad {
-    let options = Options {
-        network: Some(Arc::clone(network)),
-        ..Options::default()
-    };
+    let options = Options { network: Some(Arc::clone(network)), ..Options::default() };
     UnderLoad::start(options).await
 }
 
@@ -111,15 +108,10 @@ async fn timers_fire_once_despite_wrong_clocks() {
     let mut timers = 0;
     for node in [0, 1, 2] {
         for _ in 0..20 {
-            let url = format!(
-                "{}/DrillCounter/timer{timers}/add/send?delay=3s",
-                load.cluster.ingress(node)
-            );
+            let url = format!("{}/DrillCounter/timer{timers}/add/send?delay=3s", load.cluster.ingress(node));
             let key = format!("timer-{timers}");
             let headers = [("idempotency-key", key.as_str())];
-            let sent = (load.cluster.api())
-                .request(Method::POST, &url, &headers, "")
-                .await;
+            let sent = (load.cluster.api()).request(Method::POST, &url, &headers, "").await;
             sent.unwrap().expect_success();
             timers += 1;
         }
@@ -134,14 +126,11 @@ async fn timers_fire_once_despite_wrong_clocks() {
     }
     for timer in 0..timers {
         let timer = format!("timer{timer}");
-        eventually(&format!("{timer} fires"), async || {
-            require(0 < drill::count(&load.cluster, 1, &timer).await, ())
-        })
-        .await;
+        eventually(&format!("{timer} fires"), async || require(0 < drill::count(&load.cluster, 1, &timer).await, ()))
+            .await;
     }
     // A timer must not fire again when leadership moves or when a clock passes its time once more.
-    load.kill_and_restart("kill -9 of a node with a wrong clock", &[0])
-        .await;
+    load.kill_and_restart("kill -9 of a node with a wrong clock", &[0]).await;
     for timer in 0..timers {
         let fired = drill::count(&load.cluster, 1, &format!("timer{timer}")).await;
         assert_eq!(fired, 1, "timer {timer}");
@@ -171,12 +160,7 @@ async fn a_node_rejects_appends_before_its_disk_is_full_and_recovers() {
     load.print_longest_wait("a full disk");
 
     disk.make_room().unwrap();
-    observe::logged(
-        &load.cluster,
-        VICTIM,
-        "disk has enough free space; accepting appends",
-    )
-    .await;
+    observe::logged(&load.cluster, VICTIM, "disk has enough free space; accepting appends").await;
     load.wait_until_converged().await;
     // With another node down, the quorum needs this node.
     load.kill_and_restart("kill -9 of another node", &[0]).await;

@@ -33,9 +33,7 @@ async fn placement(cluster: &Cluster) -> Vec<BTreeSet<String>> {
             true => row["replicas"].as_array().unwrap().iter(),
             false => next.iter(),
         };
-        names
-            .map(|name| name.as_str().unwrap().to_owned())
-            .collect()
+        names.map(|name| name.as_str().unwrap().to_owned()).collect()
     };
     rows.iter().map(names).collect()
 }
@@ -46,30 +44,16 @@ fn set(names: &[&str]) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_grows_to_three_replicas() {
-    let options = Options {
-        config: PARTITIONS.to_owned(),
-        replication: "1".to_owned(),
-        ..Options::default()
-    };
+    let options = Options { config: PARTITIONS.to_owned(), replication: "1".to_owned(), ..Options::default() };
     let mut drill = drill(1, 1, options).await;
-    let too_much = drill
-        .cluster
-        .try_operator("config set --replication 2 --yes")
-        .await
-        .unwrap_err();
-    assert!(
-        too_much.contains("requires 2 nodes that can hold replicas, but there are 1"),
-        "{too_much}"
-    );
+    let too_much = drill.cluster.try_operator("config set --replication 2 --yes").await.unwrap_err();
+    assert!(too_much.contains("requires 2 nodes that can hold replicas, but there are 1"), "{too_much}");
     for _ in 0..2 {
         let node = drill.cluster.add_node();
         drill.cluster.wait_until_node_serves(node).await;
         wait_until_known(&drill.cluster, node).await;
     }
-    let config = drill
-        .cluster
-        .operate_until_done("config set --replication 2")
-        .await;
+    let config = drill.cluster.operate_until_done("config set --replication 2").await;
     assert_eq!(config[0]["replication"], "2");
     assert_eq!(config[0]["unreconciled"], serde_json::json!([]));
     for replicas in placement(&drill.cluster).await {
@@ -81,29 +65,15 @@ async fn a_single_node_grows_to_three_replicas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn five_nodes_shrink_to_three() {
-    let options = Options {
-        config: PARTITIONS.to_owned(),
-        replication: "2".to_owned(),
-        ..Options::default()
-    };
+    let options = Options { config: PARTITIONS.to_owned(), replication: "2".to_owned(), ..Options::default() };
     let mut drill = drill(5, 3, options).await;
-    let alive = drill
-        .cluster
-        .try_operator("nodes remove node5 --yes")
-        .await
-        .unwrap_err();
+    let alive = drill.cluster.try_operator("nodes remove node5 --yes").await.unwrap_err();
     assert!(alive.contains("is alive and not drained"), "{alive}");
     for name in ["node4", "node5"] {
-        let drained = drill
-            .cluster
-            .operate_until_done(&["nodes", "drain", name])
-            .await;
+        let drained = drill.cluster.operate_until_done(&["nodes", "drain", name]).await;
         assert_eq!(drained[0]["empty"], true, "{drained:?}");
         drill.wait_for_progress("with a node drained").await;
-        let removed = drill
-            .cluster
-            .operator(&["nodes", "remove", name, "--yes"])
-            .await;
+        let removed = drill.cluster.operator(&["nodes", "remove", name, "--yes"]).await;
         assert_eq!(removed[0]["state"], "removed");
     }
     for node in [3, 4] {
@@ -122,19 +92,12 @@ async fn five_nodes_shrink_to_three() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_an_empty_disk_replaces_its_former_self() {
-    let options = Options {
-        config: PARTITIONS.to_owned(),
-        replication: "2".to_owned(),
-        ..Options::default()
-    };
+    let options = Options { config: PARTITIONS.to_owned(), replication: "2".to_owned(), ..Options::default() };
     let mut drill = drill(3, 2, options).await;
     drill.cluster.kill(2);
     drill.cluster.wipe(2);
     drill.wait_for_progress("with a node lost").await;
-    let removed = drill
-        .cluster
-        .operator("nodes remove node3 --force --yes")
-        .await;
+    let removed = drill.cluster.operator("nodes remove node3 --force --yes").await;
     // Node ids depend on the order in which the nodes joined.
     let removed = removed[0]["node"].as_str().unwrap().to_owned();
     drill.cluster.start_node(2);
@@ -170,24 +133,16 @@ async fn replicas_spread_over_zones_and_leaders_stay_pinned() {
     let reconciled = cluster.operate_until_done("config set --zones 2").await;
     assert_eq!(reconciled[0]["problems"], serde_json::json!([]));
     for replicas in placement(&cluster).await {
-        assert!(
-            replicas.contains("N4") && replicas.len() == 3,
-            "{replicas:?}"
-        );
+        assert!(replicas.contains("N4") && replicas.len() == 3, "{replicas:?}");
     }
 
-    cluster
-        .operator("--yes partitions leadership pin 0-5 --node N4")
-        .await;
+    cluster.operator("--yes partitions leadership pin 0-5 --node N4").await;
     let is_pinned = |row: &Value| row["leader"] == "N4" && row["pinned"] == "N4";
     let show = "partitions leadership show";
     observe::rows(&cluster, show, |rows| rows.iter().all(is_pinned)).await;
     let replicas = placement(&cluster).await.remove(0);
     let other = replicas.iter().find(|name| *name != "N4").unwrap();
-    let pinned = cluster
-        .try_operator(&["partitions", "move", "0", "--to", other])
-        .await
-        .unwrap_err();
+    let pinned = cluster.try_operator(&["partitions", "move", "0", "--to", other]).await.unwrap_err();
     assert!(pinned.contains("pinned to N4"), "{pinned}");
     cluster.assert_running();
 }

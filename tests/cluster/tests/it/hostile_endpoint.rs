@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use abide_test_cluster::observe::eventually;
 use abide_test_cluster::scripted::{
-    CALL, END, ERROR, Ending, INPUT, OUTPUT, PROPOSE_RUN, SET_STATE, SLEEP, START, SUSPENSION,
-    Script, ScriptedEndpoint, frame, frame_of_length, output, put_bytes_field,
+    CALL, END, ERROR, Ending, INPUT, OUTPUT, PROPOSE_RUN, SET_STATE, SLEEP, START, SUSPENSION, Script,
+    ScriptedEndpoint, frame, frame_of_length, output, put_bytes_field,
 };
 use abide_test_cluster::{Cluster, Options};
 use bytes::{Bytes, BytesMut};
@@ -48,136 +48,52 @@ fn scripts() -> BTreeMap<String, Script> {
         ("reset", Script::send([output("1")]).then(Ending::Reset)),
         ("end_first", Script::send([end()])),
         ("output_without_end", Script::send([output("1")])),
-        (
-            "output_without_result",
-            Script::send([frame(OUTPUT, &[]), end()]),
-        ),
-        (
-            "output_twice",
-            Script::send([output("1"), output("2"), end()]),
-        ),
-        (
-            "undecodable_output",
-            Script::send([frame(OUTPUT, &[0xFF; 40]), end()]),
-        ),
-        (
-            "start_from_the_endpoint",
-            Script::send([frame(START, &[]), end()]),
-        ),
-        (
-            "input_from_the_endpoint",
-            Script::send([frame(INPUT, &[]), output("1"), end()]),
-        ),
-        (
-            "notification_from_the_endpoint",
-            Script::send([frame(NOTIFICATION_OF_SLEEP, &[0x08, 1, 0x22, 0]), end()]),
-        ),
-        (
-            "signal_from_the_endpoint",
-            Script::send([frame(SIGNAL, &[0x10, 17, 0x22, 0]), end()]),
-        ),
+        ("output_without_result", Script::send([frame(OUTPUT, &[]), end()])),
+        ("output_twice", Script::send([output("1"), output("2"), end()])),
+        ("undecodable_output", Script::send([frame(OUTPUT, &[0xFF; 40]), end()])),
+        ("start_from_the_endpoint", Script::send([frame(START, &[]), end()])),
+        ("input_from_the_endpoint", Script::send([frame(INPUT, &[]), output("1"), end()])),
+        ("notification_from_the_endpoint", Script::send([frame(NOTIFICATION_OF_SLEEP, &[0x08, 1, 0x22, 0]), end()])),
+        ("signal_from_the_endpoint", Script::send([frame(SIGNAL, &[0x10, 17, 0x22, 0]), end()])),
         ("unknown_type", Script::send([frame(UNKNOWN, b"?"), end()])),
         ("custom_command", Script::send([frame(0xFC01, b"?"), end()])),
-        (
-            "run_result_for_nothing",
-            Script::send([frame(PROPOSE_RUN, &[0x08, 99, 0x72, 1, b'1'])]).then(Ending::Hang),
-        ),
-        (
-            "suspension_on_nothing",
-            Script::send([frame(SUSPENSION, &[])]),
-        ),
-        (
-            "suspension_on_an_unknown_id",
-            Script::send([frame(SUSPENSION, &[0x0A, 1, 77])]),
-        ),
-        (
-            "sleep_without_an_id",
-            Script::send([frame(SLEEP, &[0x08, 1])]).then(Ending::Hang),
-        ),
+        ("run_result_for_nothing", Script::send([frame(PROPOSE_RUN, &[0x08, 99, 0x72, 1, b'1'])]).then(Ending::Hang)),
+        ("suspension_on_nothing", Script::send([frame(SUSPENSION, &[])])),
+        ("suspension_on_an_unknown_id", Script::send([frame(SUSPENSION, &[0x0A, 1, 77])])),
+        ("sleep_without_an_id", Script::send([frame(SLEEP, &[0x08, 1])]).then(Ending::Hang)),
         (
             "sleep_for_ever",
-            Script::send([frame(
-                SLEEP,
-                &[
-                    0x08, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1, 0x58, 1,
-                ],
-            )])
-            .then(Ending::Hang),
+            Script::send([frame(SLEEP, &[0x08, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1, 0x58, 1])])
+                .then(Ending::Hang),
         ),
         (
             "same_id_twice",
-            Script::send([
-                frame(SLEEP, &[0x08, 1, 0x58, 1]),
-                frame(SLEEP, &[0x08, 1, 0x58, 1]),
-            ])
-            .then(Ending::Hang),
+            Script::send([frame(SLEEP, &[0x08, 1, 0x58, 1]), frame(SLEEP, &[0x08, 1, 0x58, 1])]).then(Ending::Hang),
         ),
-        (
-            "call_to_an_unknown_service",
-            Script::send([frame(CALL, &call)]).then(Ending::Hang),
-        ),
-        (
-            "state_of_a_service",
-            Script::send([frame(SET_STATE, &state), output("1"), end()]),
-        ),
-        (
-            "error_of_garbage",
-            Script::send([frame(ERROR, &[0x12, 3, 0xFF, 0xFE, 0xFD])]),
-        ),
-        (
-            "oversized",
-            Script::send([frame_of_length(OUTPUT, u32::MAX, b"x")]).then(Ending::Hang),
-        ),
+        ("call_to_an_unknown_service", Script::send([frame(CALL, &call)]).then(Ending::Hang)),
+        ("state_of_a_service", Script::send([frame(SET_STATE, &state), output("1"), end()])),
+        ("error_of_garbage", Script::send([frame(ERROR, &[0x12, 3, 0xFF, 0xFE, 0xFD])])),
+        ("oversized", Script::send([frame_of_length(OUTPUT, u32::MAX, b"x")]).then(Ending::Hang)),
         (
             "oversized_and_endless",
-            Script::send([
-                frame_of_length(OUTPUT, u32::MAX, b"x"),
-                Bytes::from(vec![0; 65536]),
-            ])
-            .then(Ending::Endless),
+            Script::send([frame_of_length(OUTPUT, u32::MAX, b"x"), Bytes::from(vec![0; 65536])]).then(Ending::Endless),
         ),
-        (
-            "cut_short",
-            Script::send([frame_of_length(OUTPUT, 1000, b"x")]),
-        ),
-        (
-            "half_a_header",
-            Script::send([Bytes::from_static(&[4, 1, 0])]),
-        ),
-        (
-            "endless_zeros",
-            Script::send([Bytes::from(vec![0; 65536])]).then(Ending::Endless),
-        ),
+        ("cut_short", Script::send([frame_of_length(OUTPUT, 1000, b"x")])),
+        ("half_a_header", Script::send([Bytes::from_static(&[4, 1, 0])])),
+        ("endless_zeros", Script::send([Bytes::from(vec![0; 65536])]).then(Ending::Endless)),
         (
             "wrong_content_type",
-            Script {
-                content_type: Some("text/html".to_owned()),
-                ..Script::send([output("1"), end()])
-            },
+            Script { content_type: Some("text/html".to_owned()), ..Script::send([output("1"), end()]) },
         ),
-        (
-            "wrong_status",
-            Script {
-                status: 418,
-                ..Script::send([output("1"), end()])
-            },
-        ),
+        ("wrong_status", Script { status: 418, ..Script::send([output("1"), end()]) }),
     ];
-    let mut scripts: BTreeMap<String, Script> = scripts
-        .into_iter()
-        .map(|(name, script)| (name.to_owned(), script))
-        .collect();
+    let mut scripts: BTreeMap<String, Script> =
+        scripts.into_iter().map(|(name, script)| (name.to_owned(), script)).collect();
     // These two succeed, because frames after End are ignored.
     scripts.insert("good".to_owned(), Script::send([output("\"good\""), end()]));
     scripts.insert(
         "frames_after_end".to_owned(),
-        Script::send([
-            output("\"first\""),
-            end(),
-            output("\"second\""),
-            frame(UNKNOWN, b"?"),
-            end(),
-        ]),
+        Script::send([output("\"first\""), end(), output("\"second\""), frame(UNKNOWN, b"?"), end()]),
     );
     scripts
 }
@@ -243,24 +159,14 @@ fn is_chosen(name: &str) -> bool {
 async fn kill_invocation(cluster: &Cluster, node: usize, invocation: &str, name: &str) {
     let killed = cluster.operate(node, invocation, "kill").await;
     // 409 means that it has already completed.
-    assert!(
-        killed.status.is_success() || killed.status.as_u16() == 409,
-        "{name}: {}",
-        killed.text()
-    );
-    let ended =
-        tokio::time::timeout(Duration::from_secs(20), cluster.attach(node, invocation)).await;
+    assert!(killed.status.is_success() || killed.status.as_u16() == 409, "{name}: {}", killed.text());
+    let ended = tokio::time::timeout(Duration::from_secs(20), cluster.attach(node, invocation)).await;
     assert!(ended.is_ok(), "{name}: {invocation} did not complete");
 }
 
 async fn wait_until_good_answers(cluster: &Cluster) {
     for node in 0..cluster.len() {
-        let call = async || {
-            cluster
-                .call(node, "Hostile/good", &json!(null))
-                .await
-                .success()
-        };
+        let call = async || cluster.call(node, "Hostile/good", &json!(null)).await.success();
         eventually("the node knows the service", call).await;
     }
 }

@@ -6,10 +6,7 @@ use futures::future::join_all;
 use restate_sdk::prelude::*;
 use serde_json::json;
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -30,10 +27,7 @@ async fn status_names_a_hot_key_and_too_few_partitions() {
     let endpoint = Endpoint::builder().bind(services::Ledger).build();
     cluster.register_endpoint(endpoint).await;
     let few = observe::problem(&cluster, 0, "too-few-partitions").await;
-    assert_eq!(
-        few["message"],
-        "1 partition is too few for 3 nodes: only 1 of them can lead"
-    );
+    assert_eq!(few["message"], "1 partition is too few for 3 nodes: only 1 of them can lead");
 
     // The key has a line break and an escape sequence.
     let client = async || {
@@ -58,10 +52,7 @@ async fn status_names_a_hot_key_and_too_few_partitions() {
         cluster.call(0, target, &json!(1)).await.expect_status(200);
         let status = observe::status(&cluster, 1).await?;
         let is_hot = status["problems"].to_string().contains("hot-key");
-        require(
-            !is_hot && status["status"] == "healthy",
-            &status["problems"],
-        )?;
+        require(!is_hot && status["status"] == "healthy", &status["problems"])?;
         let none = json!({
             "replicas_copying": 0, "replicas_waiting": 0, "leaders_waiting": 0, "copied_bytes": 0,
         });

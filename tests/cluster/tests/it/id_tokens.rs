@@ -58,19 +58,10 @@ async fn front_end(State(endpoint): State<String>, request: Request) -> Response
     }
     let path = head.uri.path_and_query().unwrap();
     // The endpoint supports only HTTP/2.
-    let client = reqwest::Client::builder()
-        .http2_prior_knowledge()
-        .no_proxy()
-        .build()
-        .unwrap();
+    let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy().build().unwrap();
     let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
-    let forwarded = client
-        .request(head.method, format!("{endpoint}{path}"))
-        .headers(head.headers)
-        .body(body)
-        .send()
-        .await
-        .unwrap();
+    let forwarded =
+        client.request(head.method, format!("{endpoint}{path}")).headers(head.headers).body(body).send().await.unwrap();
     let mut response = Response::builder().status(forwarded.status());
     let headers = response.headers_mut().unwrap();
     headers.extend(forwarded.headers().clone());
@@ -89,10 +80,7 @@ async fn private_services() -> (String, Services) {
 async fn start(variables: &[(&str, &str)]) -> Cluster {
     let variables = variables.iter();
     let variables = variables.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    let options = Options {
-        environment: BTreeMap::from([(0, variables.collect())]),
-        ..Options::small()
-    };
+    let options = Options { environment: BTreeMap::from([(0, variables.collect())]), ..Options::small() };
     Cluster::start(1, options).await
 }
 
@@ -125,11 +113,7 @@ async fn requests_to_a_deployment_have_an_id_token() {
 
 /// Runs `openssl` in a folder.
 fn openssl(folder: &FilePath, arguments: &str) {
-    let output = Command::new("openssl")
-        .args(arguments.split(' '))
-        .current_dir(folder)
-        .output()
-        .unwrap();
+    let output = Command::new("openssl").args(arguments.split(' ')).current_dir(folder).output().unwrap();
     assert!(output.status.success(), "{arguments}: {output:?}");
 }
 
@@ -139,10 +123,7 @@ async fn exchange(State(folder): State<PathBuf>, body: String) -> Json<Value> {
     let (message, signature) = assertion.rsplit_once('.').unwrap();
     fs::write(folder.join("message"), message).unwrap();
     fs::write(folder.join("signature"), decode(signature)).unwrap();
-    openssl(
-        &folder,
-        "dgst -sha256 -verify public.pem -signature signature message",
-    );
+    openssl(&folder, "dgst -sha256 -verify public.pem -signature signature message");
     let claims = message.split_once('.').unwrap().1;
     let claims: Value = serde_json::from_slice(&decode(claims)).unwrap();
     assert_eq!(claims["iss"], "node@example.com");
@@ -151,11 +132,7 @@ async fn exchange(State(folder): State<PathBuf>, body: String) -> Json<Value> {
 }
 
 /// Issues an ID token of another account.
-async fn impersonate(
-    Path(account): Path<String>,
-    headers: HeaderMap,
-    Json(body): Json<Value>,
-) -> Json<Value> {
+async fn impersonate(Path(account): Path<String>, headers: HeaderMap, Json(body): Json<Value>) -> Json<Value> {
     assert_eq!(account, "caller@example.com:generateIdToken");
     assert_eq!(headers["authorization"], "Bearer access");
     assert_eq!(body["audience"], "shop");
@@ -170,20 +147,11 @@ fn decode(text: &str) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_outside_of_google_cloud_uses_the_key_of_a_service_account() {
     let folder = tempfile::tempdir().unwrap();
-    openssl(
-        folder.path(),
-        "genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048 -out private.pem",
-    );
-    openssl(
-        folder.path(),
-        "pkey -in private.pem -pubout -out public.pem",
-    );
+    openssl(folder.path(), "genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048 -out private.pem");
+    openssl(folder.path(), "pkey -in private.pem -pubout -out public.pem");
     let app = Router::new()
         .route("/token", post(exchange))
-        .route(
-            "/v1/projects/-/serviceAccounts/{account}",
-            post(impersonate),
-        )
+        .route("/v1/projects/-/serviceAccounts/{account}", post(impersonate))
         .with_state(folder.path().to_owned());
     let google = format!("http://{}/", serve(app).await);
     let file = folder.path().join("key.json");

@@ -35,9 +35,7 @@ async fn produce(
 ) -> Result<(), Box<dyn std::error::Error>> {
     let mut client = IngestionSvcClient::connect(address).await?;
     let (mut requests, stream) = mpsc::channel(16);
-    let request = |payload| IngestionRequest {
-        payload: Some(payload),
-    };
+    let request = |payload| IngestionRequest { payload: Some(payload) };
     let start = IngestionStart {
         producer_id: "orders".to_owned(),
         integration: "test/1".to_owned(),

@@ -1,7 +1,7 @@
 //! Compares the responses to a few hundred valid and invalid requests with those that existing clients expect.
 //!
-//! `ABIDE_TEST_OTHER_INGRESS=host:port cargo test --test it ingress:: -- --ignored` prints the responses of another server.
-//! Register the services of `services/typescript/ingress.js` there first.
+//! `ABIDE_TEST_OTHER_INGRESS=host:port cargo test --test it ingress:: -- --ignored` prints the responses of another
+//! server. Register the services of `services/typescript/ingress.js` there first.
 
 use abide_test_cluster::{Cluster, Language, Options, Services, requests};
 
@@ -41,16 +41,8 @@ async fn each_port_names_the_other_and_logs_follow_the_time_zone() {
         (&ingress, "/ui/cluster", 404, &admin),
         (&ingress, "/deployments", 400, &admin),
     ] {
-        let text = cluster
-            .api()
-            .get(&format!("{wrong}{path}"))
-            .await
-            .expect_status(status)
-            .text();
-        assert!(
-            text.contains(right.rsplit(':').next().unwrap()),
-            "{path}: {text}"
-        );
+        let text = cluster.api().get(&format!("{wrong}{path}")).await.expect_status(status).text();
+        assert!(text.contains(right.rsplit(':').next().unwrap()), "{path}: {text}");
     }
     assert!(cluster.output(0).contains("+05:45"));
 }

@@ -45,16 +45,10 @@ async fn a_paused_invocation_resumes_on_another_deployment_and_restarts_from_a_g
         }
     };
     let copied = restart("?from=2").await;
-    assert_eq!(
-        copied["process_id"], moved["process_id"],
-        "the result of the step was copied"
-    );
+    assert_eq!(copied["process_id"], moved["process_id"], "the result of the step was copied");
     assert_eq!(copied["attempt"], 4, "{copied}");
     let restarted = restart("").await;
-    assert_ne!(
-        restarted["process_id"], moved["process_id"],
-        "the step ran again"
-    );
+    assert_ne!(restarted["process_id"], moved["process_id"], "the step ran again");
     let beyond = cluster.operate(0, &id, "restart-as-new?from=100").await;
     beyond.expect_status(400);
     cluster.assert_running();

@@ -52,10 +52,7 @@ struct Metered {
     meter: Meter,
 }
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -89,20 +86,13 @@ async fn world(nodes: usize) -> World {
 
 async fn world_with(nodes: usize, options: Options) -> World {
     let meter = Meter::default();
-    let service = Metered {
-        meter: meter.clone(),
-    };
+    let service = Metered { meter: meter.clone() };
     let endpoint = Endpoint::builder().bind(service).build();
 
     let cluster = Cluster::start(nodes, options).await;
     cluster.register_endpoint(endpoint).await;
     for node in 0..nodes {
-        let call = async || {
-            cluster
-                .call(node, "Metered/hold", &json!(0))
-                .await
-                .success()
-        };
+        let call = async || cluster.call(node, "Metered/hold", &json!(0)).await.success();
         eventually("the node knows the service", call).await;
     }
     World { cluster, meter }
@@ -116,13 +106,12 @@ impl World {
 
     async fn change_rule(&self, method: Method, rule: Value) {
         let rules = json!([rule]);
-        self.cluster
-            .configure(method, "/limits/rules", &rules)
-            .await;
+        self.cluster.configure(method, "/limits/rules", &rules).await;
     }
 
     async fn wait_until_leaders_know_rules(&self) {
-        let partitions = "select count(distinct partition_id) as found from partition_state where applied_rule_book_version > 0";
+        let partitions =
+            "select count(distinct partition_id) as found from partition_state where applied_rule_book_version > 0";
         let all = Options::FEW_PARTITIONS.into();
         self.wait_for_count(partitions, all).await;
     }
@@ -132,16 +121,9 @@ impl World {
     }
 
     async fn send(&self, node: usize, scope: &str, limit_key: &str, number: usize) -> String {
-        let url = format!(
-            "{}/restate/scope/{scope}/send/Metered/hold?limit-key={limit_key}",
-            self.cluster.ingress(node)
-        );
-        let sent = self
-            .cluster
-            .api()
-            .post(&url, &json!(number))
-            .await
-            .expect_success();
+        let url =
+            format!("{}/restate/scope/{scope}/send/Metered/hold?limit-key={limit_key}", self.cluster.ingress(node));
+        let sent = self.cluster.api().post(&url, &json!(number)).await.expect_success();
         sent["invocationId"].as_str().unwrap().to_owned()
     }
 
@@ -151,27 +133,14 @@ impl World {
         let created = self.cluster.tool(0, &create).await;
         assert_eq!(created.code, Some(0), "{}", created.stderr);
         let token = created.stdout.trim();
-        [
-            ("content-type", "application/json".to_owned()),
-            ("authorization", format!("Bearer {token}")),
-        ]
+        [("content-type", "application/json".to_owned()), ("authorization", format!("Bearer {token}"))]
     }
 
     /// Sends a request as a client. Returns the ID of the invocation.
-    async fn send_as(
-        &self,
-        client: &[(&'static str, String)],
-        node: usize,
-        number: usize,
-    ) -> String {
+    async fn send_as(&self, client: &[(&'static str, String)], node: usize, number: usize) -> String {
         let url = format!("{}/Metered/hold/send", self.cluster.ingress(node));
-        let headers: Vec<_> = (client.iter())
-            .map(|(name, value)| (*name, value.as_str()))
-            .collect();
-        let sent =
-            self.cluster
-                .api()
-                .request(Method::POST, &url, &headers, json!(number).to_string());
+        let headers: Vec<_> = (client.iter()).map(|(name, value)| (*name, value.as_str())).collect();
+        let sent = self.cluster.api().request(Method::POST, &url, &headers, json!(number).to_string());
         let sent = sent.await.unwrap().expect_success();
         sent["invocationId"].as_str().unwrap().to_owned()
     }
@@ -216,11 +185,7 @@ async fn a_limit_holds_when_the_leader_is_killed() {
     let ids = world.send_all(survivor, "tenant").await;
     world.cluster.kill(leader);
     world.wait_for_all(survivor, &ids).await;
-    assert_eq!(
-        world.meter.take_maximum(),
-        LIMIT,
-        "after the leader was killed"
-    );
+    assert_eq!(world.meter.take_maximum(), LIMIT, "after the leader was killed");
 
     world.cluster.start_node(leader);
     world.cluster.wait_until_serving().await;
@@ -253,11 +218,7 @@ async fn limits_apply_to_scopes_and_limit_keys_and_can_change_at_runtime() {
     let ids = world.send_all(0, "c").await;
     world.limit("c", Some(8)).await;
     world.wait_for_all(0, &ids).await;
-    assert_eq!(
-        world.meter.take_maximum(),
-        8,
-        "a higher limit applies at once"
-    );
+    assert_eq!(world.meter.take_maximum(), 8, "a higher limit applies at once");
     world.cluster.assert_running();
 }
 
@@ -279,17 +240,14 @@ async fn a_paused_service_starts_nothing_until_it_is_resumed() {
     let ids = join_all(sent).await;
     let waiting = "select num_waiting as found from sys_rules";
     world.wait_for_count(waiting, WAITING).await;
-    let named =
-        "select count(*) as found from sys_invocation where waits_for_rule = 'service:Metered'";
+    let named = "select count(*) as found from sys_invocation where waits_for_rule = 'service:Metered'";
     world.wait_for_count(named, WAITING).await;
     assert_eq!(world.meter.take_maximum(), 0, "nothing starts");
 
     let resume = json!({"pattern": service, "paused": false});
     world.change_rule(Method::PATCH, resume).await;
     world.wait_for_all(1, &ids).await;
-    world
-        .wait_for_count("select count(*) as found from sys_rules", 0)
-        .await;
+    world.wait_for_count("select count(*) as found from sys_rules", 0).await;
     world.cluster.assert_running();
 }
 
@@ -301,8 +259,7 @@ async fn each_client_has_a_limit_of_its_own_in_all_partitions() {
     for (number, client) in clients.iter().enumerate() {
         for node in 0..3 {
             // Nodes receive new tokens shortly after the response.
-            let known =
-                "select count(*) as found from sys_invocation where client is not null and id = ";
+            let known = "select count(*) as found from sys_invocation where client is not null and id = ";
             until("the node knows the token", async || {
                 let id = world.send_as(client, node, number).await;
                 world.cluster.query(0, &format!("{known}'{id}'")).await[0]["found"] == 1
@@ -326,11 +283,7 @@ async fn each_client_has_a_limit_of_its_own_in_all_partitions() {
         world.wait_for_all(1, &ids).await;
         let maximum = world.meter.take_maximum();
         let limits = LIMIT * (clients.len() - 1)..=LIMIT * clients.len();
-        assert!(
-            limits.contains(&maximum),
-            "{maximum} for {} clients",
-            clients.len()
-        );
+        assert!(limits.contains(&maximum), "{maximum} for {} clients", clients.len());
     }
     world.cluster.assert_running();
 }
@@ -357,11 +310,7 @@ async fn attempts_that_run_already_count_toward_a_new_limit_of_their_service() {
 
     // Cancelled invocations do not wait for a free place.
     for id in &more {
-        world
-            .cluster
-            .operate(0, id, "cancel")
-            .await
-            .expect_success();
+        world.cluster.operate(0, id, "cancel").await.expect_success();
     }
     world.wait_for_count(waiting, 0).await;
     world.meter.released.send_replace(true);

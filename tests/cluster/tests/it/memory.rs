@@ -17,18 +17,13 @@ async fn start() -> (Cluster, Services) {
     let services = Services::start(Language::Lifecycle).await;
     let variables = [
         ("ABIDE_WORKER__INVOKER__MEMORY_LIMIT", "1MiB"),
-        (
-            "ABIDE_WORKER__INVOKER__PER_INVOCATION_MEMORY_LIMIT",
-            "256KiB",
-        ),
+        ("ABIDE_WORKER__INVOKER__PER_INVOCATION_MEMORY_LIMIT", "256KiB"),
     ];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let config = "default-retry-policy = { initial-interval = \"20ms\", max-attempts = 3, on-max-attempts = \"pause\" }";
-    let options = Options {
-        config: config.to_owned(),
-        environment: BTreeMap::from([(0, variables.into())]),
-        ..Options::small()
-    };
+    let config =
+        "default-retry-policy = { initial-interval = \"20ms\", max-attempts = 3, on-max-attempts = \"pause\" }";
+    let options =
+        Options { config: config.to_owned(), environment: BTreeMap::from([(0, variables.into())]), ..Options::small() };
     let cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;
     (cluster, services)
@@ -39,9 +34,9 @@ async fn wait_for_usage(cluster: &Cluster, bytes: RangeInclusive<usize>) {
     let url = format!("http://{}/metrics", cluster.node_address(0));
     eventually(&format!("{bytes:?} bytes are in use"), async || {
         let metrics = cluster.api().get(&url).await.text();
-        let pool = metrics.lines().find(|line| {
-            line.starts_with("restate_memory_pool_usage_bytes") && line.contains("name=\"invoker\"")
-        });
+        let pool = metrics
+            .lines()
+            .find(|line| line.starts_with("restate_memory_pool_usage_bytes") && line.contains("name=\"invoker\""));
         let (_, used) = pool.unwrap().rsplit_once(' ').unwrap();
         require(bytes.contains(&used.parse().unwrap()), used)
     })
@@ -62,13 +57,8 @@ async fn wait_until_paused(cluster: &Cluster, id: &str) {
 async fn invocations_that_need_more_memory_than_there_is_take_turns() {
     let (size, limit) = (128 * KIB, 1024 * KIB);
     let (cluster, _services) = start().await;
-    let scripts = [(
-        "read".to_owned(),
-        Script::send([output("1"), frame(END, &[])]),
-    )];
-    let endpoint = ScriptedEndpoint::start("Slow", scripts.into())
-        .await
-        .unwrap();
+    let scripts = [("read".to_owned(), Script::send([output("1"), frame(END, &[])]))];
+    let endpoint = ScriptedEndpoint::start("Slow", scripts.into()).await.unwrap();
     cluster.register(&endpoint.uri()).await;
     // The node holds each input until the endpoint has read it.
     let stall = endpoint.stall().await;

@@ -1,4 +1,5 @@
-//! Compares the exposed metrics with `docs/observability.md`, and checks the PromQL expressions in dashboards and rules.
+//! Compares the exposed metrics with `docs/observability.md`, and checks the PromQL expressions in dashboards and
+//! rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -38,9 +39,7 @@ impl Exposition {
                 let metric = exposition.metrics.entry(name.to_owned()).or_default();
                 metric.kind = kind.to_owned();
             } else if let Some(rest) = line.strip_prefix("# HELP ") {
-                exposition
-                    .helped
-                    .extend(rest.split(' ').next().map(str::to_owned));
+                exposition.helped.extend(rest.split(' ').next().map(str::to_owned));
             } else if let Some((name, labels)) = line.split_once('{') {
                 let family = exposition.family(name);
                 let (labels, _) = labels.rsplit_once('}').unwrap();
@@ -76,10 +75,7 @@ impl Exposition {
                 continue;
             };
             if documented.kind != metric.kind {
-                problems.push(format!(
-                    "{name} is a {}, but documented as a {}",
-                    metric.kind, documented.kind
-                ));
+                problems.push(format!("{name} is a {}, but documented as a {}", metric.kind, documented.kind));
             }
             if !metric.labels.is_subset(&documented.labels) {
                 problems.push(format!(
@@ -109,25 +105,15 @@ impl Page {
         let mut metrics = BTreeMap::new();
         for line in text.lines() {
             let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-            let [
-                name,
-                kind @ ("counter" | "gauge" | "summary" | "histogram"),
-                labels,
-                meaning,
-            ] = cells[..]
-            else {
+            let [name, kind @ ("counter" | "gauge" | "summary" | "histogram"), labels, meaning] = cells[..] else {
                 continue;
             };
-            let labels = labels
-                .split(',')
-                .map(|label| label.trim().trim_matches('`').to_owned());
+            let labels = labels.split(',').map(|label| label.trim().trim_matches('`').to_owned());
             let metric = Metric {
                 kind: kind.to_owned(),
                 labels: labels.filter(|label| !label.is_empty()).collect(),
                 // The test nodes have all roles, but use neither Kafka nor tracing.
-                conditional: ["*Only: w", "*Only: after"]
-                    .iter()
-                    .any(|only| meaning.contains(only)),
+                conditional: ["*Only: w", "*Only: after"].iter().any(|only| meaning.contains(only)),
             };
             metrics.insert(name.trim_matches('`').to_owned(), metric);
         }
@@ -159,10 +145,7 @@ pub fn expressions() -> Vec<(String, String)> {
     found.extend(rules());
     // Grafana's variables match any value.
     let filled = |text: String| text.replace("$cluster", ".*").replace("$node", ".*");
-    found
-        .into_iter()
-        .map(|(place, text)| (place, filled(text)))
-        .collect()
+    found.into_iter().map(|(place, text)| (place, filled(text))).collect()
 }
 
 /// The expressions of the alert rules: `expr:` with a value on the same line or folded over the following lines.
@@ -182,9 +165,7 @@ fn rules() -> Vec<(String, String)> {
         if value == ">-" {
             expression.clear();
             let depth = line.len() - line.trim_start().len();
-            while let Some(next) =
-                lines.next_if(|next| next.len() - next.trim_start().len() > depth)
-            {
+            while let Some(next) = lines.next_if(|next| next.len() - next.trim_start().len() > depth) {
                 expression.push_str(next.trim());
                 expression.push(' ');
             }
@@ -230,21 +211,12 @@ fn tokens(expression: &str) -> Result<Vec<Token>, String> {
 }
 
 /// The functions that the expressions use.
-const FUNCTIONS: [&str; 8] = [
-    "histogram_quantile",
-    "rate",
-    "increase",
-    "predict_linear",
-    "sum",
-    "max",
-    "min",
-    "avg",
-];
+const FUNCTIONS: [&str; 8] = ["histogram_quantile", "rate", "increase", "predict_linear", "sum", "max", "min", "avg"];
 /// Keywords that are followed by labels in parentheses.
 const GROUPINGS: [&str; 3] = ["by", "on", "without"];
 
-/// Lists the mistakes in an expression: unbalanced brackets, and undocumented metrics and labels. `promtool check rules`
-/// checks the complete syntax.
+/// Lists the mistakes in an expression: unbalanced brackets, and undocumented metrics and labels.
+/// `promtool check rules` checks the complete syntax.
 pub fn check(expression: &str, page: &Page) -> Vec<String> {
     let tokens = match tokens(expression) {
         Ok(tokens) => tokens,
@@ -262,25 +234,18 @@ pub fn check(expression: &str, page: &Page) -> Vec<String> {
             Token::Sign(sign @ ('(' | '{' | '[')) => open.push(*sign),
             Token::Sign(sign @ (')' | '}' | ']')) => {
                 let opened = open.pop();
-                if !matches!(
-                    (opened, sign),
-                    (Some('('), ')') | (Some('{'), '}') | (Some('['), ']')
-                ) {
+                if !matches!((opened, sign), (Some('('), ')') | (Some('{'), '}') | (Some('['), ']')) {
                     problems.push(format!("{opened:?} is closed by {sign}"));
                 }
             }
             Token::Name(name) if GROUPINGS.contains(&name.as_str()) => {
-                let inside = tokens[at..]
-                    .iter()
-                    .take_while(|token| **token != Token::Sign(')'));
+                let inside = tokens[at..].iter().take_while(|token| **token != Token::Sign(')'));
                 let names = inside.filter_map(|token| match token {
                     Token::Name(name) => Some(name.clone()),
                     _ => None,
                 });
                 groups.extend(names);
-                let length = tokens[at..]
-                    .iter()
-                    .position(|token| *token == Token::Sign(')'));
+                let length = tokens[at..].iter().position(|token| *token == Token::Sign(')'));
                 at += length.map_or(tokens.len(), |length| length + 1);
             }
             Token::Name(name) if FUNCTIONS.contains(&name.as_str()) => {}
@@ -330,9 +295,7 @@ fn labels_of(name: &str, page: &Page, problems: &mut Vec<String>) -> BTreeSet<St
 
 /// The labels between braces, and the number of tokens.
 fn matchers(tokens: &[Token]) -> (Vec<String>, usize) {
-    let inside = tokens
-        .iter()
-        .take_while(|token| **token != Token::Sign('}'));
+    let inside = tokens.iter().take_while(|token| **token != Token::Sign('}'));
     let length = inside.clone().count() + 1;
     let labels = inside.filter_map(|token| match token {
         Token::Name(label) => Some(label.clone()),
@@ -345,18 +308,9 @@ fn matchers(tokens: &[Token]) -> (Vec<String>, usize) {
 fn mistakes_in_expressions_are_detected() {
     let page = Page::read();
     for (wrong, expected) in [
-        (
-            "rate(abide_no_such_total[1m])",
-            "unknown metric abide_no_such_total",
-        ),
-        (
-            "abide_node_ready{color=\"x\"}",
-            "abide_node_ready has no label color",
-        ),
-        (
-            "sum by (db) (abide_node_ready)",
-            "no metric has the label db used for grouping",
-        ),
+        ("rate(abide_no_such_total[1m])", "unknown metric abide_no_such_total"),
+        ("abide_node_ready{color=\"x\"}", "abide_node_ready has no label color"),
+        ("sum by (db) (abide_node_ready)", "no metric has the label db used for grouping"),
         ("sum(abide_node_ready", "['('] are not closed"),
         ("sum(abide_node_ready]", "Some('(') is closed by ]"),
         ("1 + 1", "no metric is used"),

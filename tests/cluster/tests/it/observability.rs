@@ -45,11 +45,7 @@ async fn metrics_are_documented_and_expressions_use_only_existing_ones() {
     assert!(found.len() > 100, "{} expressions", found.len());
     for (place, expression) in &found {
         let problems = crate::metrics::check(expression, &page);
-        assert!(
-            problems.is_empty(),
-            "{place}: {expression}\n{}",
-            problems.join("\n")
-        );
+        assert!(problems.is_empty(), "{place}: {expression}\n{}", problems.join("\n"));
     }
     cluster.assert_running();
 }
@@ -58,24 +54,12 @@ async fn metrics_are_documented_and_expressions_use_only_existing_ones() {
 async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
     let mut cluster = Cluster::start(3, Options::small()).await;
     let object = &observe::rows(&cluster, "status", |_| true).await[0];
-    assert_eq!(
-        (&object["status"], &object["nodes_alive"]),
-        (&json!("healthy"), &json!(3))
-    );
+    assert_eq!((&object["status"], &object["nodes_alive"]), (&json!("healthy"), &json!(3)));
     for node in 0..3 {
-        assert_eq!(
-            health(&cluster, node, "/live").await,
-            (200, json!({ "live": true }))
-        );
-        assert_eq!(
-            health(&cluster, node, "/ready").await,
-            (200, json!({ "ready": true }))
-        );
+        assert_eq!(health(&cluster, node, "/live").await, (200, json!({ "live": true })));
+        assert_eq!(health(&cluster, node, "/ready").await, (200, json!({ "ready": true })));
         let (code, report) = health(&cluster, node, "").await;
-        assert_eq!(
-            (code, &report["status"], &report["ready"]),
-            (200, &json!("Alive"), &json!(true))
-        );
+        assert_eq!((code, &report["status"], &report["ready"]), (200, &json!("Alive"), &json!(true)));
         // The ingress port offers the same, for clients that reach no other port.
         let at_ingress = async |path: &str| {
             let url = format!("{}{path}", cluster.ingress(node));
@@ -86,28 +70,19 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
         assert_eq!(stats["nodes_total"], json!(3), "{stats}");
     }
     let page = cluster.tool(1, "status").await;
-    assert!(
-        page.stdout.starts_with("cluster test is healthy\n"),
-        "{page:?}"
-    );
+    assert!(page.stdout.starts_with("cluster test is healthy\n"), "{page:?}");
 
     cluster.kill(2);
     let problem = observe::problem(&cluster, 0, "node-dead").await;
     let degraded = cluster.tool(0, "status --json").await;
-    assert!(
-        degraded.code == Some(1) && degraded.stdout.contains("node-dead"),
-        "{degraded:?}"
-    );
+    assert!(degraded.code == Some(1) && degraded.stdout.contains("node-dead"), "{degraded:?}");
     let message = problem["message"].as_str().unwrap();
     assert!(message.ends_with("(node3) is dead"), "{message}");
     let found = observe::shown(&cluster, "/api/v1/cluster/stats", |stats| {
         stats["status"] == "degraded" && stats["partitions_active"] == stats["partitions_total"]
     })
     .await;
-    assert_eq!(
-        (&found["nodes_total"], &found["nodes_alive"]),
-        (&json!(3), &json!(2))
-    );
+    assert_eq!((&found["nodes_total"], &found["nodes_alive"]), (&json!(3), &json!(2)));
     for member in found["members"].as_array().unwrap() {
         let expected = match member["name"] == "node3" {
             true => "dead",
@@ -115,10 +90,7 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
         };
         assert_eq!(member["status"], expected, "{member}");
     }
-    assert_eq!(
-        found["leader_name"].as_str().map(|name| &name[..4]),
-        Some("node")
-    );
+    assert_eq!(found["leader_name"].as_str().map(|name| &name[..4]), Some("node"));
 
     // A single node waits for a majority: it is live but not ready.
     cluster.kill(0);
@@ -128,10 +100,7 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
     assert_eq!(health(&cluster, 1, "/live").await.0, 200);
     let (code, body) = health(&cluster, 1, "/ready").await;
     assert_eq!((code, &body["ready"]), (503, &json!(false)));
-    assert!(
-        body["reason"].as_str().unwrap().contains("majority"),
-        "{body}"
-    );
+    assert!(body["reason"].as_str().unwrap().contains("majority"), "{body}");
     let (code, report) = health(&cluster, 1, "").await;
     assert_eq!((code, &report["ready"]), (200, &json!(false)));
     let alone = cluster.tool(1, "status").await;
@@ -140,29 +109,18 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queries_activity_and_log_filters_work_from_any_node() {
-    let options =
-        Options::small().with_config("log-format = \"json\"\nlog-filter = \"warn,abide=info\"");
+    let options = Options::small().with_config("log-format = \"json\"\nlog-filter = \"warn,abide=info\"");
     let mut cluster = Cluster::start(3, options).await;
     let sql = "select name, has_worker_role from nodes order by name";
     let table = cluster.tool(1, &["sql", sql]).await;
     assert_eq!(
         (table.code, table.stdout.as_str()),
-        (
-            Some(0),
-            "name   has_worker_role\nnode1  true\nnode2  true\nnode3  true\n"
-        ),
+        (Some(0), "name   has_worker_role\nnode1  true\nnode2  true\nnode3  true\n"),
     );
     let rows = cluster.tool(2, &["sql", "--json", sql]).await;
-    assert_eq!(
-        rows.json()[1],
-        json!({ "name": "node2", "has_worker_role": true })
-    );
+    assert_eq!(rows.json()[1], json!({ "name": "node2", "has_worker_role": true }));
     let wrong = cluster.tool(0, &["sql", "drop table nodes"]).await;
-    assert_eq!(
-        (wrong.code, wrong.stdout.as_str()),
-        (Some(1), ""),
-        "{wrong:?}"
-    );
+    assert_eq!((wrong.code, wrong.stdout.as_str()), (Some(1), ""), "{wrong:?}");
     assert!(wrong.stderr.contains("error:"), "{wrong:?}");
 
     let top = cluster.tool(0, "top --once --interval 200 --json").await;
@@ -175,17 +133,11 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     let filters = async |cluster: &Cluster, arguments: &[&str]| {
         let arguments = [&["log-filter", "--json"], arguments].concat();
         let output = cluster.tool(0, &arguments).await;
-        let filters = output
-            .json()
-            .into_iter()
-            .map(|row| row["filter"].as_str().unwrap().to_owned());
+        let filters = output.json().into_iter().map(|row| row["filter"].as_str().unwrap().to_owned());
         (output.code, filters.collect::<Vec<_>>())
     };
     let (before, wanted) = ("warn,abide=info", "warn,abide=info,abide_node=debug");
-    assert_eq!(
-        filters(&cluster, &[]).await,
-        (Some(0), vec![before.to_owned(); 3])
-    );
+    assert_eq!(filters(&cluster, &[]).await, (Some(0), vec![before.to_owned(); 3]));
     let set = filters(&cluster, &["set", wanted, "--node", "N2"]).await;
     assert_eq!(set, (Some(0), vec![wanted.to_owned()]));
     // Listed by name, and any of the nodes can be N2.
@@ -195,10 +147,7 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     let refused = cluster.tool(0, "log-filter set abide=loud --node 2").await;
     assert_eq!(refused.code, Some(1), "{refused:?}");
     assert!(refused.stdout.contains("invalid log filter"), "{refused:?}");
-    assert_eq!(
-        filters(&cluster, &["reset"]).await,
-        (Some(0), vec![before.to_owned(); 3])
-    );
+    assert_eq!(filters(&cluster, &["reset"]).await, (Some(0), vec![before.to_owned(); 3]));
 
     let url = format!("{}/api/v1/log-filter", cluster.admin(2));
     let put = async |filter: &str| {
@@ -208,23 +157,12 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     let changed = put("info").await.expect_success();
     assert_eq!(changed, json!({ "filter": "info", "configured": before }));
     put("a=b=c").await.expect_status(400);
-    assert_eq!(
-        cluster.api().get(&url).await.expect_success()["filter"],
-        "info"
-    );
+    assert_eq!(cluster.api().get(&url).await.expect_success()["filter"], "info");
     // Every log line names its node.
     let output = cluster.output(2);
-    let mut changes = output
-        .lines()
-        .filter(|line| line.contains("log filter changed"));
+    let mut changes = output.lines().filter(|line| line.contains("log filter changed"));
     let change: Value = serde_json::from_str(changes.next_back().unwrap()).unwrap();
-    assert_eq!(
-        (&change["cluster_name"], &change["node_name"]),
-        (&json!("test"), &json!("node3"))
-    );
-    assert_eq!(
-        (&change["now"], &change["level"]),
-        (&json!("info"), &json!("INFO"))
-    );
+    assert_eq!((&change["cluster_name"], &change["node_name"]), (&json!("test"), &json!("node3")));
+    assert_eq!((&change["now"], &change["level"]), (&json!("info"), &json!("INFO")));
     cluster.assert_running();
 }

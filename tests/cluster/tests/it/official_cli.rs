@@ -30,19 +30,13 @@ async fn run(script: &str, expected: ExpectFile) {
     let home = tempfile::tempdir().unwrap();
     if let Ok(server) = std::env::var("ABIDE_TEST_CLI_SERVER") {
         let (admin, ingress) = server.split_once(' ').unwrap();
-        let node = NodeUrls {
-            admin: admin.to_owned(),
-            ingress: ingress.to_owned(),
-        };
+        let node = NodeUrls { admin: admin.to_owned(), ingress: ingress.to_owned() };
         let mut scenario = Scenario::new(vec![node], home.path(), &services.uri());
         expected.assert_eq(&scenario.run(script).await);
         return;
     }
     let mut cluster = Cluster::start(3, Options::small()).await;
-    let nodes = (0..cluster.len()).map(|node| NodeUrls {
-        admin: cluster.admin(node),
-        ingress: cluster.ingress(node),
-    });
+    let nodes = (0..cluster.len()).map(|node| NodeUrls { admin: cluster.admin(node), ingress: cluster.ingress(node) });
     let mut scenario = Scenario::new(nodes.collect(), home.path(), &services.uri());
     scenario.wait_until_registering().await;
     expected.assert_eq(&scenario.run(script).await);

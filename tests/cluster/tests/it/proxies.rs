@@ -1,7 +1,7 @@
 //! Services and clients behind nginx and HAProxy.
 //!
-//! The proxies have their defaults, except for limits that a test would take long to reach. Invocations have one attempt,
-//! so that each attempt that counts as failed is a failed call.
+//! The proxies have their defaults, except for limits that a test would take long to reach. Invocations have one
+//! attempt, so that each attempt that counts as failed is a failed call.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -69,12 +69,7 @@ impl Proxy {
         std::fs::write(&path, config).unwrap();
         command.arg(path);
         let process = listening(&mut command, port, folder.path()).await;
-        Self {
-            command,
-            process,
-            port,
-            folder,
-        }
+        Self { command, process, port, folder }
     }
 
     async fn start_again(&mut self) {
@@ -178,10 +173,7 @@ async fn no_call_fails_through_nginx_over_http_1() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sleep_outlasts_the_idle_timeout_of_a_proxy() {
     let (cluster, services) = start().await;
-    let location = format!(
-        "grpc_pass 127.0.0.1:{}; grpc_read_timeout 2s;",
-        services.port()
-    );
+    let location = format!("grpc_pass 127.0.0.1:{}; grpc_read_timeout 2s;", services.port());
     let nginx = Proxy::nginx("http2", &location).await;
     let haproxy = haproxy_before(&services, "2s").await;
     for proxy in [nginx, haproxy] {
@@ -197,14 +189,9 @@ async fn a_call_waits_for_a_proxy_that_is_down() {
     let mut proxy = haproxy_before(&services, DEFAULT_IDLE).await;
     cluster.register(&proxy.uri()).await;
     proxy.process.kill();
-    let headers = [
-        ("content-type", "application/json"),
-        ("idempotency-key", "a"),
-    ];
+    let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
     let url = format!("{}/RustBasics/echo/send", cluster.ingress(0));
-    let sent = cluster
-        .api()
-        .request(Method::POST, &url, &headers, "\"late\"");
+    let sent = cluster.api().request(Method::POST, &url, &headers, "\"late\"");
     let sent = sent.await.unwrap().expect_success();
     let id = sent["invocationId"].as_str().unwrap();
     let has_retried = |it: &Value| it["retry_count"].as_u64() >= Some(2);
@@ -261,10 +248,7 @@ async fn clients_reach_the_ingress_through_a_proxy() {
     for (number, proxy) in [nginx, haproxy].iter().enumerate() {
         let call = async |target: &str, key: &str, input: Value| {
             let url = format!("{}/{target}", proxy.uri());
-            let headers = [
-                ("content-type", "application/json"),
-                ("idempotency-key", key),
-            ];
+            let headers = [("content-type", "application/json"), ("idempotency-key", key)];
             let answer = (cluster.api()).request(Method::POST, &url, &headers, input.to_string());
             answer.await.unwrap().expect_success()
         };

@@ -34,52 +34,26 @@ async fn every_node_returns_the_rows_of_all_partitions() {
     };
     let (service, object) = (named("service"), named("virtual_object"));
     for node in 0..3 {
-        rows_in_time(
-            &cluster,
-            node,
-            "select * from sys_service",
-            registered.len(),
-        )
-        .await;
+        rows_in_time(&cluster, node, "select * from sys_service", registered.len()).await;
     }
     for key in 0..20 {
-        let call = cluster
-            .call(key % 3, &format!("{object}/k{key}/add"), &json!(key))
-            .await;
+        let call = cluster.call(key % 3, &format!("{object}/k{key}/add"), &json!(key)).await;
         call.expect_success();
     }
-    let waiting = cluster
-        .send(0, &format!("{service}/nap"), &json!(3_600_000))
-        .await;
+    let waiting = cluster.send(0, &format!("{service}/nap"), &json!(3_600_000)).await;
     for node in 0..3 {
-        let state = rows(
-            &cluster,
-            node,
-            "/v4",
-            "select service_key, key, value_utf8 from state",
-        )
-        .await;
+        let state = rows(&cluster, node, "/v4", "select service_key, key, value_utf8 from state").await;
         assert_eq!(state.len(), 20, "{state:?}");
-        let text = format!(
-            "select count(1) as n from sys_invocation_status where target_service_name = '{object}'"
-        );
+        let text = format!("select count(1) as n from sys_invocation_status where target_service_name = '{object}'");
         let counted = rows(&cluster, node, "/v2", &text).await;
         assert!(counted[0]["n"].as_u64().is_some());
         let text = format!("select id, status, target from sys_invocation where id = '{waiting}'");
         let found = rows_in_time(&cluster, node, &text, 1).await;
         assert_eq!(found[0]["target"], format!("{service}/nap"));
-        let text = format!(
-            "select entry_type, entry_lite_json from sys_journal where id = '{waiting}' and index = 0"
-        );
+        let text = format!("select entry_type, entry_lite_json from sys_journal where id = '{waiting}' and index = 0");
         let journal = rows_in_time(&cluster, node, &text, 1).await;
         assert_eq!(journal[0]["entry_type"], "Command: Input");
-        let nodes = rows(
-            &cluster,
-            node,
-            "",
-            "select plain_node_id from nodes where state = 'alive'",
-        )
-        .await;
+        let nodes = rows(&cluster, node, "", "select plain_node_id from nodes where state = 'alive'").await;
         assert_eq!(nodes.len(), 3);
         let leaders = "select partition_id from partition_state where effective_mode = 'leader'";
         let partitions = rows(&cluster, node, "", "select * from partitions").await;

@@ -1,11 +1,11 @@
 //! The rate of a service in all partitions, measured by its handler while the keeper and other leaders are killed.
 //!
-//! A busy machine delays starts, and then several arrive at once. The test therefore checks what no delay can break: the
-//! starts since the beginning. The model of the keeper checks each interval.
+//! A busy machine delays starts, and then several arrive at once. The test therefore checks what no delay can break:
+//! the starts since the beginning. The model of the keeper checks each interval.
 //!
 //! `ABIDE_TEST_ROUNDS` sets how often nodes are killed, `ABIDE_TEST_KILL_INTERVAL` the seconds between two kills, and
-//! `ABIDE_TEST_CLIENTS` how many other clients call a service without limits all the time. By default, the test is short,
-//! and there are none.
+//! `ABIDE_TEST_CLIENTS` how many other clients call a service without limits all the time. By default, the test is
+//! short, and there are none.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -61,10 +61,7 @@ struct Stamped {
 
 struct Unlimited;
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -102,22 +99,14 @@ struct Clients {
 
 impl Clients {
     fn start(cluster: &Cluster, stamps: &Stamps, others: usize) -> Self {
-        let mut clients = Self {
-            tasks: JoinSet::new(),
-            sent: Arc::default(),
-            answers: Arc::default(),
-        };
+        let mut clients = Self { tasks: JoinSet::new(), sent: Arc::default(), answers: Arc::default() };
         let ingresses = cluster.ingresses();
         for other in 0..others {
             let (ingress, answers) = (ingresses[other % 3].clone(), clients.answers.clone());
-            clients
-                .tasks
-                .spawn(call(cluster.api().clone(), ingress, answers));
+            clients.tasks.spawn(call(cluster.api().clone(), ingress, answers));
         }
         let (api, sent) = (cluster.api().clone(), clients.sent.clone());
-        clients
-            .tasks
-            .spawn(feed(api, ingresses, stamps.clone(), sent));
+        clients.tasks.spawn(feed(api, ingresses, stamps.clone(), sent));
         clients
     }
 }
@@ -181,18 +170,15 @@ async fn wait_for_full_rate(stamps: &Stamps) {
 }
 
 async fn start(stamps: &Stamps) -> Cluster {
-    let service = Stamped {
-        stamps: stamps.clone(),
-    };
+    let service = Stamped { stamps: stamps.clone() };
     let endpoint = Endpoint::builder().bind(service).bind(Unlimited).build();
 
     let cluster = Cluster::start(3, Options::default()).await;
     cluster.register_endpoint(endpoint).await;
     let rule = json!([{"pattern": "service:Stamped", "limits": {"rate": "100/second"}}]);
-    cluster
-        .configure(Method::PATCH, "/limits/rules", &rule)
-        .await;
-    let partitions = "select count(distinct partition_id) as found from partition_state where applied_rule_book_version > 0";
+    cluster.configure(Method::PATCH, "/limits/rules", &rule).await;
+    let partitions =
+        "select count(distinct partition_id) as found from partition_state where applied_rule_book_version > 0";
     observe::wait_for(&cluster, 0, partitions, 24).await;
     cluster
 }

@@ -20,29 +20,17 @@ async fn start() -> Cluster {
     cluster
 }
 
-async fn count(
-    cluster: &Cluster,
-    node: usize,
-    counters: u64,
-    numbers: std::ops::RangeInclusive<u64>,
-) {
+async fn count(cluster: &Cluster, node: usize, counters: u64, numbers: std::ops::RangeInclusive<u64>) {
     for counter in 0..counters {
         for number in numbers.clone() {
-            assert_eq!(
-                add(cluster, node, &format!("r{counter}"), number).await,
-                number
-            );
+            assert_eq!(add(cluster, node, &format!("r{counter}"), number).await, number);
         }
     }
 }
 
 async fn wait_for_voters(cluster: &Cluster, count: usize) {
-    let votes =
-        |row: &&Value| matches!(row["metadata_server"].as_str(), Some("leader" | "follower"));
-    observe::rows(cluster, "nodes list", |rows| {
-        rows.iter().filter(votes).count() == count
-    })
-    .await;
+    let votes = |row: &&Value| matches!(row["metadata_server"].as_str(), Some("leader" | "follower"));
+    observe::rows(cluster, "nodes list", |rows| rows.iter().filter(votes).count() == count).await;
 }
 
 /// Waits until the survivor's disk has everything up to now. A record that was written while a node was away is on its
@@ -61,16 +49,9 @@ async fn metadata_is_recovered_from_the_only_remaining_server() {
     count(&cluster, 0, 5, 1..=5).await;
     let before = cluster.operator("nodes list").await;
 
-    let refused = cluster
-        .operator_types(SURVIVOR, "recover metadata", "node3")
-        .await;
+    let refused = cluster.operator_types(SURVIVOR, "recover metadata", "node3").await;
     assert!(!refused.is_success());
-    assert!(
-        refused
-            .stderr
-            .contains("a majority of the metadata servers is available"),
-        "{refused:?}"
-    );
+    assert!(refused.stderr.contains("a majority of the metadata servers is available"), "{refused:?}");
 
     for node in [0, 1] {
         cluster.kill(node);
@@ -78,32 +59,18 @@ async fn metadata_is_recovered_from_the_only_remaining_server() {
         cluster.start_node(node);
     }
     // The nodes keep running without a quorum, but cannot recover by themselves.
-    let shown = cluster
-        .operator_types(SURVIVOR, "recover metadata --json", "yes")
-        .await;
+    let shown = cluster.operator_types(SURVIVOR, "recover metadata --json", "yes").await;
     assert!(!shown.is_success());
-    assert!(
-        shown.stderr.contains("the confirmation did not match"),
-        "{shown:?}"
-    );
-    let survivor = shown
-        .json()
-        .into_iter()
-        .find(|server| server["name"] == "node3")
-        .unwrap();
+    assert!(shown.stderr.contains("the confirmation did not match"), "{shown:?}");
+    let survivor = shown.json().into_iter().find(|server| server["name"] == "node3").unwrap();
     assert!(survivor["last"].as_u64().unwrap() >= survivor["committed"].as_u64().unwrap());
     assert!(survivor["documents"]["partition-table"].as_u64().unwrap() > 0);
 
     // A node without metadata finds the survivor through the configured addresses.
     observe::listening(&cluster.node_address(0)).await;
-    let recovered = cluster
-        .operator_types_under_supervision(0, "recover metadata", "node3")
-        .await;
+    let recovered = cluster.operator_types_under_supervision(0, "recover metadata", "node3").await;
     assert!(recovered.is_success(), "{recovered:?}");
-    assert!(
-        recovered.stdout.contains("node3 is the only voter"),
-        "{recovered:?}"
-    );
+    assert!(recovered.stdout.contains("node3 is the only voter"), "{recovered:?}");
     eventually("the nodes rejoin", async || {
         cluster.restart_exited_nodes();
         let rows = cluster.try_operator("nodes list").await?;
@@ -116,10 +83,7 @@ async fn metadata_is_recovered_from_the_only_remaining_server() {
     // The nodes keep their ids, and no operation was lost.
     let after = cluster.operator("nodes list").await;
     let ids = |rows: &[Value]| -> Vec<(Value, Value)> {
-        let mut ids: Vec<_> = rows
-            .iter()
-            .map(|row| (row["name"].clone(), row["node"].clone()))
-            .collect();
+        let mut ids: Vec<_> = rows.iter().map(|row| (row["name"].clone(), row["node"].clone())).collect();
         ids.sort_by_key(|(name, _)| name.to_string());
         ids
     };
@@ -142,9 +106,7 @@ async fn after_the_loss_of_two_disks_the_data_of_the_third_is_recovered() {
         cluster.kill(node);
         fs::remove_dir_all(cluster.data(node)).unwrap();
     }
-    let recovered = cluster
-        .operator_types_under_supervision(SURVIVOR, "recover metadata", "node3")
-        .await;
+    let recovered = cluster.operator_types_under_supervision(SURVIVOR, "recover metadata", "node3").await;
     assert!(recovered.is_success(), "{recovered:?}");
     cluster.start_node(0);
     cluster.start_node(1);
@@ -152,17 +114,11 @@ async fn after_the_loss_of_two_disks_the_data_of_the_third_is_recovered() {
 
     // No partition can have a leader, because too few replicas of each log respond.
     let ran = eventually("the logs are recovered", async || {
-        let ran = cluster
-            .operator_types(SURVIVOR, "recover logs", "lose 0 1")
-            .await;
+        let ran = cluster.operator_types(SURVIVOR, "recover logs", "lose 0 1").await;
         require(ran.is_success(), &ran).map(|()| ran)
     })
     .await;
-    assert!(
-        ran.stderr
-            .contains("1 of 3 replicas are available, 2 are required"),
-        "{ran:?}"
-    );
+    assert!(ran.stderr.contains("1 of 3 replicas are available, 2 are required"), "{ran:?}");
     assert!(ran.stdout.contains("other-disk"), "{ran:?}");
     cluster.wait_until_serving().await;
     // The survivor may have been slightly behind, so a counter may have lost its last increments but none before them.
@@ -177,14 +133,7 @@ async fn after_the_loss_of_two_disks_the_data_of_the_third_is_recovered() {
             assert_eq!(add(&cluster, node, &name, 100).await, kept + 1);
         }
     }
-    let refused = cluster
-        .operator_types(SURVIVOR, "recover logs", "lose 0 1")
-        .await;
-    assert!(
-        refused
-            .stderr
-            .contains("all logs have enough available replicas"),
-        "{refused:?}"
-    );
+    let refused = cluster.operator_types(SURVIVOR, "recover logs", "lose 0 1").await;
+    assert!(refused.stderr.contains("all logs have enough available replicas"), "{refused:?}");
     cluster.assert_running();
 }

@@ -22,11 +22,7 @@ async fn each_node_finds_a_service_at_once_after_its_registration() {
         });
         for (node, answer) in join_all(calls).await.into_iter().enumerate() {
             let seen = (answer.status.as_u16(), answer.text());
-            assert_eq!(
-                seen,
-                (200, "\"hi\"".to_owned()),
-                "round {round}, node {node}"
-            );
+            assert_eq!(seen, (200, "\"hi\"".to_owned()), "round {round}, node {node}");
         }
         remove(&cluster, registered["id"].as_str().unwrap()).await;
     }

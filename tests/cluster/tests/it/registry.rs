@@ -39,17 +39,14 @@ async fn found(cluster: &Cluster, node: usize, service: &str) -> Vec<String> {
     let found = ask(cluster, node, Method::GET, &path, Value::Null).await;
     let found = found.expect_success()["instances"].clone();
     let ids = found.as_array().unwrap().iter();
-    ids.map(|instance| instance["instanceId"].as_str().unwrap().to_owned())
-        .collect()
+    ids.map(|instance| instance["instanceId"].as_str().unwrap().to_owned()).collect()
 }
 
 /// Starts three nodes and registers an instance as soon as the registry is enabled.
 async fn start() -> Cluster {
     let cluster = Cluster::start(3, Options::small()).await;
-    until("the registry is enabled", async || {
-        register(&cluster, "payments", "silent").await == StatusCode::CREATED
-    })
-    .await;
+    until("the registry is enabled", async || register(&cluster, "payments", "silent").await == StatusCode::CREATED)
+        .await;
     cluster
 }
 
@@ -125,10 +122,7 @@ async fn start_instance(cluster: &Cluster, id: &str) -> Instance {
             let _ = api.request(Method::PUT, &url, &[], "").await;
         }
     });
-    Instance {
-        _services: services,
-        heartbeats,
-    }
+    Instance { _services: services, heartbeats }
 }
 
 /// Calls a handler with three steps from several clients, until `count` calls of each have succeeded.

@@ -1,4 +1,5 @@
-//! Releases versions of a workflow with `abide` while orders are in flight: an incompatible one, a buggy one, a good one.
+//! Releases versions of a workflow with `abide` while orders are in flight: an incompatible one, a buggy one, a good
+//! one.
 
 mod dropped_handlers;
 mod ramps;
@@ -36,14 +37,8 @@ impl Shop {
         // The test kills the leader.
         let node = (cluster.metadata_leader().await + 1) % nodes;
         let abide = Abide::at(&cluster, node);
-        let shop = Shop {
-            cluster,
-            services,
-            abide,
-            node,
-        };
-        shop.abide
-            .prints(&["services", "register", &shop.url(version)]);
+        let shop = Shop { cluster, services, abide, node };
+        shop.abide.prints(&["services", "register", &shop.url(version)]);
         shop
     }
 
@@ -53,17 +48,14 @@ impl Shop {
 
     fn standby(&self, version: &str) -> String {
         let url = self.url(version);
-        self.abide
-            .prints(&["services", "register", &url, "--standby"]);
+        self.abide.prints(&["services", "register", &url, "--standby"]);
         assert_eq!(deployment(&self.abide, &url)["state"], "standby");
         url
     }
 
     async fn order(&self, key: &str, waits_for: &str) -> String {
         let target = format!("Order/{key}/run");
-        self.cluster
-            .send(self.node, &target, &json!(waits_for))
-            .await
+        self.cluster.send(self.node, &target, &json!(waits_for)).await
     }
 
     /// The version that completes an order.
@@ -72,15 +64,7 @@ impl Shop {
     }
 
     fn count(&self, status: &str) -> usize {
-        let list = [
-            "invocations",
-            "--handler",
-            "run",
-            "--status",
-            status,
-            "--limit",
-            "1000",
-        ];
+        let list = ["invocations", "--handler", "run", "--status", status, "--limit", "1000"];
         self.abide.json(&list).len()
     }
 
@@ -97,8 +81,7 @@ impl Shop {
 
 fn deployment(abide: &Abide, url: &str) -> Value {
     let mut all = abide.json("deployments").into_iter();
-    all.find(|it| it["address"].as_str().unwrap().starts_with(url))
-        .unwrap()
+    all.find(|it| it["address"].as_str().unwrap().starts_with(url)).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,20 +91,17 @@ async fn bad_releases_are_seen_undone_and_repaired() {
     for number in 0..WAITING {
         waiting.push(shop.order(&format!("w{number}"), "approval").await);
     }
-    shop.until("all wait", || shop.count("suspended") == WAITING)
-        .await;
+    shop.until("all wait", || shop.count("suspended") == WAITING).await;
 
     the_incompatible_one_gets_nothing(&shop);
     the_buggy_one_is_rolled_back(&mut shop).await;
     the_good_one_takes_over(&shop).await;
 
     for (number, id) in waiting.iter().enumerate() {
-        shop.abide
-            .prints(&["call", &format!("Order/w{number}/approve")]);
+        shop.abide.prints(&["call", &format!("Order/w{number}/approve")]);
         assert_eq!(shop.result(id).await, "good");
     }
-    shop.until("all have completed", || shop.count("unfinished") == 0)
-        .await;
+    shop.until("all have completed", || shop.count("unfinished") == 0).await;
     assert_eq!(shop.count("failed"), 0);
     let steps = shop.steps();
     assert_eq!(steps.len(), 2 * shop.count("succeeded"));
@@ -138,11 +118,7 @@ fn the_incompatible_one_gets_nothing(shop: &Shop) {
     assert!(check.stdout.starts_with(&line), "{}", check.stdout);
     assert_eq!(check.stdout.lines().count(), 1, "{}", check.stdout);
     let first = shop.url("first");
-    abide.rejects(
-        &["deployments", "move", &first, "--to", &url],
-        1,
-        "0 of 12 moved",
-    );
+    abide.rejects(&["deployments", "move", &first, "--to", &url], 1, "0 of 12 moved");
     abide.rejects(&["deployments", "remove", &first], 1, "new invocations");
     abide.prints(&["deployments", "remove", &url]);
     assert_eq!(shop.steps().len(), WAITING);
@@ -175,38 +151,24 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
     // Any node may lead the partition of the next order.
     for node in 0..shop.cluster.len() {
         let abide = Abide::at(&shop.cluster, node);
-        shop.until("it rolls back", || {
-            deployment(&abide, &url)["state"] == "standby"
-        })
-        .await;
+        shop.until("it rolls back", || deployment(&abide, &url)["state"] == "standby").await;
     }
     let id = shop.order("after", "nothing").await;
     assert_eq!(shop.result(&id).await, "first");
-    shop.until("the failing ones have paused", || {
-        shop.count("unfinished") == WAITING + shop.count("paused")
-    })
-    .await;
+    shop.until("the failing ones have paused", || shop.count("unfinished") == WAITING + shop.count("paused")).await;
     let paused = shop.abide.json("invocations --status paused");
-    let why = shop
-        .abide
-        .run(&["invocations", "why", paused[0]["id"].as_str().unwrap()]);
+    let why = shop.abide.run(&["invocations", "why", paused[0]["id"].as_str().unwrap()]);
     let why = why.stdout + &why.stderr;
     assert!(why.contains("cannot read the amount"), "{why}");
     assert!(why.contains("deployments move"), "{why}");
-    shop.abide
-        .rejects(&["deployments", "remove", &url], 1, "unfinished");
+    shop.abide.rejects(&["deployments", "remove", &url], 1, "unfinished");
 }
 
 async fn the_good_one_takes_over(shop: &Shop) {
     let (abide, good) = (&shop.abide, shop.standby("good"));
-    abide.prints(&format!(
-        "deployments ramp {good} --steps 5,25,100 --every 1s --wait"
-    ));
+    abide.prints(&format!("deployments ramp {good} --steps 5,25,100 --every 1s --wait"));
     abide.prints("deployments rollback");
-    assert_eq!(
-        deployment(&shop.abide, &shop.url("first"))["state"],
-        "current"
-    );
+    assert_eq!(deployment(&shop.abide, &shop.url("first"))["state"], "current");
     abide.prints(&["deployments", "promote", &good]);
     for old in ["buggy", "first"].map(|version| shop.url(version)) {
         let command = ["deployments", "move", &old, "--to", &good, "--resume"];
@@ -215,47 +177,29 @@ async fn the_good_one_takes_over(shop: &Shop) {
         assert_eq!(abide.json(&command).len(), planned.len());
         abide.prints(&["deployments", "remove", &old]);
     }
-    shop.until("the moved ones have ended", || {
-        shop.count("unfinished") == WAITING
-    })
-    .await;
+    shop.until("the moved ones have ended", || shop.count("unfinished") == WAITING).await;
     let figures = abide.json("services figures Order");
-    let sum = |field: &str| {
-        figures
-            .iter()
-            .map(|it| it[field].as_u64().unwrap())
-            .sum::<u64>()
-    };
-    assert!(
-        9 <= sum("failed_attempts") && 100 <= sum("succeeded"),
-        "{figures:?}"
-    );
+    let sum = |field: &str| figures.iter().map(|it| it[field].as_u64().unwrap()).sum::<u64>();
+    assert!(9 <= sum("failed_attempts") && 100 <= sum("succeeded"), "{figures:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ramp_counts_each_of_its_invocations_once() {
     let shop = Shop::open(1).await;
     let mut ids = vec![shop.order("earlier", "sleep").await];
-    shop.until("it sleeps", || shop.count("suspended") == 1)
-        .await;
+    shop.until("it sleeps", || shop.count("suspended") == 1).await;
     let url = shop.standby("buggy");
-    shop.abide
-        .prints(&["deployments", "ramp", &url, "--steps", "50"]);
+    shop.abide.prints(&["deployments", "ramp", &url, "--steps", "50"]);
     for number in 0..WAITING {
         ids.push(shop.order(&format!("s{number}"), "sleep").await);
     }
-    shop.until("all sleep", || shop.count("suspended") == ids.len())
-        .await;
+    shop.until("all sleep", || shop.count("suspended") == ids.len()).await;
     for id in &ids {
         shop.abide.prints(&["invocations", "wake", id]);
     }
-    shop.until("none runs", || {
-        shop.count("succeeded") + shop.count("paused") == ids.len()
-    })
-    .await;
+    shop.until("none runs", || shop.count("succeeded") + shop.count("paused") == ids.len()).await;
     let (ramp, paused) = (&deployment(&shop.abide, &url)["ramp"], shop.count("paused"));
-    let counts =
-        |side: &str| ["attempted", "failing", "succeeded"].map(|it| ramp[side][it].clone());
+    let counts = |side: &str| ["attempted", "failing", "succeeded"].map(|it| ramp[side][it].clone());
     assert_eq!(counts("candidate"), [paused, paused, 0]);
     assert_eq!(counts("current"), [WAITING - paused, 0, WAITING - paused]);
 }
@@ -268,15 +212,10 @@ async fn invocations_are_found_by_name_and_repaired() {
     let send = ["call", "Order/A-1042/run", "\"sleep\"", "--send"];
     let sleeping = abide.prints(&[&send[..], &label].concat());
     let awaiting = shop.order("A-1043", "awakeable").await;
-    shop.until("both wait", || shop.count("suspended") == 2)
-        .await;
+    shop.until("both wait", || shop.count("suspended") == 2).await;
     for name in ["A-1042", "Order/A-1042", "o'brien %", "customer=o'brien %"] {
         let found = abide.json(&["invocations", name]);
-        assert_eq!(
-            found.iter().map(|it| &it["id"]).collect::<Vec<_>>(),
-            [&sleeping],
-            "{name}"
-        );
+        assert_eq!(found.iter().map(|it| &it["id"]).collect::<Vec<_>>(), [&sleeping], "{name}");
     }
     assert_eq!(abide.json("invocations A-104").len(), 0);
     labels_are_limited(&shop).await;
@@ -311,24 +250,11 @@ async fn invocations_are_found_by_name_and_repaired() {
 async fn labels_are_limited(shop: &Shop) {
     let url = format!("{}/Order/labelled/run/send", shop.cluster.ingress(0));
     let names: Vec<_> = (0..9).map(|it| format!("x-abide-label-n{it}")).collect();
-    let (many, long) = (
-        names.iter().map(|name| (name.as_str(), "v")),
-        "v".repeat(129),
-    );
+    let (many, long) = (names.iter().map(|name| (name.as_str(), "v")), "v".repeat(129));
     for mut headers in [many.collect(), vec![("x-abide-label-n", long.as_str())]] {
         headers.push(("content-type", "application/json"));
-        let answer = shop
-            .cluster
-            .api()
-            .request(Method::POST, &url, &headers, "\"nothing\"");
-        assert!(
-            answer
-                .await
-                .unwrap()
-                .expect_status(400)
-                .text()
-                .contains("label")
-        );
+        let answer = shop.cluster.api().request(Method::POST, &url, &headers, "\"nothing\"");
+        assert!(answer.await.unwrap().expect_status(400).text().contains("label"));
     }
 }
 
@@ -336,22 +262,11 @@ fn an_export_replays(shop: &Shop, id: &str) {
     let (abide, file) = (&shop.abide, shop.cluster.folder().join("export.json"));
     let export = abide.prints(&["invocations", "export", id]);
     std::fs::write(&file, &export).unwrap();
-    let replay = |version: &str| {
-        abide.run(&[
-            "invocations",
-            "replay",
-            file.to_str().unwrap(),
-            "--at",
-            &shop.url(version),
-        ])
-    };
+    let replay =
+        |version: &str| abide.run(&["invocations", "replay", file.to_str().unwrap(), "--at", &shop.url(version)]);
     let (good, bad) = (replay("good"), replay("incompatible"));
     assert_eq!((good.code, bad.code), (Some(0), Some(1)), "{}", good.stderr);
-    assert!(
-        bad.stdout.starts_with("incompatible: step 1"),
-        "{}",
-        bad.stdout
-    );
+    assert!(bad.stdout.starts_with("incompatible: step 1"), "{}", bad.stdout);
     std::fs::write(&file, &export[..export.len() / 2]).unwrap();
     let damaged = replay("good");
     assert_eq!((damaged.code, damaged.stdout.as_str()), (Some(1), ""));

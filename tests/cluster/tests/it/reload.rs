@@ -14,36 +14,21 @@ async fn the_log_filter_and_the_rate_limits_change_and_an_invalid_file_changes_n
     let reload = |top: &str, end: &str| {
         fs::write(&file, format!("{top}\n{original}\n{end}")).unwrap();
         let node = cluster.id(0).unwrap().to_string();
-        assert!(
-            Command::new("kill")
-                .args(["-HUP", &node])
-                .status()
-                .unwrap()
-                .success()
-        );
+        assert!(Command::new("kill").args(["-HUP", &node]).status().unwrap().success());
     };
     let url = format!("{}/No/handler", cluster.ingress(0));
     let filter = async || {
-        cluster
-            .api()
-            .get(&format!("{}/api/v1/log-filter", cluster.admin(0)))
-            .await
-            .expect_success()["filter"]
-            .clone()
+        cluster.api().get(&format!("{}/api/v1/log-filter", cluster.admin(0))).await.expect_success()["filter"].clone()
     };
 
-    reload(
-        "log-filter = 'abide_rpc=info'\nshutdown-timeout = '7s'",
-        "[ingress.rate-limit]\nrequests-per-second = 1",
-    );
+    reload("log-filter = 'abide_rpc=info'\nshutdown-timeout = '7s'", "[ingress.rate-limit]\nrequests-per-second = 1");
     logged(&cluster, 0, "need a restart of the node: shutdown-timeout").await;
     assert_eq!(filter().await, "abide_rpc=info");
     responds(&url, 429).await;
 
-    for (lines, error) in [
-        ("log-filter = 'debig'", "unknown level"),
-        ("log-filter = 'debug'\nbind-prot = 1", "bind-prot"),
-    ] {
+    for (lines, error) in
+        [("log-filter = 'debig'", "unknown level"), ("log-filter = 'debug'\nbind-prot = 1", "bind-prot")]
+    {
         reload(lines, "");
         logged(&cluster, 0, error).await;
         assert_eq!(filter().await, "abide_rpc=info");

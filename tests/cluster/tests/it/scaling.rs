@@ -1,4 +1,5 @@
-//! Grows a loaded cluster from three nodes to nine, and shrinks it again. `benches/compare --only growth` measures the time.
+//! Grows a loaded cluster from three nodes to nine, and shrinks it again. `benches/compare --only growth` measures the
+//! time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,32 +21,22 @@ async fn start(config: String) -> UnderLoad {
 }
 
 async fn start_with(options: Options) -> UnderLoad {
-    let load = Load {
-        ingresses: Some(2),
-        clients: 2,
-        ..Load::default()
-    };
+    let load = Load { ingresses: Some(2), clients: 2, ..Load::default() };
     UnderLoad::with(Cluster::prepare(3, options), load).await
 }
 
 /// Starts one node with two partitions whose copies take seconds.
 async fn start_single_node() -> UnderLoad {
-    let options = Options {
-        replication: "1".to_owned(),
-        ..Options::default().with_partitions(2)
-    };
+    let options = Options { replication: "1".to_owned(), ..Options::default().with_partitions(2) };
     let options = options.with_config(SLOW_COPIES);
-    let load = Load {
-        ingresses: Some(1),
-        clients: 2,
-        ..Load::default()
-    };
+    let load = Load { ingresses: Some(1), clients: 2, ..Load::default() };
     let drill = UnderLoad::with(Cluster::prepare(1, options), load).await;
     large_values::write(&drill.cluster).await;
     drill
 }
 
-/// Waits until `nodes` nodes share the leaders and replicas evenly. Fails if a partition ever has fewer than three replicas.
+/// Waits until `nodes` nodes share the leaders and replicas evenly. Fails if a partition ever has fewer than three
+/// replicas.
 async fn wait_until_balanced(cluster: &Cluster, nodes: usize) {
     within(WITHIN, "leaders and replicas are balanced", async || {
         let partitions = cluster.try_operator("partitions list").await?;
@@ -77,10 +68,7 @@ async fn wait_for_copy(cluster: &Cluster) {
 async fn wait_for_copied_bytes(cluster: &Cluster) {
     eventually("a new replica receives data", async || {
         let status = observe::status(cluster, 0).await?;
-        require(
-            Some(0) < status["moves"]["copied_bytes"].as_u64(),
-            &status["moves"],
-        )
+        require(Some(0) < status["moves"]["copied_bytes"].as_u64(), &status["moves"])
     })
     .await;
 }

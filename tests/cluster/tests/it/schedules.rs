@@ -40,9 +40,7 @@ async fn wait_for_runs(cluster: &Cluster, node: usize, runs: u64) -> Value {
 /// The second of the day of a time such as `2027-01-31T09:00:00Z`.
 fn second_of_day(time: &str) -> u64 {
     let (_, time) = time.split_once('T').unwrap();
-    let parts = time[..8]
-        .split(':')
-        .map(|part| part.parse::<u64>().unwrap());
+    let parts = time[..8].split(':').map(|part| part.parse::<u64>().unwrap());
     parts.fold(0, |seconds, part| seconds * 60 + part)
 }
 
@@ -52,10 +50,7 @@ async fn runs(cluster: &Cluster) -> (Vec<u64>, usize) {
     let created = second_of_day(created.as_str().unwrap());
     let query = "select idempotency_key as k, status from sys_invocation where target_service_name = 'DrillCounter'";
     let rows = cluster.query(0, query).await;
-    let waiting = rows
-        .iter()
-        .filter(|row| row["status"] != "completed")
-        .count();
+    let waiting = rows.iter().filter(|row| row["status"] != "completed").count();
     let seconds = rows.iter().filter_map(|row| {
         let time = row["k"].as_str()?.strip_prefix(&format!("{NAME}@"))?;
         // The test may run at midnight.

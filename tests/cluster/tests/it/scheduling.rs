@@ -20,10 +20,7 @@ use crate::backlog::wait_for;
 #[derive(Clone, Default)]
 struct Job(Arc<Mutex<Vec<String>>>);
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -88,8 +85,7 @@ async fn start_nodes(nodes: usize, partitions: u16) -> (Cluster, Job) {
 /// Lets one attempt of a subject run at a time.
 async fn limit(cluster: &Cluster, pattern: &str) {
     let url = format!("{}/limits/rules", cluster.admin(0));
-    let rules =
-        [pattern, "service:Unused"].map(|it| json!({"pattern": it, "limits": {"concurrency": 1}}));
+    let rules = [pattern, "service:Unused"].map(|it| json!({"pattern": it, "limits": {"concurrency": 1}}));
     eventually("the rule is set", async || {
         let headers = [("content-type", "application/json")];
         let set = (cluster.api()).request(Method::PATCH, &url, &headers, json!(rules).to_string());
@@ -105,10 +101,7 @@ async fn a_burst_is_accepted_whole() {
     let call = async |number: u64| {
         tokio::time::sleep(Duration::from_millis(2 * number)).await;
         let target = format!("Stock/{}/reserve", number % 10);
-        cluster
-            .call(0, &target, &json!(50))
-            .await
-            .expect_status(200);
+        cluster.call(0, &target, &json!(50)).await.expect_status(200);
     };
     join_all((0..900).map(call)).await;
 }
@@ -118,10 +111,7 @@ async fn three_thousand_calls_at_once_are_accepted_whole() {
     let (cluster, _) = start_nodes(3, 3).await;
     let call = async |number: usize| {
         let target = format!("Stock/{}/reserve", number % 100);
-        cluster
-            .call(number % 3, &target, &json!(0))
-            .await
-            .expect_status(200);
+        cluster.call(number % 3, &target, &json!(0)).await.expect_status(200);
     };
     join_all((0..3000).map(call)).await;
 }
@@ -129,15 +119,10 @@ async fn three_thousand_calls_at_once_are_accepted_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stuck_key_refuses_its_own_calls_of_any_size_and_no_others() {
     let (cluster, _) = start(1).await;
-    let holder = cluster
-        .send(0, "Stock/stuck/reserve", &json!(3_600_000))
-        .await;
+    let holder = cluster.send(0, "Stock/stuck/reserve", &json!(3_600_000)).await;
     let url = format!("{}/Stock/stuck/reserve", cluster.ingress(0));
     let call = async |padding: usize| {
-        let (headers, body) = (
-            [("content-type", "application/json")],
-            " ".repeat(padding) + "0",
-        );
+        let (headers, body) = ([("content-type", "application/json")], " ".repeat(padding) + "0");
         let answer = cluster.api().request(Method::POST, &url, &headers, body);
         answer.await.unwrap()
     };
@@ -154,12 +139,7 @@ async fn a_stuck_key_refuses_its_own_calls_of_any_size_and_no_others() {
             answer.map_err(|error| error.to_string())
         })
         .await;
-        assert!(
-            refused
-                .expect_status(429)
-                .headers
-                .contains_key("retry-after")
-        );
+        assert!(refused.expect_status(429).headers.contains_key("retry-after"));
         assert!(refused.text().contains("too many calls wait for this key"));
     }
     let other = async |_| cluster.call(0, "Stock/other/reserve", &json!(100)).await;
@@ -169,16 +149,12 @@ async fn a_stuck_key_refuses_its_own_calls_of_any_size_and_no_others() {
     cluster.send(0, "Stock/stuck/reserve", &json!(0)).await;
     let metrics = format!("http://{}/metrics", cluster.node_address(0));
     let metrics = cluster.api().get(&metrics).await.text();
-    let refused =
-        |line: &&str| line.starts_with("abide_calls_refused_total") && line.contains("\"key\"");
+    let refused = |line: &&str| line.starts_with("abide_calls_refused_total") && line.contains("\"key\"");
     assert!(!metrics.lines().find(refused).unwrap().ends_with(" 0"));
     cluster.operate(0, &holder, "kill").await;
     let open = "select count(*) as found from sys_invocation where status != 'completed'";
     wait_for(&cluster, 0, open, json!(0)).await;
-    cluster
-        .call(0, "Stock/stuck/reserve", &json!(0))
-        .await
-        .expect_status(200);
+    cluster.call(0, "Stock/stuck/reserve", &json!(0)).await.expect_status(200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,14 +162,10 @@ async fn a_retry_does_not_wait_behind_those_of_another_scope() {
     let (cluster, job) = start(1).await;
     let send = async |tenant: &str| {
         let target = format!("restate/scope/{tenant}/send/Job/deliver");
-        cluster
-            .call(0, &target, &json!(tenant))
-            .await
-            .expect_success();
+        cluster.call(0, &target, &json!(tenant)).await.expect_success();
     };
     join_all((0..400).map(|_| send("broken"))).await;
-    let late =
-        "select count(*) > 390 as found from sys_invocation where blocked_by = 'retry-budget'";
+    let late = "select count(*) > 390 as found from sys_invocation where blocked_by = 'retry-budget'";
     wait_for(&cluster, 0, late, json!(true)).await;
     send("other").await;
     let between = eventually("the retry", async || {
@@ -211,12 +183,7 @@ async fn a_parent_that_awaits_its_child_gives_up_its_place() {
     limit(&cluster, "service:Job").await;
     let known = "select count(*) as found from sys_rules where pattern = 'service:Job'";
     wait_for(&cluster, 0, known, json!(1)).await;
-    let walk = async |_| {
-        cluster
-            .call(0, "Job/walk", &json!(2))
-            .await
-            .expect_success()
-    };
+    let walk = async |_| cluster.call(0, "Job/walk", &json!(2)).await.expect_success();
     assert_eq!(join_all((0..3).map(walk)).await, [2; 3].map(|it| json!(it)));
 }
 
@@ -229,10 +196,7 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
         let client = async |number: usize| {
             let (url, mut ids) = (cluster.ingress(number % nodes), Vec::new());
             for _ in 0..20 {
-                let answer = cluster
-                    .api()
-                    .post(&format!("{url}/Job/walk"), &json!(0))
-                    .await;
+                let answer = cluster.api().post(&format!("{url}/Job/walk"), &json!(0)).await;
                 let id = answer.expect_status(200).headers["x-restate-id"].to_str();
                 ids.push((number % nodes, id.unwrap().parse::<InvocationId>().unwrap()));
             }
@@ -264,8 +228,7 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
     let metrics = cluster.api().get(&metrics).await.text();
     let routed = |leader: &str| -> u32 {
         let mut lines = metrics.lines();
-        let line =
-            lines.find(|it| it.starts_with("abide_invocations_routed") && it.contains(leader));
+        let line = lines.find(|it| it.starts_with("abide_invocations_routed") && it.contains(leader));
         line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
     };
     assert!(150 < routed(r#"leader="local""#));

@@ -16,10 +16,7 @@ struct Tickets {
     issued: AtomicU64,
 }
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod services {
     use super::*;
 
@@ -35,17 +32,9 @@ mod services {
 /// Calls the service with an idempotency key, as soon as the node knows it.
 async fn issue(cluster: &Cluster, key: &str) -> Value {
     let url = format!("{}/Tickets/issue", cluster.ingress(0));
-    let headers = [
-        ("content-type", "application/json"),
-        ("idempotency-key", key),
-    ];
+    let headers = [("content-type", "application/json"), ("idempotency-key", key)];
     observe::eventually("the call succeeds", async || {
-        success(
-            cluster
-                .api()
-                .request(Method::POST, &url, &headers, "0")
-                .await,
-        )
+        success(cluster.api().request(Method::POST, &url, &headers, "0").await)
     })
     .await
 }
@@ -54,18 +43,13 @@ async fn issue(cluster: &Cluster, key: &str) -> Value {
 async fn keys_of_clients_and_generated_keys_find_their_invocations_after_a_restore() {
     let options = || Options::small().with_partitions(PARTITIONS);
     let mut old = Cluster::start(1, options()).await;
-    old.register_endpoint(Endpoint::builder().bind(Tickets::default()).build())
-        .await;
+    old.register_endpoint(Endpoint::builder().bind(Tickets::default()).build()).await;
     let mut tickets = Vec::new();
     for key in ["a", "b", "c"] {
         tickets.push((key.to_owned(), issue(&old, key).await));
     }
-    let ticket = old
-        .call(0, "Tickets/issue", &json!(0))
-        .await
-        .expect_success();
-    let generated =
-        "select idempotency_key as key from sys_invocation where length(idempotency_key) > 1";
+    let ticket = old.call(0, "Tickets/issue", &json!(0)).await.expect_success();
+    let generated = "select idempotency_key as key from sys_invocation where length(idempotency_key) > 1";
     let generated = old.query(0, generated).await;
     tickets.push((generated[0]["key"].as_str().unwrap().to_owned(), ticket));
 
@@ -73,10 +57,7 @@ async fn keys_of_clients_and_generated_keys_find_their_invocations_after_a_resto
     let to = format!("file://{}", place.path().display());
     old.operator(&["backup", "create", "--to", &to]).await;
     old.kill(0);
-    let unprovisioned = Options {
-        unprovisioned: true,
-        ..options()
-    };
+    let unprovisioned = Options { unprovisioned: true, ..options() };
     let mut new = Cluster::start(1, unprovisioned).await;
     let restore = ["--yes", "backup", "restore", "--from", &to];
     observe::rows(&new, &restore, |_| true).await;

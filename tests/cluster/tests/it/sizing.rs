@@ -21,10 +21,7 @@ async fn a_node_logs_and_uses_its_sizing() {
     let cluster = Cluster::start(1, Options::small().with_config(CONFIG)).await;
 
     let output = cluster.output(0);
-    let lines: Vec<_> = output
-        .lines()
-        .filter(|it| it.contains("sized the node"))
-        .collect();
+    let lines: Vec<_> = output.lines().filter(|it| it.contains("sized the node")).collect();
     assert_eq!(lines.len(), 1, "{output}");
     let line: Value = serde_json::from_str(lines[0]).unwrap();
     let expected = json!({
@@ -37,27 +34,16 @@ async fn a_node_logs_and_uses_its_sizing() {
     }
 
     let options = newest_options(&cluster.data(0).join("partitions"));
-    for option in [
-        "max_background_jobs=8",
-        "max_subcompactions=4",
-        "max_open_files=200",
-    ] {
-        assert!(
-            options.lines().any(|it| it.trim() == option),
-            "{option} in {options}"
-        );
+    for option in ["max_background_jobs=8", "max_subcompactions=4", "max_open_files=200"] {
+        assert!(options.lines().any(|it| it.trim() == option), "{option} in {options}");
     }
 
     if cfg!(target_os = "linux") {
         let threads = fs::read_dir(format!("/proc/{}/task", cluster.id(0).unwrap())).unwrap();
-        let names: Vec<_> = threads
-            .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("comm")).ok())
-            .collect();
+        let names: Vec<_> =
+            threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("comm")).ok()).collect();
         let count = |name| names.iter().filter(|it| it.trim() == name).count();
-        assert_eq!(
-            ["spill", "rocksdb:low", "rocksdb:high"].map(count),
-            [2, 6, 2]
-        );
+        assert_eq!(["spill", "rocksdb:low", "rocksdb:high"].map(count), [2, 6, 2]);
     }
 }
 

@@ -49,8 +49,8 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
     let options = Options::small().with_partitions(1).with_config(config);
     let mut cluster = Cluster::start(3, options).await;
     drill::register(&cluster).await;
-    // The victim loses its store and misses the following records. Its own log server misses them, too, so that it cannot
-    // rebuild the store from them.
+    // The victim loses its store and misses the following records. Its own log server misses them, too, so that it
+    // cannot rebuild the store from them.
     cluster.kill(VICTIM);
     fs::remove_dir_all(cluster.data(VICTIM).join("partitions")).unwrap();
     for number in 1..=50 {
@@ -124,17 +124,12 @@ async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted(
         {
             seen.push(lsn);
         }
-        assert!(
-            Instant::now() < deadline,
-            "only these snapshots were taken: {seen:?}"
-        );
+        assert!(Instant::now() < deadline, "only these snapshots were taken: {seen:?}");
     }
     let is_trimmed = async || seen[1] <= log(&cluster, "trimmed").await;
     until("the log is trimmed", is_trimmed).await;
     let folders = fs::read_dir(place.path().join("0")).unwrap();
-    let snapshots = folders
-        .map(|entry| entry.unwrap())
-        .filter(|entry| entry.path().join("metadata.json").exists());
+    let snapshots = folders.map(|entry| entry.unwrap()).filter(|entry| entry.path().join("metadata.json").exists());
     assert!(snapshots.count() <= 2, "old snapshots were not deleted");
     cluster.assert_running();
 }
@@ -142,10 +137,7 @@ async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted(
 /// Accounts that send each other money. A payment is in flight until the other account has taken it.
 struct Account;
 
-#[allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#[allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 mod accounts {
     use super::*;
 
@@ -191,12 +183,7 @@ struct Load {
 
 impl Load {
     fn start(ingresses: &[String]) -> Load {
-        let load = Load {
-            stop: Arc::default(),
-            given: Arc::default(),
-            in_turn: Arc::default(),
-            tasks: Vec::new(),
-        };
+        let load = Load { stop: Arc::default(), given: Arc::default(), in_turn: Arc::default(), tasks: Vec::new() };
         let mut tasks = Vec::new();
         for client in 0..8_u64 {
             let ingress = ingresses[client as usize % ingresses.len()].clone();
@@ -205,23 +192,15 @@ impl Load {
                 let api = Api::default();
                 let mut round = client;
                 while !stop.load(Ordering::Relaxed) {
-                    round = round
-                        .wrapping_mul(6_364_136_223_846_793_005)
-                        .wrapping_add(1_442_695_040_888_963_407);
+                    round = round.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
                     let (from, to) = ((round >> 33) % ACCOUNTS, (round >> 45) % ACCOUNTS);
                     let target = format!("{ingress}/Account/a{from}/give");
-                    api.post(&target, &json!(format!("a{to}")))
-                        .await
-                        .expect_success();
+                    api.post(&target, &json!(format!("a{to}"))).await.expect_success();
                     given.fetch_add(1, Ordering::SeqCst);
                 }
             }));
         }
-        let (stop, in_turn, ingress) = (
-            load.stop.clone(),
-            load.in_turn.clone(),
-            ingresses[0].clone(),
-        );
+        let (stop, in_turn, ingress) = (load.stop.clone(), load.in_turn.clone(), ingresses[0].clone());
         tasks.push(tokio::spawn(async move {
             let api = Api::default();
             while !stop.load(Ordering::Relaxed) {
@@ -243,19 +222,13 @@ impl Load {
 }
 
 async fn number(cluster: &Cluster, target: &str) -> i64 {
-    let answer = cluster
-        .api()
-        .post_empty(&format!("{}/{target}", cluster.ingress(0)))
-        .await;
+    let answer = cluster.api().post_empty(&format!("{}/{target}", cluster.ingress(0))).await;
     answer.expect_success().as_i64().unwrap()
 }
 
 async fn wait_for_accounts(cluster: &Cluster, node: usize) {
     let url = format!("{}/Account/a0/given", cluster.ingress(node));
-    eventually(&url, async || {
-        cluster.api().post_empty(&url).await.success()
-    })
-    .await;
+    eventually(&url, async || cluster.api().post_empty(&url).await.success()).await;
 }
 
 async fn sum(cluster: &Cluster, handler: &str) -> i64 {
@@ -271,9 +244,7 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     let place = TempDir::new().unwrap();
 
     let config = "worker.trim-check-interval = \"200ms\"".to_owned();
-    let options = Options::small()
-        .with_partitions(6)
-        .with_config(config.clone());
+    let options = Options::small().with_partitions(6).with_config(config.clone());
     let mut old = Cluster::start(3, options).await;
     drill::register(&old).await;
     let accounts = Endpoint::builder().bind(Account).build();
@@ -290,28 +261,10 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     .await;
 
     let to = url(place.path());
-    let (given_before, turn_before) = (
-        load.given.load(Ordering::SeqCst),
-        load.in_turn.load(Ordering::SeqCst),
-    );
-    let created = old
-        .operator(&[
-            "backup",
-            "create",
-            "--to",
-            &to,
-            "--request-timeout",
-            "120000",
-        ])
-        .await;
-    let (given_after, turn_after) = (
-        load.given.load(Ordering::SeqCst),
-        load.in_turn.load(Ordering::SeqCst),
-    );
-    println!(
-        "held for {} microseconds; {created:?}",
-        created[0]["held_micros"]
-    );
+    let (given_before, turn_before) = (load.given.load(Ordering::SeqCst), load.in_turn.load(Ordering::SeqCst));
+    let created = old.operator(&["backup", "create", "--to", &to, "--request-timeout", "120000"]).await;
+    let (given_after, turn_after) = (load.given.load(Ordering::SeqCst), load.in_turn.load(Ordering::SeqCst));
+    println!("held for {} microseconds; {created:?}", created[0]["held_micros"]);
     assert_eq!(created[0]["partitions"], 6);
     let listed = old.operator(&["backup", "list", "--at", &to]).await;
     assert_eq!(listed.len(), 1, "{listed:?}");
@@ -323,12 +276,7 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
         old.kill(node);
     }
 
-    let options = Options {
-        config,
-        partitions: Some(6),
-        unprovisioned: true,
-        ..Options::small()
-    };
+    let options = Options { config, partitions: Some(6), unprovisioned: true, ..Options::small() };
     let mut new = Cluster::start(3, options).await;
     // The node may not listen yet.
     let restore = ["--yes", "backup", "restore", "--from", &to];
@@ -337,13 +285,12 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     new.wait_until_serving().await;
     wait_for_accounts(&new, 0).await;
 
-    // The backup contains all payments from before its start, none from after its end, and no payment was lost in flight.
-    // Payments that were running at the backup complete meanwhile.
+    // The backup contains all payments from before its start, none from after its end, and no payment was lost in
+    // flight. Payments that were running at the backup complete meanwhile.
     let given = eventually("all payments are taken", async || {
         let given = sum(&new, "given").await;
         assert!(
-            i64::try_from(given_before).unwrap() <= given
-                && given <= i64::try_from(given_after).unwrap() + 8,
+            i64::try_from(given_before).unwrap() <= given && given <= i64::try_from(given_after).unwrap() + 8,
             "{given_before} <= {given} <= {given_after}"
         );
         let taken = sum(&new, "taken").await;
@@ -356,13 +303,8 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
         turns.push(drill::count(&new, 0, &format!("t{turn}")).await);
     }
     let all: u64 = turns.iter().sum();
-    assert!(
-        turn_before <= all && all <= turn_after + 1,
-        "{turn_before} <= {all} <= {turn_after}"
-    );
-    let expected: Vec<u64> = (0..IN_TURN)
-        .map(|turn| (all + IN_TURN - 1 - turn) / IN_TURN)
-        .collect();
+    assert!(turn_before <= all && all <= turn_after + 1, "{turn_before} <= {all} <= {turn_after}");
+    let expected: Vec<u64> = (0..IN_TURN).map(|turn| (all + IN_TURN - 1 - turn) / IN_TURN).collect();
     assert_eq!(turns, expected);
 
     // The restored cluster accepts requests and survives a restart of a node.

@@ -43,9 +43,7 @@ async fn say(cluster: &Cluster, node: usize, history: &mut Vec<String>) {
     history.insert(at, text(turn));
     for chat in CHATS {
         let input = json!({"at": at, "text": history[at]});
-        let length = cluster
-            .call(node, &format!("{chat}/k/insert"), &input)
-            .await;
+        let length = cluster.call(node, &format!("{chat}/k/insert"), &input).await;
         assert_eq!(length.expect_success(), history.len());
     }
 }
@@ -55,20 +53,14 @@ async fn check(cluster: &Cluster, history: &[String]) -> Vec<Value> {
     let expected = json!(history).to_string();
     for chat in CHATS {
         let url = format!("{}/{chat}/k/read", cluster.ingress(0));
-        assert!(
-            cluster.api().post_empty(&url).await.text() == expected,
-            "{chat}"
-        );
+        assert!(cluster.api().post_empty(&url).await.text() == expected, "{chat}");
         let url = format!("{}/api/v1/state/{chat}/k/history", cluster.admin(0));
         assert!(cluster.api().get(&url).await.text() == expected, "{chat}");
     }
-    let states = cluster
-        .query(0, "select value_utf8 from state where service_key = 'k'")
-        .await;
+    let states = cluster.query(0, "select value_utf8 from state where service_key = 'k'").await;
     assert!(states == vec![json!({"value_utf8": expected}); 2]);
     let turns = "select id from sys_invocation where target_handler_name = 'insert'";
-    let entries =
-        format!("select id, index, raw from sys_journal where id in ({turns}) order by id, index");
+    let entries = format!("select id, index, raw from sys_journal where id in ({turns}) order by id, index");
     let entries = cluster.query(0, &entries).await;
     // SQL shows bytes in hexadecimal.
     let last: String = expected.bytes().map(|byte| format!("{byte:02x}")).collect();
@@ -94,9 +86,7 @@ async fn a_chat_is_logged_once_and_keeps_its_bytes_through_kills_and_a_restore()
     let leader = cluster.leader_of(0).await.node;
     cluster.kill(leader);
     say(&cluster, (leader + 1) % 3, &mut history).await;
-    (0..3)
-        .filter(|node| *node != leader)
-        .for_each(|node| cluster.kill(node));
+    (0..3).filter(|node| *node != leader).for_each(|node| cluster.kill(node));
     cluster.start_nodes().await;
     say(&cluster, 0, &mut history).await;
     let journals = check(&cluster, &history).await;
@@ -105,10 +95,7 @@ async fn a_chat_is_logged_once_and_keeps_its_bytes_through_kills_and_a_restore()
     let url = format!("file://{}", place.path().display());
     cluster.operator(&["backup", "create", "--to", &url]).await;
     drop(cluster);
-    let options = Options {
-        unprovisioned: true,
-        ..Options::small().with_partitions(1)
-    };
+    let options = Options { unprovisioned: true, ..Options::small().with_partitions(1) };
     let mut restored = Cluster::start(3, options).await;
     let restore = ["--yes", "backup", "restore", "--from", &url];
     observe::rows(&restored, &restore, |_| true).await;

@@ -1,5 +1,5 @@
-//! Freezes the disk of a node. The node stops with an error that names the cause, others take over, and `abidectl status`
-//! shows the reason.
+//! Freezes the disk of a node. The node stops with an error that names the cause, others take over, and
+//! `abidectl status` shows the reason.
 //!
 //! This test needs root privileges and a loop device.
 

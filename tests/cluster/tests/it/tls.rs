@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use abide_test_cluster::drill::{self, Ledger, wait_until_known};
 use abide_test_cluster::observe::until;
-use abide_test_cluster::{
-    Api, Certificates, Clients, Cluster, CommandLine, Load, Options, ToolOutput,
-};
+use abide_test_cluster::{Api, Certificates, Clients, Cluster, CommandLine, Load, Options, ToolOutput};
 use http::Method;
 
 const NODES: usize = 3;
@@ -103,10 +101,7 @@ impl Secured {
     /// Waits until `abidectl status` reports no problem at any node.
     async fn wait_until_healthy(&self) {
         for node in 0..NODES {
-            until("a healthy cluster", async || {
-                self.tool(node, "status").await.code == Some(0)
-            })
-            .await;
+            until("a healthy cluster", async || self.tool(node, "status").await.code == Some(0)).await;
         }
     }
 
@@ -173,16 +168,10 @@ async fn expect_protection(secured: &Secured) {
     let url = format!("{}/restate/health", secured.cluster.ingress(0));
     let refused = secured.cluster.api().get(&url).await;
     assert_eq!(refused.status.as_u16(), 400);
-    assert!(
-        refused.text().contains("requires TLS"),
-        "{}",
-        refused.text()
-    );
+    assert!(refused.text().contains("requires TLS"), "{}", refused.text());
     let client = secured.certificates.client(DEADLINE);
     let url = &secured.ingresses("https")[0];
-    let refused = client
-        .post_empty(&format!("{url}/DrillCounter/unused/get"))
-        .await;
+    let refused = client.post_empty(&format!("{url}/DrillCounter/unused/get")).await;
     assert_eq!(refused.status.as_u16(), 401, "{}", refused.text());
     // Health checks and metrics need no certificate, everything else on the node port does.
     for (path, status) in [("health", 200), ("metrics", 200), ("other", 401)] {
@@ -222,10 +211,7 @@ async fn replace_authority(secured: &mut Secured, next: &Certificates) {
     fs::write(authority(next), &both).unwrap();
     for node in 0..NODES {
         let status = ["--certificates", next.folder(), "status"];
-        until("trust in the new authority", async || {
-            secured.cluster.tool(node, &status).await.code == Some(0)
-        })
-        .await;
+        until("trust in the new authority", async || secured.cluster.tool(node, &status).await.code == Some(0)).await;
     }
     for node in 0..NODES {
         former.replace(secured.cluster.name(node), next);
@@ -233,10 +219,7 @@ async fn replace_authority(secured: &mut Secured, next: &Certificates) {
     for url in secured.ingresses("https") {
         let client = Api::with_authority(DEADLINE, &new);
         let health = format!("{url}/restate/health");
-        until("a new certificate", async || {
-            client.request(Method::GET, &health, &[], "").await.is_ok()
-        })
-        .await;
+        until("a new certificate", async || client.request(Method::GET, &health, &[], "").await.is_ok()).await;
     }
     fs::write(authority(former), &new).unwrap();
     secured.certificates = next.clone();
@@ -250,18 +233,10 @@ async fn replace_token(secured: &mut Secured, users: &Clients, authority: &[u8])
     users.use_client(secured.client(authority)).await;
     users.wait_for_progress("with a new token").await;
     let revoke = ["access", "token", "revoke", "users"];
-    secured
-        .certificates
-        .operate(&secured.cluster, &revoke)
-        .await;
+    secured.certificates.operate(&secured.cluster, &revoke).await;
     for url in secured.ingresses("https") {
         let url = format!("{url}/DrillCounter/unused/get");
-        until("the end of the former token", async || {
-            revoked.post_empty(&url).await.status.as_u16() == 401
-        })
-        .await;
+        until("the end of the former token", async || revoked.post_empty(&url).await.status.as_u16() == 401).await;
     }
-    users
-        .wait_for_progress("with the former token revoked")
-        .await;
+    users.wait_for_progress("with the former token revoked").await;
 }

@@ -40,15 +40,8 @@ struct Caller;
 impl Caller {
     #[handler]
     async fn go(&self, ctx: ObjectContext<'_>) -> HandlerResult<String> {
-        let text = ctx
-            .run(|| async { Ok("side".to_owned()) })
-            .name("effect")
-            .await?;
-        let answer: String = ctx
-            .service_client::<CalleeClient>()
-            .echo(text)
-            .call()
-            .await?;
+        let text = ctx.run(|| async { Ok("side".to_owned()) }).name("effect").await?;
+        let answer: String = ctx.service_client::<CalleeClient>().echo(text).call().await?;
         ctx.service_client::<CalleeClient>().sent().send();
         if !FAILED.swap(true, Ordering::Relaxed) {
             return Err(std::io::Error::other("the first time").into());
@@ -87,11 +80,7 @@ fn attribute<'a>(span: &'a Value, key: &str) -> Option<&'a str> {
 
 /// The spans with a name, in order of their start.
 fn named(spans: &[Value], name: &str) -> Vec<Value> {
-    let mut found: Vec<_> = spans
-        .iter()
-        .filter(|span| span["name"] == name)
-        .cloned()
-        .collect();
+    let mut found: Vec<_> = spans.iter().filter(|span| span["name"] == name).cloned().collect();
     found.sort_by_key(|span| span["startTimeUnixNano"].as_str().unwrap().to_owned());
     found
 }
@@ -101,9 +90,7 @@ fn events(span: &Value) -> Vec<String> {
     let text = |event: &Value| {
         let name = event["name"].as_str().unwrap();
         let ty = attribute(event, "restate.journal.command.type").unwrap_or_default();
-        format!("{} {ty}", name.rsplit('.').next().unwrap())
-            .trim_end()
-            .to_owned()
+        format!("{} {ty}", name.rsplit('.').next().unwrap()).trim_end().to_owned()
     };
     events.iter().map(text).collect()
 }
@@ -149,37 +136,23 @@ async fn a_trace_connects_a_request_with_the_calls_of_its_handler() {
     assert_eq!(ingress["traceId"], TRACE);
     assert_eq!(ingress["parentSpanId"], CLIENT);
     assert_eq!(ingress["traceState"], "vendor=1");
-    assert_eq!(
-        attribute(ingress, "client.socket.address"),
-        Some("127.0.0.1")
-    );
+    assert_eq!(attribute(ingress, "client.socket.address"), Some("127.0.0.1"));
 
     let start = &named(&spans, "invocation-start Caller/{key}/go")[0];
     assert_eq!(start["parentSpanId"], ingress["spanId"]);
     let attempts = named(&spans, "invocation-attempt Caller/{key}/go");
-    let [failed, second] = &attempts[..] else {
-        panic!("{attempts:#?}")
-    };
+    let [failed, second] = &attempts[..] else { panic!("{attempts:#?}") };
     for attempt in [failed, second] {
         assert_eq!(attempt["traceId"], TRACE);
         assert_eq!(attempt["parentSpanId"], start["spanId"]);
-        assert!(
-            attribute(attempt, "restate.deployment.id")
-                .unwrap()
-                .starts_with("dp_1")
-        );
+        assert!(attribute(attempt, "restate.deployment.id").unwrap().starts_with("dp_1"));
         assert!(attribute(attempt, "restate.deployment.address").is_some());
     }
     assert_eq!(failed["status"]["message"], "transient failure");
     assert_eq!(second["status"]["code"], 1);
     assert_eq!(
         events(failed),
-        [
-            "new_command Command/Run",
-            "run_ended",
-            "new_command Command/Call",
-            "new_command Command/OneWayCall"
-        ]
+        ["new_command Command/Run", "run_ended", "new_command Command/Call", "new_command Command/OneWayCall"]
     );
     assert_eq!(events(second), ["new_command Command/Output"]);
     let end = &named(&spans, "invocation-end Caller/{key}/go")[0];
@@ -197,8 +170,5 @@ async fn a_trace_connects_a_request_with_the_calls_of_its_handler() {
     let end = &named(&spans, "invocation-end Callee/sent")[0];
     assert_eq!(end["traceId"], sent["traceId"]);
     assert_eq!(attribute(end, "restate.invocation.result"), Some("failure"));
-    assert_eq!(
-        attribute(end, "restate.invocation.error.code"),
-        Some("409 Aborted")
-    );
+    assert_eq!(attribute(end, "restate.invocation.error.code"), Some("409 Aborted"));
 }

@@ -11,9 +11,7 @@ async fn main() {
     let [part, commit, checkout] = &arguments[..] else {
         panic!("usage: record-release data|interface COMMIT CHECKOUT");
     };
-    let release = Release {
-        commit: commit.clone(),
-    };
+    let release = Release { commit: commit.clone() };
     fs::create_dir_all(release.file("")).expect("create the folder of the release");
     match part.as_str() {
         "data" => data::record(&release).await,

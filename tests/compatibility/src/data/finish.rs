@@ -45,9 +45,7 @@ pub async fn finish(release: &Release, source: Source) {
         request.check(&nodes.cluster).await;
     }
     let unfinished = "select target, status from sys_invocation where status <> 'completed'";
-    Request::rows(unfinished, json!([]))
-        .check(&nodes.cluster)
-        .await;
+    Request::rows(unfinished, json!([])).check(&nodes.cluster).await;
     script.steps.sort();
     assert_eq!(nodes.services.steps(), script.steps, "the steps that ran");
 }
@@ -60,21 +58,11 @@ fn unpack(nodes: &Nodes, release: &Release, source: Source) -> Script {
     });
     let root = nodes.cluster.folder();
     let status = Command::new("tar")
-        .args([
-            "--extract",
-            "--gzip",
-            "--no-same-owner",
-            "--touch",
-            "--file",
-        ])
+        .args(["--extract", "--gzip", "--no-same-owner", "--touch", "--file"])
         .arg(&archive)
         .current_dir(root)
         .status();
-    assert!(
-        status.expect("run tar").success(),
-        "cannot read {}",
-        archive.display()
-    );
+    assert!(status.expect("run tar").success(), "cannot read {}", archive.display());
     let script = fs::read(root.join(SCRIPT)).expect("read the script");
     serde_json::from_slice(&script).expect("a valid script")
 }
@@ -83,10 +71,7 @@ async fn restore(nodes: &mut Nodes) {
     nodes.cluster.start_node(0);
     let address = nodes.cluster.node_address(0);
     observe::listening(&address).await;
-    let restore = format!(
-        "backup restore --from file://{}/backups",
-        nodes.cluster.folder().display()
-    );
+    let restore = format!("backup restore --from file://{}/backups", nodes.cluster.folder().display());
     nodes.programs.operate(&nodes.cluster, &restore).await;
     nodes.wait_until_active().await;
 }

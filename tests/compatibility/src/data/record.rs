@@ -44,9 +44,7 @@ async fn fill_outbox(nodes: &Nodes, script: &mut Script) {
     tell.body(&receiver).check(&nodes.cluster).await;
     let account = |handler| Request::new(format!("ingress POST /Account/{receiver}/{handler}"));
     script.requests.push(account("get").until("123"));
-    script
-        .requests
-        .push(account("append").body("4").returns("1234"));
+    script.requests.push(account("append").body("4").returns("1234"));
     // A test must not connect to the former port of the second node, which another program may use by then.
     let patch = json!([{ "op": "replace", "path": "/nodes/2/address", "value": NOWHERE }]);
     let patch = format!("metadata patch -k nodes --patch {patch}");
@@ -64,23 +62,13 @@ async fn key_in(nodes: &Nodes, partition: u64) -> String {
 }
 
 async fn snapshot_and_trim(nodes: &Nodes, partition: u64) {
-    let Nodes {
-        cluster, programs, ..
-    } = nodes;
-    programs
-        .operate(cluster, &format!("snapshots create {partition}"))
-        .await;
+    let Nodes { cluster, programs, .. } = nodes;
+    programs.operate(cluster, &format!("snapshots create {partition}")).await;
     eventually("the log is trimmed", async || {
-        programs
-            .try_operate(cluster, &format!("logs trim {partition}"))
-            .await?;
-        let logs = programs
-            .try_operate(cluster, &format!("logs describe {partition}"))
-            .await?;
+        programs.try_operate(cluster, &format!("logs trim {partition}")).await?;
+        let logs = programs.try_operate(cluster, &format!("logs describe {partition}")).await?;
         let is_trimmed = logs[0]["trimmed"].as_u64() > Some(1);
-        is_trimmed
-            .then_some(())
-            .ok_or_else(|| format!("the log is not trimmed: {logs:?}"))
+        is_trimmed.then_some(()).ok_or_else(|| format!("the log is not trimmed: {logs:?}"))
     })
     .await;
 }
@@ -90,22 +78,9 @@ fn archive(nodes: &Nodes, script: &Script, release: &Release, name: &str, folder
     let text = serde_json::to_string_pretty(script).expect("a script is JSON");
     fs::write(root.join(SCRIPT), text).expect("write the script");
     let status = Command::new("tar")
-        .args([
-            "--create",
-            "--gzip",
-            "--sparse",
-            "--sort=name",
-            "--numeric-owner",
-            "--owner=0",
-            "--group=0",
-        ])
+        .args(["--create", "--gzip", "--sparse", "--sort=name", "--numeric-owner", "--owner=0", "--group=0"])
         // The text logs of RocksDB describe the machine.
-        .args([
-            "--exclude=LOG",
-            "--exclude=LOG.old.*",
-            "--exclude=*.sock",
-            "--file",
-        ])
+        .args(["--exclude=LOG", "--exclude=LOG.old.*", "--exclude=*.sock", "--file"])
         .arg(release.file(name))
         .arg(SCRIPT)
         .args(folders)

@@ -14,9 +14,7 @@ pub(super) async fn list(programs: &Programs) -> List {
     let present = PROGRAMS.iter().filter(|name| programs.path(name).exists());
     let mut commands: Vec<String> = present.map(|name| (*name).to_owned()).collect();
     while let Some(command) = commands.pop() {
-        let help = help(programs, &command)
-            .await
-            .expect("a listed command has a help");
+        let help = help(programs, &command).await.expect("a listed command has a help");
         for entry in entries(&help) {
             list.add(&command, entry);
         }
@@ -49,16 +47,12 @@ pub(super) async fn list_like(programs: &Programs, released: &List) -> List {
 /// The parser reports an unknown flag or value before it reaches `--help`.
 async fn knows_flag(programs: &Programs, command: &str, entry: &str) -> bool {
     let output = run_with_help(programs, &format!("{command} {entry}")).await;
-    output.status.success()
-        || String::from_utf8_lossy(&output.stderr).contains("invalid value 'VALUE'")
+    output.status.success() || String::from_utf8_lossy(&output.stderr).contains("invalid value 'VALUE'")
 }
 
 async fn help(programs: &Programs, command: &str) -> Option<String> {
     let output = run_with_help(programs, command).await;
-    output
-        .status
-        .success()
-        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 async fn run_with_help(programs: &Programs, command: &str) -> Output {
@@ -76,9 +70,7 @@ fn entries(help: &str) -> BTreeSet<String> {
         if (1..=6).contains(&indent) && text.starts_with('-') {
             let usage = text.split("  ").next().unwrap_or_default();
             let value = if usage.contains(" <") { " VALUE" } else { "" };
-            let names = usage
-                .split([' ', ',', '[', '.'])
-                .filter(|word| word.starts_with('-'));
+            let names = usage.split([' ', ',', '[', '.']).filter(|word| word.starts_with('-'));
             for name in names {
                 entries.insert(format!("{name}{value}"));
                 flag = Some(name);
@@ -87,9 +79,7 @@ fn entries(help: &str) -> BTreeSet<String> {
             flag = None;
         }
         let Some(flag) = flag else { continue };
-        let described = text
-            .strip_prefix("- ")
-            .and_then(|rest| rest.split(':').next());
+        let described = text.strip_prefix("- ").and_then(|rest| rest.split(':').next());
         let values = note(text, "possible values: ").chain(described);
         entries.extend(values.map(|value| format!("{flag} {value}")));
         let variables = note(text, "env: ").filter_map(|note| note.split('=').next());
@@ -106,24 +96,15 @@ fn subcommands(help: &str) -> impl Iterator<Item = &str> {
             heading = line;
         }
         let is_list = heading.ends_with(':') && !heading.starts_with("Example");
-        let (name, description) = line
-            .strip_prefix("  ")
-            .filter(|_| is_list)?
-            .split_once("  ")?;
+        let (name, description) = line.strip_prefix("  ").filter(|_| is_list)?.split_once("  ")?;
         let is_name = name.starts_with(char::is_lowercase) && !name.contains(' ') && name != "help";
         is_name.then_some((name, description))
     });
-    lines.flat_map(|(name, text)| {
-        note(text, "aliases: ")
-            .chain(note(text, "alias: "))
-            .chain([name])
-    })
+    lines.flat_map(|(name, text)| note(text, "aliases: ").chain(note(text, "alias: ")).chain([name]))
 }
 
 /// The items of a note such as `[aliases: a, b]`.
 fn note<'a>(text: &'a str, label: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let rest = text.split_once(&format!("[{label}")).map(|(_, rest)| rest);
-    rest.and_then(|rest| rest.split(']').next())
-        .into_iter()
-        .flat_map(|items| items.split(", "))
+    rest.and_then(|rest| rest.split(']').next()).into_iter().flat_map(|items| items.split(", "))
 }

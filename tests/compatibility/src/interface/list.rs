@@ -10,10 +10,7 @@ pub(super) struct List(BTreeMap<String, BTreeSet<String>>);
 
 impl List {
     pub(super) fn add(&mut self, section: &str, entry: impl Into<String>) {
-        self.0
-            .entry(section.to_owned())
-            .or_default()
-            .insert(entry.into());
+        self.0.entry(section.to_owned()).or_default().insert(entry.into());
     }
 
     pub(super) fn sections(&self) -> impl Iterator<Item = (&String, &BTreeSet<String>)> {
@@ -21,9 +18,7 @@ impl List {
     }
 
     pub(super) fn contains(&self, section: &str, entry: &str) -> bool {
-        self.0
-            .get(section)
-            .is_some_and(|entries| entries.contains(entry))
+        self.0.get(section).is_some_and(|entries| entries.contains(entry))
     }
 
     /// Whether this list has all entries that `other` has in a section.
@@ -43,9 +38,7 @@ impl List {
     pub(super) fn missing_in(&self, other: &List) -> Vec<String> {
         let mut missing = Vec::new();
         for (section, entries) in &self.0 {
-            let absent = entries
-                .iter()
-                .filter(|entry| !other.contains(section, entry));
+            let absent = entries.iter().filter(|entry| !other.contains(section, entry));
             missing.extend(absent.map(|entry| format!("{section}: {entry}")));
         }
         missing
@@ -76,6 +69,5 @@ impl List {
 
 /// The content of a file.
 pub(super) fn read(file: &Path) -> String {
-    fs::read_to_string(file)
-        .unwrap_or_else(|error| panic!("cannot read {}: {error}", file.display()))
+    fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read {}: {error}", file.display()))
 }

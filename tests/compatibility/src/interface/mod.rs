@@ -1,7 +1,8 @@
-//! The names that other programs depend on: routes, JSON fields, flags, config keys, metrics, SQL columns and Helm values.
+//! The names that other programs depend on: routes, JSON fields, flags, config keys, metrics, SQL columns and Helm
+//! values.
 //!
-//! [`record`] lists those of a release. The same code lists those of the current programs, and each `missing_…` function
-//! returns the released entries that they lack.
+//! [`record`] lists those of a release. The same code lists those of the current programs, and each `missing_…`
+//! function returns the released entries that they lack.
 
 mod flags;
 mod list;
@@ -33,16 +34,8 @@ pub async fn record(release: &Release, checkout: &Path) {
     let programs = release.programs();
     flags::list(&programs).await.write(&release.file(FLAGS));
     sources::list(checkout).write(&release.file(SETTINGS));
-    tour::list(programs.clone(), &List::default())
-        .await
-        .write(&release.file(API));
-    let config = programs
-        .run(
-            None,
-            "abide-server",
-            &["--node-name", "node1", "--dump-config"],
-        )
-        .await;
+    tour::list(programs.clone(), &List::default()).await.write(&release.file(API));
+    let config = programs.run(None, "abide-server", &["--node-name", "node1", "--dump-config"]).await;
     assert!(config.status.success(), "{config:?}");
     fs::write(release.file(CONFIG), config.stdout).expect("write the configuration");
 }
@@ -72,9 +65,7 @@ pub async fn missing_in_a_cluster() -> Vec<String> {
 pub async fn config_error(release: &Release) -> Option<String> {
     let file = release.file(CONFIG).display().to_string();
     let arguments = ["--config-file", &file, "--dump-config"];
-    let output = Programs::current()
-        .run(None, "abide-server", &arguments)
-        .await;
+    let output = Programs::current().run(None, "abide-server", &arguments).await;
     (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 

@@ -14,12 +14,9 @@ const DEPTH_MAX: usize = 16;
 pub(super) fn add_routes(list: &mut List, document: &Value) -> Vec<String> {
     let mut routes = Vec::new();
     for (path, item) in fields(&document["paths"]) {
-        let segments = path
-            .split('/')
-            .map(|it| if it.starts_with('{') { "{}" } else { it });
+        let segments = path.split('/').map(|it| if it.starts_with('{') { "{}" } else { it });
         let path = segments.collect::<Vec<_>>().join("/");
-        for (method, operation) in fields(item).filter(|(name, _)| METHODS.contains(&name.as_str()))
-        {
+        for (method, operation) in fields(item).filter(|(name, _)| METHODS.contains(&name.as_str())) {
             let route = format!("{} {path}", method.to_uppercase());
             let section = format!("openapi {route}");
             for parameter in items(&item["parameters"]).chain(items(&operation["parameters"])) {
@@ -28,8 +25,7 @@ pub(super) fn add_routes(list: &mut List, document: &Value) -> Vec<String> {
                     list.add(&section, format!("query {}", parameter["name"]));
                 }
             }
-            let responses =
-                fields(&operation["responses"]).filter(|(status, _)| status.starts_with('2'));
+            let responses = fields(&operation["responses"]).filter(|(status, _)| status.starts_with('2'));
             let bodies = responses.map(|(_, response)| ("response", response));
             for (direction, body) in bodies.chain([("request", &operation["requestBody"])]) {
                 let schema = &resolve(document, body)["content"]["application/json"]["schema"];
@@ -53,24 +49,14 @@ pub(super) fn schema_entries(document: &Value, schema: &Value) -> BTreeSet<Strin
             continue;
         }
         let values = items(&schema["enum"]).chain(schema.get("const"));
-        entries.extend(
-            values
-                .filter(|it| !it.is_null())
-                .map(|value| format!("{path} = {value}")),
-        );
+        entries.extend(values.filter(|it| !it.is_null()).map(|value| format!("{path} = {value}")));
         for (name, field) in fields(&schema["properties"]) {
             entries.insert(format!("{path}.{name}"));
             open.push((format!("{path}.{name}"), field, depth + 1));
         }
         open.push((format!("{path}[]"), &schema["items"], depth + 1));
-        open.push((
-            format!("{path}.*"),
-            &schema["additionalProperties"],
-            depth + 1,
-        ));
-        let parts = ["allOf", "anyOf", "oneOf"]
-            .into_iter()
-            .flat_map(|name| items(&schema[name]));
+        open.push((format!("{path}.*"), &schema["additionalProperties"], depth + 1));
+        let parts = ["allOf", "anyOf", "oneOf"].into_iter().flat_map(|name| items(&schema[name]));
         open.extend(parts.map(|part| (path.clone(), part, depth + 1)));
     }
     entries
@@ -81,10 +67,7 @@ fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
         return value;
     };
     let target = document.pointer(pointer.trim_start_matches('#'));
-    resolve(
-        document,
-        target.unwrap_or_else(|| panic!("invalid reference '{pointer}'")),
-    )
+    resolve(document, target.unwrap_or_else(|| panic!("invalid reference '{pointer}'")))
 }
 
 pub(super) fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {

@@ -1,7 +1,7 @@
 //! Lists config keys, metrics and Helm values from the files of a checkout.
 //!
-//! Other tests keep the two reference pages equal to the types of the configuration and to the catalogue of metrics. Helm
-//! rejects values that the schema of the chart lacks.
+//! Other tests keep the two reference pages equal to the types of the configuration and to the catalogue of metrics.
+//! Helm rejects values that the schema of the chart lacks.
 
 use std::fs;
 use std::path::Path;
@@ -27,9 +27,7 @@ pub(super) fn list(checkout: &Path) -> List {
 
 /// Adds the released keys and variables that the server accepts although the reference no longer lists them.
 pub(super) fn add_former_keys(current: &mut List, released: &List, programs: &Programs) {
-    assert!(
-        !knows_key(programs, "", "made-up") && !knows_key(programs, "", "ABIDE_WORKER__MADE_UP")
-    );
+    assert!(!knows_key(programs, "", "made-up") && !knows_key(programs, "", "ABIDE_WORKER__MADE_UP"));
     for (section, entries) in released.sections() {
         let Some(table) = section.strip_prefix("config") else {
             continue;
@@ -44,21 +42,14 @@ pub(super) fn add_former_keys(current: &mut List, released: &List, programs: &Pr
 
 /// Whether the server knows a key of a table, or an environment variable. It may reject the value.
 fn knows_key(programs: &Programs, table: &str, name: &str) -> bool {
-    let file = tempfile::Builder::new()
-        .suffix(".toml")
-        .tempfile()
-        .expect("a temporary file");
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().expect("a temporary file");
     let mut server = Command::new(programs.path("abide-server"));
     if name.starts_with("ABIDE_") {
         server.env(name, "1");
     } else {
         fs::write(&file, format!("{table}\n{name} = 1\n")).expect("write the configuration");
     }
-    let output = server
-        .arg("--config-file")
-        .arg(file.path())
-        .arg("--dump-config")
-        .output();
+    let output = server.arg("--config-file").arg(file.path()).arg("--dump-config").output();
     !String::from_utf8_lossy(&output.expect("run the server").stderr).contains("unknown field")
 }
 
@@ -66,10 +57,7 @@ fn knows_key(programs: &Programs, table: &str, name: &str) -> bool {
 fn config_keys(list: &mut List, page: &str) {
     let mut section = "config".to_owned();
     for line in page.lines() {
-        if let Some(table) = line
-            .strip_prefix("## ")
-            .and_then(|heading| code(heading).next())
-        {
+        if let Some(table) = line.strip_prefix("## ").and_then(|heading| code(heading).next()) {
             section = format!("config {table}");
         }
         let [names, values, ..] = cells(line)[..] else {
@@ -90,13 +78,7 @@ fn config_keys(list: &mut List, page: &str) {
 /// Each metric with its type and its labels.
 fn metrics(list: &mut List, page: &str) {
     for line in page.lines() {
-        if let [
-            name,
-            kind @ ("counter" | "gauge" | "summary" | "histogram"),
-            labels,
-            ..,
-        ] = cells(line)[..]
-        {
+        if let [name, kind @ ("counter" | "gauge" | "summary" | "histogram"), labels, ..] = cells(line)[..] {
             let name = name.trim_matches('`');
             list.add("metrics", format!("{name} {kind}"));
             for label in code(labels) {

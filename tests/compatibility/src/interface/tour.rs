@@ -37,23 +37,13 @@ pub(super) async fn list(programs: Programs, released: &List) -> List {
     let mut variables = Work::start(&nodes).await.ids;
     variables.insert("awakeable".to_owned(), nodes.services.awakeable("awaiting"));
     variables.insert("broker".to_owned(), broker.to_string());
-    variables.insert(
-        "folder".to_owned(),
-        nodes.cluster.folder().display().to_string(),
-    );
-    let mut tour = Tour {
-        nodes: &nodes,
-        variables,
-        list: List::default(),
-    };
+    variables.insert("folder".to_owned(), nodes.cluster.folder().display().to_string());
+    let mut tour = Tour { nodes: &nodes, variables, list: List::default() };
     tour.routes().await;
     tour.columns().await;
     let lines = read(&repository().join("tests/compatibility/src/interface/tour.txt"));
     let deadline = Instant::now() + SETTLE_TIMEOUT;
-    for line in lines
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-    {
+    for line in lines.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let settling = line.strip_prefix("~ ");
         tour.visit(settling.unwrap_or(line)).await;
         while let Some(line) = settling
@@ -93,17 +83,13 @@ impl Tour<'_> {
                      where table_schema <> 'information_schema'";
         let response = Request::query(query).check(&self.nodes.cluster).await;
         for row in items(&response["rows"]) {
-            let [table, column, kind] =
-                ["table_name", "column_name", "data_type"].map(|name| text(&row[name]));
-            self.list
-                .add(&format!("sql {table}"), format!("{column} {kind}"));
+            let [table, column, kind] = ["table_name", "column_name", "data_type"].map(|name| text(&row[name]));
+            self.list.add(&format!("sql {table}"), format!("{column} {kind}"));
         }
     }
 
     async fn metrics(&mut self) {
-        let answer = Request::new("node GET /metrics")
-            .send(&self.nodes.cluster)
-            .await;
+        let answer = Request::new("node GET /metrics").send(&self.nodes.cluster).await;
         for line in answer.expect_status(200).text().lines() {
             if let Some(name_and_type) = line.strip_prefix("# TYPE ") {
                 self.list.add("metrics", name_and_type);
@@ -114,9 +100,7 @@ impl Tour<'_> {
     /// Lists the status and the fields of the response to one line of the tour.
     async fn visit(&mut self, line: &str) {
         let (line, variable) = line.split_once(" -> ").unwrap_or((line, ""));
-        let (line, expects_error) = line
-            .strip_prefix("! ")
-            .map_or((line, false), |rest| (rest, true));
+        let (line, expects_error) = line.strip_prefix("! ").map_or((line, false), |rest| (rest, true));
         let mut filled = line.to_owned();
         for (name, value) in &self.variables {
             filled = filled.replace(&format!("{{{name}}}"), value);
@@ -139,8 +123,7 @@ impl Tour<'_> {
                 }
                 if let Some((name, pointer)) = variable.split_once(' ') {
                     let value = values[0].pointer(pointer).expect("the field of a variable");
-                    self.variables
-                        .insert(name.to_owned(), text(value).to_owned());
+                    self.variables.insert(name.to_owned(), text(value).to_owned());
                 }
             }
             // An early release lacks this feature. If the current programs lack it, the comparison fails.
@@ -150,16 +133,11 @@ impl Tour<'_> {
 
     async fn wait(&self, id: &str, status: &str) {
         let request = Request::new(format!("admin GET /invocations/{id}"));
-        request
-            .until(json!({ "status": status }))
-            .check(&self.nodes.cluster)
-            .await;
+        request.until(json!({ "status": status })).check(&self.nodes.cluster).await;
     }
 
     async fn command(&self, words: &[&str]) -> Result<(String, Vec<Value>), String> {
-        let Nodes {
-            cluster, programs, ..
-        } = self.nodes;
+        let Nodes { cluster, programs, .. } = self.nodes;
         if !programs.path(words[0]).exists() {
             return Err("the program does not exist".to_owned());
         }
@@ -171,11 +149,7 @@ impl Tour<'_> {
         Ok(("succeeds".to_owned(), json_values(&output.stdout)))
     }
 
-    async fn request(
-        &self,
-        words: &[&str],
-        expects_error: bool,
-    ) -> Result<(String, Vec<Value>), String> {
+    async fn request(&self, words: &[&str], expects_error: bool) -> Result<(String, Vec<Value>), String> {
         let mut request = Request::new(words[..3].join(" ")).header("accept", "application/json");
         if let Some(body) = json_values(words[3..].join(" ").as_bytes()).pop() {
             request = request.body(body);
@@ -184,19 +158,13 @@ impl Tour<'_> {
         if answer.status.is_success() == expects_error {
             return Err(format!("{} {}", answer.status, answer.text()));
         }
-        Ok((
-            format!("status {}", answer.status.as_u16()),
-            json_values(&answer.body),
-        ))
+        Ok((format!("status {}", answer.status.as_u16()), json_values(&answer.body)))
     }
 }
 
 /// Adds the path of each field. Fields that are not null also have their type.
 fn add_fields(list: &mut List, section: &str, path: &str, value: &Value) {
-    let is_enumeration = path
-        .rsplit('.')
-        .next()
-        .is_some_and(|name| ENUMERATIONS.contains(&name));
+    let is_enumeration = path.rsplit('.').next().is_some_and(|name| ENUMERATIONS.contains(&name));
     match value {
         Value::Null => {}
         Value::String(_) if is_enumeration => list.add(section, format!("{path} = {value}")),
@@ -215,7 +183,5 @@ fn add_fields(list: &mut List, section: &str, path: &str, value: &Value) {
 }
 
 fn text(value: &Value) -> &str {
-    value
-        .as_str()
-        .unwrap_or_else(|| panic!("{value} is not a text"))
+    value.as_str().unwrap_or_else(|| panic!("{value} is not a text"))
 }

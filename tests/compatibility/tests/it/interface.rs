@@ -4,11 +4,7 @@ use abide_test_compatibility::{Release, interface};
 
 #[track_caller]
 fn assert_none(missing: &[String]) {
-    assert!(
-        missing.is_empty(),
-        "restore these released entries:\n{}",
-        missing.join("\n")
-    );
+    assert!(missing.is_empty(), "restore these released entries:\n{}", missing.join("\n"));
 }
 
 #[tokio::test]

@@ -24,20 +24,13 @@ async fn a_rolling_upgrade_with_a_downgrade_fails_no_request() {
     for release in Release::all() {
         let old = release.programs().path("abide-server");
         // A downgrade must be possible halfway. The last restart reads what the upgraded cluster has written.
-        let steps = [
-            (0, &*new),
-            (1, &new),
-            (1, &old),
-            (1, &new),
-            (2, &new),
-            (0, &new),
-        ];
+        let steps = [(0, &*new), (1, &new), (1, &old), (1, &new), (2, &new), (0, &new)];
         roll(&old, &steps).await;
     }
 }
 
-/// Starts a cluster under load, restarts one node after the other with the given server, and audits the responses. After
-/// each restart, the replicas must be equal.
+/// Starts a cluster under load, restarts one node after the other with the given server, and audits the responses.
+/// After each restart, the replicas must be equal.
 async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     let (mut cluster, users) = start(first).await;
     let mut draws = Draws::default();
@@ -57,20 +50,9 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
             append_to_stream(&cluster, node, streamed).await;
             streamed += 1;
         } else if server == current {
-            let refused = cluster
-                .ask(
-                    node,
-                    Method::PATCH,
-                    "/services/Dice",
-                    &json!({"streams": true}),
-                )
-                .await;
+            let refused = cluster.ask(node, Method::PATCH, "/services/Dice", &json!({"streams": true})).await;
             refused.expect_status(501);
-            cluster
-                .api()
-                .get(&stream_url(&cluster, node))
-                .await
-                .expect_status(503);
+            cluster.api().get(&stream_url(&cluster, node)).await.expect_status(503);
         }
         println!(
             "{} runs {}: the slowest request took {:?}, {} failed so far",
@@ -79,9 +61,7 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
             users.take_longest_wait(),
             users.violations().len()
         );
-        users
-            .pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS))
-            .await;
+        users.pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS)).await;
     }
     assert!(1 < streamed, "a stream must survive a restart");
     draws.finish(&cluster).await;
@@ -98,27 +78,14 @@ async fn append_to_stream(cluster: &Cluster, node: usize, number: u64) {
     let (api, url) = (cluster.api(), stream_url(cluster, node));
     observe::eventually("the stream exists", async || {
         let enable = json!({"streams": true});
-        cluster
-            .ask(node, Method::PATCH, "/services/Dice", &enable)
-            .await
-            .success()?;
-        let created = api
-            .request(
-                Method::PUT,
-                &url,
-                &[("content-type", "application/json")],
-                "",
-            )
-            .await;
+        cluster.ask(node, Method::PATCH, "/services/Dice", &enable).await.success()?;
+        let created = api.request(Method::PUT, &url, &[("content-type", "application/json")], "").await;
         let status = created.map(|it| it.status);
         observe::require(status.as_ref().is_ok_and(|it| it.is_success()), status)
     })
     .await;
     api.post(&url, &json!(number)).await.expect_status(204);
-    assert_eq!(
-        api.get(&url).await.json(),
-        json!(Vec::from_iter(0..=number))
-    );
+    assert_eq!(api.get(&url).await.json(), json!(Vec::from_iter(0..=number)));
 }
 
 async fn start(server: &Path) -> (Cluster, Clients) {
@@ -140,8 +107,8 @@ async fn start(server: &Path) -> (Cluster, Clients) {
     (cluster, users)
 }
 
-/// Release 0.3.0 lets a new replica vote at once, and later versions make it a learner. A move can begin under the first rule
-/// and end under the second.
+/// Release 0.3.0 lets a new replica vote at once, and later versions make it a learner. A move can begin under the
+/// first rule and end under the second.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_continues_across_a_rolling_upgrade() {
     let commit = "09ad67a".to_owned();
@@ -149,10 +116,7 @@ async fn a_move_continues_across_a_rolling_upgrade() {
     let (mut cluster, users) = start(&old).await;
     large_values::write(&cluster).await;
     // The successor copies too slowly to finish before the upgrade does.
-    let limits = [
-        ("COPY_BANDWIDTH_LIMIT", "256 KiB"),
-        ("CONCURRENT_COPIES_LIMIT", "1"),
-    ];
+    let limits = [("COPY_BANDWIDTH_LIMIT", "256 KiB"), ("CONCURRENT_COPIES_LIMIT", "1")];
     let limits = limits.map(|(name, value)| (format!("ABIDE_WORKER__{name}"), value.to_owned()));
     let successor = cluster.prepare_node();
     cluster.set_program(successor, old);

@@ -26,9 +26,7 @@ pub(super) fn cases() -> Vec<Case> {
 }
 
 async fn call(world: &World) {
-    world
-        .expect("Basics/callShout", json!("ping"), json!("PING"))
-        .await;
+    world.expect("Basics/callShout", json!("ping"), json!("PING")).await;
 }
 
 async fn fan_out(world: &World) {
@@ -53,10 +51,7 @@ async fn send_once(world: &World) {
     let request = json!({
         "service": "Counter", "key": key, "handler": "add", "message": "1", "idempotencyKey": idempotency,
     });
-    let first = world
-        .call("Relay/send", request.clone())
-        .await
-        .expect_success();
+    let first = world.call("Relay/send", request.clone()).await.expect_success();
     let second = world.call("Relay/send", request).await.expect_success();
     assert_eq!(first, second);
     world.result(&text(&first)).await.expect_success();
@@ -72,10 +67,7 @@ async fn call_once(world: &World) {
         "service": "Counter", "key": key, "handler": "add", "message": "1", "idempotencyKey": idempotency,
     });
     for _ in 0..3 {
-        let answer = world
-            .call("Relay/call", request.clone())
-            .await
-            .expect_success();
+        let answer = world.call("Relay/call", request.clone()).await.expect_success();
         let answer: Value = serde_json::from_str(&text(&answer)).expect("JSON");
         assert_eq!(answer, json!({"before": 0, "after": 1}));
     }
@@ -95,11 +87,7 @@ async fn delayed(world: &World) {
     };
     // The later calls would time out if they waited for this one.
     let first = text(&send(Duration::from_secs(3600)).await.expect_success());
-    world
-        .eventually("the first call is scheduled", || async {
-            world.status(&first).await == "scheduled"
-        })
-        .await;
+    world.eventually("the first call is scheduled", || async { world.status(&first).await == "scheduled" }).await;
     let delay = Duration::from_secs(1);
     let from = Instant::now();
     let sends = (0..10).map(|_| send(delay));
@@ -107,15 +95,8 @@ async fn delayed(world: &World) {
         answer.expect_success();
     }
     let get = format!("Counter/{key}/get");
-    world
-        .eventually("all ten were added", || async {
-            world.ask(&get).await == json!(10)
-        })
-        .await;
-    assert!(
-        from.elapsed() >= delay,
-        "a call ran before its delay had passed"
-    );
+    world.eventually("all ten were added", || async { world.ask(&get).await == json!(10) }).await;
+    assert!(from.elapsed() >= delay, "a call ran before its delay had passed");
     assert_eq!(world.status(&first).await, "scheduled");
     world.operate(&first, "kill").await.expect_success();
 }
@@ -144,32 +125,20 @@ async fn order(world: &World, one_way: [bool; 3]) {
             })
         })
         .collect();
-    world
-        .call("Relay/many", json!(requests))
-        .await
-        .expect_success();
-    assert_eq!(
-        world.ask(&format!("List/{key}/clear")).await,
-        json!(["0", "1", "2"])
-    );
+    world.call("Relay/many", json!(requests)).await.expect_success();
+    assert_eq!(world.ask(&format!("List/{key}/clear")).await, json!(["0", "1", "2"]));
 }
 
 async fn attach(world: &World) {
     let napping = world.send("Basics/nap", json!(500)).await;
-    world
-        .expect("Basics/attachTo", json!(napping), json!("rested"))
-        .await;
+    world.expect("Basics/attachTo", json!(napping), json!("rested")).await;
     // Also after the invocation has completed.
-    world
-        .expect("Basics/attachTo", json!(napping), json!("rested"))
-        .await;
+    world.expect("Basics/attachTo", json!(napping), json!("rested")).await;
 }
 
 async fn private(world: &World) {
     let answer = world.call("Hidden/greet", json!("Ada")).await;
     answer.expect_status(400);
     let request = json!({"service": "Hidden", "handler": "greet", "message": "\"Ada\""});
-    world
-        .expect("Relay/call", request, json!("\"Hello Ada\""))
-        .await;
+    world.expect("Relay/call", request, json!("\"Hello Ada\"")).await;
 }

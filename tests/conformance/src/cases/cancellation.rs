@@ -31,9 +31,7 @@ pub(super) fn cases() -> Vec<Case> {
 
 async fn by_admin(world: &World, operation: &str) {
     let key = world.key();
-    let id = world
-        .send(&format!("CancelRunner/{key}/start"), json!(operation))
-        .await;
+    let id = world.send(&format!("CancelRunner/{key}/start"), json!(operation)).await;
     release(world, &key).await;
     // A cancellation that arrives before the blocking call only cancels the first awakeable. Repeat it until the runner
     // is cancelled.
@@ -59,10 +57,7 @@ async fn by_handler(world: &World, operation: &str) {
     let (key, id) = (&key, &id);
     world
         .eventually("the runner was cancelled", || async {
-            world
-                .call("Basics/cancelOther", json!(id))
-                .await
-                .expect_success();
+            world.call("Basics/cancelOther", json!(id)).await.expect_success();
             was_cancelled(world, key).await
         })
         .await;
@@ -71,10 +66,7 @@ async fn by_handler(world: &World, operation: &str) {
 
 async fn release(world: &World, key: &str) {
     world.wait_until_held(key).await;
-    world
-        .call(&format!("Holder/{key}/release"), json!("go"))
-        .await
-        .expect_success();
+    world.call(&format!("Holder/{key}/release"), json!("go")).await.expect_success();
 }
 
 /// The runner's key is locked until its cancellation.
@@ -130,11 +122,7 @@ async fn promise(world: &World) {
     let key = world.key();
     let id = world.send(&format!("Gate/{key}/run"), json!("in")).await;
     let status = format!("Gate/{key}/status");
-    world
-        .eventually("the workflow waits", || async {
-            world.ask(&status).await == json!("waiting")
-        })
-        .await;
+    world.eventually("the workflow waits", || async { world.ask(&status).await == json!("waiting") }).await;
     world.operate(&id, "cancel").await.expect_success();
     world.result(&id).await.expect_status(409);
 }
@@ -170,19 +158,10 @@ async fn twice(world: &World) {
     let id = world.send("Basics/nap", json!(3_600_000)).await;
     world.operate(&id, "cancel").await.expect_success();
     let again = world.operate(&id, "cancel").await;
-    assert!(
-        matches!(again.status.as_u16(), 200 | 202 | 404 | 409),
-        "{}",
-        again.text()
-    );
+    assert!(matches!(again.status.as_u16(), 200 | 202 | 404 | 409), "{}", again.text());
     world.result(&id).await.expect_status(409);
     let over = world.operate(&id, "cancel").await;
-    assert!(
-        matches!(over.status.as_u16(), 404 | 409),
-        "{}: {}",
-        over.status,
-        over.text()
-    );
+    assert!(matches!(over.status.as_u16(), 404 | 409), "{}: {}", over.status, over.text());
 }
 
 async fn kill_tree(world: &World) {
@@ -193,8 +172,7 @@ async fn kill_tree(world: &World) {
     world.operate(&id, "kill").await.expect_success();
     world.result(&id).await.expect_status(409);
     let target = format!("{}/KillChain/{key}/unlocked", world.ingress());
-    let freed =
-        tokio::time::timeout(Duration::from_secs(20), world.api().post_empty(&target)).await;
+    let freed = tokio::time::timeout(Duration::from_secs(20), world.api().post_empty(&target)).await;
     freed.expect("the chain is free").expect_success();
 }
 
@@ -207,8 +185,5 @@ async fn kill_with_inbox(world: &World) {
     let answer = world.result(&held).await;
     answer.expect_status(409);
     assert_eq!(answer.json()["message"], "killed");
-    assert_eq!(
-        world.result(&next).await.expect_success(),
-        json!({"before": 0, "after": 5})
-    );
+    assert_eq!(world.result(&next).await.expect_success(), json!({"before": 0, "after": 5}));
 }

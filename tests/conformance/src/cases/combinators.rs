@@ -42,11 +42,7 @@ async fn run(world: &World, commands: Value) -> Value {
 }
 
 /// Starts a program and completes its signals. A value with the prefix `err:` rejects the signal. Returns the result.
-async fn with_signals(
-    world: &World,
-    command: Value,
-    signals: &[(&str, &str)],
-) -> abide_test_cluster::Answer {
+async fn with_signals(world: &World, command: Value, signals: &[(&str, &str)]) -> abide_test_cluster::Answer {
     let target = format!("Commands/{}/run", world.key());
     let id = world.send(&target, json!([command])).await;
     for (name, value) in signals {
@@ -59,34 +55,23 @@ pub(super) async fn signal(world: &World, id: &str, name: &str, value: &str) {
     match value.strip_prefix("err:") {
         Some(reason) => {
             let request = json!({"id": id, "name": name, "reason": reason});
-            world
-                .call("Basics/rejectSignal", request)
-                .await
-                .expect_success();
+            world.call("Basics/rejectSignal", request).await.expect_success();
         }
         None => {
             let request = json!({"id": id, "name": name, "value": value});
-            world
-                .call("Basics/resolveSignal", request)
-                .await
-                .expect_success();
+            world.call("Basics/resolveSignal", request).await.expect_success();
         }
     }
 }
 
 fn three_signals(kind: &str) -> Value {
-    let of: Vec<Value> = ["sig0", "sig1", "sig2"]
-        .map(|name| json!({"type": "signal", "name": name}))
-        .into();
+    let of: Vec<Value> = ["sig0", "sig1", "sig2"].map(|name| json!({"type": "signal", "name": name})).into();
     json!({"type": kind, "of": of})
 }
 
 async fn awakeable_or_sleep(world: &World) {
     let of = json!([{"type": "awakeable", "name": "a"}, {"type": "sleep", "ms": 100}]);
-    assert_eq!(
-        run(world, json!([{"type": "first", "of": of}])).await,
-        "slept"
-    );
+    assert_eq!(run(world, json!([{"type": "first", "of": of}])).await, "slept");
 }
 
 async fn awakeable_times_out(world: &World) {
@@ -112,10 +97,7 @@ async fn awakeable_in_time(world: &World) {
     let id = world.send(&format!("Commands/{key}/run"), commands).await;
     has(world, &key, "soon").await;
     let by = json!({"name": "soon", "value": "in time"});
-    world
-        .call(&format!("Commands/{key}/resolve"), by)
-        .await
-        .expect_success();
+    world.call(&format!("Commands/{key}/resolve"), by).await.expect_success();
     assert_eq!(world.result(&id).await.expect_success(), "in time");
 }
 
@@ -135,15 +117,9 @@ async fn first_success(world: &World) {
         has(world, &key, name).await;
     }
     let reject = json!({"name": "a2", "reason": "not me"});
-    world
-        .call(&format!("Commands/{key}/reject"), reject)
-        .await
-        .expect_success();
+    world.call(&format!("Commands/{key}/reject"), reject).await.expect_success();
     let resolve = json!({"name": "a1", "value": "me"});
-    world
-        .call(&format!("Commands/{key}/resolve"), resolve)
-        .await
-        .expect_success();
+    world.call(&format!("Commands/{key}/resolve"), resolve).await.expect_success();
     assert_eq!(world.result(&id).await.expect_success(), "me");
 }
 
@@ -178,10 +154,7 @@ async fn signals_first(world: &World) {
 
 async fn run_overtakes(world: &World) {
     let of = json!([{"type": "signal", "name": "s"}, {"type": "run", "value": "run"}]);
-    assert_eq!(
-        run(world, json!([{"type": "first", "of": of}])).await,
-        "run"
-    );
+    assert_eq!(run(world, json!([{"type": "first", "of": of}])).await, "run");
 }
 
 async fn signal_after_failed_run(world: &World) {
@@ -216,11 +189,6 @@ async fn results(world: &World) {
         {"type": "one", "of": [{"type": "sleep", "ms": 1}]},
         {"type": "one", "of": [{"type": "run", "value": "2"}]},
     ]);
-    world
-        .expect(&format!("Commands/{key}/run"), commands, json!("2"))
-        .await;
-    assert_eq!(
-        world.ask(&format!("Commands/{key}/results")).await,
-        json!(["1", "slept", "2"])
-    );
+    world.expect(&format!("Commands/{key}/run"), commands, json!("2")).await;
+    assert_eq!(world.ask(&format!("Commands/{key}/results")).await, json!(["1", "slept", "2"]));
 }

@@ -34,26 +34,18 @@ fn has_metadata(language: Language, _: Setting) -> Result<(), &'static str> {
 }
 
 fn on_replay(_: Language, setting: Setting) -> Result<(), &'static str> {
-    if setting.always_suspends() {
-        Ok(())
-    } else {
-        Err("only a replay detects a different command")
-    }
+    if setting.always_suspends() { Ok(()) } else { Err("only a replay detects a different command") }
 }
 
 async fn terminal(world: &World) {
     let failure = json!({"message": "no way", "code": 409});
-    let answer = world
-        .call(&format!("Failures/{}/failTerminal", world.key()), failure)
-        .await;
+    let answer = world.call(&format!("Failures/{}/failTerminal", world.key()), failure).await;
     answer.expect_status(409);
     let error = answer.json();
     assert_eq!(error["message"], "no way");
     assert_eq!(error["code"], 409);
     let failure = json!({"message": "my error"});
-    let answer = world
-        .call(&format!("Failures/{}/failTerminal", world.key()), failure)
-        .await;
+    let answer = world.call(&format!("Failures/{}/failTerminal", world.key()), failure).await;
     answer.expect_status(500);
     assert_eq!(answer.json()["message"], "my error");
 }
@@ -65,48 +57,28 @@ async fn repeated(world: &World) {
 }
 
 async fn expect_failure(world: &World, handler: &str, failure: Value) -> Value {
-    let answer = world
-        .call(
-            &format!("Failures/{}/{handler}", world.key()),
-            failure.clone(),
-        )
-        .await;
+    let answer = world.call(&format!("Failures/{}/{handler}", world.key()), failure.clone()).await;
     let code = failure["code"].as_u64().unwrap_or(500);
     assert_eq!(u64::from(answer.status.as_u16()), code, "{}", answer.text());
     let error = answer.json();
     let message = error["message"].as_str().expect("a message");
-    assert!(
-        message.contains(failure["message"].as_str().expect("a message")),
-        "{error}"
-    );
+    assert!(message.contains(failure["message"].as_str().expect("a message")), "{error}");
     error
 }
 
 async fn propagated(world: &World) {
     expect_failure(world, "callFailing", json!({"message": "propagated"})).await;
-    expect_failure(
-        world,
-        "callFailing",
-        json!({"message": "with its code", "code": 418}),
-    )
-    .await;
+    expect_failure(world, "callFailing", json!({"message": "with its code", "code": 418})).await;
 }
 
 async fn caught(world: &World) {
     let failure = json!({"message": "teapot", "code": 418});
     let target = format!("Failures/{}/catchFailing", world.key());
-    world
-        .expect(&target, failure, json!("caught 418: teapot"))
-        .await;
+    world.expect(&target, failure, json!("caught 418: teapot")).await;
 }
 
 async fn of_a_run(world: &World) {
-    expect_failure(
-        world,
-        "failInRun",
-        json!({"message": "failed side effect", "code": 451}),
-    )
-    .await;
+    expect_failure(world, "failInRun", json!({"message": "failed side effect", "code": 451})).await;
 }
 
 async fn expect_metadata(world: &World, handler: &str) {
@@ -174,17 +146,8 @@ async fn drift(world: &World, handler: &str) {
     let key = world.key();
     let url = format!("{}/Drifting/{key}/{handler}", world.ingress());
     let answer = world.api().post_empty(&url).await;
-    assert!(
-        answer.status.is_server_error(),
-        "{}: {}",
-        answer.status,
-        answer.text()
-    );
+    assert!(answer.status.is_server_error(), "{}: {}", answer.status, answer.text());
     let message = answer.json()["message"].to_string();
-    assert!(
-        answer.json()["code"] == 570 || message.to_lowercase().contains("journal"),
-        "{}",
-        answer.text()
-    );
+    assert!(answer.json()["code"] == 570 || message.to_lowercase().contains("journal"), "{}", answer.text());
     assert_eq!(world.ask(&format!("Counter/{key}/get")).await, json!(0));
 }

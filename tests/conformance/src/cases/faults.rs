@@ -71,9 +71,7 @@ async fn restart(world: &World, gently: bool) {
 async fn state_through(world: &World, gently: bool) {
     let key = world.key();
     let target = format!("Counter/{key}/add");
-    world
-        .expect(&target, json!(1), json!({"before": 0, "after": 1}))
-        .await;
+    world.expect(&target, json!(1), json!({"before": 0, "after": 1})).await;
     restart(world, gently).await;
     let idempotency = world.key();
     let added = call_until_success(world, &target, &idempotency, json!(2)).await;
@@ -83,15 +81,10 @@ async fn state_through(world: &World, gently: bool) {
 /// Retries a call with the same idempotency key until it succeeds.
 async fn call_until_success(world: &World, target: &str, idempotency: &str, input: Value) -> Value {
     let deadline = Instant::now() + Duration::from_secs(40);
-    let headers = [
-        ("content-type", "application/json"),
-        ("idempotency-key", idempotency),
-    ];
+    let headers = [("content-type", "application/json"), ("idempotency-key", idempotency)];
     loop {
         let url = format!("{}/{target}", world.ingress());
-        let asked = world
-            .api()
-            .request(http::Method::POST, &url, &headers, input.to_string());
+        let asked = world.api().request(http::Method::POST, &url, &headers, input.to_string());
         let problem = match tokio::time::timeout(Duration::from_secs(5), asked).await {
             Ok(Ok(answer)) if answer.status.is_success() => return answer.json(),
             Ok(Ok(answer)) => answer.text(),
@@ -107,12 +100,9 @@ async fn sleep_through_kill(world: &World) {
     let from = Instant::now();
     let idempotency = world.key();
     let headers = [("idempotency-key", idempotency.as_str())];
-    world
-        .submit("Basics/nap", &headers, Some(json!(NAP.as_millis())))
-        .await;
+    world.submit("Basics/nap", &headers, Some(json!(NAP.as_millis()))).await;
     restart(world, false).await;
-    let rested =
-        call_until_success(world, "Basics/nap", &idempotency, json!(NAP.as_millis())).await;
+    let rested = call_until_success(world, "Basics/nap", &idempotency, json!(NAP.as_millis())).await;
     assert_eq!(rested, "rested");
     assert!(from.elapsed() >= NAP);
 }
@@ -132,16 +122,11 @@ const PRIVATE_KEY: &str = "-----BEGIN PRIVATE KEY-----\n\
 const PUBLIC_KEY: &str = "publickeyv1_FAe4sisG95oZ42w7buUn5qEE4TAnfTTFPiguZUHmhiF";
 
 async fn identity(world: &World) {
-    let variant = Variant {
-        identity_key: Some(PUBLIC_KEY.to_owned()),
-        ..Variant::default()
-    };
+    let variant = Variant { identity_key: Some(PUBLIC_KEY.to_owned()), ..Variant::default() };
     let endpoint = Endpoint::start(world.language, variant).await;
     // This cluster has no key, so the endpoint rejects even the discovery.
     let body = json!({ "uri": endpoint.uri(), "dry_run": true });
-    let refused = world
-        .admin(http::Method::POST, "/deployments", Some(&body))
-        .await;
+    let refused = world.admin(http::Method::POST, "/deployments", Some(&body)).await;
     // The SDK for Ruby verifies invocations only.
     if world.language != Language::Ruby {
         assert!(!refused.status.is_success(), "{}", refused.text());
@@ -150,16 +135,10 @@ async fn identity(world: &World) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("private.pem");
     std::fs::write(&file, PRIVATE_KEY).expect("write the key");
-    let config = format!(
-        "worker.invoker.request-identity-private-key-pem-file = \"{}\"\n",
-        file.display()
-    );
+    let config = format!("worker.invoker.request-identity-private-key-pem-file = \"{}\"\n", file.display());
     let options = Options::small().with_config(config);
     let cluster = Cluster::start(1, options).await;
     cluster.register(&endpoint.uri()).await;
-    let answer = cluster
-        .call(0, "Counter/signed/add", &json!(1))
-        .await
-        .expect_success();
+    let answer = cluster.call(0, "Counter/signed/add", &json!(1)).await.expect_success();
     assert_eq!(answer, json!({"before": 0, "after": 1}));
 }

@@ -23,11 +23,8 @@ pub(super) fn cases() -> Vec<Case> {
 async fn programs(world: &World) {
     let seed = rand::random();
     println!("seed {seed}");
-    let mut generator = Generator {
-        random: StdRng::seed_from_u64(seed),
-        prefix: world.key(),
-        expected: BTreeMap::new(),
-    };
+    let mut generator =
+        Generator { random: StdRng::seed_from_u64(seed), prefix: world.key(), expected: BTreeMap::new() };
     let programs: Vec<(String, Value)> = (0..PROGRAMS)
         .map(|_| {
             let key = generator.key(0);
@@ -60,11 +57,7 @@ struct Generator {
 
 impl Generator {
     fn key(&mut self, layer: u32) -> String {
-        format!(
-            "{}-{layer}-{}",
-            self.prefix,
-            self.random.random_range(0..KEYS)
-        )
+        format!("{}-{layer}-{}", self.prefix, self.random.random_range(0..KEYS))
     }
 
     fn program(&mut self, key: &str, layer: u32) -> Value {

@@ -28,9 +28,7 @@ async fn call_once(world: &World) {
     let headers = [("idempotency-key", idempotency.as_str())];
     let mut ids = Vec::new();
     for _ in 0..3 {
-        let answer = world
-            .call_with(&format!("Counter/{key}/add"), &headers, json!(2))
-            .await;
+        let answer = world.call_with(&format!("Counter/{key}/add"), &headers, json!(2)).await;
         assert_eq!(answer.expect_success(), json!({"before": 0, "after": 2}));
         ids.push(answer.headers["x-restate-id"].clone());
     }
@@ -38,9 +36,7 @@ async fn call_once(world: &World) {
     assert_eq!(world.ask(&format!("Counter/{key}/get")).await, json!(2));
     let other = world.key();
     let headers = [("idempotency-key", other.as_str())];
-    let answer = world
-        .call_with(&format!("Counter/{key}/add"), &headers, json!(2))
-        .await;
+    let answer = world.call_with(&format!("Counter/{key}/add"), &headers, json!(2)).await;
     assert_eq!(answer.expect_success(), json!({"before": 2, "after": 4}));
 }
 
@@ -53,10 +49,7 @@ async fn send_once(world: &World) {
     let second = world.submit(&target, &headers, Some(json!(2))).await;
     assert_eq!(second["status"], "PreviouslyAccepted");
     assert_eq!(first["invocationId"], second["invocationId"]);
-    world
-        .result(&text(&first["invocationId"]))
-        .await
-        .expect_success();
+    world.result(&text(&first["invocationId"])).await.expect_success();
     assert_eq!(world.ask(&format!("Counter/{key}/get")).await, json!(2));
 }
 
@@ -78,9 +71,7 @@ async fn call_joins(world: &World) {
 async fn by_key(world: &World) {
     let (key, idempotency) = (world.key(), world.key());
     let headers = [("idempotency-key", idempotency.as_str())];
-    world
-        .submit(&format!("Holder/{key}/waitHeld"), &headers, None)
-        .await;
+    world.submit(&format!("Holder/{key}/waitHeld"), &headers, None).await;
     let path = format!("restate/invocation/Holder/{key}/waitHeld/{idempotency}");
     let (attach, output) = (format!("{path}/attach"), format!("{path}/output"));
     world.get(&output).await.expect_status(470);
@@ -88,10 +79,7 @@ async fn by_key(world: &World) {
     let released = async {
         world.wait_until_held(&key).await;
         world.get(&output).await.expect_status(470);
-        world
-            .call(&format!("Holder/{key}/release"), json!("word"))
-            .await
-            .expect_success();
+        world.call(&format!("Holder/{key}/release"), json!("word")).await.expect_success();
     };
     let (answer, ()) = tokio::join!(attached, released);
     assert_eq!(answer.expect_success(), "got word");
@@ -107,58 +95,35 @@ async fn by_id(world: &World) {
     assert_eq!(world.output(&id).await.expect_success(), "rested");
     let unknown = format!("{}000", &id[..id.len() - 3]);
     let answer = world.output(&unknown).await;
-    assert!(
-        answer.status.is_client_error(),
-        "{}: {}",
-        answer.status,
-        answer.text()
-    );
+    assert!(answer.status.is_client_error(), "{}: {}", answer.status, answer.text());
 }
 
 async fn retention(world: &World) {
     let (name, idempotency) = (world.key(), world.key());
     let headers = [("idempotency-key", idempotency.as_str())];
-    let first = world
-        .call_with("Short/attempt", &headers, json!(name))
-        .await
-        .expect_success();
+    let first = world.call_with("Short/attempt", &headers, json!(name)).await.expect_success();
     assert_eq!(first, 1);
     let from = Instant::now();
     let (name, headers) = (&name, &headers);
     world
         .eventually("the result is deleted", || async {
-            let again = world
-                .call_with("Short/attempt", headers, json!(name))
-                .await
-                .expect_success();
+            let again = world.call_with("Short/attempt", headers, json!(name)).await.expect_success();
             again == 2
         })
         .await;
-    assert!(
-        from.elapsed() >= Duration::from_millis(1500),
-        "the result was deleted too early"
-    );
+    assert!(from.elapsed() >= Duration::from_millis(1500), "the result was deleted too early");
 }
 
 async fn unknown(world: &World) {
-    world
-        .call("Nowhere/echo", json!(1))
-        .await
-        .expect_status(404);
-    world
-        .call("Basics/nohow", json!(1))
-        .await
-        .expect_status(404);
+    world.call("Nowhere/echo", json!(1)).await.expect_status(404);
+    world.call("Basics/nohow", json!(1)).await.expect_status(404);
 }
 
 async fn private(world: &World) {
     let service = "List";
     let change = json!({"public": false});
     let path = format!("/services/{service}");
-    world
-        .admin(Method::PATCH, &path, Some(&change))
-        .await
-        .expect_success();
+    world.admin(Method::PATCH, &path, Some(&change)).await.expect_success();
     let target = format!("List/{}/get", world.key());
     world
         .eventually("the service is private", || async {
@@ -172,10 +137,7 @@ async fn private(world: &World) {
         })
         .await;
     let change = json!({"public": true});
-    world
-        .admin(Method::PATCH, &path, Some(&change))
-        .await
-        .expect_success();
+    world.admin(Method::PATCH, &path, Some(&change)).await.expect_success();
     world
         .eventually("the service is public again", || async {
             let mut all = true;
@@ -189,17 +151,10 @@ async fn private(world: &World) {
 }
 
 async fn openapi(world: &World) {
-    let answer = world
-        .admin(Method::GET, "/services/Counter/openapi", None)
-        .await;
+    let answer = world.admin(Method::GET, "/services/Counter/openapi", None).await;
     let document = answer.expect_success();
     let version = document["openapi"].as_str().expect("a version");
     assert!(version.starts_with("3."), "{version}");
     let paths = document["paths"].as_object().expect("paths");
-    assert!(
-        paths
-            .keys()
-            .any(|path| path.contains("/Counter/") && path.contains("add")),
-        "{paths:?}"
-    );
+    assert!(paths.keys().any(|path| path.contains("/Counter/") && path.contains("add")), "{paths:?}");
 }

@@ -26,11 +26,7 @@ pub(super) fn cases() -> Vec<Case> {
 }
 
 async fn wait_for_status(world: &World, id: &str, status: &str) {
-    world
-        .eventually(&format!("{id} is {status}"), || async {
-            world.status(id).await == status
-        })
-        .await;
+    world.eventually(&format!("{id} is {status}"), || async { world.status(id).await == status }).await;
 }
 
 async fn mend(world: &World, key: &str) {
@@ -40,9 +36,7 @@ async fn mend(world: &World, key: &str) {
 
 async fn pause_and_resume(world: &World) {
     let key = world.key();
-    let id = world
-        .send(&format!("Fragile/{key}/echo"), json!("input"))
-        .await;
+    let id = world.send(&format!("Fragile/{key}/echo"), json!("input")).await;
     wait_for_status(world, &id, "paused").await;
     mend(world, &key).await;
     assert_eq!(world.status(&id).await, "paused", "it resumed by itself");
@@ -54,30 +48,19 @@ async fn pause_and_resume(world: &World) {
 async fn paused_by_hand(world: &World) {
     // A handler that retries until its attempts reach the count.
     let key = world.key();
-    let id = world
-        .send(&format!("Failures/{key}/failUntil"), json!(1_000_000))
-        .await;
+    let id = world.send(&format!("Failures/{key}/failUntil"), json!(1_000_000)).await;
     world
         .eventually("it is paused", || async {
             // Between two attempts there is nothing to pause, so the operation is repeated.
             let answer = world.operate(&id, "pause").await;
-            assert!(
-                matches!(answer.status.as_u16(), 200 | 202 | 409),
-                "{}: {}",
-                answer.status,
-                answer.text()
-            );
+            assert!(matches!(answer.status.as_u16(), 200 | 202 | 409), "{}: {}", answer.status, answer.text());
             world.status(&id).await == "paused"
         })
         .await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(world.status(&id).await, "paused");
     world.operate(&id, "resume").await.expect_success();
-    world
-        .eventually("it runs again", || async {
-            world.status(&id).await != "paused"
-        })
-        .await;
+    world.eventually("it runs again", || async { world.status(&id).await != "paused" }).await;
     world.operate(&id, "kill").await.expect_success();
     world.result(&id).await.expect_status(409);
 }
@@ -95,10 +78,7 @@ async fn failed(world: &World) -> (String, String) {
 }
 
 async fn restarted(world: &World, path: &str) -> String {
-    let answer = world
-        .admin(Method::PATCH, path, None)
-        .await
-        .expect_success();
+    let answer = world.admin(Method::PATCH, path, None).await.expect_success();
     text(&answer["new_invocation_id"])
 }
 
@@ -124,12 +104,7 @@ async fn journal(world: &World) {
     let sql = format!("select index, entry_type from sys_journal where id = '{id}' order by index");
     let rows = world.query(&sql).await;
     let types: Vec<_> = rows.iter().map(|row| text(&row["entry_type"])).collect();
-    let expected = [
-        "Command: Input",
-        "Command: Sleep",
-        "Notification: Sleep",
-        "Command: Output",
-    ];
+    let expected = ["Command: Input", "Command: Sleep", "Notification: Sleep", "Command: Output"];
     assert_eq!(types, expected);
     assert_eq!(world.status(&id).await, "completed");
 }
@@ -137,20 +112,12 @@ async fn journal(world: &World) {
 async fn purge(world: &World) {
     let idempotency = world.key();
     let headers = [("idempotency-key", idempotency.as_str())];
-    let first = world
-        .submit("Basics/echo", &headers, Some(json!("one")))
-        .await;
+    let first = world.submit("Basics/echo", &headers, Some(json!("one"))).await;
     let id = text(&first["invocationId"]);
     world.result(&id).await.expect_success();
     world.operate(&id, "purge").await.expect_success();
-    world
-        .eventually("it is gone", || async {
-            world.status(&id).await.is_empty()
-        })
-        .await;
-    let second = world
-        .submit("Basics/echo", &headers, Some(json!("two")))
-        .await;
+    world.eventually("it is gone", || async { world.status(&id).await.is_empty() }).await;
+    let second = world.submit("Basics/echo", &headers, Some(json!("two"))).await;
     assert_eq!(second["status"], "Accepted");
     let id = text(&second["invocationId"]);
     assert_eq!(world.result(&id).await.expect_success(), "two");
@@ -159,30 +126,18 @@ async fn purge(world: &World) {
 async fn purge_journal(world: &World) {
     let idempotency = world.key();
     let headers = [("idempotency-key", idempotency.as_str())];
-    let first = world
-        .submit("Basics/echo", &headers, Some(json!("kept")))
-        .await;
+    let first = world.submit("Basics/echo", &headers, Some(json!("kept"))).await;
     let id = text(&first["invocationId"]);
     world.result(&id).await.expect_success();
     world.operate(&id, "purge-journal").await.expect_success();
     let sql = format!("select index from sys_journal where id = '{id}'");
-    world
-        .eventually("the journal is gone", || async {
-            world.query(&sql).await.is_empty()
-        })
-        .await;
+    world.eventually("the journal is gone", || async { world.query(&sql).await.is_empty() }).await;
     assert_eq!(world.output(&id).await.expect_success(), "kept");
 }
 
 /// Registers the services as version 2, and as version 1 again after the case.
-pub(super) async fn with_new_version<F: Future<Output = ()>>(
-    world: &World,
-    case: impl FnOnce(String) -> F,
-) {
-    let variant = Variant {
-        version: Some("2".to_owned()),
-        ..Variant::default()
-    };
+pub(super) async fn with_new_version<F: Future<Output = ()>>(world: &World, case: impl FnOnce(String) -> F) {
+    let variant = Variant { version: Some("2".to_owned()), ..Variant::default() };
     let new = Endpoint::start(world.language, variant).await;
     let registered = world.register(&new.uri()).await;
     case(text(&registered["id"])).await;
@@ -205,12 +160,7 @@ pub(super) async fn wait_for_version(world: &World, version: &str) {
 }
 
 async fn upgrade(world: &World) {
-    assert_eq!(
-        world
-            .ask(&format!("Versioned/{}/version", world.key()))
-            .await,
-        "1"
-    );
+    assert_eq!(world.ask(&format!("Versioned/{}/version", world.key())).await, "1");
     with_new_version(world, |_| wait_for_version(world, "2")).await;
 }
 
@@ -220,33 +170,22 @@ async fn in_flight(world: &World) {
     world.wait_until_held(&key).await;
     with_new_version(world, |_| async {
         wait_for_version(world, "2").await;
-        world
-            .call(&format!("Holder/{key}/release"), json!("between"))
-            .await
-            .expect_success();
-        assert_eq!(
-            world.result(&id).await.expect_success(),
-            json!(["1", "between", "1"])
-        );
+        world.call(&format!("Holder/{key}/release"), json!("between")).await.expect_success();
+        assert_eq!(world.result(&id).await.expect_success(), json!(["1", "between", "1"]));
     })
     .await;
 }
 
 async fn resume_on_new(world: &World) {
     let key = world.key();
-    let id = world
-        .send_empty(&format!("Fragile/{key}/versionOrFail"))
-        .await;
+    let id = world.send_empty(&format!("Fragile/{key}/versionOrFail")).await;
     wait_for_status(world, &id, "paused").await;
     with_new_version(world, |deployment| {
         let id = id.clone();
         async move {
             wait_for_version(world, "2").await;
             let path = format!("/invocations/{id}/resume?deployment={deployment}");
-            world
-                .admin(Method::PATCH, &path, None)
-                .await
-                .expect_success();
+            world.admin(Method::PATCH, &path, None).await.expect_success();
             assert_eq!(world.result(&id).await.expect_success(), "2");
         }
     })

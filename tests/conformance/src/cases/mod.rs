@@ -1,7 +1,8 @@
 //! The cases that services with every SDK must pass in every setting.
 //!
-//! A case is an async function with a [`World`]. Each case uses its own keys, so that cases run concurrently. Cases that
-//! stop nodes or services are marked with [`Case::alone`]. [`Case::only`] limits a case to some languages and settings.
+//! A case is an async function with a [`World`]. Each case uses its own keys, so that cases run concurrently. Cases
+//! that stop nodes or services are marked with [`Case::alone`]. [`Case::only`] limits a case to some languages and
+//! settings.
 
 mod basics;
 mod calls;

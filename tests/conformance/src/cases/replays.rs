@@ -94,11 +94,7 @@ async fn completed(world: &World) {
         let id = start(world, target, input).await;
         world.result(&id).await;
         let entries = journal(world, &id).await;
-        assert_eq!(
-            entries.last().map(String::as_str),
-            Some("Command: Output"),
-            "{target}"
-        );
+        assert_eq!(entries.last().map(String::as_str), Some("Command: Output"), "{target}");
         assert_compatible(world, &deployment, &id).await;
     }
 }
@@ -122,12 +118,7 @@ async fn unfinished(world: &World) {
 
 async fn drifting(world: &World) {
     let deployment = current(world).await;
-    for handler in [
-        "sleepOrCall",
-        "callDifferent",
-        "sendDifferent",
-        "setDifferent",
-    ] {
+    for handler in ["sleepOrCall", "callDifferent", "sendDifferent", "setDifferent"] {
         let id = start(world, &format!("Drifting/KEY/{handler}"), Value::Null).await;
         world.result(&id).await;
         let result = replay(world, &deployment, &id).await;

@@ -30,19 +30,13 @@ async fn start_waiting(world: &World) -> (String, String, String) {
 
 async fn by_handler(world: &World) {
     let (key, id, _) = start_waiting(world).await;
-    world
-        .call(&format!("Holder/{key}/release"), json!("word"))
-        .await
-        .expect_success();
+    world.call(&format!("Holder/{key}/release"), json!("word")).await.expect_success();
     assert_eq!(world.result(&id).await.expect_success(), "got word");
 }
 
 async fn rejected_by_handler(world: &World) {
     let (key, id, _) = start_waiting(world).await;
-    world
-        .call(&format!("Holder/{key}/refuse"), json!("no word"))
-        .await
-        .expect_success();
+    world.call(&format!("Holder/{key}/refuse"), json!("no word")).await.expect_success();
     let answer = world.result(&id).await;
     answer.expect_status(500);
     assert_eq!(answer.json()["message"], "no word");
@@ -50,16 +44,9 @@ async fn rejected_by_handler(world: &World) {
 
 async fn by_ingress(world: &World) {
     let (_, id, awakeable) = start_waiting(world).await;
-    assert!(
-        awakeable.starts_with("sign_1") || awakeable.starts_with("prom_1"),
-        "{awakeable}"
-    );
+    assert!(awakeable.starts_with("sign_1") || awakeable.starts_with("prom_1"), "{awakeable}");
     let url = format!("{}/restate/awakeables/{awakeable}/resolve", world.ingress());
-    world
-        .api()
-        .post(&url, &json!("news"))
-        .await
-        .expect_status(202);
+    world.api().post(&url, &json!("news")).await.expect_status(202);
     assert_eq!(world.result(&id).await.expect_success(), "got news");
     // The second completion has no effect.
     world.api().post(&url, &json!("again")).await;
@@ -70,12 +57,7 @@ async fn rejected_by_ingress(world: &World) {
     let (_, id, awakeable) = start_waiting(world).await;
     let url = format!("{}/restate/awakeables/{awakeable}/reject", world.ingress());
     let headers = [("content-type", "text/plain")];
-    world
-        .api()
-        .request(Method::POST, &url, &headers, "my bad")
-        .await
-        .expect("an answer")
-        .expect_status(202);
+    world.api().request(Method::POST, &url, &headers, "my bad").await.expect("an answer").expect_status(202);
     let answer = world.result(&id).await;
     answer.expect_status(500);
     assert!(answer.text().contains("my bad"), "{}", answer.text());
@@ -130,8 +112,5 @@ async fn stream(world: &World) {
     for value in ["a", "b", "c", "d", "end"] {
         signal(world, &id, "next", value).await;
     }
-    assert_eq!(
-        world.result(&id).await.expect_success(),
-        json!(["a", "b", "c", "d"])
-    );
+    assert_eq!(world.result(&id).await.expect_success(), json!(["a", "b", "c", "d"]));
 }

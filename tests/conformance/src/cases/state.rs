@@ -24,12 +24,8 @@ pub(super) fn cases() -> Vec<Case> {
 async fn add(world: &World) {
     let key = world.key();
     let target = format!("Counter/{key}/add");
-    world
-        .expect(&target, json!(1), json!({"before": 0, "after": 1}))
-        .await;
-    world
-        .expect(&target, json!(2), json!({"before": 1, "after": 3}))
-        .await;
+    world.expect(&target, json!(1), json!({"before": 0, "after": 1})).await;
+    world.expect(&target, json!(2), json!({"before": 1, "after": 3})).await;
     assert_eq!(world.ask(&format!("Counter/{key}/get")).await, json!(3));
     let url = format!("{}/Counter/{key}/reset", world.ingress());
     world.api().post_empty(&url).await.expect_success();
@@ -38,10 +34,7 @@ async fn add(world: &World) {
 
 async fn put(world: &World, key: &str, name: &str, value: &str) {
     let entry = json!({"name": name, "value": value});
-    world
-        .call(&format!("Map/{key}/put"), entry)
-        .await
-        .expect_success();
+    world.call(&format!("Map/{key}/put"), entry).await.expect_success();
 }
 
 async fn entries(world: &World) {
@@ -52,21 +45,14 @@ async fn entries(world: &World) {
     put(world, &other, "one", "other").await;
     let names = format!("Map/{key}/names");
     assert_eq!(world.ask(&names).await, json!(["one", "three", "two"]));
-    world
-        .call(&format!("Map/{key}/forget"), json!("three"))
-        .await
-        .expect_success();
+    world.call(&format!("Map/{key}/forget"), json!("three")).await.expect_success();
     assert_eq!(world.ask(&names).await, json!(["one", "two"]));
     let cleared = world.ask(&format!("Map/{key}/clear")).await;
     let expected = json!([{"name": "one", "value": "1"}, {"name": "two", "value": "2"}]);
     assert_eq!(cleared, expected);
     assert_eq!(world.ask(&names).await, json!([]));
-    world
-        .expect(&format!("Map/{key}/read"), json!("one"), json!(""))
-        .await;
-    world
-        .expect(&format!("Map/{other}/read"), json!("one"), json!("other"))
-        .await;
+    world.expect(&format!("Map/{key}/read"), json!("one"), json!("")).await;
+    world.expect(&format!("Map/{other}/read"), json!("one"), json!("other")).await;
 }
 
 async fn juggle(world: &World) {
@@ -86,18 +72,12 @@ async fn sends_add_up(world: &World) {
         world.call("Relay/send", request).await.expect_success();
     }
     let get = format!("Counter/{key}/get");
-    world
-        .eventually("all three calls were applied", || async {
-            world.ask(&get).await == json!(3)
-        })
-        .await;
+    world.eventually("all three calls were applied", || async { world.ask(&get).await == json!(3) }).await;
 }
 
 async fn set_then_fail(world: &World) {
     let key = world.key();
-    let answer = world
-        .call(&format!("Counter/{key}/addThenFail"), json!(1))
-        .await;
+    let answer = world.call(&format!("Counter/{key}/addThenFail"), json!(1)).await;
     answer.expect_status(500);
     assert!(answer.text().contains(&key), "{}", answer.text());
     assert_eq!(world.ask(&format!("Counter/{key}/get")).await, json!(1));
@@ -107,10 +87,8 @@ async fn one_writer(world: &World) {
     let target = format!("Counter/{}/slowAdd", world.key());
     let calls = (0..8).map(|_| world.call(&target, json!({"amount": 1, "ms": 20})));
     let answers = futures::future::join_all(calls).await;
-    let mut counts: Vec<i64> = answers
-        .iter()
-        .map(|answer| answer.expect_success()["after"].as_i64().expect("a number"))
-        .collect();
+    let mut counts: Vec<i64> =
+        answers.iter().map(|answer| answer.expect_success()["after"].as_i64().expect("a number")).collect();
     counts.sort_unstable();
     assert_eq!(counts, (1..=8).collect::<Vec<_>>());
 }
@@ -130,14 +108,8 @@ async fn readers(world: &World) {
 }
 
 async fn odd_keys(world: &World) {
-    for (escaped, key) in [
-        ("a%2Fb%20%C3%A4%3F", "a/b ä?"),
-        ("%F0%9F%98%80", "\u{1F600}"),
-    ] {
-        assert_eq!(
-            world.ask(&format!("Counter/{escaped}/ownKey")).await,
-            json!(key)
-        );
+    for (escaped, key) in [("a%2Fb%20%C3%A4%3F", "a/b ä?"), ("%F0%9F%98%80", "\u{1F600}")] {
+        assert_eq!(world.ask(&format!("Counter/{escaped}/ownKey")).await, json!(key));
     }
 }
 
@@ -156,18 +128,12 @@ async fn patched(world: &World) {
     put(world, &key, "old", "1").await;
     let value: Vec<Value> = "\"patched\"".bytes().map(Value::from).collect();
     let body = json!({"object_key": key, "new_state": {"name": value}});
-    world
-        .admin(Method::POST, "/services/Map/state", Some(&body))
-        .await
-        .expect_success();
+    world.admin(Method::POST, "/services/Map/state", Some(&body)).await.expect_success();
     let read = format!("Map/{key}/read");
     world
         .eventually("the state is replaced", || async {
             world.call(&read, json!("name")).await.expect_success() == json!("patched")
         })
         .await;
-    assert_eq!(
-        world.ask(&format!("Map/{key}/names")).await,
-        json!(["name"])
-    );
+    assert_eq!(world.ask(&format!("Map/{key}/names")).await, json!(["name"]));
 }

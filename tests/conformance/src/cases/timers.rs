@@ -18,23 +18,16 @@ pub(super) fn cases() -> Vec<Case> {
 
 async fn sleep(world: &World) {
     let from = Instant::now();
-    world
-        .expect("Basics/nap", json!(300), json!("rested"))
-        .await;
+    world.expect("Basics/nap", json!(300), json!("rested")).await;
     assert!(from.elapsed() >= Duration::from_millis(300));
 }
 
 async fn many(world: &World) {
     let programs = (0..40).map(|_| {
-        let sleeps: Vec<Value> = (0..20)
-            .map(|_| json!({"type": "sleep", "ms": rand::random_range(10..=50)}))
-            .collect();
+        let sleeps: Vec<Value> = (0..20).map(|_| json!({"type": "sleep", "ms": rand::random_range(10..=50)})).collect();
         let target = format!("Commands/{}/run", world.key());
         async move {
-            let answer = world
-                .call(&target, json!([{"type": "settled", "of": sleeps}]))
-                .await
-                .expect_success();
+            let answer = world.call(&target, json!([{"type": "settled", "of": sleeps}])).await.expect_success();
             assert_eq!(answer, json!(["ok:slept"; 20].join("|")));
         }
     });

@@ -17,11 +17,7 @@ pub(super) fn cases() -> Vec<Case> {
 
 async fn waiting(world: &World, key: &str) {
     let status = format!("Gate/{key}/status");
-    world
-        .eventually("the workflow waits", || async {
-            world.ask(&status).await == json!("waiting")
-        })
-        .await;
+    world.eventually("the workflow waits", || async { world.ask(&status).await == json!("waiting") }).await;
 }
 
 async fn set_and_await(world: &World) {
@@ -32,10 +28,7 @@ async fn set_and_await(world: &World) {
     waiting(world, &key).await;
     let output = format!("restate/workflow/Gate/{key}/output");
     world.get(&output).await.expect_status(470);
-    world
-        .call(&format!("Gate/{key}/open"), json!("go"))
-        .await
-        .expect_success();
+    world.call(&format!("Gate/{key}/open"), json!("go")).await.expect_success();
     let attach = format!("restate/workflow/Gate/{key}/attach");
     assert_eq!(world.get(&attach).await.expect_success(), "in go");
     assert_eq!(world.get(&output).await.expect_success(), "in go");
@@ -51,10 +44,7 @@ async fn set_and_await(world: &World) {
 async fn rejected(world: &World) {
     let key = world.key();
     let run = world.send(&format!("Gate/{key}/run"), json!("in")).await;
-    world
-        .call(&format!("Gate/{key}/shut"), json!("no way"))
-        .await
-        .expect_success();
+    world.call(&format!("Gate/{key}/shut"), json!("no way")).await.expect_success();
     let answer = world.result(&run).await;
     answer.expect_status(500);
     assert_eq!(answer.json()["message"], "no way");
@@ -66,14 +56,9 @@ async fn peek(world: &World) {
     let run = world.send(&format!("Gate/{key}/run"), json!("in")).await;
     waiting(world, &key).await;
     assert_eq!(world.ask(&peek).await, "");
-    world
-        .call(&format!("Gate/{key}/open"), json!("first"))
-        .await
-        .expect_success();
+    world.call(&format!("Gate/{key}/open"), json!("first")).await.expect_success();
     assert_eq!(world.ask(&peek).await, "first");
-    let second = world
-        .call(&format!("Gate/{key}/open"), json!("second"))
-        .await;
+    let second = world.call(&format!("Gate/{key}/open"), json!("second")).await;
     // This SDK does not report whether its completion was accepted.
     if world.language != Language::Rust {
         assert!(!second.status.is_success(), "completed twice");
@@ -84,13 +69,8 @@ async fn peek(world: &World) {
 
 async fn set_first(world: &World) {
     let key = world.key();
-    world
-        .call(&format!("Gate/{key}/open"), json!("early"))
-        .await
-        .expect_success();
-    world
-        .expect(&format!("Gate/{key}/run"), json!("in"), json!("in early"))
-        .await;
+    world.call(&format!("Gate/{key}/open"), json!("early")).await.expect_success();
+    world.expect(&format!("Gate/{key}/run"), json!("in"), json!("in early")).await;
 }
 
 async fn many_wait(world: &World) {
@@ -102,10 +82,7 @@ async fn many_wait(world: &World) {
     }
     let run = world.send(&format!("Gate/{key}/run"), json!("in")).await;
     waiting(world, &key).await;
-    world
-        .call(&format!("Gate/{key}/open"), json!("all"))
-        .await
-        .expect_success();
+    world.call(&format!("Gate/{key}/open"), json!("all")).await.expect_success();
     for waiter in waiters {
         assert_eq!(world.result(&waiter).await.expect_success(), "all");
     }

@@ -47,13 +47,8 @@ const RUST: Template = Template {
 /// `abide` in a project, without any address.
 fn abide(project: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(beside_the_test("abide"));
-    command
-        .args(arguments)
-        .current_dir(project)
-        .stdin(Stdio::null());
-    command
-        .env("XDG_STATE_HOME", project.join(".state"))
-        .env_remove("CARGO_TARGET_DIR");
+    command.args(arguments).current_dir(project).stdin(Stdio::null());
+    command.env("XDG_STATE_HOME", project.join(".state")).env_remove("CARGO_TARGET_DIR");
     command
 }
 
@@ -63,42 +58,24 @@ fn prints(project: &Path, arguments: &[&str]) -> String {
     output.stdout.trim_end().to_owned()
 }
 
-/// Starts `abide dev`. After its first failure, a call would wait for longer than any test, so only `abide dev` can continue it.
+/// Starts `abide dev`. After its first failure, a call would wait for longer than any test, so only `abide dev` can
+/// continue it.
 fn dev(project: &Path, command: &[&str]) -> Process {
     let first = free_ports(6);
     let [ingress, admin, node, services] = [0, 1, 2, 3].map(|index| (first + index).to_string());
-    let mut dev = abide(
-        project,
-        &[
-            "dev",
-            "--ingress-port",
-            &ingress,
-            "--admin-port",
-            &admin,
-            "--node-port",
-            &node,
-        ],
-    );
+    let mut dev = abide(project, &["dev", "--ingress-port", &ingress, "--admin-port", &admin, "--node-port", &node]);
     dev.args(command).env("PORT", services);
-    dev.envs(
-        ["INITIAL", "MAX"].map(|it| (format!("ABIDE_DEFAULT_RETRY_POLICY__{it}_INTERVAL"), "1h")),
-    );
+    dev.envs(["INITIAL", "MAX"].map(|it| (format!("ABIDE_DEFAULT_RETRY_POLICY__{it}_INTERVAL"), "1h")));
     Process::start("abide dev", &mut dev, &project.join("dev.log")).unwrap()
 }
 
 async fn printed(dev: &Process, text: &str, times: usize) {
-    within(STARTED_WITHIN, text, async || {
-        require(times <= dev.output().matches(text).count(), dev.output())
-    })
-    .await;
+    within(STARTED_WITHIN, text, async || require(times <= dev.output().matches(text).count(), dev.output())).await;
 }
 
 async fn reported(dev: &Process, id: &str, text: &str) {
     let is_it = |line: &str| line.contains(text) && line.contains(id);
-    within(STARTED_WITHIN, id, async || {
-        require(dev.output().lines().any(is_it), dev.output())
-    })
-    .await;
+    within(STARTED_WITHIN, id, async || require(dev.output().lines().any(is_it), dev.output())).await;
 }
 
 async fn stop(mut dev: Process) {
@@ -112,9 +89,7 @@ async fn begin(project: &Path) -> (String, [String; 3]) {
     let id = prints(project, &["call", "Greeter/greet", r#""Ada""#, "--send"]);
     let read = async || {
         let seen = fs::read_to_string(project.join("seen")).map_err(|error| error.to_string())?;
-        Vec::from_iter(seen.split(' ').map(str::to_owned))
-            .try_into()
-            .map_err(|_| seen.clone())
+        Vec::from_iter(seen.split(' ').map(str::to_owned)).try_into().map_err(|_| seen.clone())
     };
     (id, eventually("the handler reports", read).await)
 }
@@ -123,18 +98,11 @@ async fn survives_editing(template: &Template, command: &[&str]) {
     let project = tempfile::tempdir().unwrap();
     let project = project.path();
     prints(project, &["init", template.language]);
-    assert!(
-        fs::read_to_string(project.join(".gitignore"))
-            .unwrap()
-            .contains(".env")
-    );
+    assert!(fs::read_to_string(project.join(".gitignore")).unwrap().contains(".env"));
     fs::write(project.join(".env"), "COLOUR=red # as the logo\n").unwrap();
     let original = fs::read_to_string(project.join(template.file)).unwrap();
     let save = |line: &str| {
-        let edited = original.replace(
-            template.advice,
-            &format!("{}\n{line}\n{}", template.report, template.advice),
-        );
+        let edited = original.replace(template.advice, &format!("{}\n{line}\n{}", template.report, template.advice));
         assert_ne!(edited, original);
         fs::write(project.join(template.file), edited).unwrap();
     };
@@ -144,13 +112,7 @@ async fn survives_editing(template: &Template, command: &[&str]) {
 
     let (killed, [process, colour, ticket]) = begin(project).await;
     assert_eq!(colour, "red");
-    assert!(
-        Command::new("kill")
-            .args(["-9", &process])
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(Command::new("kill").args(["-9", &process]).status().unwrap().success());
     reported(&dev, &killed, "succeeded").await;
 
     let exits = dev.output().matches("exited with code").count();
@@ -170,10 +132,7 @@ async fn survives_editing(template: &Template, command: &[&str]) {
 
     for (id, ticket) in [(killed, ticket), (failing, drawn)] {
         let shown = prints(project, &["invocations", "show", &id]);
-        assert!(
-            shown.contains(&format!("your ticket is {ticket}.")),
-            "{shown}"
-        );
+        assert!(shown.contains(&format!("your ticket is {ticket}.")), "{shown}");
     }
     stop(dev).await;
 }
@@ -233,29 +192,15 @@ async fn two_languages_start_from_the_list_and_a_watcher_does_not_hide_a_kill() 
         fs::write(&path, fs::read_to_string(&path).unwrap().replace(old, new)).unwrap();
     };
     edit("billing/service.py", "Greeter", "Billing");
-    edit(
-        "service.ts",
-        TYPESCRIPT.advice,
-        &format!("{}\n{}", TYPESCRIPT.report, TYPESCRIPT.advice),
-    );
+    edit("service.ts", TYPESCRIPT.advice, &format!("{}\n{}", TYPESCRIPT.report, TYPESCRIPT.advice));
     edit("package.json", "service.ts", "--watch service.ts");
-    fs::write(
-        project.join("abide-test.toml"),
-        r#"services = ["npm start", "cd billing && sh start.sh"]"#,
-    )
-    .unwrap();
+    fs::write(project.join("abide-test.toml"), r#"services = ["npm start", "cd billing && sh start.sh"]"#).unwrap();
     let dev = dev(project, &[]);
     printed(&dev, "Greeter: greet", 1).await;
     printed(&dev, "Billing: greet", 1).await;
     assert!(prints(project, &["call", "Billing/greet", r#""Ada""#]).contains("Hello Ada"));
     let (id, [process, ..]) = begin(project).await;
-    assert!(
-        Command::new("kill")
-            .args(["-9", &process])
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(Command::new("kill").args(["-9", &process]).status().unwrap().success());
     printed(&dev, "the service has stopped; restarting `npm start`", 1).await;
     reported(&dev, &id, "succeeded").await;
     stop(dev).await;
@@ -266,34 +211,14 @@ fn the_files_of_the_page_on_languages_call_each_other() {
     let project = tempfile::tempdir().unwrap();
     let project = project.path();
     prints(project, &["init", "typescript"]);
-    for listing in include_str!("../../../../docs/languages.md")
-        .split("Save this as `")
-        .skip(1)
-    {
+    for listing in include_str!("../../../../docs/languages.md").split("Save this as `").skip(1) {
         let (name, rest) = listing.split_once('`').unwrap();
         let (_language, code) = rest.split("```").nth(1).unwrap().split_once('\n').unwrap();
         fs::create_dir_all(project.join(name).parent().unwrap()).unwrap();
         fs::write(project.join(name), code).unwrap();
     }
-    assert!(
-        Command::new("go")
-            .args(["mod", "tidy"])
-            .current_dir(project.join("stock"))
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(Command::new("go").args(["mod", "tidy"]).current_dir(project.join("stock")).status().unwrap().success());
     let program = beside_the_test("abide");
-    let offer = prints(
-        project,
-        &[
-            "test",
-            "--",
-            program.to_str().unwrap(),
-            "call",
-            "Shop/offer",
-            r#""tea""#,
-        ],
-    );
+    let offer = prints(project, &["test", "--", program.to_str().unwrap(), "call", "Shop/offer", r#""tea""#]);
     assert!(offer.starts_with(r#""tea costs 9, and "#), "{offer}");
 }

@@ -1,5 +1,5 @@
-//! `abide test`, `abide dev` and `abide call` find the mistakes in the services `mistakes.js` and `mistakes.py`, and the
-//! templates of `abide init` pass their tests.
+//! `abide test`, `abide dev` and `abide call` find the mistakes in the services `mistakes.js` and `mistakes.py`, and
+//! the templates of `abide init` pass their tests.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -23,10 +23,7 @@ fn project(language: &str, service: String) -> Project {
 }
 
 fn typescript() -> Project {
-    project(
-        "typescript",
-        format!("exec '{}' mistakes.js", node().display()),
-    )
+    project("typescript", format!("exec '{}' mistakes.js", node().display()))
 }
 
 fn python() -> Project {
@@ -64,32 +61,18 @@ fn tests_find_mistakes(project: &Project) {
         command
     };
     let charges_once = |handler: &str| {
-        format!(
-            r#"n=$("$ABIDE" call Shop/{handler} '"ada"'); echo "$n charges"; [ $n = 1 ] || exit 7"#
-        )
+        format!(r#"n=$("$ABIDE" call Shop/{handler} '"ada"'); echo "$n charges"; [ $n = 1 ] || exit 7"#)
     };
     // The fault fails the run even if the test ignores it.
     let unstable = r#""$ABIDE" call Shop/unstable || true"#;
     let both = format!("{unstable}; {}", charges_once("charge"));
     check(&mut test(&[], &both), 0, &["1 charges"]);
     let found = ["Shop/unstable is not deterministic", "draw 0."];
-    check(
-        &mut test(&["--replay"], &both),
-        1,
-        &[found[0], found[1], "1 charges"],
-    );
+    check(&mut test(&["--replay"], &both), 1, &[found[0], found[1], "1 charges"]);
 
     let repeat = ["--repeat-steps"];
-    check(
-        &mut test(&repeat, &charges_once("charge")),
-        7,
-        &["2 charges"],
-    );
-    check(
-        &mut test(&repeat, &charges_once("chargeOnce")),
-        0,
-        &["1 charges"],
-    );
+    check(&mut test(&repeat, &charges_once("charge")), 7, &["2 charges"]);
+    check(&mut test(&repeat, &charges_once("chargeOnce")), 0, &["1 charges"]);
 
     let nap = r#""$ABIDE" call Shop/nap"#;
     check(&mut test(&["--skip-sleeps"], nap), 0, &["awake"]);
@@ -107,17 +90,11 @@ async fn dev_and_call_explain_mistakes(project: &Project) {
     let logs = tempfile::tempdir().unwrap();
     let first = free_ports(4);
     let [service, ingress, admin, node] = [0, 1, 2, 3].map(|index| (first + index).to_string());
-    let start = |name: &str, command: &mut Command| {
-        Process::start(name, command, &logs.path().join(name)).unwrap()
-    };
+    let start = |name: &str, command: &mut Command| Process::start(name, command, &logs.path().join(name)).unwrap();
     let mut command = abide(&project.folder);
     command.args(["dev", &service, "--ingress-port", &ingress]);
     command.args(["--admin-port", &admin, "--node-port", &node]);
-    let script = format!(
-        "echo $$ > '{}/pid'; {}",
-        logs.path().display(),
-        project.service
-    );
+    let script = format!("echo $$ > '{}/pid'; {}", logs.path().display(), project.service);
     let mut dev = start("dev", command.args(["--", "sh", "-c", &script]));
     line(&mut dev, &["Shop: "]).await;
     let call = |target: &str| {
@@ -126,26 +103,15 @@ async fn dev_and_call_explain_mistakes(project: &Project) {
         command
     };
 
-    check(
-        &mut call("Acct/get"),
-        1,
-        &["Acct needs a key", "Acct/KEY/get"],
-    );
+    check(&mut call("Acct/get"), 1, &["Acct needs a key", "Acct/KEY/get"]);
     check(&mut call("shop/nap"), 1, &["did you mean Shop?"]);
     check(call("Shop/chargeOnce").arg(r#""ada""#), 0, &["1"]);
     check(&mut call("Shop/unstable"), 0, &["1"]);
-    line(
-        &mut dev,
-        &["Shop/unstable is not deterministic", "'draw 0."],
-    )
-    .await;
+    line(&mut dev, &["Shop/unstable is not deterministic", "'draw 0."]).await;
     let output = dev.output();
     assert!(output.contains("replaying Shop/chargeOnce"));
     assert!(!output.contains("chargeOnce is not deterministic") && !output.contains("(571)"));
-    for (target, words) in [
-        ("Shop/broken", "out of stock"),
-        ("Acct/ada/total", "a deadlock"),
-    ] {
+    for (target, words) in [("Shop/broken", "out of stock"), ("Acct/ada/total", "a deadlock")] {
         let mut waiting = start(words, &mut call(target));
         line(&mut waiting, &["waiting for inv_", words]).await;
         line(&mut dev, &[target, words]).await;
@@ -179,10 +145,7 @@ fn output_of_test(options: &[&str], script: &str, code: i32) -> String {
     let Project { folder, service } = typescript();
     let mut command = abide(&folder);
     command.args(["test", "--service", &service]).args(options);
-    let output = command
-        .args(["--", "timeout", "100", "sh", "-ec", script])
-        .output()
-        .unwrap();
+    let output = command.args(["--", "timeout", "100", "sh", "-ec", script]).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{text}");
     text
@@ -192,9 +155,7 @@ fn output_of_test(options: &[&str], script: &str, code: i32) -> String {
 fn tests_name_a_step_without_await_and_a_native_combinator() {
     let text = output_of_test(&[], r#""$ABIDE" call Shop/forgetful"#, 0);
     assert!(
-        text.contains(
-            "warning: Shop/forgetful has ended without waiting for the step 'send the receipt'\n"
-        ),
+        text.contains("warning: Shop/forgetful has ended without waiting for the step 'send the receipt'\n"),
         "{text}"
     );
     let text = output_of_test(&[], r#""$ABIDE" call Shop/parallel || true"#, 1);
@@ -206,10 +167,7 @@ fn a_wait_shows_its_timeout_and_logs_appear_only_after_a_failure_or_on_request()
     let script = r#"id=$("$ABIDE" call Shop/approve --send); until "$ABIDE" invocations why $id | grep 'times out'; do sleep 0.1; done"#;
     let log = "asking for an approval";
     let text = output_of_test(&[], script, 0);
-    assert!(
-        text.contains(", or times out in 1d 23h.") && !text.contains(log),
-        "{text}"
-    );
+    assert!(text.contains(", or times out in 1d 23h.") && !text.contains(log), "{text}");
     assert!(output_of_test(&["--logs"], script, 0).contains(log));
     assert!(output_of_test(&[], &format!("{script}; exit 3"), 3).contains(log));
 }
@@ -228,11 +186,7 @@ fn native_gather_completes_in_python() {
     let script = r#"for call in 1 2 3 4 5; do timeout 60 "$ABIDE" call Shop/both; done"#;
     let mut command = abide(&folder);
     command.env("ABIDE_WORKER__INVOKER__INACTIVITY_TIMEOUT", "1h");
-    check(
-        command.args(["test", "--service", &service, "--", "sh", "-ec", script]),
-        0,
-        &["[1, 2]"],
-    );
+    check(command.args(["test", "--service", &service, "--", "sh", "-ec", script]), 0, &["[1, 2]"]);
 }
 
 #[test]
@@ -243,10 +197,7 @@ fn a_backfill_tells_its_run_the_month_and_a_schedule_shows_its_final_run() {
         until id=$("$ABIDE" invocations list | grep succeeded | grep -o 'inv_[^ ]*'); do sleep 0.1; done
         "$ABIDE" invocations show $id"#;
     let text = output_of_test(&[], script, 0);
-    assert!(
-        text.contains("Sat 2127-11-01 00:00:00 UTC") && text.contains(r#""2026-10-01T00:00:00Z""#),
-        "{text}"
-    );
+    assert!(text.contains("Sat 2127-11-01 00:00:00 UTC") && text.contains(r#""2026-10-01T00:00:00Z""#), "{text}");
 }
 
 #[test]
@@ -263,10 +214,7 @@ fn a_service_without_http_2_can_be_registered() {
         node().display()
     );
     let text = output_of_test(&[], &script, 0);
-    assert!(
-        text.contains("registered with HTTP/1.1") && text.contains(r#""hi""#),
-        "{text}"
-    );
+    assert!(text.contains("registered with HTTP/1.1") && text.contains(r#""hi""#), "{text}");
 }
 
 #[test]

@@ -21,9 +21,7 @@ async fn assert_conformance(language: Language, setting: Setting) {
 }
 
 async fn assert_cases(language: Language, setting: Setting, names: &[&str]) {
-    let selection = Selection {
-        names: names.iter().copied().map(str::to_owned).collect(),
-    };
+    let selection = Selection { names: names.iter().copied().map(str::to_owned).collect() };
     let report = run(language, setting, &selection).await;
     report.assert_passed();
     for name in names {
@@ -59,10 +57,5 @@ async fn rust_services_conform() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn java_services_conform_in_decisive_cases() {
-    assert_cases(
-        Language::Java,
-        Setting::ThreeNodesAlwaysSuspending,
-        &DECISIVE,
-    )
-    .await;
+    assert_cases(Language::Java, Setting::ThreeNodesAlwaysSuspending, &DECISIVE).await;
 }

@@ -1,4 +1,5 @@
-//! `cluster.sh` does not start a cluster that lacks data, or a second one, and keeps its ports. The tools find its cluster.
+//! `cluster.sh` does not start a cluster that lacks data, or a second one, and keeps its ports. The tools find its
+//! cluster.
 
 use abide_test_deploy::Session;
 
@@ -39,11 +40,7 @@ async fn a_running_cluster_grows_and_shrinks_and_removed_nodes_join_again() {
         ("abidectl nodes drain node{4..10} --wait --yes", 0, ""),
         ("abidectl nodes remove node{4..10} --yes", 0, ""),
         ("./cluster.sh start 3", 0, ""),
-        (
-            "./cluster.sh start 5",
-            0,
-            "node5 was removed from the cluster, so it joins as a new node; ...",
-        ),
+        ("./cluster.sh start 5", 0, "node5 was removed from the cluster, so it joins as a new node; ..."),
         ("abidectl status", 0, "5 of 5 nodes alive, 24 of 24 ..."),
     ])
     .await;
@@ -77,16 +74,8 @@ async fn all_ports_are_remembered() {
     run(&[
         ("./cluster.sh start 1", 0, node),
         ("./cluster.sh services", 0, services),
-        (
-            "ABIDE_ADMIN_BASE_PORT=$((ABIDE_ADMIN_BASE_PORT + 1)) ./cluster.sh start",
-            1,
-            "... is running; stop it first",
-        ),
-        (
-            "ABIDE_ADMIN_BASE_PORT=http ./cluster.sh start",
-            2,
-            "error: invalid ABIDE_ADMIN_BASE_PORT 'http': ...",
-        ),
+        ("ABIDE_ADMIN_BASE_PORT=$((ABIDE_ADMIN_BASE_PORT + 1)) ./cluster.sh start", 1, "... is running; stop it first"),
+        ("ABIDE_ADMIN_BASE_PORT=http ./cluster.sh start", 2, "error: invalid ABIDE_ADMIN_BASE_PORT 'http': ..."),
         (
             "ABIDE_NODE_BASE_PORT=$((ABIDE_NODE_BASE_PORT + 1)) ./cluster.sh start",
             0,
@@ -94,11 +83,7 @@ async fn all_ports_are_remembered() {
         ),
         ("./cluster.sh kill node1", 0, ""),
         // Fails before a node with a wrong port starts.
-        (
-            &format!("{forgetful} status"),
-            1,
-            &node.replace("serving", "stopped"),
-        ),
+        (&format!("{forgetful} status"), 1, &node.replace("serving", "stopped")),
         (&format!("{forgetful} start"), 0, node),
         (&format!("{forgetful} services"), 0, services),
     ])
@@ -124,56 +109,20 @@ async fn the_tools_find_the_cluster_without_its_first_node_and_despite_a_proxy()
     let first_problem = "{ abidectl status || true; } | grep -m 1 '^warning'";
     let until_dead = format!("until {first_problem} | grep node-dead; do sleep 0.2; done");
     run(&[
-        (
-            "http_proxy=http://127.0.0.1:1 ./cluster.sh start 3",
-            0,
-            "node3 ... serving ...",
-        ),
+        ("http_proxy=http://127.0.0.1:1 ./cluster.sh start 3", 0, "node3 ... serving ..."),
         ("./cluster.sh services", 0, ""),
         ("abidectl status", 0, "3 of 3 nodes alive, ..."),
-        (
-            "./cluster.sh pause 1 && abidectl nodes list && ./cluster.sh kill 1",
-            0,
-            "",
-        ),
+        ("./cluster.sh pause 1 && abidectl nodes list && ./cluster.sh kill 1", 0, ""),
         (&until_dead, 0, ""),
-        (
-            &format!("{TOOL} services register http://127.0.0.1:9080"),
-            0,
-            "",
-        ),
-        (
-            &format!("{TOOL} call Greeter/greet '\"Ada\"'"),
-            0,
-            "\"Hello Ada!\"",
-        ),
+        (&format!("{TOOL} services register http://127.0.0.1:9080"), 0, ""),
+        (&format!("{TOOL} call Greeter/greet '\"Ada\"'"), 0, "\"Hello Ada!\""),
         (&format!("{TOOL} incidents"), 0, ""),
-        (
-            &format!("{TOOL} --admin localhost:9070,localhost:9071 services"),
-            0,
-            "Greeter ...",
-        ),
-        (
-            &format!("{TOOL} --admin localhost:9071 call Counter/a/add 2"),
-            0,
-            "2",
-        ),
+        (&format!("{TOOL} --admin localhost:9070,localhost:9071 services"), 0, "Greeter ..."),
+        (&format!("{TOOL} --admin localhost:9071 call Counter/a/add 2"), 0, "2"),
         // An explicit address has priority.
-        (
-            &format!("{TOOL} --admin localhost:9070 services"),
-            1,
-            "error: cannot connect ...",
-        ),
-        (
-            "ABIDECTL_ADDRESS=localhost:9090 abidectl health",
-            1,
-            "error: cannot connect ...",
-        ),
-        (
-            "./cluster.sh stop && ls state/abide/clusters | wc -l",
-            0,
-            "0",
-        ),
+        (&format!("{TOOL} --admin localhost:9070 services"), 1, "error: cannot connect ..."),
+        ("ABIDECTL_ADDRESS=localhost:9090 abidectl health", 1, "error: cannot connect ..."),
+        ("./cluster.sh stop && ls state/abide/clusters | wc -l", 0, "0"),
     ])
     .await;
 }

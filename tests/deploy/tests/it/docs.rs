@@ -67,13 +67,7 @@ fn all_commands_exist() {
     for name in pages(&root) {
         for command in Page::read(&root, &name).commands() {
             let problems = problems(&root, &command.text);
-            assert!(
-                problems.is_empty(),
-                "{name}:{}: {}\n{}",
-                command.line,
-                command.text,
-                problems.join("\n")
-            );
+            assert!(problems.is_empty(), "{name}:{}: {}\n{}", command.line, command.text, problems.join("\n"));
             checked += 1;
         }
     }
@@ -87,16 +81,10 @@ fn translated_pages_have_the_same_commands() {
         let commands = |name: &str| -> Vec<(String, Vec<String>, i32)> {
             let page = Page::read(&root, name);
             let commands = page.commands();
-            commands
-                .map(|command| (command.text.clone(), command.output.clone(), command.exits))
-                .collect()
+            commands.map(|command| (command.text.clone(), command.output.clone(), command.exits)).collect()
         };
         let translated = format!("{page}.zh.md");
-        assert_eq!(
-            commands(&translated),
-            commands(&format!("{page}.md")),
-            "{translated}"
-        );
+        assert_eq!(commands(&translated), commands(&format!("{page}.md")), "{translated}");
     }
 }
 
@@ -222,10 +210,7 @@ fn is_called(words: &[&str], index: usize) -> bool {
     let before = index.checked_sub(1).map(|before| words[before]);
     before.is_none_or(|before| {
         before.contains('=')
-            || matches!(
-                before,
-                "--" | "|" | "&&" | "sudo" | "watch" | "until" | "while"
-            )
+            || matches!(before, "--" | "|" | "&&" | "sudo" | "watch" | "until" | "while")
             || before.starts_with("node")
             || before.starts_with("$(")
     }) || words[index].starts_with("$(")
@@ -233,12 +218,7 @@ fn is_called(words: &[&str], index: usize) -> bool {
 
 /// Runs the command with `--help`, which fails if a subcommand or an option is unknown.
 fn unknown(program: &str, arguments: &[&str]) -> Option<String> {
-    let ends = |word: &&&str| {
-        !matches!(
-            **word,
-            "--" | "|" | "&&" | ";" | ">" | "#" | "&" | "do" | "||"
-        )
-    };
+    let ends = |word: &&&str| !matches!(**word, "--" | "|" | "&&" | ";" | ">" | "#" | "&" | "do" | "||");
     let arguments: Vec<&str> = arguments
         .iter()
         .take_while(ends)

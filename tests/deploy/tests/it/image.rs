@@ -27,10 +27,7 @@ const IN_THE_IMAGE: [&str; 12] = [
 #[test]
 fn programs_link_only_libraries_of_the_image() {
     for program in ["abide-server", "abidectl", "abide"] {
-        let output = Command::new("ldd")
-            .arg(beside_the_test(program))
-            .output()
-            .unwrap();
+        let output = Command::new("ldd").arg(beside_the_test(program)).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
         let mut count = 0;
         for line in text.lines() {

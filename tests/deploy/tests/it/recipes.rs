@@ -58,9 +58,7 @@ fn the_examples_have_the_sdks_of_the_conformance_tests() {
     let pinned = Regex::new(r#"restate-sdk(?:-clients|\[client\])?(?:": "|==)([^"\n]+)"#).unwrap();
     let versions = |path: &str| {
         let text = fs::read_to_string(root().join(path)).unwrap();
-        let mut versions: Vec<_> = (pinned.captures_iter(&text))
-            .map(|found| found[1].to_owned())
-            .collect();
+        let mut versions: Vec<_> = (pinned.captures_iter(&text)).map(|found| found[1].to_owned()).collect();
         versions.dedup();
         assert_eq!(versions.len(), 1, "{path}");
         versions
@@ -114,34 +112,18 @@ async fn in_python_the_database_changes_once_despite_kills() {
 
 /// Runs a program of the recipes until it is dropped.
 fn spawn(session: &Session, language: &Language, command: &str) -> Child {
-    let script = format!(
-        "{} && PORT=$ABIDE_SERVICES_PORT exec {command}",
-        language.enter
-    );
-    session
-        .process("bash")
-        .args(["-c", &script])
-        .spawn()
-        .unwrap()
+    let script = format!("{} && PORT=$ABIDE_SERVICES_PORT exec {command}", language.enter);
+    session.process("bash").args(["-c", &script]).spawn().unwrap()
 }
 
 /// Starts a database, a node and the services.
 async fn start(language: &Language) -> (Session, Child, Postgres) {
-    let (mut session, postgres) = (
-        Session::new(&root()).unwrap(),
-        Postgres::start().await.unwrap(),
-    );
+    let (mut session, postgres) = (Session::new(&root()).unwrap(), Postgres::start().await.unwrap());
     session.environment.extend(postgres.variables());
     let service = spawn(&session, language, language.serve);
     let register = "until abide services register http://127.0.0.1:9080; do sleep 1; done";
     let create = "psql --set ON_ERROR_STOP=1 --file examples/recipes/schema.sql";
-    session
-        .check(&[
-            (create, 0, ""),
-            ("./cluster.sh start 1", 0, ""),
-            (register, 0, ""),
-        ])
-        .await;
+    session.check(&[(create, 0, ""), ("./cluster.sh start 1", 0, ""), (register, 0, "")]).await;
     (session, service, postgres)
 }
 
@@ -154,7 +136,8 @@ async fn run_pages(language: &Language) {
     }
 }
 
-/// While a table is listed in `held`, deletions from the outbox or insertions of steps wait. `attempts` counts those insertions.
+/// While a table is listed in `held`, deletions from the outbox or insertions of steps wait. `attempts` counts those
+/// insertions.
 const HOLDS: &str = "create table held (name text); create sequence attempts;
     create function hold() returns trigger language plpgsql as $$ begin
         if tg_table_name = 'applied_steps' then perform nextval('attempts'); end if;
@@ -171,11 +154,7 @@ async fn survive_kills(language: &Language) {
     let psql = |query: &str| format!("psql -At -v ON_ERROR_STOP=1 <<'SQL'\n{query};\nSQL\n");
     let sql = async |query: &str| run(&psql(query)).await;
     let until = async |query: &str, value: &str| {
-        run(&format!(
-            "until [[ $({}) == {value} ]]; do sleep 0.1; done",
-            psql(query)
-        ))
-        .await
+        run(&format!("until [[ $({}) == {value} ]]; do sleep 0.1; done", psql(query))).await
     };
     let credit = |amount: u32| {
         format!(
@@ -188,11 +167,7 @@ async fn survive_kills(language: &Language) {
     // Between the commit and the send. A row that can never be sent holds up no other.
     run("./cluster.sh kill 1").await;
     let mut relay = spawn(&session, language, language.relay);
-    sql(&format!(
-        "insert into outbox (target, input) values ('No/handler', '1'); {}",
-        credit(1)
-    ))
-    .await;
+    sql(&format!("insert into outbox (target, input) values ('No/handler', '1'); {}", credit(1))).await;
     until("select count(last_error) from outbox", "2").await;
     relay.kill().await.unwrap();
     run("./cluster.sh start").await;
@@ -201,11 +176,7 @@ async fn survive_kills(language: &Language) {
     until("select count(*) from outbox", "1").await;
 
     // Between the send and the deletion.
-    sql(&format!(
-        "insert into held values ('outbox'); {}",
-        credit(10)
-    ))
-    .await;
+    sql(&format!("insert into held values ('outbox'); {}", credit(10))).await;
     until(IS_HELD, "1").await;
     relay.kill().await.unwrap();
     until(balance, "11").await;
@@ -228,11 +199,7 @@ async fn survive_kills(language: &Language) {
     let steps = [
         ("curl localhost:8080/restate/attach/$id", 0, "111"),
         (calls, 0, r#"{"calls":3}"#),
-        (
-            &psql("select balance, last_value from accounts, attempts"),
-            0,
-            "111|4",
-        ),
+        (&psql("select balance, last_value from accounts, attempts"), 0, "111|4"),
     ];
     session.check(&steps).await;
 }

@@ -131,13 +131,7 @@ async fn main() -> ExitCode {
     let mut peer = None;
     if let Some(program) = &arguments.peer {
         let process = Peer::start(program).await;
-        let world = World::new(
-            "peer",
-            vec![process.ingress()],
-            vec![process.admin()],
-            ledger,
-            deadline,
-        );
+        let world = World::new("peer", vec![process.ingress()], vec![process.admin()], ledger, deadline);
         world.register(&uri).await;
         peer = Some(world);
         peer_process = Some(process);
@@ -162,8 +156,7 @@ async fn main() -> ExitCode {
 async fn replay(comparison: &Comparison, file: &Path) -> usize {
     let text = fs::read_to_string(file).expect("read the program");
     let mut kept: Value = serde_json::from_str(&text).expect("the program is JSON");
-    let program =
-        serde_json::from_value(kept["program"].take()).expect("the file has a valid program");
+    let program = serde_json::from_value(kept["program"].take()).expect("the file has a valid program");
     let outcomes = comparison.run("replayed", &program).await;
     println!("{:#}", outcomes.to_json());
     usize::from(outcomes.differ())

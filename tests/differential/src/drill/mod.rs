@@ -1,8 +1,8 @@
 //! Runs programs while nodes, links, clocks and disks fail.
 //!
 //! Clients run programs and retry requests until they succeed. A program has only one possible outcome, so the model
-//! detects lost and repeated steps. At the end, every request is repeated with its idempotency key and must return the same
-//! result. Other clients count, run steps and set timers, and have their own audits. Start at [`run`].
+//! detects lost and repeated steps. At the end, every request is repeated with its idempotency key and must return the
+//! same result. Other clients count, run steps and set timers, and have their own audits. Start at [`run`].
 
 mod rig;
 mod schedule;
@@ -77,13 +77,12 @@ impl fmt::Display for Report {
             self.longest_return,
             self.violations.len()
         )?;
-        self.violations
-            .iter()
-            .try_for_each(|violation| writeln!(f, "{violation}"))
+        self.violations.iter().try_for_each(|violation| writeln!(f, "{violation}"))
     }
 }
 
-/// Runs the drill. Panics if the cluster stops serving or does not recover, or if a counter, a step or a timer is wrong.
+/// Runs the drill. Panics if the cluster stops serving or does not recover, or if a counter, a step or a timer is
+/// wrong.
 pub async fn run(plan: Plan) -> Report {
     let mut rig = Rig::start(plan).await;
     let world = register_interpreter(&rig.load.cluster).await;
@@ -94,9 +93,7 @@ pub async fn run(plan: Plan) -> Report {
         next: AtomicU64::new(plan.seed),
         done: Mutex::default(),
     });
-    let clients: Vec<_> = (0..plan.at_a_time)
-        .map(|_| tokio::spawn(client(Arc::clone(&shared))))
-        .collect();
+    let clients: Vec<_> = (0..plan.at_a_time).map(|_| tokio::spawn(client(Arc::clone(&shared)))).collect();
     let mut report = Report::default();
     breakage(&mut rig, plan, &mut report).await;
     observe::healthy(&rig.load.cluster).await;
@@ -157,15 +154,8 @@ async fn client(shared: Arc<Shared>) {
         let program = generate::program(seed);
         let from = Instant::now();
         let run = format!("k{seed}");
-        let outcome = shared
-            .world
-            .run(&run, &program, RunTimeout(PROGRAM_TIMEOUT))
-            .await;
-        shared.done.lock().await.push(Done {
-            seed,
-            took: from.elapsed(),
-            outcome,
-        });
+        let outcome = shared.world.run(&run, &program, RunTimeout(PROGRAM_TIMEOUT)).await;
+        shared.done.lock().await.push(Done { seed, took: from.elapsed(), outcome });
     }
 }
 
@@ -196,18 +186,15 @@ async fn audit(shared: &Shared, report: &mut Report) {
         report.longest = report.longest.max(done.took);
         let Done { seed, outcome, .. } = done;
         match outcome {
-            None => report
-                .violations
-                .push(format!("seed {seed} timed out after {PROGRAM_TIMEOUT:?}")),
+            None => report.violations.push(format!("seed {seed} timed out after {PROGRAM_TIMEOUT:?}")),
             Some(outcome) => {
                 let expected = model::outcome(&generate::program(*seed)).ok();
                 if Some(outcome) == expected.as_ref() {
                     report.programs += 1;
                 } else {
-                    report.violations.push(format!(
-                        "seed {seed}: {outcome}\n    expected {}",
-                        expected.unwrap_or_default()
-                    ));
+                    report
+                        .violations
+                        .push(format!("seed {seed}: {outcome}\n    expected {}", expected.unwrap_or_default()));
                 }
             }
         }
@@ -225,10 +212,9 @@ async fn audit(shared: &Shared, report: &mut Report) {
         for (seed, outcome, repeated) in join_all(again).await.into_iter().flatten() {
             report.repeated += 1;
             if repeated.as_ref() != Some(outcome) {
-                report.violations.push(format!(
-                    "seed {seed}, repeated: {}\n    was {outcome}",
-                    repeated.unwrap_or_default()
-                ));
+                report
+                    .violations
+                    .push(format!("seed {seed}, repeated: {}\n    was {outcome}", repeated.unwrap_or_default()));
             }
         }
     }

@@ -23,8 +23,7 @@ pub(super) struct Rig {
 
 impl Rig {
     pub(super) async fn start(plan: Plan) -> Rig {
-        let network = (!plan.only_signals)
-            .then(|| Arc::new(Network::try_new(plan.nodes).expect("create the network")));
+        let network = (!plan.only_signals).then(|| Arc::new(Network::try_new(plan.nodes).expect("create the network")));
         let options = Options {
             config: CONFIG.to_owned(),
             partitions: Some(PARTITIONS),
@@ -38,20 +37,12 @@ impl Rig {
             true => Vec::new(),
             false => Clock::install(&mut cluster),
         };
-        let load = Load {
-            clients: 1,
-            pause: Duration::from_millis(100),
-            ..Load::default()
-        };
+        let load = Load { clients: 1, pause: Duration::from_millis(100), ..Load::default() };
         let load = UnderLoad::with(cluster, load).await;
         observe::healthy(&load.cluster).await;
         // A round checks itself which nodes serve, and a busy machine may make others slow for a moment.
         (0..plan.nodes).for_each(|node| load.clients.expect_down(node));
-        Rig {
-            load,
-            network,
-            clocks,
-        }
+        Rig { load, network, clocks }
     }
 
     /// Causes the faults of a round, checks that the cluster serves, and ends them. Panics if it does not recover.

@@ -50,12 +50,7 @@ impl Fault {
 /// Makes a fault from an offset of a clock and another node.
 type Kind = fn(i64, usize) -> Fault;
 
-const SIGNALS: [Kind; 4] = [
-    |_, _| Fault::Kill,
-    |_, _| Fault::Kill,
-    |_, _| Fault::Stop,
-    |_, _| Fault::Freeze,
-];
+const SIGNALS: [Kind; 4] = [|_, _| Fault::Kill, |_, _| Fault::Kill, |_, _| Fault::Stop, |_, _| Fault::Freeze];
 
 const SURROUNDINGS: [Kind; 7] = [
     |offset, _| Fault::WrongClock(offset),
@@ -92,12 +87,7 @@ pub(super) struct Schedule {
 impl Schedule {
     pub(super) fn new(plan: Plan) -> Schedule {
         let mut random = StdRng::seed_from_u64(plan.seed);
-        Schedule {
-            plan,
-            spared: random.random_range(0..plan.nodes),
-            random,
-            deck: Vec::new(),
-        }
+        Schedule { plan, spared: random.random_range(0..plan.nodes), random, deck: Vec::new() }
     }
 
     pub(super) fn next_round(&mut self) -> Round {

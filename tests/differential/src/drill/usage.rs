@@ -8,10 +8,7 @@ pub(super) struct Usage(Growth<2>);
 
 impl Usage {
     pub(super) fn new() -> Self {
-        Self(Growth::new([
-            ("MiB of memory", 64.0),
-            ("descriptors", 32.0),
-        ]))
+        Self(Growth::new([("MiB of memory", 64.0), ("descriptors", 32.0)]))
     }
 
     pub(super) fn sample(&mut self, cluster: &Cluster) {

@@ -43,21 +43,16 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
         }
     }
 
-    /// Reacts to the cancellation of this handler: sleeps, and adds 1 to the counter with the id of the invocation. Another
-    /// cancellation would interrupt that.
-    pub(super) async fn compensate(
-        &self,
-        error: HandlerError,
-        finale: &Finale,
-    ) -> HandlerResult<Json<Value>> {
+    /// Reacts to the cancellation of this handler: sleeps, and adds 1 to the counter with the id of the invocation.
+    /// Another cancellation would interrupt that.
+    pub(super) async fn compensate(&self, error: HandlerError, finale: &Finale) -> HandlerResult<Json<Value>> {
         let cause: &(dyn std::error::Error + Send + Sync) = error.as_ref();
         if !self.ledger.is_operated() || !cause.to_string().ends_with("cancelled") {
             return Err(error);
         }
         // Its caller cancels it as well, which is a second intent.
         if !matches!(finale, Finale::TellAndWait(..)) {
-            self.ledger
-                .history(self.ops.id(), |it| it.compensates = true);
+            self.ledger.history(self.ops.id(), |it| it.compensates = true);
             self.sleep(0, "compensation").await?;
             let counter = RequestTarget::object("DiffCounter", self.ops.id(), "add");
             drop(self.ops.send(counter, json!(1), None));

@@ -1,6 +1,7 @@
 //! One interface to the contexts of all handler types.
 //!
-//! An operation that a handler type does not support has no effect. Generated programs do not use it, but reduced ones may.
+//! An operation that a handler type does not support has no effect. Generated programs do not use it, but reduced ones
+//! may.
 
 use std::time::Duration;
 
@@ -14,8 +15,7 @@ use super::terminal;
 use crate::program::Ending;
 
 /// A durable future with a value.
-pub(super) type Durable<'a> =
-    std::pin::Pin<Box<dyn DurableFuture<Output = Result<Value, TerminalError>> + Send + 'a>>;
+pub(super) type Durable<'a> = std::pin::Pin<Box<dyn DurableFuture<Output = Result<Value, TerminalError>> + Send + 'a>>;
 /// The closure of a run.
 pub(super) type Work = Box<dyn FnOnce() -> BoxFuture<'static, HandlerResult<Json<Value>>> + Send>;
 
@@ -32,12 +32,7 @@ pub(super) trait Ops<'a>: Send + Sync {
         input: Value,
     ) -> BoxFuture<'a, Result<(InvocationHandle, Durable<'a>), TerminalError>>;
     fn send(&'a self, target: RequestTarget, input: Value, delay: Option<Duration>) -> SendHandle;
-    fn run(
-        &'a self,
-        name: String,
-        policy: RunRetryPolicy,
-        work: Work,
-    ) -> BoxFuture<'a, Result<Value, TerminalError>>;
+    fn run(&'a self, name: String, policy: RunRetryPolicy, work: Work) -> BoxFuture<'a, Result<Value, TerminalError>>;
 
     fn state(&'a self, _key: &'static str) -> BoxFuture<'a, Result<Option<Value>, TerminalError>> {
         Box::pin(async { Ok(None) })
@@ -108,12 +103,7 @@ macro_rules! common {
                 Ok((handle, call))
             })
         }
-        fn send(
-            &'a self,
-            target: RequestTarget,
-            input: Value,
-            delay: Option<Duration>,
-        ) -> SendHandle {
+        fn send(&'a self, target: RequestTarget, input: Value, delay: Option<Duration>) -> SendHandle {
             let request = self.request::<_, ()>(target, Json(input));
             match delay {
                 Some(delay) => request.send_after(delay),
@@ -126,9 +116,7 @@ macro_rules! common {
             policy: RunRetryPolicy,
             work: Work,
         ) -> BoxFuture<'a, Result<Value, TerminalError>> {
-            let run = ContextSideEffects::run(self, work)
-                .name(name)
-                .retry_policy(policy);
+            let run = ContextSideEffects::run(self, work).name(name).retry_policy(policy);
             Box::pin(async move { run.await.map(Json::into_inner) })
         }
     };
@@ -136,10 +124,7 @@ macro_rules! common {
 
 macro_rules! reads {
     () => {
-        fn state(
-            &'a self,
-            key: &'static str,
-        ) -> BoxFuture<'a, Result<Option<Value>, TerminalError>> {
+        fn state(&'a self, key: &'static str) -> BoxFuture<'a, Result<Option<Value>, TerminalError>> {
             let value = ContextReadState::get::<Json<Value>>(self, key);
             Box::pin(async move { Ok(value.await?.map(Json::into_inner)) })
         }
@@ -169,10 +154,7 @@ macro_rules! promises {
             let promise = ContextPromises::promise::<Json<Value>>(self, key);
             Box::pin(async move { promise.await.map(Json::into_inner) })
         }
-        fn peek(
-            &'a self,
-            key: &'static str,
-        ) -> BoxFuture<'a, Result<Option<Value>, TerminalError>> {
+        fn peek(&'a self, key: &'static str) -> BoxFuture<'a, Result<Option<Value>, TerminalError>> {
             let promise = ContextPromises::peek_promise::<Json<Value>>(self, key);
             Box::pin(async move { Ok(promise.await?.map(Json::into_inner)) })
         }

@@ -4,13 +4,8 @@ use std::time::Duration;
 
 use abide_test_differential::drill::{self, Plan};
 
-const ALL_FAULTS: Plan = Plan {
-    seed: 1,
-    duration: Duration::from_secs(150),
-    at_a_time: 4,
-    nodes: 3,
-    only_signals: false,
-};
+const ALL_FAULTS: Plan =
+    Plan { seed: 1, duration: Duration::from_secs(150), at_a_time: 4, nodes: 3, only_signals: false };
 
 async fn check(plan: Plan) {
     let report = drill::run(plan).await;
@@ -21,12 +16,7 @@ async fn check(plan: Plan) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_have_the_expected_outcome_while_nodes_are_killed() {
-    check(Plan {
-        duration: Duration::from_secs(20),
-        only_signals: true,
-        ..ALL_FAULTS
-    })
-    .await;
+    check(Plan { duration: Duration::from_secs(20), only_signals: true, ..ALL_FAULTS }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,9 +26,5 @@ async fn mixed_faults_do_no_harm_to_three_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_faults_do_no_harm_to_five_nodes() {
-    check(Plan {
-        nodes: 5,
-        ..ALL_FAULTS
-    })
-    .await;
+    check(Plan { nodes: 5, ..ALL_FAULTS }).await;
 }

@@ -70,11 +70,7 @@ async fn a_node_survives_random_bytes_on_every_port() {
     let before = resident_mib(&cluster);
     let mut random = StdRng::seed_from_u64(SEED);
     let without_scheme = |url: String| url.replace("http://", "");
-    for address in [
-        cluster.node_address(0),
-        without_scheme(cluster.ingress(0)),
-        without_scheme(cluster.admin(0)),
-    ] {
+    for address in [cluster.node_address(0), without_scheme(cluster.ingress(0)), without_scheme(cluster.admin(0))] {
         for _ in 0..CONNECTIONS / 20 {
             let said = (0..20).map(|_| garbage(&mut random)).collect::<Vec<_>>();
             futures::future::join_all(said.iter().map(|bytes| send_bytes(&address, bytes))).await;

@@ -1,5 +1,5 @@
-//! Runs the programs in `programs/`, which once revealed a difference, and some random ones. Each must have its expected
-//! outcome. Nodes are not killed here; see `drill.rs`.
+//! Runs the programs in `programs/`, which once revealed a difference, and some random ones. Each must have its
+//! expected outcome. Nodes are not killed here; see `drill.rs`.
 
 use std::fs;
 use std::path::PathBuf;
@@ -23,17 +23,13 @@ fn stored() -> Vec<(String, Program, Value)> {
     let mut files: Vec<PathBuf> = fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().path())
-        .filter(|path| {
-            path.extension()
-                .is_some_and(|extension| extension == "json")
-        })
+        .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
         .collect();
     files.sort();
     files
         .into_iter()
         .map(|file| {
-            let mut stored: Value =
-                serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
+            let mut stored: Value = serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
             let program = serde_json::from_value(stored["program"].take()).unwrap();
             let name = file.file_stem().unwrap().to_string_lossy().into_owned();
             (name, program, stored["outcome"].take())

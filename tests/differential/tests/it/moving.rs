@@ -16,9 +16,7 @@ async fn run(command: &Command, replaced: &[(&str, String)]) {
     for (from, to) in replaced {
         text = text.replace(from, to);
     }
-    let ran = tokio::process::Command::new("bash")
-        .args(["-euo", "pipefail", "-c", &text])
-        .output();
+    let ran = tokio::process::Command::new("bash").args(["-euo", "pipefail", "-c", &text]).output();
     let ran = ran.await.unwrap();
     let printed = String::from_utf8_lossy(&ran.stdout);
     let problem = differs(&command.output, &printed);
@@ -40,15 +38,12 @@ async fn a_virtual_object_moves_from_restate_and_back() {
     let registered = api.post(&deployments, &json!({ "uri": uri })).await;
     registered.expect_success();
     let call = async |ingress: String, call: &str| -> Answer {
-        api.post_empty(&format!("{ingress}/DrillCounter/{call}"))
-            .await
+        api.post_empty(&format!("{ingress}/DrillCounter/{call}")).await
     };
     for (key, times) in [("a", 3), ("b/ü", 2)] {
         let key = key.replace('/', "%2F");
         for _ in 0..times {
-            call(peer.ingress(), &format!("{key}/add"))
-                .await
-                .expect_success();
+            call(peer.ingress(), &format!("{key}/add")).await.expect_success();
         }
     }
 

@@ -14,11 +14,7 @@ async fn every_codec_and_header_name_is_read() {
     setup.subscribe("k/packed", options).await;
     for codec in ["gzip", "snappy", "lz4", "zstd"] {
         let value = codec.repeat(1000);
-        let record = Record {
-            topic: "packed",
-            value: Some(value.as_bytes()),
-            ..Record::default()
-        };
+        let record = Record { topic: "packed", value: Some(value.as_bytes()), ..Record::default() };
         Producer::with_codec(&address, codec).write(record).await;
         wait_for(&setup.endpoint, &value, 1).await;
     }

@@ -24,12 +24,8 @@ fn write_all(address: &str, written: Arc<AtomicU64>) -> JoinHandle<()> {
             let (producer, written) = (producer.clone(), Arc::clone(&written));
             in_flight.spawn(async move {
                 let key = format!("key-{}", number % KEYS);
-                let record = Record {
-                    topic: "counted",
-                    key: Some(key.as_bytes()),
-                    value: Some(b"1"),
-                    ..Record::default()
-                };
+                let record =
+                    Record { topic: "counted", key: Some(key.as_bytes()), value: Some(b"1"), ..Record::default() };
                 producer.write(record).await;
                 written.fetch_add(1, Ordering::Relaxed);
             });
@@ -86,11 +82,8 @@ async fn create(cluster: &Cluster, path: &str, body: Value) {
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_nodes_and_brokers_lose_no_record_and_repeat_none() {
     let options = Options::default();
-    let (mut broker, endpoint, mut cluster) = tokio::join!(
-        Broker::start(),
-        Endpoint::start(),
-        Cluster::start(3, options)
-    );
+    let (mut broker, endpoint, mut cluster) =
+        tokio::join!(Broker::start(), Endpoint::start(), Cluster::start(3, options));
     broker.create_topic("counted", 6).await;
     cluster.register(&endpoint.uri()).await;
     let properties = json!({ "bootstrap.servers": broker.address() });
@@ -133,17 +126,15 @@ async fn killed_nodes_and_brokers_lose_no_record_and_repeat_none() {
         let (counts, disorder) = counted(&cluster).await;
         assert_eq!(disorder, 0, "records of a key were processed out of order");
 
-        let repeated = counts
-            .iter()
-            .zip(&expected)
-            .any(|(count, right)| count > right);
+        let repeated = counts.iter().zip(&expected).any(|(count, right)| count > right);
         assert!(!repeated, "records were processed twice: {counts:?}");
         require(counts == expected, counts)
     })
     .await;
     println!("{:?}: all records are counted", start.elapsed());
 
-    // The nodes may have accepted all records before the kill. They read again only after the group has missed its members.
+    // The nodes may have accepted all records before the kill. They read again only after the group has missed its
+    // members.
     until("records are read again and ignored", async || {
         0.0 < sum(&cluster, "abide_kafka_ingress_repetitions_total").await
     })

@@ -82,11 +82,7 @@ async fn the_status_names_each_cause_while_it_lasts() {
 async fn the_status_names_a_damaged_batch_until_it_is_deleted() {
     let setup = Setup::start().await;
     setup.broker.create_topic("damaged", 1).await;
-    let record = Record {
-        topic: "damaged",
-        value: Some(&[b'x'; 1000]),
-        ..Record::default()
-    };
+    let record = Record { topic: "damaged", value: Some(&[b'x'; 1000]), ..Record::default() };
     let producer = Producer::with_codec(&setup.broker.address(), "gzip");
     producer.write(record).await;
     let behind = setup.write("damaged", 0, b"a", "behind").await;

@@ -30,28 +30,15 @@ async fn subscribe(cluster: &Cluster, source: &str, sink: &str) -> String {
 }
 
 fn record<'a>(topic: &'a str, key: Option<&'a str>, value: &'a str) -> Record<'a> {
-    Record {
-        topic,
-        key: key.map(str::as_bytes),
-        value: Some(value.as_bytes()),
-        ..Record::default()
-    }
+    Record { topic, key: key.map(str::as_bytes), value: Some(value.as_bytes()), ..Record::default() }
 }
 
 /// The value of a metric for one partition of a topic.
 async fn metric(cluster: &Cluster, name: &str, topic: &str, partition: i32) -> Option<f64> {
-    let text = cluster
-        .api()
-        .get(&format!("{}/metrics", cluster.admin(0)))
-        .await
-        .text();
-    let labels = [
-        format!("topic=\"{topic}\""),
-        format!("partition=\"{partition}\""),
-    ];
-    let line = text.lines().find(|line| {
-        line.starts_with(name) && labels.iter().all(|label| line.contains(label.as_str()))
-    })?;
+    let text = cluster.api().get(&format!("{}/metrics", cluster.admin(0))).await.text();
+    let labels = [format!("topic=\"{topic}\""), format!("partition=\"{partition}\"")];
+    let line =
+        text.lines().find(|line| line.starts_with(name) && labels.iter().all(|label| line.contains(label.as_str())))?;
     line.rsplit_once(' ')?.1.parse().ok()
 }
 
@@ -61,10 +48,7 @@ async fn records_become_invocations_of_every_kind_of_handler() {
     one.create_topic("orders", 2).await;
     other.create_topic("letters", 1).await;
     let config = Options {
-        ingress: format!(
-            "kafka-clusters = [{{ name = \"fixed\", brokers = [\"{}\"] }}]",
-            other.address()
-        ),
+        ingress: format!("kafka-clusters = [{{ name = \"fixed\", brokers = [\"{}\"] }}]", other.address()),
         ..Options::small()
     };
     let cluster = Cluster::start(1, config).await;
@@ -80,18 +64,11 @@ async fn records_become_invocations_of_every_kind_of_handler() {
     subscribe(&cluster, "fixed/letters", "Plain/take").await;
 
     let producer = Producer::new(&one.address());
-    let (partition, offset) = producer
-        .write(Record {
-            headers: &[("shade", "blue")],
-            ..record("orders", Some("k1"), "first")
-        })
-        .await;
+    let (partition, offset) =
+        producer.write(Record { headers: &[("shade", "blue")], ..record("orders", Some("k1"), "first") }).await;
     // For the service, the object and the workflow.
     let received = wait_for(&endpoint, "first", 3).await;
-    let plain = received
-        .iter()
-        .find(|received| received.key.is_none())
-        .unwrap();
+    let plain = received.iter().find(|received| received.key.is_none()).unwrap();
     let mut headers = plain.headers.clone();
     let timestamp = headers.remove("kafka.timestamp").unwrap();
     assert!(timestamp.parse::<u64>().unwrap() > 1_700_000_000_000);
@@ -102,15 +79,9 @@ async fn records_become_invocations_of_every_kind_of_handler() {
         ("kafka.offset", offset.to_string()),
         ("kafka.key", "azE=".to_owned()),
     ];
-    let expected: BTreeMap<_, _> = expected
-        .into_iter()
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect();
+    let expected: BTreeMap<_, _> = expected.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     assert_eq!(headers, expected);
-    let keys: Vec<_> = received
-        .iter()
-        .filter_map(|received| received.key.as_deref())
-        .collect();
+    let keys: Vec<_> = received.iter().filter_map(|received| received.key.as_deref()).collect();
     assert_eq!(keys, ["k1", "k1"]);
 
     // A workflow runs once for each key. The object and the service receive every record.
@@ -119,10 +90,7 @@ async fn records_become_invocations_of_every_kind_of_handler() {
     // A record without a key gets an empty key.
     producer.write(record("orders", None, "keyless")).await;
     let received = wait_for(&endpoint, "keyless", 3).await;
-    let keys: Vec<_> = received
-        .iter()
-        .filter_map(|received| received.key.as_deref())
-        .collect();
+    let keys: Vec<_> = received.iter().filter_map(|received| received.key.as_deref()).collect();
     assert_eq!(keys, ["", ""]);
     // The cluster of the other broker is in the configuration file.
     let letters = Producer::new(&other.address());
@@ -131,24 +99,15 @@ async fn records_become_invocations_of_every_kind_of_handler() {
 
     // New properties restart the consumers. No record is processed twice.
     let properties = json!({ "bootstrap.servers": one.address(), "fetch.wait.max.ms": "50" });
-    let (url, body) = (
-        format!("{clusters}/registered"),
-        json!({ "properties": properties }),
-    );
-    let patched = cluster
-        .api()
-        .json("PATCH".parse().unwrap(), &url, &body)
-        .await;
+    let (url, body) = (format!("{clusters}/registered"), json!({ "properties": properties }));
+    let patched = cluster.api().json("PATCH".parse().unwrap(), &url, &body).await;
     patched.unwrap().expect_success();
     producer.write(record("orders", Some("k2"), "third")).await;
     wait_for(&endpoint, "third", 3).await;
 
     // A deleted subscription receives no further records.
     let url = format!("{}/subscriptions/{to_plain}", cluster.admin(0));
-    let deleted = cluster
-        .api()
-        .request("DELETE".parse().unwrap(), &url, &[], "")
-        .await;
+    let deleted = cluster.api().request("DELETE".parse().unwrap(), &url, &[], "").await;
     assert_eq!(deleted.unwrap().status, 202);
     tokio::time::sleep(Duration::from_millis(300)).await;
     producer.write(record("orders", Some("k3"), "fourth")).await;
@@ -158,11 +117,7 @@ async fn records_become_invocations_of_every_kind_of_handler() {
     }
     let url = format!("{clusters}/registered?include_subscriptions=true");
     let shown = cluster.api().get(&url).await.expect_success();
-    assert_eq!(
-        shown["subscriptions"].as_array().map(Vec::len),
-        Some(2),
-        "{shown}"
-    );
+    assert_eq!(shown["subscriptions"].as_array().map(Vec::len), Some(2), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,11 +155,7 @@ async fn a_broker_with_tls_and_scram_requires_the_right_password() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_with_oauth_accepts_the_tokens_of_an_identity_provider() {
-    let (broker, endpoint, identity) = tokio::join!(
-        Broker::start(),
-        Endpoint::start(),
-        IdentityProvider::start()
-    );
+    let (broker, endpoint, identity) = tokio::join!(Broker::start(), Endpoint::start(), IdentityProvider::start());
     broker.create_topic("secrets", 1).await;
     let cluster = Cluster::start(1, Options::small()).await;
     cluster.register(&endpoint.uri()).await;
@@ -258,10 +209,7 @@ async fn an_invalid_record_blocks_its_partition_and_is_reported() {
     producer.write(at(1, b"b", b"beside")).await;
     wait_for(&endpoint, "beside", 1).await;
     let blocked = async || metric(&cluster, "abide_kafka_ingress_blocked", "mixed", 0).await;
-    until("the metric reports the record", async || {
-        blocked().await == Some(1.0)
-    })
-    .await;
+    until("the metric reports the record", async || blocked().await == Some(1.0)).await;
     wait_until_logged(&cluster, "expected utf-8").await;
     assert_eq!(endpoint.received("behind"), []);
 

@@ -17,16 +17,10 @@ async fn a_paused_restore_takes_no_records_from_the_original_cluster() {
     let create = ["backup", "create", "--to", &url];
     setup.cluster.operator(&create).await;
 
-    let options = Options {
-        unprovisioned: true,
-        ..Options::small()
-    };
+    let options = Options { unprovisioned: true, ..Options::small() };
     let mut copy = Cluster::start(1, options).await;
     let restore = ["backup", "restore", "--from", &url, "--paused", "--yes"];
-    eventually("the node restores", async || {
-        copy.try_operator(&restore).await
-    })
-    .await;
+    eventually("the node restores", async || copy.try_operator(&restore).await).await;
     copy.wait_until_serving().await;
 
     // A new partition causes a rebalance, which would give each member of the group a share.

@@ -27,11 +27,7 @@ impl Setup {
         let (broker, endpoint) = tokio::join!(Broker::start(), Endpoint::start());
         let cluster = Cluster::start(1, Options::small()).await;
         cluster.register(&endpoint.uri()).await;
-        let setup = Setup {
-            broker,
-            endpoint,
-            cluster,
-        };
+        let setup = Setup { broker, endpoint, cluster };
         let properties = json!({ "bootstrap.servers": setup.broker.address() });
         setup.add_cluster("k", properties).await;
         setup

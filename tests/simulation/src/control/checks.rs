@@ -67,9 +67,7 @@ impl Checks {
     pub fn end_read(&self, begun: u64, version: u64) {
         let mut state = self.0.lock();
         if version < begun {
-            state.fail(format!(
-                "a read returned version {version} after version {begun}"
-            ));
+            state.fail(format!("a read returned version {version} after version {begun}"));
         }
         state.newest = state.newest.max(version);
     }
@@ -78,9 +76,7 @@ impl Checks {
     pub fn replaced(&self, expected: u64, version: u64) {
         let mut state = self.0.lock();
         if !state.replaced.insert(expected) || version <= expected {
-            state.fail(format!(
-                "version {expected} was replaced twice, by {version}"
-            ));
+            state.fail(format!("version {expected} was replaced twice, by {version}"));
         }
         state.newest = state.newest.max(version);
     }
@@ -98,10 +94,7 @@ impl Checks {
     pub fn replaced_cluster(&self) {
         let mut state = self.0.lock();
         let violation = state.violation.take();
-        *state = State {
-            violation,
-            ..State::default()
-        };
+        *state = State { violation, ..State::default() };
     }
 
     /// Passes the metadata to `rule` whenever a node receives a version that is newer than all others.
@@ -121,9 +114,7 @@ impl Checks {
         let digest = hasher.finish();
         if *state.documents.entry(view.version).or_insert(digest) != digest {
             let (version, documents): (_, Vec<_>) = (view.version, documents().collect());
-            state.fail(format!(
-                "version {version} of the metadata contains {documents:?} only on some nodes"
-            ));
+            state.fail(format!("version {version} of the metadata contains {documents:?} only on some nodes"));
         }
         if is_newest {
             state.newest_view = Arc::clone(view);
@@ -137,9 +128,7 @@ impl Checks {
             };
             let granted = *(state.granted.entry((*partition, epoch))).or_insert(leader);
             if granted != leader {
-                state.fail(format!(
-                    "{epoch} of partition {partition} was granted to {granted} and to {leader}"
-                ));
+                state.fail(format!("{epoch} of partition {partition} was granted to {granted} and to {leader}"));
             }
         }
         if table.version <= state.table_version {
@@ -182,9 +171,9 @@ impl Checks {
         let before = state.promised.get(&(server, partition)).copied();
         match before {
             Some((promised, _)) if epoch < promised => return Err(promised),
-            Some((promised, to)) if epoch == promised && leader != to => state.fail(format!(
-                "{epoch} of partition {partition} was promised to {to} and to {leader}"
-            )),
+            Some((promised, to)) if epoch == promised && leader != to => {
+                state.fail(format!("{epoch} of partition {partition} was promised to {to} and to {leader}"))
+            }
             _ => {}
         }
         state.promised.insert((server, partition), (epoch, leader));

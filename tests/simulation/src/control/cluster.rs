@@ -76,9 +76,8 @@ pub fn run(
     let _clock = Simulated::begin();
     trace::begin();
     abide_clock::random::seed(seed);
-    let outcome = catch_unwind(AssertUnwindSafe(|| {
-        scenario(&mut ControlPlane::new(seed, nodes, partitions, data_plane))
-    }));
+    let outcome =
+        catch_unwind(AssertUnwindSafe(|| scenario(&mut ControlPlane::new(seed, nodes, partitions, data_plane))));
     match (panics::take(), outcome) {
         (Some(panic), _) => Err(Violation(panic)),
         (None, Ok(outcome)) => outcome,
@@ -151,7 +150,8 @@ impl ControlPlane {
         self.start(self.count - 1);
     }
 
-    /// Lists the addresses of all hosts in each configuration, from the next start on, so that any node can be replaced.
+    /// Lists the addresses of all hosts in each configuration, from the next start on, so that any node can be
+    /// replaced.
     pub fn list_all_addresses(&mut self) {
         for node in &mut self.nodes {
             (node.listed, node.auto_provision) = (node.addresses.len(), false);
@@ -350,10 +350,7 @@ impl ControlPlane {
     ///
     /// # Panics
     /// [`Self::start_outside`] was not called.
-    pub fn begin<T: Send + 'static>(
-        &self,
-        task: impl Future<Output = T> + Send + 'static,
-    ) -> JoinHandle<T> {
+    pub fn begin<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         let task = self.hosts.spawn(self.outside, task);
         task.expect("the host of the operators runs")
     }
@@ -376,10 +373,7 @@ impl ControlPlane {
     ///
     /// # Errors
     /// It takes too long, or a rule did not hold.
-    pub fn ask<T: Send + 'static>(
-        &mut self,
-        task: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Violation> {
+    pub fn ask<T: Send + 'static>(&mut self, task: impl Future<Output = T> + Send + 'static) -> Result<T, Violation> {
         self.finish(self.begin(task))
     }
 
@@ -408,9 +402,7 @@ impl ControlPlane {
         self.checks.recovered();
         let started = |cluster: &Self| Some(cluster.nodes[host].running.lock().as_ref()?.started);
         let former = started(self);
-        self.wait("the node did not restart", COMMAND_MAX, |cluster| {
-            started(cluster) > former
-        })?;
+        self.wait("the node did not restart", COMMAND_MAX, |cluster| started(cluster) > former)?;
         self.checks.recovered();
         let holdings = self.server(host).and_then(|server| server.holdings().ok());
         Ok(holdings.is_some_and(|holdings| holdings.fingerprint == fingerprint))
@@ -449,9 +441,7 @@ impl ControlPlane {
         let provision = self.hosts.spawn(self.outside, provision);
         let provision = provision.ok_or_else(|| Violation("no operator".to_owned()))?;
         let at_most = Duration::from_secs(10);
-        self.wait("no cluster was created", at_most, |_| {
-            provision.is_finished()
-        })?;
+        self.wait("no cluster was created", at_most, |_| provision.is_finished())?;
         match provision.now_or_never() {
             Some(Ok(Ok(Some(Outcome::Provisioned(_))))) => Ok(()),
             other => Err(Violation(format!("cannot create a cluster: {other:?}"))),
@@ -471,9 +461,7 @@ impl ControlPlane {
         let metadata = metadata.ok_or_else(|| Violation("the node is not ready".to_owned()))?;
         let command = self.hosts.spawn(host, command(metadata));
         let at_most = Duration::from_secs(10);
-        self.wait("a command did not end", at_most, |_| {
-            command.as_ref().is_some_and(JoinHandle::is_finished)
-        })?;
+        self.wait("a command did not end", at_most, |_| command.as_ref().is_some_and(JoinHandle::is_finished))?;
         Ok(())
     }
 
@@ -578,8 +566,8 @@ impl ControlPlane {
         (0..self.count()).find(leads)
     }
 
-    /// Whether the metadata plane survives the loss of any node. A drain can leave it with two voters, and a change of the
-    /// voters needs a majority of the old ones as well.
+    /// Whether the metadata plane survives the loss of any node. A drain can leave it with two voters, and a change of
+    /// the voters needs a majority of the old ones as well.
     pub fn has_spare_voter(&self) -> bool {
         let leader = self.metadata_leader().and_then(|host| self.server(host));
         let status = leader.map(|server| server.status());
@@ -626,10 +614,7 @@ impl ControlPlane {
         let begun = now();
         match self.run_until(begun + at_most, holds)? {
             true => Ok(now() - begun),
-            false => Err(Violation(format!(
-                "{what} within {at_most:?}: {}",
-                self.describe()
-            ))),
+            false => Err(Violation(format!("{what} within {at_most:?}: {}", self.describe()))),
         }
     }
 
@@ -663,11 +648,7 @@ impl ControlPlane {
     }
 
     /// Returns whether the condition held before `deadline`.
-    fn run_until(
-        &mut self,
-        deadline: Instant,
-        holds: impl Fn(&Self) -> bool,
-    ) -> Result<bool, Violation> {
+    fn run_until(&mut self, deadline: Instant, holds: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
         let mut end = pin!(sleep_until(deadline));
         let mut context = Context::from_waker(Waker::noop());
         let (begun, mut check_at) = (now(), now());

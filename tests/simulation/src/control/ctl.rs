@@ -68,16 +68,9 @@ impl Ctl {
             let mut servers = survey.servers.iter();
             let best = servers.find(|it| it.node != 0 && it.node == survey.best);
             let best = best.ok_or_else(|| Status::aborted("no server has data of a cluster"))?;
-            let order = RecoverMetadata {
-                node: best.node,
-                fingerprint: best.fingerprint,
-                last: best.last,
-            };
-            let recovered = ctl.call(move |channel| async move {
-                RecoveryClient::new(channel)
-                    .go_on_with_metadata(order)
-                    .await
-            });
+            let order = RecoverMetadata { node: best.node, fingerprint: best.fingerprint, last: best.last };
+            let recovered =
+                ctl.call(move |channel| async move { RecoveryClient::new(channel).go_on_with_metadata(order).await });
             Ok(recovered.await?.fingerprint)
         }
         .boxed()

@@ -101,11 +101,7 @@ impl MetadataDisk {
     /// Replaces the disk with a copy.
     pub fn restore(&self, copy: MetadataCopy) {
         let tables = |(path, durable): (PathBuf, Rows)| {
-            let tables = Tables {
-                rows: durable.clone(),
-                durable,
-                ..Tables::default()
-            };
+            let tables = Tables { rows: durable.clone(), durable, ..Tables::default() };
             (path, Arc::new(Mutex::new(tables)))
         };
         *self.0.databases.lock() = copy.0.into_iter().map(tables).collect();
@@ -128,11 +124,7 @@ impl Disk for MetadataDisk {
         let mut databases = self.0.databases.lock();
         let tables = databases.entry(directory.to_path_buf()).or_default();
         tables.lock().opened += 1;
-        Ok(Arc::new(Open {
-            disk: self.clone(),
-            opened: tables.lock().opened,
-            tables: Arc::clone(tables),
-        }))
+        Ok(Arc::new(Open { disk: self.clone(), opened: tables.lock().opened, tables: Arc::clone(tables) }))
     }
 
     fn exists(&self, directory: &Path) -> bool {
@@ -173,25 +165,19 @@ impl DiskDatabase for Open {
     fn scan(&self, from: &[u8], to: &[u8], bytes: usize) -> io::Result<Vec<Row>> {
         self.access(|tables| {
             let mut read = 0;
-            let rows = tables
-                .rows
-                .range::<[u8], _>((Included(from), Excluded(to.max(from))));
+            let rows = tables.rows.range::<[u8], _>((Included(from), Excluded(to.max(from))));
             let rows = rows.take_while(|(_, value)| {
                 let takes = read < bytes;
                 read += value.len();
                 takes
             });
-            rows.map(|(key, value)| (key.clone(), value.clone()))
-                .collect()
+            rows.map(|(key, value)| (key.clone(), value.clone())).collect()
         })
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<Row>> {
         self.access(|tables| {
-            let last = tables
-                .rows
-                .range::<[u8], _>((Included(from), Excluded(to.max(from))))
-                .next_back();
+            let last = tables.rows.range::<[u8], _>((Included(from), Excluded(to.max(from)))).next_back();
             last.map(|(key, value)| (key.clone(), value.clone()))
         })
     }

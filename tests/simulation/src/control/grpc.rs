@@ -52,28 +52,18 @@ type Reply = (response::Parts, mpsc::Receiver<Frame<Bytes>>);
 impl Grpc {
     /// Creates a network without servers.
     pub fn new(links: Links) -> Self {
-        Self {
-            links,
-            servers: Arc::default(),
-        }
+        Self { links, servers: Arc::default() }
     }
 
     /// Opens connections from `host`.
     pub fn connector(&self, host: HostId) -> Arc<dyn Connector> {
-        Arc::new(From {
-            host,
-            grpc: self.clone(),
-        })
+        Arc::new(From { host, grpc: self.clone() })
     }
 
     /// Answers calls to `address` until the process ends.
     pub async fn serve(self, host: HostId, address: String, routes: Routes) {
         let (calls, mut called) = mpsc::unbounded_channel();
-        let server = Server {
-            host,
-            calls,
-            ended: Arc::default(),
-        };
+        let server = Server { host, calls, ended: Arc::default() };
         self.servers.lock().insert(address, server);
         while let Some(call) = called.recv().await {
             tokio::spawn(answer(self.links.clone(), host, routes.clone(), call));
@@ -105,9 +95,7 @@ impl Grpc {
         self.links.pass_grpc(host, from).await;
         let server = server.ok_or_else(|| format!("{address} refuses connections"))?;
         let links = self.links;
-        Ok(Channel::new(tower::service_fn(move |request| {
-            call(links.clone(), from, server.clone(), request)
-        })))
+        Ok(Channel::new(tower::service_fn(move |request| call(links.clone(), from, server.clone(), request))))
     }
 }
 
@@ -123,11 +111,7 @@ async fn call(
     links.pass_firewall(server.host).await;
     links.pass_grpc(from, server.host).await;
     let (reply, answered) = oneshot::channel();
-    let sent = server.calls.send(Call {
-        from,
-        request: Request::from_parts(head, body),
-        reply,
-    });
+    let sent = server.calls.send(Call { from, request: Request::from_parts(head, body), reply });
     let answer = match sent {
         Ok(()) => tokio::select! {
             biased;
@@ -154,10 +138,7 @@ async fn call(
         let open = (!frame.is_trailers()).then_some((frames, links, server));
         Some((Ok(frame), open))
     });
-    Ok(Response::from_parts(
-        head,
-        Body::new(StreamBody::new(frames)),
-    ))
+    Ok(Response::from_parts(head, Body::new(StreamBody::new(frames))))
 }
 
 fn reset() -> ChannelError {

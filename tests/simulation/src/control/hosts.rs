@@ -115,9 +115,7 @@ impl Hosts {
     pub fn freeze(&mut self, host: HostId, duration: Duration) {
         if let Some(process) = &mut self.processes[host] {
             process.frozen_until = process.frozen_until.max(now() + duration);
-            let thaw = process
-                .thaw
-                .insert(Box::pin(sleep_until(process.frozen_until)));
+            let thaw = process.thaw.insert(Box::pin(sleep_until(process.frozen_until)));
             // Polling sets the timer.
             let _ = thaw.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         }

@@ -38,11 +38,7 @@ struct State {
 impl Links {
     /// Creates links without faults.
     pub fn new(seed: u64) -> Self {
-        Self(Arc::new(Inner {
-            random: Random::new(seed, "links"),
-            state: Mutex::default(),
-            traffic: Mutex::default(),
-        }))
+        Self(Arc::new(Inner { random: Random::new(seed, "links"), state: Mutex::default(), traffic: Mutex::default() }))
     }
 
     /// The messages between nodes since the run began.
@@ -151,11 +147,8 @@ impl Links {
     /// How long a packet takes. Usually less than a millisecond, sometimes much more.
     pub(super) fn delay(&self) -> Duration {
         let random = &self.0.random;
-        let jitter = if random.chance(0.01) {
-            random.millis(1..40)
-        } else {
-            Duration::from_micros(random.number(50..1000))
-        };
+        let jitter =
+            if random.chance(0.01) { random.millis(1..40) } else { Duration::from_micros(random.number(50..1000)) };
         self.0.state.lock().latency + jitter
     }
 }

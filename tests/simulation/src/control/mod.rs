@@ -1,7 +1,7 @@
 //! The control plane: real metadata servers with openraft, clients and controllers.
 //!
-//! Each node has a host with its own runtime ([`hosts`]). [`grpc`] and [`streams`] connect them over
-//! [`links`] that can be cut, and [`node`] is the program that they run. [`ctl`] sends the requests of operators. Start at
+//! Each node has a host with its own runtime ([`hosts`]). [`grpc`] and [`streams`] connect them over [`links`] that can
+//! be cut, and [`node`] is the program that they run. [`ctl`] sends the requests of operators. Start at
 //! [`scenario::run`] and [`cluster::ControlPlane`].
 
 pub mod checks;

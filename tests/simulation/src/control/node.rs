@@ -11,8 +11,7 @@ use abide_controller::{Controller, ControllerOptions, ControllerParts, ReplicaRe
 use abide_log::{LocalLog, LogClient};
 use abide_log_server::LogServer;
 use abide_metadata::{
-    Joined, Metadata, MetadataOptions, MetadataServer, NodeEntry, NodeState as Membership,
-    ServerFailure, Txn, View,
+    Joined, Metadata, MetadataOptions, MetadataServer, NodeEntry, NodeState as Membership, ServerFailure, Txn, View,
 };
 use abide_node_operations::services::grpc;
 use abide_node_operations::services::peer::PeerService;
@@ -126,20 +125,11 @@ pub struct JoinedProcess {
 
 impl JoinedProcess {
     /// Creates the connections and the controller of the process, and lets it answer other nodes.
-    pub(crate) fn start_member(
-        &self,
-        storage: Option<(&Arc<LogServer>, &Arc<PartitionStores>)>,
-    ) -> &Member {
+    pub(crate) fn start_member(&self, storage: Option<(&Arc<LogServer>, &Arc<PartitionStores>)>) -> &Member {
         let (state, joined) = (&self.state, self.joined);
-        let identity = Identity {
-            fingerprint: joined.fingerprint,
-            node: joined.node,
-            generation: joined.generation,
-        };
-        let options = FabricOptions {
-            dialer: self.program.streams.dialer(self.program.host),
-            ..FabricOptions::default()
-        };
+        let identity = Identity { fingerprint: joined.fingerprint, node: joined.node, generation: joined.generation };
+        let options =
+            FabricOptions { dialer: self.program.streams.dialer(self.program.host), ..FabricOptions::default() };
         let fabric = Fabric::new(identity, options);
         fabric.register(Service::Cluster, PeerService::new(state));
         let parts = ControllerParts {
@@ -202,11 +192,8 @@ impl Program {
             Directory::Replaces(former) => Some(former),
             Directory::Complete | Directory::Restored => None,
         };
-        let options = MetadataOptions {
-            former_directory,
-            disk: Arc::new(self.disk.clone()),
-            ..joining::metadata_options(state)
-        };
+        let options =
+            MetadataOptions { former_directory, disk: Arc::new(self.disk.clone()), ..joining::metadata_options(state) };
         let description = joining::description(state);
         let server = MetadataServer::start(Path::new("metadata"), description, options).await;
         let server = server.map_err(|error| error.to_string())?;
@@ -219,10 +206,7 @@ impl Program {
         let archive = match &self.data_plane {
             Some(data_plane) => data_plane.archive(),
             // The default folder belongs to other programs on this machine.
-            None => ArchiveOptions {
-                staging: PathBuf::new(),
-                ..ArchiveOptions::default()
-            },
+            None => ArchiveOptions { staging: PathBuf::new(), ..ArchiveOptions::default() },
         };
         let snapshots = SnapshotRepository::open(archive);
         let snapshots = snapshots.expect("the destination is a directory");
@@ -246,10 +230,7 @@ impl Program {
             (Some(ServerFailure::Outdated { directory: id, .. }), Directory::Restored) => {
                 *directory = Directory::Outdated(id);
             }
-            (
-                Some(failure @ (ServerFailure::Outdated { .. } | ServerFailure::Diverged { .. })),
-                _,
-            ) => {
+            (Some(failure @ (ServerFailure::Outdated { .. } | ServerFailure::Diverged { .. })), _) => {
                 self.checks.fail(format!("host {}: {failure}", self.host));
             }
             _ => {}
@@ -272,16 +253,9 @@ impl Program {
             }
         };
         if std::mem::take(&mut *self.directory.lock()) == Directory::Restored {
-            self.checks
-                .fail(format!("host {} has joined with older disks", self.host));
+            self.checks.fail(format!("host {} has joined with older disks", self.host));
         }
-        let process = JoinedProcess {
-            program: self.clone(),
-            state: Arc::clone(state),
-            snapshots,
-            metadata,
-            joined,
-        };
+        let process = JoinedProcess { program: self.clone(), state: Arc::clone(state), snapshots, metadata, joined };
         if let Some(data_plane) = &self.data_plane {
             return data_plane.run(process).await;
         }
@@ -322,7 +296,8 @@ impl Program {
         }
     }
 
-    /// Connects to the nodes in the metadata. Returns if this node was removed, or if a later start of it was registered.
+    /// Connects to the nodes in the metadata. Returns if this node was removed, or if a later start of it was
+    /// registered.
     pub(crate) async fn connect(&self, member: &Member) {
         let (own, fabric) = (member.incarnation(), &member.fabric);
         let mut views = member.metadata.watch();
@@ -330,15 +305,10 @@ impl Program {
             let view = Arc::clone(&views.borrow_and_update());
             self.checks.seen(&view);
             let registered = view.nodes.nodes.get(&own.node);
-            if registered
-                .is_some_and(|it| own.generation < it.generation || it.state == Membership::Removed)
-            {
+            if registered.is_some_and(|it| own.generation < it.generation || it.state == Membership::Removed) {
                 return;
             }
-            let peer = |entry: &NodeEntry| Peer {
-                address: entry.address.clone(),
-                generation: entry.generation,
-            };
+            let peer = |entry: &NodeEntry| Peer { address: entry.address.clone(), generation: entry.generation };
             let members = view.nodes.members();
             fabric.set_peers(members.map(|(node, entry)| (node, peer(entry))).collect());
             if views.changed().await.is_err() {
@@ -383,10 +353,7 @@ pub(crate) fn node_name(host: HostId) -> String {
 async fn report_replicas(member: &Member) {
     loop {
         let view = member.metadata.view();
-        let report = ReplicaReport {
-            caught_up: open_replicas(&view, member.joined.node),
-            ..ReplicaReport::default()
-        };
+        let report = ReplicaReport { caught_up: open_replicas(&view, member.joined.node), ..ReplicaReport::default() };
         let servers = view.nodes.with_role(Role::MetadataServer);
         let notice = peer_calls::replicas_notice(&report);
         peer_calls::send_notice(&member.fabric, servers.map(|(node, _)| node), notice);
@@ -402,10 +369,7 @@ async fn use_register(metadata: &Metadata, checks: &Checks) {
             let version = found.map_or(0, |found| found.version);
             checks.end_read(begun, version);
             let txn = Txn::new().expect(REGISTER, version);
-            if let Ok(next) = metadata
-                .commit(txn.put(REGISTER, version.to_string()))
-                .await
-            {
+            if let Ok(next) = metadata.commit(txn.put(REGISTER, version.to_string())).await {
                 checks.replaced(version, next);
             }
         }

@@ -53,8 +53,8 @@ fn recover_metadata(cluster: &mut ControlPlane) -> Result<(), Violation> {
     recover_soon(cluster, survivor)
 }
 
-/// Loses the metadata of all other nodes, and recovers it from `survivor`. The order often follows the loss so closely that
-/// a leader still appends entries.
+/// Loses the metadata of all other nodes, and recovers it from `survivor`. The order often follows the loss so closely
+/// that a leader still appends entries.
 ///
 /// # Errors
 /// A rule did not hold.

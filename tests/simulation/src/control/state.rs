@@ -24,11 +24,7 @@ pub(super) fn config() -> Config {
 }
 
 /// The state of a process that starts at `address`, and reaches other nodes with `connector`.
-pub(super) fn node_state(
-    config: Config,
-    address: &str,
-    connector: Arc<dyn Connector>,
-) -> NodeState {
+pub(super) fn node_state(config: Config, address: &str, connector: Arc<dyn Connector>) -> NodeState {
     // The first call in a program logs the size of the real machine, which must not become part of a trace.
     with_default(NoSubscriber::default(), || files::budget(&config));
     let port = BoundPort {

@@ -47,11 +47,7 @@ struct Listener {
 impl Streams {
     /// Creates a network without listeners.
     pub fn new(links: Links) -> Self {
-        Self {
-            links,
-            listeners: Arc::default(),
-            pipes: Arc::default(),
-        }
+        Self { links, listeners: Arc::default(), pipes: Arc::default() }
     }
 
     /// Closes all connections of a host whose process ends. The tasks of a process end in an order that depends on
@@ -83,10 +79,7 @@ impl Streams {
 
     /// Opens connections from `host`.
     pub fn dialer(&self, host: HostId) -> Arc<dyn Dialer> {
-        Arc::new(From {
-            host,
-            streams: self.clone(),
-        })
+        Arc::new(From { host, streams: self.clone() })
     }
 
     async fn dial(&self, from: HostId, address: &str) -> io::Result<End> {
@@ -254,13 +247,7 @@ pub struct End {
 
 impl End {
     fn new(incoming: Arc<Pipe>, outgoing: Arc<Pipe>) -> Self {
-        Self {
-            incoming,
-            outgoing,
-            arrival: None,
-            is_idle: false,
-            frames: None,
-        }
+        Self { incoming, outgoing, arrival: None, is_idle: false, frames: None }
     }
 
     /// Counts the frames of `abide_rpc::Fabric` in both directions. The next byte must begin one.
@@ -312,11 +299,7 @@ impl AsyncRead for End {
 }
 
 impl AsyncWrite for End {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let end = self.get_mut();
         let written = ready!(end.outgoing.write(context, bytes))?;
         if let Some((_, frames)) = &mut end.frames {

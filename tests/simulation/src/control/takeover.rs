@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use abide_clock::sleep;
 use abide_log::{LogChain, Member, Segment, StorageId};
-use abide_metadata::{
-    CommitError, Document as _, Metadata, PartitionEntry, PartitionTable, Txn, View, keys,
-};
+use abide_metadata::{CommitError, Document as _, Metadata, PartitionEntry, PartitionTable, Txn, View, keys};
 use abide_types::{Epoch, Lsn, NodeId, NodeIncarnation, PartitionId};
 
 use super::checks::Checks;
@@ -54,10 +52,8 @@ impl Takeover {
         if epoch <= chain.epoch() {
             return true;
         }
-        let members = self.entry.replicas.iter().map(|node| Member {
-            node: *node,
-            storage: Some(StorageId(node.0.into())),
-        });
+        let members =
+            self.entry.replicas.iter().map(|node| Member { node: *node, storage: Some(StorageId(node.0.into())) });
         let quorum = usize::from(self.entry.write_quorum).max(1);
         let base = chain.last().map_or(Lsn::FIRST, |last| last.base().next());
         let Ok(segment) = Segment::open(epoch, base, members.collect(), quorum) else {
@@ -98,9 +94,8 @@ impl Takeover {
 /// The partitions whose leader has taken over and that have a replica on `node`.
 pub(super) fn open_replicas(view: &View, node: NodeId) -> BTreeSet<PartitionId> {
     let table = view.partition_table.partitions.iter();
-    let open = table.filter(|(partition, entry)| {
-        entry.replicas.contains(&node) && has_taken_over(view, **partition, entry.epoch)
-    });
+    let open = table
+        .filter(|(partition, entry)| entry.replicas.contains(&node) && has_taken_over(view, **partition, entry.epoch));
     open.map(|(partition, _)| *partition).collect()
 }
 

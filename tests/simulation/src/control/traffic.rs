@@ -72,14 +72,7 @@ mod tests {
             frame.resize(HEADER_BYTES + usize::from(length), 5);
             frame
         };
-        let stream = [
-            frame(1, 30),
-            frame(5, 0),
-            frame(6, 8),
-            frame(2, 0),
-            frame(3, 1),
-        ]
-        .concat();
+        let stream = [frame(1, 30), frame(5, 0), frame(6, 8), frame(2, 0), frame(3, 1)].concat();
         for size in 1..=stream.len() {
             let (mut frames, mut traffic) = (Frames::default(), Traffic::default());
             for bytes in stream.chunks(size) {

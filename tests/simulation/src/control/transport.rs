@@ -23,12 +23,7 @@ impl LogTransport for WeakTransport {
         fabric.send(to, Service::Log, payload)
     }
 
-    fn call(
-        &self,
-        to: NodeId,
-        payload: Bytes,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+    fn call(&self, to: NodeId, payload: Bytes, deadline: Duration) -> BoxFuture<'_, Result<Bytes, CallError>> {
         Box::pin(async move {
             let fabric = self.0.upgrade().ok_or(CallError::Unreachable)?;
             fabric.call(to, Service::Log, payload, deadline).await

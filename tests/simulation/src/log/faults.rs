@@ -133,9 +133,7 @@ impl Schedule {
         self.cluster.world.network().set_calm(true);
         self.cluster.metadata.set_faults(MetadataFaults::default());
         for machine in &self.machines {
-            machine
-                .disk
-                .set_faults(|faults| *faults = Default::default());
+            machine.disk.set_faults(|faults| *faults = Default::default());
         }
     }
 
@@ -165,9 +163,8 @@ impl Schedule {
             }
             Fault::CrashAtWrite => {
                 let longest = [3, 10, 100][random.index(3)];
-                let writes: VecDeque<u32> = (0..random.number(1..4))
-                    .map(|_| random.number(1..longest) as u32)
-                    .collect();
+                let writes: VecDeque<u32> =
+                    (0..random.number(1..4)).map(|_| random.number(1..longest) as u32).collect();
                 tracing::info!(node = %machine.node, ?writes, "crash at writes");
                 (machine.disk).set_faults(|faults| faults.crash_at_writes = writes);
             }
@@ -188,21 +185,13 @@ impl Schedule {
                     },
                 );
             }
-            Fault::FullDisk => self.disturb(
-                machine,
-                |faults| faults.is_full = true,
-                |faults| faults.is_full = false,
-            ),
-            Fault::NearlyFullDisk => self.disturb(
-                machine,
-                |faults| faults.is_nearly_full = true,
-                |faults| faults.is_nearly_full = false,
-            ),
-            Fault::GarbledReads => self.disturb(
-                machine,
-                |faults| faults.garbles_sealed = true,
-                |faults| faults.garbles_sealed = false,
-            ),
+            Fault::FullDisk => self.disturb(machine, |faults| faults.is_full = true, |faults| faults.is_full = false),
+            Fault::NearlyFullDisk => {
+                self.disturb(machine, |faults| faults.is_nearly_full = true, |faults| faults.is_nearly_full = false)
+            }
+            Fault::GarbledReads => {
+                self.disturb(machine, |faults| faults.garbles_sealed = true, |faults| faults.garbles_sealed = false)
+            }
             Fault::FailedWrite => machine.disk.set_faults(|faults| faults.fail_write = true),
             Fault::Wipe => self.wipe(machine),
             Fault::Metadata => self.cluster.metadata.set_faults(MetadataFaults {
@@ -259,15 +248,13 @@ impl Schedule {
         }
     }
 
-    /// Selects a leader that publishes its segment late, and soon after another one. Sometimes the second cannot reach the
-    /// log server of the first, and another replica restarts after it has replied to the fence.
+    /// Selects a leader that publishes its segment late, and soon after another one. Sometimes the second cannot reach
+    /// the log server of the first, and another replica restarts after it has replied to the fence.
     async fn overtake(&self) {
         let log = self.log();
         let replicas = &self.cluster.metadata.assignments()[&log].replicas;
         let machines = self.machines.iter();
-        let replicas: Vec<_> = machines
-            .filter(|machine| replicas.contains(&machine.node))
-            .collect();
+        let replicas: Vec<_> = machines.filter(|machine| replicas.contains(&machine.node)).collect();
         let (first, second) = (self.random.pick(&replicas), self.random.pick(&replicas));
         let Some(slow) = first.and_then(|machine| machine.incarnation()) else {
             return;
@@ -277,10 +264,7 @@ impl Schedule {
         metadata.grant(log, |assignment| assignment.leader = Some(slow));
         // The node learns that it leads, but not that others lead later.
         sleep(Duration::from_millis(5)).await;
-        metadata.set_faults(MetadataFaults {
-            remote: Some(slow.node),
-            ..MetadataFaults::default()
-        });
+        metadata.set_faults(MetadataFaults { remote: Some(slow.node), ..MetadataFaults::default() });
         sleep(self.random.millis(10..500)).await;
         let Some(next) = second.and_then(|machine| machine.incarnation()) else {
             return;
@@ -306,12 +290,10 @@ impl Schedule {
         let assignment = self.cluster.metadata.assignments()[&log].clone();
         let leader = assignment.leader.map(|leader| leader.node);
         let is_replica = |node: &NodeId| assignment.replicas.contains(node);
-        let others: Vec<NodeId> = (self.machines.iter().map(|machine| machine.node))
-            .filter(|node| !is_replica(node))
-            .collect();
-        let followers: Vec<NodeId> = (assignment.replicas.iter().copied())
-            .filter(|node| Some(*node) != leader)
-            .collect();
+        let others: Vec<NodeId> =
+            (self.machines.iter().map(|machine| machine.node)).filter(|node| !is_replica(node)).collect();
+        let followers: Vec<NodeId> =
+            (assignment.replicas.iter().copied()).filter(|node| Some(*node) != leader).collect();
         if let (Some(new), Some(old)) = (self.random.pick(&others), self.random.pick(&followers)) {
             if self.kinds.contains(&Fault::Wipe) {
                 self.copy_store(log, *old, *new);
@@ -335,12 +317,7 @@ impl Schedule {
 
     /// Replaces a disk, if every log remains complete without it.
     fn wipe(&self, machine: &Machine) {
-        if self
-            .cluster
-            .logs
-            .iter()
-            .all(|log| self.has_spare_disk(*log))
-        {
+        if self.cluster.logs.iter().all(|log| self.has_spare_disk(*log)) {
             tracing::info!(node = %machine.node, "disk replaced");
             machine.crash(self.random.millis(1..500));
             machine.disk.wipe();
@@ -369,8 +346,7 @@ impl Schedule {
             tail.is_some_and(|tail| {
                 let mut segments = tail.segments.iter();
                 let stored = segments.find(|segment| segment.epoch == last.epoch());
-                Some(tail.storage) == member.storage
-                    && stored.is_some_and(|stored| end <= stored.tail)
+                Some(tail.storage) == member.storage && stored.is_some_and(|stored| end <= stored.tail)
             })
         });
         let replicas = &self.cluster.metadata.assignments()[&log].replicas;

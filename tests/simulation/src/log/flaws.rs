@@ -15,10 +15,6 @@ pub enum Flaw {
 
 impl Flaw {
     /// All defects.
-    pub const ALL: [Self; 4] = [
-        Self::EarlyAcknowledgement,
-        Self::ReusedEpoch,
-        Self::ForgottenConnection,
-        Self::ReusedDiskIdentity,
-    ];
+    pub const ALL: [Self; 4] =
+        [Self::EarlyAcknowledgement, Self::ReusedEpoch, Self::ForgottenConnection, Self::ReusedDiskIdentity];
 }

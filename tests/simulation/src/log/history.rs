@@ -29,39 +29,22 @@ struct Log {
 
 impl History {
     pub(super) fn new(world: &World) -> Self {
-        Self(Arc::new(Inner {
-            world: world.clone(),
-            logs: Mutex::default(),
-        }))
+        Self(Arc::new(Inner { world: world.clone(), logs: Mutex::default() }))
     }
 
     /// A node considers a record committed. Every other node must agree, forever.
-    pub(super) fn on_committed(
-        &self,
-        by: NodeIncarnation,
-        log: PartitionId,
-        lsn: Lsn,
-        payload: &Bytes,
-    ) {
+    pub(super) fn on_committed(&self, by: NodeIncarnation, log: PartitionId, lsn: Lsn, payload: &Bytes) {
         let mut logs = self.0.logs.lock();
         let records = &mut logs.entry(log).or_default().records;
         let known = records.entry(lsn).or_insert_with(|| payload.clone());
         if known != payload {
             let (known, found) = (name(known), name(payload));
-            self.0.world.fail(format!(
-                "record {lsn} of log {log} was committed as '{known}', but {by} has '{found}'"
-            ));
+            self.0.world.fail(format!("record {lsn} of log {log} was committed as '{known}', but {by} has '{found}'"));
         }
     }
 
     /// A node has taken over a log, with all records below `tail`.
-    pub(super) fn on_leader(
-        &self,
-        leader: NodeIncarnation,
-        log: PartitionId,
-        epoch: Epoch,
-        tail: Lsn,
-    ) {
+    pub(super) fn on_leader(&self, leader: NodeIncarnation, log: PartitionId, epoch: Epoch, tail: Lsn) {
         let end = self.end(log);
         let mut logs = self.0.logs.lock();
         let leaders = &mut logs.entry(log).or_default().leaders;
@@ -72,18 +55,16 @@ impl History {
             self.0.world.fail(problem);
         }
         if is_newest && tail < end {
-            self.0.world.fail(format!(
-                "{leader} has taken over log {log} with records up to {tail}, but {end} is committed"
-            ));
+            self.0
+                .world
+                .fail(format!("{leader} has taken over log {log} with records up to {tail}, but {end} is committed"));
         }
     }
 
     /// The end of the committed records.
     pub(super) fn end(&self, log: PartitionId) -> Lsn {
         let logs = self.0.logs.lock();
-        let last = logs
-            .get(&log)
-            .and_then(|log| log.records.keys().next_back());
+        let last = logs.get(&log).and_then(|log| log.records.keys().next_back());
         last.map_or(Lsn::FIRST, |last| last.next())
     }
 }

@@ -91,10 +91,7 @@ impl Machine {
     }
 
     fn identity(&self, generation: u32) -> NodeIncarnation {
-        NodeIncarnation {
-            node: self.node,
-            generation: Generation(generation),
-        }
+        NodeIncarnation { node: self.node, generation: Generation(generation) }
     }
 
     pub(super) fn applied(&self, log: PartitionId) -> Applied {
@@ -230,12 +227,7 @@ impl LogTransport for LogPort {
         self.port.send(to, Service::Log, payload)
     }
 
-    fn call(
-        &self,
-        to: NodeId,
-        payload: Bytes,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+    fn call(&self, to: NodeId, payload: Bytes, deadline: Duration) -> BoxFuture<'_, Result<Bytes, CallError>> {
         Box::pin(self.port.call(to, Service::Log, payload, deadline))
     }
 

@@ -42,9 +42,7 @@ impl Documents {
     fn is_complete(&self, log: PartitionId) -> bool {
         let last = self.chains.get(&log).and_then(|(_, chain)| chain.last());
         let replicas = &self.assignments[&log].replicas;
-        last.is_some_and(|last| {
-            last.voters() == replicas.len() && last.nodes().all(|node| replicas.contains(&node))
-        })
+        last.is_some_and(|last| last.voters() == replicas.len() && last.nodes().all(|node| replicas.contains(&node)))
     }
 }
 
@@ -155,19 +153,9 @@ impl Metadata {
     }
 
     /// Creates a log without a leader.
-    pub(super) fn create(
-        &self,
-        partition: PartitionId,
-        replicas: Vec<NodeId>,
-        write_quorum: usize,
-    ) {
+    pub(super) fn create(&self, partition: PartitionId, replicas: Vec<NodeId>, write_quorum: usize) {
         self.0.documents.send_modify(|documents| {
-            let assignment = Assignment {
-                epoch: Epoch(0),
-                leader: None,
-                replicas,
-                write_quorum,
-            };
+            let assignment = Assignment { epoch: Epoch(0), leader: None, replicas, write_quorum };
             documents.assignments.insert(partition, assignment);
         });
     }
@@ -182,12 +170,7 @@ impl Metadata {
         !self.0.random.chance(faults.failures)
     }
 
-    fn replace(
-        &self,
-        partition: PartitionId,
-        expected: u64,
-        chain: &LogChain,
-    ) -> Result<u64, ChainStoreError> {
+    fn replace(&self, partition: PartitionId, expected: u64, chain: &LogChain) -> Result<u64, ChainStoreError> {
         let mut outcome = Err(ChainStoreError::Conflict);
         self.0.documents.send_if_modified(|documents| {
             let current = documents.chains.entry(partition).or_default();
@@ -244,11 +227,7 @@ impl MetadataClient {
         }
     }
 
-    fn update(
-        documents: &Documents,
-        partition: PartitionId,
-        sender: &watch::Sender<Arc<LogChain>>,
-    ) {
+    fn update(documents: &Documents, partition: PartitionId, sender: &watch::Sender<Arc<LogChain>>) {
         if let Some((_, chain)) = documents.chains.get(&partition) {
             sender.send_if_modified(|current| {
                 let is_new = !Arc::ptr_eq(current, chain);
@@ -276,10 +255,7 @@ impl MetadataClient {
 }
 
 impl ChainStore for MetadataClient {
-    fn load(
-        &self,
-        partition: PartitionId,
-    ) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
+    fn load(&self, partition: PartitionId) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
         Box::pin(async move {
             if !self.metadata.request().await {
                 return Err(unavailable());
@@ -287,9 +263,7 @@ impl ChainStore for MetadataClient {
             let loaded = {
                 let documents = self.metadata.0.documents.borrow();
                 let chain = documents.chains.get(&partition).cloned();
-                chain.map_or_else(Default::default, |(version, chain)| {
-                    (version, (*chain).clone())
-                })
+                chain.map_or_else(Default::default, |(version, chain)| (version, (*chain).clone()))
             };
             sleep(Duration::from_millis(self.metadata.0.random.number(0..3))).await;
             Ok(loaded)

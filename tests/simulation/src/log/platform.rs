@@ -14,18 +14,10 @@ use crate::random::Random;
 
 /// Options of a log server that runs in `process`. Its limits are small, so that few records reach
 /// them. `crash` must kill the process.
-pub(crate) fn options(
-    disk: &Disk,
-    process: &Process,
-    random: &Arc<Random>,
-    crash: OnCrash,
-) -> LogServerOptions {
+pub(crate) fn options(disk: &Disk, process: &Process, random: &Arc<Random>, crash: OnCrash) -> LogServerOptions {
     let platform = Platform {
         disk: Arc::new(disk.mount(process, crash.clone())),
-        threads: Arc::new(Tasks {
-            process: process.clone(),
-            random: random.clone(),
-        }),
+        threads: Arc::new(Tasks { process: process.clone(), random: random.clone() }),
         random: {
             let random = random.clone();
             Arc::new(move || random.bits())
@@ -74,10 +66,7 @@ impl Threads for Tasks {
         Ok(Box::new(Detached))
     }
 
-    fn read(
-        &self,
-        read: Box<dyn FnOnce() -> ReadReply + Send>,
-    ) -> BoxFuture<'static, Option<ReadReply>> {
+    fn read(&self, read: Box<dyn FnOnce() -> ReadReply + Send>) -> BoxFuture<'static, Option<ReadReply>> {
         let (process, delay) = (self.process.clone(), self.random.millis(0..5));
         Box::pin(async move {
             sleep(delay).await;

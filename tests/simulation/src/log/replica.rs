@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use abide_clock::{now, sleep, sleep_until, timeout};
 use abide_log::{
-    ChainStore as _, LogClient, LogReader, ReadError, Record, SegmentWriter, SequencerLimits,
-    TakeOverRequest, Taken, take_over,
+    ChainStore as _, LogClient, LogReader, ReadError, Record, SegmentWriter, SequencerLimits, TakeOverRequest, Taken,
+    take_over,
 };
 use abide_types::{Lsn, NodeId, NodeIncarnation, PartitionId};
 use bytes::Bytes;
@@ -68,10 +68,7 @@ pub(super) async fn run(context: Context) {
             context.lead(&assignment, &mut documents).await;
         } else if leads {
             // This epoch cannot be used again.
-            context
-                .metadata
-                .request_epoch(context.log, &assignment)
-                .await;
+            context.metadata.request_epoch(context.log, &assignment).await;
             let _ = timeout(Duration::from_millis(100), documents.changed()).await;
         } else {
             context.follow(&assignment, &mut documents).await;
@@ -131,17 +128,9 @@ impl Context {
 
     /// Takes the log over and leads until a higher epoch exists.
     async fn lead(&self, current: &Assignment, documents: &mut watch::Receiver<Documents>) {
-        let mut request = TakeOverRequest::new(
-            self.log,
-            current.epoch,
-            current.replicas.clone(),
-            current.write_quorum,
-        );
-        request.limits = SequencerLimits {
-            flight_bytes_max: 32 << 10,
-            append_bytes_max: 8 << 10,
-            window_bytes_max: 16 << 10,
-        };
+        let mut request = TakeOverRequest::new(self.log, current.epoch, current.replicas.clone(), current.write_quorum);
+        request.limits =
+            SequencerLimits { flight_bytes_max: 32 << 10, append_bytes_max: 8 << 10, window_bytes_max: 16 << 10 };
         if self.random.chance(0.3) {
             // This takeover probably fails half-way. Its epoch must not be used again.
             request.deadline = self.random.millis(50..3000);
@@ -204,10 +193,7 @@ impl Context {
             let now = now();
             let append_at = (!is_over).then_some(append_at.max(now + Duration::from_millis(1)));
             let idle = Some(now + Duration::from_millis(200));
-            let wake = [writer.next_wake(), append_at, idle]
-                .into_iter()
-                .flatten()
-                .min();
+            let wake = [writer.next_wake(), append_at, idle].into_iter().flatten().min();
             tokio::select! {
                 () = writer.changed() => {}
                 Ok(()) = connections.changed() => writer.follow_connections(),
@@ -219,12 +205,7 @@ impl Context {
     /// Deletes the records whose effects are on the disk of every replica.
     fn trim(&self, current: &Assignment, writer: &mut SegmentWriter) {
         let durable = |node: &NodeId| self.all_stores[node].get(self.log).durable;
-        let first = current
-            .replicas
-            .iter()
-            .map(durable)
-            .min()
-            .unwrap_or_default();
+        let first = current.replicas.iter().map(durable).min().unwrap_or_default();
         let first = first.next().min(writer.sequencer().committed());
         writer.sequencer_mut().on_trimmed(first);
         let (metadata, log, epoch) = (self.metadata.clone(), self.log, current.epoch);
@@ -250,8 +231,7 @@ impl Context {
                 break;
             }
             let (client, chain) = (&self.client, &taken.chain);
-            let read =
-                LogReader::read_chain(client, self.log, chain, next, base, READ_BYTES, |_| false);
+            let read = LogReader::read_chain(client, self.log, chain, next, base, READ_BYTES, |_| false);
             match read.await {
                 Ok(found) => self.apply(found.records.iter()),
                 Err(ReadError::Trimmed { first, .. }) => self.restore(first),

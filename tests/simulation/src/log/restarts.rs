@@ -73,13 +73,7 @@ async fn program(options: LogServerOptions, progress: Arc<Progress>) -> Result<(
     let next = progress.acknowledged.load(Ordering::Relaxed) + 1;
     check_all(&server, &progress).await?;
     for lsn in next..next + RECORDS {
-        append(
-            &server,
-            BUSY,
-            Lsn(lsn),
-            Lsn(lsn.saturating_sub(KEPT_RECORDS)),
-        )
-        .await?;
+        append(&server, BUSY, Lsn(lsn), Lsn(lsn.saturating_sub(KEPT_RECORDS))).await?;
         append(&server, QUIET, Lsn(lsn), Lsn::ZERO).await?;
         progress.acknowledged.store(lsn, Ordering::Relaxed);
     }
@@ -98,36 +92,21 @@ async fn check_all(server: &Arc<LogServer>, progress: &Progress) -> Result<(), V
     let damaged = progress.damaged_files.load(Ordering::Relaxed);
     match corrupt <= damaged * FILE_RECORDS {
         true => Ok(()),
-        false => Err(Violation(format!(
-            "{corrupt} records are corrupt, with {damaged} damaged files"
-        ))),
+        false => Err(Violation(format!("{corrupt} records are corrupt, with {damaged} damaged files"))),
     }
 }
 
 async fn is_intact(server: &Arc<LogServer>, log: PartitionId, lsn: Lsn) -> Result<bool, Violation> {
-    let request = ReadRequest {
-        partition: log,
-        epoch: EPOCH,
-        from: lsn,
-        end: Some(lsn.next()),
-        bytes_max: 1,
-    };
+    let request = ReadRequest { partition: log, epoch: EPOCH, from: lsn, end: Some(lsn.next()), bytes_max: 1 };
     let reply = server.clone().read(request).await;
     match reply.map(|reply| reply.outcome) {
         Some(ReadOutcome::Records { records, .. }) if records == [record(log, lsn)] => Ok(true),
         Some(ReadOutcome::Corrupt { .. }) => Ok(false),
-        other => Err(Violation(format!(
-            "cannot read record {lsn} of log {log}: {other:?}"
-        ))),
+        other => Err(Violation(format!("cannot read record {lsn} of log {log}: {other:?}"))),
     }
 }
 
-async fn append(
-    server: &LogServer,
-    log: PartitionId,
-    lsn: Lsn,
-    trimmed: Lsn,
-) -> Result<(), Violation> {
+async fn append(server: &LogServer, log: PartitionId, lsn: Lsn, trimmed: Lsn) -> Result<(), Violation> {
     let request = AppendRequest {
         partition: log,
         epoch: EPOCH,

@@ -16,18 +16,8 @@ use crate::random::Random;
 use crate::world::{Violation, World};
 
 /// The number of replicas and the write quorum. The usual ones are more frequent.
-const REPLICATION: [(usize, usize); 10] = [
-    (3, 2),
-    (3, 2),
-    (3, 2),
-    (3, 2),
-    (5, 3),
-    (4, 2),
-    (3, 3),
-    (2, 2),
-    (3, 1),
-    (1, 1),
-];
+const REPLICATION: [(usize, usize); 10] =
+    [(3, 2), (3, 2), (3, 2), (3, 2), (5, 3), (4, 2), (3, 3), (2, 2), (3, 1), (1, 1)];
 /// After the faults, every log must be complete within this time.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// Then no leader may change for this time.
@@ -66,9 +56,7 @@ pub async fn run_with(world: World, flaw: Option<Flaw>) -> Result<(), Violation>
         let write_quorum = write_quorum.min(replicas.len());
         cluster.metadata.create(*log, replicas, write_quorum);
     }
-    let machines: Vec<Arc<Machine>> = (nodes.iter())
-        .map(|node| Machine::new(&cluster, *node))
-        .collect();
+    let machines: Vec<Arc<Machine>> = (nodes.iter()).map(|node| Machine::new(&cluster, *node)).collect();
     for machine in &machines {
         tokio::spawn(machine.clone().run());
     }
@@ -82,29 +70,20 @@ async fn control(cluster: Cluster, machines: Vec<Arc<Machine>>, random: Random) 
     let mut silent: BTreeMap<PartitionId, u32> = BTreeMap::new();
     loop {
         sleep(Duration::from_millis(200)).await;
-        let running: Vec<_> = machines
-            .iter()
-            .filter_map(|found| found.incarnation())
-            .collect();
+        let running: Vec<_> = machines.iter().filter_map(|found| found.incarnation()).collect();
         for (log, assignment) in cluster.metadata.assignments() {
             let ticks = silent.entry(log).or_default();
-            let has_leader = assignment
-                .leader
-                .is_some_and(|leader| running.contains(&leader));
+            let has_leader = assignment.leader.is_some_and(|leader| running.contains(&leader));
             *ticks = if has_leader { 0 } else { *ticks + 1 };
             // A process that is frozen for a short time stays the leader.
             if *ticks < 5 && assignment.leader.is_some() {
                 continue;
             }
-            let replicas: Vec<_> = (running.iter())
-                .filter(|found| assignment.replicas.contains(&found.node))
-                .collect();
+            let replicas: Vec<_> = (running.iter()).filter(|found| assignment.replicas.contains(&found.node)).collect();
             if let Some(leader) = random.pick(&replicas) {
                 *ticks = 0;
                 let leader = Some(**leader);
-                cluster
-                    .metadata
-                    .grant(log, |assignment| assignment.leader = leader);
+                cluster.metadata.grant(log, |assignment| assignment.leader = leader);
             }
         }
     }
@@ -121,11 +100,7 @@ async fn recover(cluster: &Cluster, machines: &[Arc<Machine>]) -> Result<(), Vio
         wait_until(begun, incomplete).await?;
         cluster.workload.set_over(false);
     }
-    let ends: Vec<_> = cluster
-        .logs
-        .iter()
-        .map(|log| cluster.history.end(*log))
-        .collect();
+    let ends: Vec<_> = cluster.logs.iter().map(|log| cluster.history.end(*log)).collect();
     let accepts = || {
         let mut logs = cluster.logs.iter().zip(&ends);
         logs.find(|(log, end)| cluster.history.end(**log) <= **end)
@@ -142,10 +117,7 @@ async fn recover(cluster: &Cluster, machines: &[Arc<Machine>]) -> Result<(), Vio
     sleep(QUIET_TIME).await;
     match before == epochs() {
         true => incomplete().map_or(Ok(()), |problem| Err(Violation(problem))),
-        false => Err(Violation(format!(
-            "leaders move without a reason: epochs were {before:?}, now {:?}",
-            epochs()
-        ))),
+        false => Err(Violation(format!("leaders move without a reason: epochs were {before:?}, now {:?}", epochs()))),
     }
 }
 
@@ -153,9 +125,7 @@ async fn recover(cluster: &Cluster, machines: &[Arc<Machine>]) -> Result<(), Vio
 async fn wait_until(begun: Instant, problem: impl Fn() -> Option<String>) -> Result<(), Violation> {
     while let Some(problem) = problem() {
         if RECOVERY_TIME < now() - begun {
-            return Err(Violation(format!(
-                "{problem} {RECOVERY_TIME:?} after the last fault"
-            )));
+            return Err(Violation(format!("{problem} {RECOVERY_TIME:?} after the last fault")));
         }
         sleep(Duration::from_millis(100)).await;
     }
@@ -182,22 +152,15 @@ fn incomplete(cluster: &Cluster, machines: &[Arc<Machine>], log: PartitionId) ->
         if member.storage != Some(tail.storage) {
             return Some(format!("{node} does not vote for log {log}"));
         }
-        let stored = tail
-            .segments
-            .iter()
-            .find(|found| found.epoch == last.epoch());
+        let stored = tail.segments.iter().find(|found| found.epoch == last.epoch());
         let stored = stored.map_or(last.base(), |segment| segment.tail);
         if stored < end {
             return Some(format!("{node} has log {log} only up to {stored} of {end}"));
         }
         let applied = machine.applied(log).last.next();
-        let is_replica = cluster.metadata.assignments()[&log]
-            .replicas
-            .contains(&node);
+        let is_replica = cluster.metadata.assignments()[&log].replicas.contains(&node);
         if is_replica && applied < end {
-            return Some(format!(
-                "{node} has applied log {log} only up to {applied} of {end}"
-            ));
+            return Some(format!("{node} has applied log {log} only up to {applied} of {end}"));
         }
     }
     None

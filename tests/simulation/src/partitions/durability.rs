@@ -49,17 +49,8 @@ struct Log {
 }
 
 impl Durability {
-    pub(super) fn new(
-        settings: Arc<Settings>,
-        engines: Vec<Engine>,
-        repository: Repository,
-    ) -> Self {
-        Self {
-            settings,
-            engines,
-            repository,
-            logs: Arc::default(),
-        }
+    pub(super) fn new(settings: Arc<Settings>, engines: Vec<Engine>, repository: Repository) -> Self {
+        Self { settings, engines, repository, logs: Arc::default() }
     }
 
     /// Checks the rules again and again.
@@ -75,8 +66,7 @@ impl Durability {
     /// Checks the rules now.
     pub(super) fn check_all(&self) -> Result<(), String> {
         self.settings.partition_ids().try_for_each(|partition| {
-            self.check(partition)
-                .map_err(|violation| format!("partition {partition}: {violation}"))
+            self.check(partition).map_err(|violation| format!("partition {partition}: {violation}"))
         })
     }
 
@@ -143,13 +133,8 @@ impl Durability {
             return Err(format!("{count} of {wanted} snapshots are retained").into());
         }
         let latest = &retained[count - 1];
-        if former
-            .iter()
-            .any(|it| (latest.epoch, latest.lsn) < (it.epoch, it.lsn))
-        {
-            return Err(
-                format!("the snapshot of record {} replaces a newer one", latest.lsn).into(),
-            );
+        if former.iter().any(|it| (latest.epoch, latest.lsn) < (it.epoch, it.lsn)) {
+            return Err(format!("the snapshot of record {} replaces a newer one", latest.lsn).into());
         }
         self.repository.verify(latest)?;
         log.published.push((now(), retained));
@@ -170,15 +155,9 @@ impl Durability {
     fn check_trim(&self, partition: PartitionId, log: &Log) -> Result<(), String> {
         let (settings, trimmed, disks) = (&self.settings, log.trimmed, self.disks(partition));
         for (engine, disk) in self.engines.iter().zip(&disks) {
-            if let Some(status) = engine
-                .statuses()
-                .get(&partition)
-                .filter(|it| *disk < it.durable)
-            {
+            if let Some(status) = engine.statuses().get(&partition).filter(|it| *disk < it.durable) {
                 let (name, durable) = (engine.name(), status.durable);
-                return Err(format!(
-                    "{name} reports {durable} as durable, and has {disk}"
-                ));
+                return Err(format!("{name} reports {durable} as durable, and has {disk}"));
             }
         }
         let has_it = |disk: &Lsn| Some(trimmed) <= log.deleted.max(Some(*disk));
@@ -199,10 +178,7 @@ impl Durability {
     }
 
     fn disks(&self, partition: PartitionId) -> Vec<Lsn> {
-        self.engines
-            .iter()
-            .map(|it| it.on_disk(partition))
-            .collect()
+        self.engines.iter().map(|it| it.on_disk(partition)).collect()
     }
 }
 

@@ -1,5 +1,5 @@
-//! Faults that overlap and end by themselves. Each seed uses only some kinds, because a frequent crash hides the effect of
-//! a milder fault: a new leader repairs what the former one has forgotten. Start at [`Faults::storm`].
+//! Faults that overlap and end by themselves. Each seed uses only some kinds, because a frequent crash hides the effect
+//! of a milder fault: a new leader repairs what the former one has forgotten. Start at [`Faults::storm`].
 
 use std::ops::Range;
 use std::time::Duration;
@@ -114,23 +114,14 @@ impl Faults {
         };
         let used = FAULTS.into_iter().filter(|(fault, _)| is_used(*fault));
         let kinds = used.flat_map(|(fault, weight)| vec![fault; weight]);
-        Self {
-            kinds: kinds.collect(),
-            random,
-            repairs: Vec::new(),
-        }
+        Self { kinds: kinds.collect(), random, repairs: Vec::new() }
     }
 
     /// Injects `count` faults, often in quick succession, and then ends all of them.
     ///
     /// # Errors
     /// A rule did not hold.
-    pub fn storm(
-        &mut self,
-        cluster: &mut ControlPlane,
-        parts: &Parts,
-        count: u64,
-    ) -> Result<(), Violation> {
+    pub fn storm(&mut self, cluster: &mut ControlPlane, parts: &Parts, count: u64) -> Result<(), Violation> {
         for _ in 0..count {
             let fault = self.kinds[self.random.index(self.kinds.len())];
             self.inject(fault, cluster, parts);
@@ -216,8 +207,7 @@ impl Faults {
     ) {
         for (from, to) in links {
             cluster.set_cut(from, to, true);
-            self.repairs
-                .push((now() + duration, Repair::Link(from, to)));
+            self.repairs.push((now() + duration, Repair::Link(from, to)));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Faults that do not end by themselves, one at a time. While one lasts, each partition must serve through each ready node,
-//! and the nodes must know what is wrong. Start at [`survive`].
+//! Faults that do not end by themselves, one at a time. While one lasts, each partition must serve through each ready
+//! node, and the nodes must know what is wrong. Start at [`survive`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -139,21 +139,11 @@ fn tolerates(cluster: &ControlPlane, parts: &Parts, fault: Lasting, host: HostId
     })
 }
 
-fn cause(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    fault: Lasting,
-    host: HostId,
-) -> Result<Expected, Violation> {
+fn cause(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting, host: HostId) -> Result<Expected, Violation> {
     let nodes = cluster.count();
     let others: Vec<HostId> = (1..nodes).map(|step| (host + step) % nodes).collect();
     let other = others[cluster.random().index(others.len())];
-    let links = |others: &[HostId]| {
-        others
-            .iter()
-            .map(|it| (host.min(*it), host.max(*it)))
-            .collect()
-    };
+    let links = |others: &[HostId]| others.iter().map(|it| (host.min(*it), host.max(*it))).collect();
     let mut expected = Expected::default();
     match fault {
         Lasting::PartialCut | Lasting::OneWayCut => {
@@ -195,9 +185,7 @@ fn cause(
         Lasting::SlowDisk => {
             (parts.engines[host].disk()).set_faults(|it| it.slow = Duration::from_secs(3));
         }
-        Lasting::FullDisk => parts.engines[host]
-            .disk()
-            .set_faults(|it| it.is_full = true),
+        Lasting::FullDisk => parts.engines[host].disk().set_faults(|it| it.is_full = true),
         Lasting::OldDisks => {
             restore_old_disks(cluster, parts, host)?;
             expected.affected = vec![host];
@@ -214,11 +202,7 @@ fn cut(cluster: &mut ControlPlane, host: HostId, others: &[HostId]) {
 }
 
 /// Copies the disks of a node while it runs, and starts it from the copy some time later.
-fn restore_old_disks(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    host: HostId,
-) -> Result<(), Violation> {
+fn restore_old_disks(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
     let engine = &parts.engines[host];
     let (metadata, log) = (cluster.copy_disk(host), engine.disk().copy());
     let pace = parts.clients.set_pace(Pace::Busy);
@@ -248,19 +232,15 @@ fn repair(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
     cluster.start_all();
 }
 
-/// Asks each partition through each node for an invocation that does not exist. A leader commits a record before it answers.
-fn check_service(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    expected: &Expected,
-) -> Result<(), Violation> {
+/// Asks each partition through each node for an invocation that does not exist. A leader commits a record before it
+/// answers.
+fn check_service(cluster: &mut ControlPlane, parts: &Parts, expected: &Expected) -> Result<(), Violation> {
     let (count, mut requests) = (cluster.partitions(), Vec::new());
     for (host, engine) in parts.engines.iter().enumerate() {
         for partition in (0..count).map(PartitionId) {
             let id = unknown_invocation(partition, count);
-            let request = engine.router().and_then(|client| {
-                cluster.spawn(host, async move { client.output(id).await.is_ok() })
-            });
+            let request =
+                engine.router().and_then(|client| cluster.spawn(host, async move { client.output(id).await.is_ok() }));
             requests.extend(request.map(|request| (host, partition, request)));
         }
     }
@@ -284,9 +264,7 @@ fn check_service(
         abort.abort();
         if !has_served && (cluster.is_ready(host) || !expected.affected.contains(&host)) {
             let state = cluster.describe();
-            return Err(Violation(format!(
-                "partition {partition} does not serve through host {host}: {state}"
-            )));
+            return Err(Violation(format!("partition {partition} does not serve through host {host}: {state}")));
         }
     }
     Ok(())
@@ -303,13 +281,8 @@ fn check_status(cluster: &mut ControlPlane, expected: &Expected) -> Result<(), V
     let host_of = |node| (0..cluster.count()).find(|host| cluster.node(*host) == Some(node));
     for host in (0..cluster.count()).filter(|host| !expected.affected.contains(host)) {
         let known = cluster.connectivity(host).unwrap_or_default();
-        let broken = known
-            .broken
-            .iter()
-            .filter_map(|(one, other)| host_of(*one).zip(host_of(*other)));
-        let broken: BTreeSet<_> = broken
-            .map(|(one, other)| (one.min(other), one.max(other)))
-            .collect();
+        let broken = known.broken.iter().filter_map(|(one, other)| host_of(*one).zip(host_of(*other)));
+        let broken: BTreeSet<_> = broken.map(|(one, other)| (one.min(other), one.max(other))).collect();
         if !cluster.is_ready(host) || broken != expected.broken {
             return Err(Violation(format!("host {host} reports {known:?}")));
         }
@@ -325,9 +298,7 @@ fn check_status(cluster: &mut ControlPlane, expected: &Expected) -> Result<(), V
         let is_wrong = matches!(fault, Some(ClockFault::Wrong { .. }));
         let leads = cluster.leaders().values().any(|leader| *leader == host);
         if is_wrong != (expected.wrong_clock == Some(host)) || is_wrong && leads {
-            return Err(Violation(format!(
-                "host {host} reports {fault:?}, leads: {leads}"
-            )));
+            return Err(Violation(format!("host {host} reports {fault:?}, leads: {leads}")));
         }
     }
     Ok(())

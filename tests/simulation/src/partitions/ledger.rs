@@ -56,12 +56,7 @@ struct State {
 
 impl Ledger {
     pub(super) fn new(checks: Checks, skew_max: Duration) -> Self {
-        Self {
-            state: Arc::default(),
-            checks,
-            tolerance: skew_max + ROUNDING,
-            era: None,
-        }
+        Self { state: Arc::default(), checks, tolerance: skew_max + ROUNDING, era: None }
     }
 
     /// From now on, a node may use the time of another one, which it reads with this error.
@@ -71,10 +66,7 @@ impl Ledger {
 
     /// The ledger for handlers of the current cluster. It ignores what they see after a restore.
     pub(super) fn of_this_era(&self) -> Self {
-        Self {
-            era: Some(self.state.lock().era),
-            ..self.clone()
-        }
+        Self { era: Some(self.state.lock().era), ..self.clone() }
     }
 
     /// A backup was restored, so everything after it can happen again with other results.
@@ -207,17 +199,14 @@ impl Ledger {
             if before.is_none() && !state.possible.contains(&item) {
                 return Err(format!("list {list} has the unexpected item {token}"));
             }
-            if let Some(Some(before)) = before.filter(|it| it.is_some_and(|it| !seen.contains(&it)))
-            {
+            if let Some(Some(before)) = before.filter(|it| it.is_some_and(|it| !seen.contains(&it))) {
                 return Err(format!("list {list} has {token} before {before}"));
             }
             if !seen.insert(token) {
                 return Err(format!("list {list} has {token} twice"));
             }
             if let Some(returned) = state.results.get(&token).filter(|it| **it != position) {
-                return Err(format!(
-                    "list {list} has {token} at {position}, but {returned} was returned"
-                ));
+                return Err(format!("list {list} has {token} at {position}, but {returned} was returned"));
             }
         }
         let mut expected = state.expected.keys().filter(|item| item.list == list);

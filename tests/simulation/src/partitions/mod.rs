@@ -1,11 +1,11 @@
 //! Whole nodes that serve clients: the control plane of [`crate::control`], log servers, partitions with their state
 //! machine and RocksDB, and the invoker, which calls handlers over HTTP/2.
 //!
-//! The seed chooses the [`settings`] and the [`faults`], also [`lasting`] ones.
-//! `node` composes a node, `services` are the handlers, `workload`
-//! are the clients, and [`operators`] run commands. Handlers and clients note what they see in the `ledger` and in `visits`.
-//! `replicas` examines the stores, and `durability` the disks and the `repository`. Start at [`scenario::run`].
-//! [`scale`] runs the same nodes in a large cluster, and [`promises`] tests what status and commands say.
+//! The seed chooses the [`settings`] and the [`faults`], also [`lasting`] ones. `node` composes a node, `services` are
+//! the handlers, `workload` are the clients, and [`operators`] run commands. Handlers and clients note what they see in
+//! the `ledger` and in `visits`. `replicas` examines the stores, and `durability` the disks and the `repository`. Start
+//! at [`scenario::run`]. [`scale`] runs the same nodes in a large cluster, and [`promises`] tests what status and
+//! commands say.
 
 mod durability;
 pub mod faults;

@@ -46,11 +46,7 @@ pub(super) fn run(
     scenario: impl FnOnce(&mut ControlPlane, &Parts) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
     let memory = Path::new("/dev/shm");
-    let directory = if memory.is_dir() {
-        tempfile::tempdir_in(memory)
-    } else {
-        tempfile::tempdir()
-    };
+    let directory = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
     let directory = directory.map_err(|error| Violation(format!("no directory: {error}")))?;
     let settings = Arc::new(settings);
     let (surroundings, engines) = (OnceCell::new(), RefCell::new(Vec::new()));
@@ -108,16 +104,9 @@ impl Parts {
         let accepted = surroundings.streams.listen(cluster.outside(), address);
         let clients = Clients::new(&surroundings, ledger.clone());
         let replicas = Replicas::new(Arc::clone(settings), engines.clone());
-        let repository = Repository {
-            directory: surroundings.directory.clone(),
-            partitions: settings.partitions,
-        };
+        let repository = Repository { directory: surroundings.directory.clone(), partitions: settings.partitions };
         let durability = Durability::new(Arc::clone(settings), engines.clone(), repository);
-        let outside = (
-            clients.clone().run(),
-            replicas.clone().watch(checks.clone()),
-            durability.clone().watch(checks),
-        );
+        let outside = (clients.clone().run(), replicas.clone().watch(checks.clone()), durability.clone().watch(checks));
         cluster.start_all();
         cluster.start_outside(async move {
             tokio::spawn(outside.0);
@@ -125,14 +114,7 @@ impl Parts {
             tokio::spawn(outside.2);
             endpoint.serve(accepted).await;
         });
-        Self {
-            surroundings,
-            engines,
-            clients,
-            ledger,
-            replicas,
-            durability,
-        }
+        Self { surroundings, engines, clients, ledger, replicas, durability }
     }
 
     /// Stores the rules, and waits until all nodes know them and the version of the state machine.
@@ -151,8 +133,7 @@ impl Parts {
         let version = self.settings().old_version.unwrap_or(STATE_MACHINE_VERSION);
         cluster.wait("the version is not in force", RECOVERY_MAX, |cluster| {
             let document = cluster.view(0).and_then(|view| view.cluster.clone());
-            document.is_some_and(|it| it.state_machine_in_force() == version)
-                && cluster.is_settled()
+            document.is_some_and(|it| it.state_machine_in_force() == version) && cluster.is_settled()
         })?;
         Ok(())
     }

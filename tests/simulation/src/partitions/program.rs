@@ -63,10 +63,7 @@ pub(super) struct Author<'a> {
 impl Author<'_> {
     /// A new item of a random list.
     pub(super) fn item(&self) -> Item {
-        Item {
-            list: self.random.number(0..LISTS) as u8,
-            token: (self.next_token)(),
-        }
+        Item { list: self.random.number(0..LISTS) as u8, token: (self.next_token)() }
     }
 
     /// A program of these steps.
@@ -77,10 +74,7 @@ impl Author<'_> {
 
     /// A side effect.
     pub(super) fn run(&self) -> Step {
-        Step::Run {
-            token: (self.next_token)(),
-            failures: self.random.one_of([0, 0, 0, 1, 2]),
-        }
+        Step::Run { token: (self.next_token)(), failures: self.random.one_of([0, 0, 0, 1, 2]) }
     }
 
     fn step(&self, depth: u32) -> Step {
@@ -129,9 +123,7 @@ impl Step {
     /// The items that this step itself appends, in their order.
     pub(super) fn items(&self) -> &[Item] {
         match self {
-            Self::Append(item) | Self::AppendTwice(item) | Self::SendLater(item, _) => {
-                std::slice::from_ref(item)
-            }
+            Self::Append(item) | Self::AppendTwice(item) | Self::SendLater(item, _) => std::slice::from_ref(item),
             Self::Send(items) => items,
             _ => &[],
         }

@@ -1,5 +1,5 @@
-//! Measures retries at the service while the cluster is calm. Faults can delay or lose any attempt, so only here are their
-//! number and their times exact. Start at [`time_retries`].
+//! Measures retries at the service while the cluster is calm. Faults can delay or lose any attempt, so only here are
+//! their number and their times exact. Start at [`time_retries`].
 
 use std::time::Duration;
 
@@ -30,12 +30,8 @@ pub fn time_retries(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Vio
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     tracing::info!("measure retries");
     let (random, begun) = (cluster.random(), now());
-    let calls: Vec<_> = (0..10)
-        .map(|_| parts.clients.call(HANDLER, random.millis(0..2000)))
-        .collect();
-    let mut kill_at = random
-        .chance(0.5)
-        .then(|| begun + random.millis(1500..3000));
+    let calls: Vec<_> = (0..10).map(|_| parts.clients.call(HANDLER, random.millis(0..2000))).collect();
+    let mut kill_at = random.chance(0.5).then(|| begun + random.millis(1500..3000));
     let (mut known, mut failovers) = (epochs(cluster), Vec::new());
     while let Some((id, _)) = calls.iter().find(|(_, call)| !call.is_finished()) {
         if begun + RECOVERY_MAX < now() {
@@ -62,11 +58,7 @@ pub fn time_retries(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Vio
 
 fn epochs(cluster: &ControlPlane) -> Vec<Epoch> {
     let view = cluster.newest_view().unwrap_or_default();
-    view.partition_table
-        .partitions
-        .values()
-        .map(|entry| entry.epoch)
-        .collect()
+    view.partition_table.partitions.values().map(|entry| entry.epoch).collect()
 }
 
 fn check(parts: &Parts, visits: &[Visit], failovers: &[Instant]) -> Result<(), String> {
@@ -88,11 +80,7 @@ fn check(parts: &Parts, visits: &[Visit], failovers: &[Instant]) -> Result<(), S
         let doublings = if visit.has_run { runs } else { attempts } - 1;
         let (waited, delay) = (next.at - visit.at, LONG_BACK_OFF * (1 << doublings.min(2)));
         let is_calm = failovers.iter().all(|at| next.at + slack < *at);
-        let tolerance = if is_calm {
-            Duration::ZERO
-        } else {
-            parts.ledger.tolerance()
-        };
+        let tolerance = if is_calm { Duration::ZERO } else { parts.ledger.tolerance() };
         // The jitter adds up to a third.
         if waited + tolerance < delay || is_calm && delay * 4 / 3 + slack < waited {
             return Err(format!("is retried after {waited:?} instead of {delay:?}"));

@@ -84,9 +84,7 @@ impl Replicas {
                 let (first, expected) = known.or_insert((engine.name(), digest));
                 if digest != *expected {
                     let (name, applied) = (engine.name(), rows.applied());
-                    return Err(format!(
-                        "partition {partition} differs on {first} and {name} after record {applied}"
-                    ));
+                    return Err(format!("partition {partition} differs on {first} and {name} after record {applied}"));
                 }
             }
         }
@@ -218,11 +216,7 @@ fn unfinished(rows: &Rows<'_>, expiry: bool) -> Option<String> {
         let expires = expiry && expires_at(&row) < now;
         (row.status() != Status::Completed || expires).then(|| {
             let id = rows::parse_invocation(key).map(|id| id.to_string());
-            format!(
-                "the invocation {id:?} of {:?}: {:?}",
-                row.target,
-                row.status()
-            )
+            format!("the invocation {id:?} of {:?}: {:?}", row.target, row.status())
         })
     };
     let state = |key: &[u8], _: &Bytes| {
@@ -243,11 +237,7 @@ fn unfinished(rows: &Rows<'_>, expiry: bool) -> Option<String> {
 }
 
 /// The first description that a row of the table has.
-fn find(
-    rows: &Rows<'_>,
-    table: Table,
-    describe: impl Fn(&[u8], &Bytes) -> Option<String>,
-) -> Option<String> {
+fn find(rows: &Rows<'_>, table: Table, describe: impl Fn(&[u8], &Bytes) -> Option<String>) -> Option<String> {
     let mut found = None;
     let (from, to) = (rows::table_start(table), rows::table_end(table));
     let scanned = rows.scan(&from, &to, &mut |key, value| {

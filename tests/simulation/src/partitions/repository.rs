@@ -24,10 +24,7 @@ pub(super) struct Repository {
 
 impl Repository {
     /// The published snapshots, oldest first. Fails if one of them lacks a file.
-    pub(super) fn retained(
-        &self,
-        partition: PartitionId,
-    ) -> Result<Vec<SnapshotMetadata>, Box<dyn Error>> {
+    pub(super) fn retained(&self, partition: PartitionId) -> Result<Vec<SnapshotMetadata>, Box<dyn Error>> {
         let folder = self.folder(partition);
         let pointer: Pointer = match fs::read(folder.join("latest.json")) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -56,10 +53,7 @@ impl Repository {
     /// Checks that the files of a snapshot are the state after its record.
     pub(super) fn verify(&self, snapshot: &SnapshotMetadata) -> Result<(), Box<dyn Error>> {
         let (partition, lsn) = (PartitionId(snapshot.partition), Lsn(snapshot.lsn));
-        let (stored, copy) = (
-            files(&self.folder(partition)),
-            tempfile::tempdir_in(&self.directory)?,
-        );
+        let (stored, copy) = (files(&self.folder(partition)), tempfile::tempdir_in(&self.directory)?);
         for file in &snapshot.files {
             fs::hard_link(stored.join(&file.key), copy.path().join(&file.name))?;
         }
@@ -98,9 +92,5 @@ impl Repository {
 }
 
 fn files(folder: &Path) -> PathBuf {
-    folder.join(if folder.join(HIDDEN).exists() {
-        HIDDEN
-    } else {
-        FILES
-    })
+    folder.join(if folder.join(HIDDEN).exists() { HIDDEN } else { FILES })
 }

@@ -1,5 +1,5 @@
-//! A cluster that serves clients under random faults. While a majority works, jobs must end. In the end, all work must be
-//! done, the lists must be correct and the replicas equal. Start at [`run`].
+//! A cluster that serves clients under random faults. While a majority works, jobs must end. In the end, all work must
+//! be done, the lists must be correct and the replicas equal. Start at [`run`].
 
 use std::time::Duration;
 
@@ -42,9 +42,8 @@ pub fn run(seed: u64) -> Result<(), Violation> {
             parts.clients.set_pace(Pace::Slow);
             if parts.settings().has_operators {
                 // A command would end with the process of its node.
-                cluster.wait("a node did not restart", RECOVERY_MAX, |_| {
-                    !parts.engines.iter().any(Engine::is_stopping)
-                })?;
+                cluster
+                    .wait("a node did not restart", RECOVERY_MAX, |_| !parts.engines.iter().any(Engine::is_stopping))?;
                 cluster.settle(RECOVERY_MAX)?;
                 end_drains(cluster)?;
             }
@@ -60,9 +59,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
                 5 | 6 if settings.has_operators && settings.nodes == 3 => {
                     lose_last_records(cluster, parts)?;
                 }
-                1 | 2 if settings.has_snapshots && settings.has_fixed_replicas() => {
-                    lose_all_stores(cluster, parts)?
-                }
+                1 | 2 if settings.has_snapshots && settings.has_fixed_replicas() => lose_all_stores(cluster, parts)?,
                 3 if round == 0 && (settings.has_snapshots || cluster.random().chance(0.3)) => {
                     wait_until_trimmed(cluster, parts)?
                 }
@@ -131,12 +128,7 @@ pub fn survive_outage(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
     cluster.run_for(Duration::from_secs(1))?;
     parts.clients.set_pace(Pace::Slow);
     let until = now();
-    wait_for(
-        cluster,
-        "jobs did not end in an outage",
-        RECOVERY_MAX,
-        |_| parts.clients.unfinished(until),
-    )?;
+    wait_for(cluster, "jobs did not end in an outage", RECOVERY_MAX, |_| parts.clients.unfinished(until))?;
     cluster.set_isolated(host, false);
     cluster.start(host);
     Ok(())
@@ -176,22 +168,15 @@ fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     let (clients, replicas) = (&parts.clients, &parts.replicas);
     wait_until_idle(cluster, parts)?;
     clients.check_lists();
-    cluster.wait("the lists were not read", RECOVERY_MAX, |_| {
-        clients.are_lists_checked()
-    })?;
+    cluster.wait("the lists were not read", RECOVERY_MAX, |_| clients.are_lists_checked())?;
     cluster.skip(UNTIL_DELETED)?;
-    wait_for(cluster, "rows did not expire", RECOVERY_MAX, |view| {
-        replicas.unfinished(view, true)
-    })?;
+    wait_for(cluster, "rows did not expire", RECOVERY_MAX, |view| replicas.unfinished(view, true))?;
     (cluster.ask(clients.clone().check_retained())?).map_err(Violation)?;
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
-    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| {
-        replicas.unequal(view)
-    })?;
+    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| replicas.unequal(view))?;
     replicas.compare().map_err(Violation)?;
     let settings = parts.settings();
-    let copies =
-        coverage::count(Probe::RebuiltFromPeer) + coverage::count(Probe::RestoredFromSnapshot);
+    let copies = coverage::count(Probe::RebuiltFromPeer) + coverage::count(Probe::RestoredFromSnapshot);
     let keeps_stores = settings.has_fixed_replicas() && !parts.durability.has_removed_stores();
     if copies > 0 && keeps_stores && settings.trims_behind_all_replicas() {
         return Err(Violation("a store was rebuilt without need".to_owned()));

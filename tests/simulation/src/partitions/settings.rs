@@ -99,13 +99,7 @@ impl Settings {
 
     /// Like [`Self::new`], for a scenario that needs a certain size and the latest version.
     pub fn sized(seed: u64, nodes: usize, partitions: u16) -> Self {
-        Self {
-            nodes,
-            partitions,
-            old_version: None,
-            has_operators: true,
-            ..Self::new(seed)
-        }
+        Self { nodes, partitions, old_version: None, has_operators: true, ..Self::new(seed) }
     }
 
     /// A cluster of `founders` nodes that can grow to six, in half of the seeds in zones. Its queues have their usual
@@ -140,12 +134,10 @@ impl Settings {
         Self { processor, ..self }
     }
 
-    /// The default options of a server, and services without faults. The cluster begins with the first three `locations`.
+    /// The default options of a server, and services without faults. The cluster begins with the first three
+    /// `locations`.
     pub(super) fn located(seed: u64, locations: Vec<&'static str>, partitions: u16) -> Self {
-        let invoker = InvokerOptions {
-            scopes: true,
-            ..InvokerOptions::default()
-        };
+        let invoker = InvokerOptions { scopes: true, ..InvokerOptions::default() };
         let stores = StoreOptions {
             memory_bytes: 64 << 20,
             // Old segments are trimmed soon after a phase, and not during the next one.
@@ -196,15 +188,9 @@ impl Settings {
     /// Lets the partitions take snapshots often.
     #[must_use]
     pub fn with_snapshots(self) -> Self {
-        let archive = ArchiveOptions {
-            interval: Some(millis(1500)),
-            ..archive(&Random::new(self.seed, "snapshots"), true)
-        };
-        Self {
-            has_snapshots: true,
-            archive,
-            ..self
-        }
+        let archive =
+            ArchiveOptions { interval: Some(millis(1500)), ..archive(&Random::new(self.seed, "snapshots"), true) };
+        Self { has_snapshots: true, archive, ..self }
     }
 
     pub(super) fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
@@ -213,14 +199,12 @@ impl Settings {
 
     /// Whether the first version has schedules, instances, rates and state that expires.
     pub(super) fn has_all_jobs(&self) -> bool {
-        self.old_version
-            .is_none_or(|version| Feature::Rules.is_in(version))
+        self.old_version.is_none_or(|version| Feature::Rules.is_in(version))
     }
 
     /// Whether a new leader continues the counts and the back-offs of all invocations.
     pub(super) fn stores_failures(&self) -> bool {
-        self.old_version
-            .is_none_or(|version| Feature::Safeguards.is_in(version))
+        self.old_version.is_none_or(|version| Feature::Safeguards.is_in(version))
     }
 
     /// How long records are kept after a snapshot. The delay is only for replicas that are left behind.
@@ -244,11 +228,7 @@ impl Settings {
     /// Whether a few jobs can overload a partition, so that a request waits for seconds.
     pub(super) fn has_short_queues(&self) -> bool {
         let options = &self.processor;
-        let commands = [
-            options.events_max,
-            options.proposals_max,
-            options.record_commands_max,
-        ];
+        let commands = [options.events_max, options.proposals_max, options.record_commands_max];
         let bytes = [
             options.proposals_bytes_max,
             options.record_bytes_max,
@@ -260,10 +240,7 @@ impl Settings {
 
     /// Whether logs are trimmed only where all replicas have the effects on their disks.
     pub(super) fn trims_behind_all_replicas(&self) -> bool {
-        matches!(
-            self.archive.durability,
-            DurabilityMode::ReplicaSetOnly | DurabilityMode::SnapshotAndReplicaSet
-        )
+        matches!(self.archive.durability, DurabilityMode::ReplicaSetOnly | DurabilityMode::SnapshotAndReplicaSet)
     }
 }
 
@@ -272,11 +249,7 @@ fn processor(random: &Random) -> ProcessorOptions {
     // Most seeds have only some tiny limits, because one of them can keep the others from being reached.
     let share = random.one_of([0.1, 0.4, 0.8]);
     let size = |tiny: [usize; 2], usual: usize| {
-        if random.chance(share) {
-            random.one_of(tiny)
-        } else {
-            usual
-        }
+        if random.chance(share) { random.one_of(tiny) } else { usual }
     };
     ProcessorOptions {
         eager_state: random.chance(0.8),
@@ -314,8 +287,7 @@ fn processor(random: &Random) -> ProcessorOptions {
             unanswered_min: size([1, 2], default.scheduler.unanswered_min),
             call_wait_max: millis(1000),
             failing_min: size([1, 2], default.scheduler.failing_min),
-            failing_retries_burst: random
-                .one_of([NonZeroU32::MIN, default.scheduler.failing_retries_burst]),
+            failing_retries_burst: random.one_of([NonZeroU32::MIN, default.scheduler.failing_retries_burst]),
             ..default.scheduler
         },
         ..default
@@ -332,19 +304,12 @@ fn with_copies(options: ProcessorOptions, random: &Random) -> ProcessorOptions {
 }
 
 fn archive(random: &Random, has_snapshots: bool) -> ArchiveOptions {
-    let with_snapshots = [
-        DurabilityMode::Balanced,
-        DurabilityMode::SnapshotOnly,
-        DurabilityMode::SnapshotAndReplicaSet,
-    ];
+    let with_snapshots =
+        [DurabilityMode::Balanced, DurabilityMode::SnapshotOnly, DurabilityMode::SnapshotAndReplicaSet];
     ArchiveOptions {
         interval: has_snapshots.then(|| random.millis(2000..6000)),
         num_retained: random.one_of([1, 2]),
-        durability: if has_snapshots {
-            random.one_of(with_snapshots)
-        } else {
-            DurabilityMode::ReplicaSetOnly
-        },
+        durability: if has_snapshots { random.one_of(with_snapshots) } else { DurabilityMode::ReplicaSetOnly },
         check_interval: millis(random.one_of([200, 1000])),
         trim_records_min: random.one_of([1, 20]),
         trim_delay: millis(random.one_of([0, 0, 1500, 3000])),
@@ -363,10 +328,6 @@ fn stores(random: &Random) -> StoreOptions {
         parallelism: Default::default(),
         expected_partitions: u16::from(has_files),
         flush_interval: millis(random.one_of([1000, 3000])),
-        simulation: Some(if has_files {
-            Simulation::Files
-        } else {
-            Simulation::Spills
-        }),
+        simulation: Some(if has_files { Simulation::Files } else { Simulation::Spills }),
     }
 }

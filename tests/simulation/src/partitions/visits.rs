@@ -1,6 +1,7 @@
 //! The attempts that the services have seen of handlers that always fail. Start at [`Visits::add`].
 //!
-//! A handler runs no more often than its policy allows, plus once for each failure that a lost leader may not have committed.
+//! A handler runs no more often than its policy allows, plus once for each failure that a lost leader may not have
+//! committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,9 +40,7 @@ impl Visits {
         visits.push(Visit { at: now(), has_run });
         let runs = visits.iter().filter(|visit| visit.has_run).count() as u32;
         if ATTEMPTS_MAX + *excused < runs {
-            return Err(format!(
-                "{id} has run {runs} times, and {excused} failures may be lost"
-            ));
+            return Err(format!("{id} has run {runs} times, and {excused} failures may be lost"));
         }
         Ok(())
     }

@@ -9,9 +9,7 @@ use std::time::Duration;
 use abide_clock::{now, sleep};
 use abide_metadata::Txn;
 use abide_simulation::control::cluster::{self, ControlPlane};
-use abide_simulation::control::scenario::{
-    NODES, RECOVERY_MAX, cause_fault, check_moves, run_settled,
-};
+use abide_simulation::control::scenario::{NODES, RECOVERY_MAX, cause_fault, check_moves, run_settled};
 use abide_simulation::runner::Scenario;
 use abide_simulation::trace;
 use abide_simulation::world::Violation;
@@ -86,8 +84,8 @@ fn a_stalled_node_does_not_move_leaders_back_and_forth() {
     });
 }
 
-/// Lets each node run only in short turns, with stalls of up to `stall_max` milliseconds between them. Returns how often the
-/// leader of the metadata plane has changed.
+/// Lets each node run only in short turns, with stalls of up to `stall_max` milliseconds between them. Returns how
+/// often the leader of the metadata plane has changed.
 fn overload(cluster: &mut ControlPlane, stall_max: u64, time: Duration) -> Result<u32, Violation> {
     let (end, mut stalls_at) = (now() + time, vec![now(); cluster.count()]);
     let (mut leader, mut changes) = (cluster.metadata_leader(), 0);
@@ -180,14 +178,10 @@ fn a_controller_notices_failures_while_it_commits() {
         // The leader selects new leaders, but has no quorum to commit them.
         cluster.kill(killed);
         cluster.freeze(frozen, secs(10));
-        cluster.wait(
-            "the frozen node was not noticed",
-            Duration::from_millis(1500),
-            |cluster| {
-                let health = cluster.health(frozen, leader);
-                health.is_some_and(|health| health.is_dead())
-            },
-        )?;
+        cluster.wait("the frozen node was not noticed", Duration::from_millis(1500), |cluster| {
+            let health = cluster.health(frozen, leader);
+            health.is_some_and(|health| health.is_dead())
+        })?;
         cluster.start(killed);
         cluster.settle(RECOVERY_MAX).map(drop)
     });

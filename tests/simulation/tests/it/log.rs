@@ -30,7 +30,8 @@ fn assert_reaches_sealed_files(coverage: &coverage::Coverage) {
     }
 }
 
-/// Each pair of crashes is a run. The first one hits each write until files are reused, and the second one the recovery.
+/// Each pair of crashes is a run. The first one hits each write until files are reused, and the second one the
+/// recovery.
 #[test]
 fn a_log_server_survives_crashes_during_any_writes() {
     for first in 1..80 {

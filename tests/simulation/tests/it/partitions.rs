@@ -6,9 +6,7 @@ use abide_probe::Probe;
 use abide_simulation::partitions::lasting::{Lasting, survive};
 use abide_simulation::partitions::operators::backups::restore_backup;
 use abide_simulation::partitions::operators::commands::recover_outdated_metadata;
-use abide_simulation::partitions::operators::losses::{
-    lose_all_stores, lose_last_records, wait_until_trimmed,
-};
+use abide_simulation::partitions::operators::losses::{lose_all_stores, lose_last_records, wait_until_trimmed};
 use abide_simulation::partitions::operators::recover_logs::lose_first_records;
 use abide_simulation::partitions::operators::releases::release;
 use abide_simulation::partitions::scenario::{run_settled, stall_takeovers};
@@ -50,8 +48,7 @@ fn work_continues_after_a_recovery_that_loses_records() {
                 lose_last_records(cluster, parts).map(|records| lost += records)
             })
         };
-        let (outcome, trace) =
-            abide_simulation::trace::record("abide_log_server=warn", run).unwrap();
+        let (outcome, trace) = abide_simulation::trace::record("abide_log_server=warn", run).unwrap();
         assert_eq!(outcome, Ok(()), "seed {seed}");
         has_trimmed |= trace.contains("lowering its trim point");
     }
@@ -71,11 +68,7 @@ fn snapshots_and_trimmed_logs_replace_all_stores() {
             lose_all_stores(cluster, parts)
         });
         assert_eq!(outcome, Ok(()), "seed {seed}");
-        assert!(
-            coverage::take()
-                .paths
-                .contains_key(&Probe::RestoredFromSnapshot)
-        );
+        assert!(coverage::take().paths.contains_key(&Probe::RestoredFromSnapshot));
     }
 }
 
@@ -125,18 +118,10 @@ fn all_partitions_serve_while_a_fault_lasts() {
     for fault in Lasting::ALL {
         let mut caused = 0;
         for (seed, nodes) in [(1, 3), (2, 3), (3, 5), (4, 5), (5, 5)] {
-            let partitions = if fault == Lasting::LeaderInMinority {
-                1
-            } else {
-                3
-            };
+            let partitions = if fault == Lasting::LeaderInMinority { 1 } else { 3 };
             let settings = Settings::sized(seed, nodes, partitions);
             let outcome = run_settled(settings, |cluster, parts| survive(cluster, parts, fault));
-            failures.extend(
-                outcome
-                    .err()
-                    .map(|it| format!("seed {seed}, {fault:?}: {it}")),
-            );
+            failures.extend(outcome.err().map(|it| format!("seed {seed}, {fault:?}: {it}")));
             caused += coverage::take().faults;
         }
         assert!(0 < caused, "no cluster tolerated {fault:?}");
@@ -148,19 +133,13 @@ fn all_partitions_serve_while_a_fault_lasts() {
 fn a_takeover_that_times_out_is_repeated() {
     let outcome = run_settled(Settings::sized(1, 3, 2), stall_takeovers);
     assert_eq!(outcome, Ok(()));
-    assert!(
-        coverage::take()
-            .paths
-            .contains_key(&Probe::TakeoverRepeated)
-    );
+    assert!(coverage::take().paths.contains_key(&Probe::TakeoverRepeated));
 }
 
 #[test]
 fn deleting_expired_rows_leaves_room_for_requests() {
     let settings = Settings::sized(0, 3, 1).with_slow_log();
-    let outcome = run_settled(settings, |cluster, _| {
-        cluster.run_for(Duration::from_secs(5))
-    });
+    let outcome = run_settled(settings, |cluster, _| cluster.run_for(Duration::from_secs(5)));
     assert_eq!(outcome, Ok(()));
     assert!(coverage::take().paths.contains_key(&Probe::RetentionPurged));
 }

@@ -1,4 +1,5 @@
-//! What status, the commands and backups promise. A random operator tests it, and so do fixed sequences of the same steps.
+//! What status, the commands and backups promise. A random operator tests it, and so do fixed sequences of the same
+//! steps.
 //!
 //! Each fixed case also runs with the defect that it is meant to find, so that it cannot lose its effect unnoticed.
 
@@ -17,8 +18,8 @@ const CASE_SEEDS: u64 = 2;
 /// A deliberate defect must be found within this many seeds. Each change of the timing chooses other ones.
 const FLAW_SEEDS: u64 = 24;
 
-/// Finds the first seed that fails with `flaw` in the way that one of `symptoms` names. It must pass without the flaw, and
-/// so must the first seeds.
+/// Finds the first seed that fails with `flaw` in the way that one of `symptoms` names. It must pass without the flaw,
+/// and so must the first seeds.
 fn check(flaw: Flaw, symptoms: &[&str], run: impl Fn(u64) -> Result<(), Violation>) {
     for seed in 0..CASE_SEEDS {
         assert_eq!(run(seed), Ok(()), "seed {seed}");
@@ -67,9 +68,7 @@ fn a_new_node_that_fails_during_its_copy_stops_nothing() {
 #[test]
 fn a_backup_during_a_failover_has_each_call_between_handlers_once() {
     let symptoms = ["jobs did not end", "list ", "has returned"];
-    check(Flaw::CutWithoutHold, &symptoms, |seed| {
-        Scenario::Backups.run(seed)
-    });
+    check(Flaw::CutWithoutHold, &symptoms, |seed| Scenario::Backups.run(seed));
 }
 
 #[test]

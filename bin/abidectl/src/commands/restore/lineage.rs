@@ -1,9 +1,10 @@
 //! Finds out whether "the latest backup" at a destination has one meaning.
 //!
-//! A cluster that was restored for a test can write backups next to those of the live cluster. Its backups are then the latest,
-//! but lack what the live cluster has done since. Each backup therefore records from which backup its cluster was restored.
-//! The *history* of a backup consists of the earlier backups of its cluster, of the backup that the cluster was restored from,
-//! and of the history of that one. The history has *forked* if a related cluster has backups outside of it. Start at [`Lineage::of`].
+//! A cluster that was restored for a test can write backups next to those of the live cluster. Its backups are then the
+//! latest, but lack what the live cluster has done since. Each backup therefore records from which backup its cluster
+//! was restored. The *history* of a backup consists of the earlier backups of its cluster, of the backup that the
+//! cluster was restored from, and of the history of that one. The history has *forked* if a related cluster has backups
+//! outside of it. Start at [`Lineage::of`].
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ pub(super) struct Lineage<'a> {
 }
 
 impl<'a> Lineage<'a> {
-    /// Compares `latest` with `backups`, which are sorted by their time. Backups without a readable manifest are ignored.
+    /// Compares `latest` with `backups`, which are sorted by their time. Backups without a readable manifest are
+    /// ignored.
     pub(super) fn of(latest: &Backup, backups: &'a [Backup]) -> Self {
         let readable = backups.iter().filter(|it| !it.fingerprint.is_empty());
         let last: BTreeMap<_, _> = readable.map(|it| (&*it.fingerprint, it)).collect();
@@ -34,8 +36,7 @@ impl<'a> Lineage<'a> {
                 Some(restored) if *other.id <= **restored => continue,
                 Some(_) => true,
                 None => {
-                    let is_shared =
-                        |it: &&str| *it == latest.fingerprint || ancestors.contains_key(it);
+                    let is_shared = |it: &&str| *it == latest.fingerprint || ancestors.contains_key(it);
                     // A recovery of the metadata gives the cluster that was backed up a new fingerprint.
                     let may_be_recovered = other.cluster == latest.cluster
                         && other.restored_from.is_none()
@@ -58,12 +59,8 @@ fn ancestors_of<'a>(backup: &'a Backup, backups: &'a [Backup]) -> BTreeMap<&'a s
     while let Some(restored) = origin
         && (ancestors.insert(&*restored.fingerprint, &*restored.backup)).is_none()
     {
-        let of_ancestor = backups
-            .iter()
-            .filter(|it| it.fingerprint == restored.fingerprint);
-        origin = of_ancestor
-            .filter_map(|it| it.restored_from.as_ref())
-            .next();
+        let of_ancestor = backups.iter().filter(|it| it.fingerprint == restored.fingerprint);
+        origin = of_ancestor.filter_map(|it| it.restored_from.as_ref()).next();
     }
     ancestors
 }
@@ -74,7 +71,8 @@ mod tests {
 
     use super::*;
 
-    /// `3b<1a` is the third backup. It belongs to the cluster `b`, which was restored from the backup 1 of the cluster `a`.
+    /// `3b<1a` is the third backup. It belongs to the cluster `b`, which was restored from the backup 1 of the cluster
+    /// `a`.
     fn lineage(backups: &str) -> String {
         let parse = |text: &str| Backup {
             id: text[..1].to_owned(),
@@ -88,10 +86,7 @@ mod tests {
         let backups: Vec<_> = backups.split(' ').map(parse).collect();
         let found = Lineage::of(&backups[backups.len() - 1], &backups);
         let forks = found.forks.iter().map(|it| format!("fork {}", it.id));
-        let strangers = found
-            .strangers
-            .iter()
-            .map(|it| format!("stranger {}", it.id));
+        let strangers = found.strangers.iter().map(|it| format!("stranger {}", it.id));
         forks.chain(strangers).collect::<Vec<_>>().join(", ")
     }
 

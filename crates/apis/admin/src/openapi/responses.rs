@@ -55,20 +55,14 @@ errors! {
 }
 
 fn references(statuses: &[u16]) -> BTreeMap<String, RefOr<Response>> {
-    let errors = ERRORS
-        .iter()
-        .filter(|(status, ..)| statuses.contains(status));
-    errors
-        .map(|(status, name, ..)| (status.to_string(), Ref::from_response_name(*name).into()))
-        .collect()
+    let errors = ERRORS.iter().filter(|(status, ..)| statuses.contains(status));
+    errors.map(|(status, name, ..)| (status.to_string(), Ref::from_response_name(*name).into())).collect()
 }
 
 /// Adds the errors to the components, and 429 to every operation, because the limit of requests applies to all.
 pub(crate) fn add_to(api: &mut OpenApi) {
     let components = api.components.get_or_insert_default();
-    components
-        .schemas
-        .insert(Body::name().into_owned(), Body::schema());
+    components.schemas.insert(Body::name().into_owned(), Body::schema());
     for (status, name, content_types, description) in ERRORS {
         let mut response = ResponseBuilder::new().description(description);
         for &content_type in content_types {
@@ -81,23 +75,12 @@ pub(crate) fn add_to(api: &mut OpenApi) {
         if matches!(status, 429 | 503) {
             response = response.header("retry-after", Header::new(String::schema()));
         }
-        components
-            .responses
-            .insert(name.to_owned(), response.into());
+        components.responses.insert(name.to_owned(), response.into());
     }
     for item in api.paths.paths.values_mut() {
-        let operations = [
-            &mut item.get,
-            &mut item.put,
-            &mut item.post,
-            &mut item.patch,
-            &mut item.delete,
-        ];
+        let operations = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
         for operation in operations.into_iter().flatten() {
-            operation
-                .responses
-                .responses
-                .extend(TooManyRequests::responses());
+            operation.responses.responses.extend(TooManyRequests::responses());
         }
     }
 }

@@ -87,17 +87,8 @@ struct Operations<'a> {
 }
 
 impl<'a> Operations<'a> {
-    fn new(
-        service: &'a ServiceRevision,
-        handler: &'a Handler,
-        schemas: &mut Map<String, Value>,
-    ) -> Self {
-        Self {
-            request: request(handler, schemas),
-            response: response(handler, schemas),
-            service,
-            handler,
-        }
+    fn new(service: &'a ServiceRevision, handler: &'a Handler, schemas: &mut Map<String, Value>) -> Self {
+        Self { request: request(handler, schemas), response: response(handler, schemas), service, handler }
     }
 
     /// Whether requests can have an idempotency key.
@@ -128,9 +119,7 @@ impl<'a> Operations<'a> {
 
     fn request_parameters(&self) -> Vec<Value> {
         let key = self.is_keyed().then(|| parameter("key"));
-        let idempotency = self
-            .is_idempotent()
-            .then(|| parameter("idempotencyKeyHeader"));
+        let idempotency = self.is_idempotent().then(|| parameter("idempotencyKeyHeader"));
         key.into_iter().chain(idempotency).collect()
     }
 
@@ -166,10 +155,7 @@ impl<'a> Operations<'a> {
     }
 
     fn attach(&self) -> Value {
-        let text = format!(
-            "Wait for the result of an earlier request to {}",
-            self.target()
-        );
+        let text = format!("Wait for the result of an earlier request to {}", self.target());
         let mut operation = self.earlier("Attach", "Attach", &text);
         operation["responses"] = json!({
             "200": self.response,
@@ -180,10 +166,7 @@ impl<'a> Operations<'a> {
     }
 
     fn output(&self) -> Value {
-        let text = format!(
-            "Get the result of an earlier request to {} if it is available",
-            self.target()
-        );
+        let text = format!("Get the result of an earlier request to {} if it is available", self.target());
         let mut operation = self.earlier("Output", "Get Output", &text);
         operation["responses"] = json!({
             "200": self.response,
@@ -198,9 +181,7 @@ impl<'a> Operations<'a> {
     fn earlier(&self, suffix: &str, tag: &str, default: &str) -> Value {
         let mut operation = self.operation(suffix, Some(tag), default);
         let key = self.is_keyed().then(|| parameter("key"));
-        let idempotency = self
-            .is_idempotent()
-            .then(|| parameter("idempotencyKeyPath"));
+        let idempotency = self.is_idempotent().then(|| parameter("idempotencyKeyPath"));
         operation["parameters"] = key.into_iter().chain(idempotency).collect();
         operation["deprecated"] = true.into();
         operation
@@ -216,10 +197,7 @@ fn request(handler: &Handler, schemas: &mut Map<String, Value>) -> Option<Value>
             InputRule::ContentType(content_type) => {
                 content.insert(content_type.to_string(), json!({}));
             }
-            InputRule::Json {
-                content_type,
-                schema,
-            } => {
+            InputRule::Json { content_type, schema } => {
                 let name = format!("{}Request", handler.name);
                 let media = with_schema(name, schema, schemas);
                 content.insert(content_type.to_string(), media);
@@ -258,9 +236,7 @@ fn with_schema(name: String, schema: &Value, schemas: &mut Map<String, Value>) -
 /// Rewrites references within the schema, which is now part of a larger document.
 fn rebase_references(schema: &mut Value, location: &str) {
     match schema {
-        Value::Array(items) => items
-            .iter_mut()
-            .for_each(|item| rebase_references(item, location)),
+        Value::Array(items) => items.iter_mut().for_each(|item| rebase_references(item, location)),
         Value::Object(fields) => {
             for (name, value) in fields {
                 match value {

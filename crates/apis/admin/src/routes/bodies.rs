@@ -8,18 +8,17 @@ use std::time::Duration;
 
 use abide_admin_types::Time;
 use abide_admin_types::deployments::{
-    DeploymentFields, DeploymentResponse, DeploymentType, DetailedDeploymentResponse,
-    HttpVersionName, ProtocolName, RegisterDeploymentResponse, ServiceNameRevPair,
+    DeploymentFields, DeploymentResponse, DeploymentType, DetailedDeploymentResponse, HttpVersionName, ProtocolName,
+    RegisterDeploymentResponse, ServiceNameRevPair,
 };
 use abide_admin_types::services::{
-    AfterLastAttempt, HandlerMetadata, HandlerRetryPolicyMetadata, HandlerType, SchemaInfo,
-    ServiceMetadata, ServiceRetryPolicyMetadata, ServiceType, StatePreloadPolicy,
+    AfterLastAttempt, HandlerMetadata, HandlerRetryPolicyMetadata, HandlerType, SchemaInfo, ServiceMetadata,
+    ServiceRetryPolicyMetadata, ServiceType, StatePreloadPolicy,
 };
 use abide_input::duration;
 use abide_schema::{
-    Defaults, Deployment, EagerState, Handler, HttpVersion, KafkaProperties, Note, OnMaxAttempts,
-    ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView,
-    is_secret_property,
+    Defaults, Deployment, EagerState, Handler, HttpVersion, KafkaProperties, Note, OnMaxAttempts, ProtocolType,
+    RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView, is_secret_property,
 };
 use abide_types::{HandlerKind, IdError, ServiceKind, Timestamp};
 use serde::{Deserialize, Deserializer, de};
@@ -86,35 +85,19 @@ impl<'de, T: FromStr<Err: fmt::Display>> Deserialize<'de> for Parsed<T> {
 
 fn notes(notes: Vec<Note>) -> Vec<SchemaInfo> {
     let notes = notes.into_iter();
-    notes
-        .map(|note| SchemaInfo {
-            code: Some(note.code().as_str().to_owned()),
-            message: note.to_string(),
-        })
-        .collect()
+    notes.map(|note| SchemaInfo { code: Some(note.code().as_str().to_owned()), message: note.to_string() }).collect()
 }
 
 /// Parses the id in the parameter `name` of a path.
-pub(super) fn id_in_path<T: FromStr<Err = IdError>>(
-    name: &'static str,
-    id: String,
-) -> Result<T, AdminError> {
-    id.parse().map_err(|source| AdminError::Path {
-        name,
-        value: id,
-        source,
-    })
+pub(super) fn id_in_path<T: FromStr<Err = IdError>>(name: &'static str, id: String) -> Result<T, AdminError> {
+    id.parse().map_err(|source| AdminError::Path { name, value: id, source })
 }
 
 fn deployment_fields(deployment: &Deployment) -> DeploymentFields {
     let is_http = !deployment.is_function();
     DeploymentFields {
         id: deployment.id.to_string(),
-        ty: if is_http {
-            DeploymentType::Http
-        } else {
-            DeploymentType::Lambda
-        },
+        ty: if is_http { DeploymentType::Http } else { DeploymentType::Lambda },
         uri: is_http.then(|| deployment.uri.clone()),
         protocol_type: is_http.then_some(match deployment.protocol_type {
             ProtocolType::BidiStream => ProtocolName::BidiStream,
@@ -138,10 +121,8 @@ fn deployment_fields(deployment: &Deployment) -> DeploymentFields {
 /// A deployment in a list.
 pub(super) fn deployment_summary(deployment: &Deployment) -> DeploymentResponse {
     let services = deployment.services.values();
-    let services = services.map(|service| ServiceNameRevPair {
-        name: service.name.clone(),
-        revision: service.revision,
-    });
+    let services =
+        services.map(|service| ServiceNameRevPair { name: service.name.clone(), revision: service.revision });
     DeploymentResponse {
         fields: deployment_fields(deployment),
         services: services.collect(),
@@ -173,9 +154,7 @@ pub(super) fn registered(schema: &Schema, deployment: &Deployment) -> RegisterDe
         min_protocol_version: deployment.min_protocol_version,
         max_protocol_version: deployment.max_protocol_version,
         sdk_version: deployment.sdk_version.clone(),
-        info: (notes(deployment.notes()).into_iter())
-            .chain(repeated_random_values(deployment))
-            .collect(),
+        info: (notes(deployment.notes()).into_iter()).chain(repeated_random_values(deployment)).collect(),
     }
 }
 
@@ -184,10 +163,7 @@ fn repeated_random_values(deployment: &Deployment) -> Option<SchemaInfo> {
     let message = "The SDK of this deployment supports only service protocol 5, so `ctx.rand` can depend on the invocation ID. \
         A workflow key or an idempotency key that is used again then repeats its random values, such as payment keys, \
         and a restart from a step changes them. Upgrade the SDK.";
-    (deployment.max_protocol_version == 5).then(|| SchemaInfo {
-        code: None,
-        message: message.to_owned(),
-    })
+    (deployment.max_protocol_version == 5).then(|| SchemaInfo { code: None, message: message.to_owned() })
 }
 
 /// A service revision, its deployment, and the defaults for settings that it does not have.
@@ -206,11 +182,7 @@ impl<'a> Offer<'a> {
     }
 
     fn of(schema: &'a Schema, deployment: &'a Deployment, view: &ServiceView) -> Option<Self> {
-        Some(Self {
-            service: deployment.services.get(&view.name)?,
-            deployment,
-            defaults: schema.defaults(),
-        })
+        Some(Self { service: deployment.services.get(&view.name)?, deployment, defaults: schema.defaults() })
     }
 
     /// In request/response mode the inactivity timeout does not apply.
@@ -241,11 +213,7 @@ fn offered_service(view: &ServiceView, offer: Offer<'_>) -> ServiceMetadata {
             ServiceKind::VirtualObject => ServiceType::VirtualObject,
             ServiceKind::Workflow => ServiceType::Workflow,
         },
-        handlers: service
-            .handlers
-            .values()
-            .map(|it| handler(offer, it))
-            .collect(),
+        handlers: service.handlers.values().map(|it| handler(offer, it)).collect(),
         documentation: service.documentation.clone(),
         metadata: service.metadata.clone(),
         deployment_id: view.deployment.to_string(),
@@ -255,9 +223,8 @@ fn offered_service(view: &ServiceView, offer: Offer<'_>) -> ServiceMetadata {
         workflow_completion_retention: (view.kind == ServiceKind::Workflow)
             .then(|| duration::format(run.workflow_completion_retention)),
         // A retention of zero is shown only if the service sets it.
-        journal_retention: (!settings.journal_retention.is_zero()
-            || service.overrides.journal_retention.is_some())
-        .then(|| duration::format(settings.journal_retention)),
+        journal_retention: (!settings.journal_retention.is_zero() || service.overrides.journal_retention.is_some())
+            .then(|| duration::format(settings.journal_retention)),
         inactivity_timeout: duration::format(match offer.is_never_idle() {
             true => Duration::ZERO,
             false => settings.inactivity_timeout,

@@ -1,7 +1,7 @@
 //! The order of a bulk cancellation.
 //!
-//! A callee that is cancelled first fails, and its caller begins to compensate. The caller's own cancellation would then
-//! interrupt that.
+//! A callee that is cancelled first fails, and its caller begins to compensate. The caller's own cancellation would
+//! then interrupt that.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -14,19 +14,13 @@ use crate::context::Context;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Groups invocations so that each is in a later group than its caller.
-pub(super) async fn callers_first(
-    context: &Context,
-    ids: &[InvocationId],
-) -> Vec<Vec<InvocationId>> {
+pub(super) async fn callers_first(context: &Context, ids: &[InvocationId]) -> Vec<Vec<InvocationId>> {
     let described = context.engine.partitions().describe(ids, TIMEOUT).await;
     let callers = (described.into_iter()).filter_map(|(id, info)| Some((id, info?.invoked_by?)));
     by_depth(ids, &callers.collect())
 }
 
-fn by_depth(
-    ids: &[InvocationId],
-    callers: &HashMap<InvocationId, InvocationId>,
-) -> Vec<Vec<InvocationId>> {
+fn by_depth(ids: &[InvocationId], callers: &HashMap<InvocationId, InvocationId>) -> Vec<Vec<InvocationId>> {
     let mut waves = BTreeMap::<_, Vec<_>>::new();
     for id in ids {
         // Workflows whose keys are used again can have called each other.
@@ -47,14 +41,6 @@ mod tests {
         let id = |number| InvocationId::new(PartitionKey(0), [number; 16]);
         let callers = [(3, 2), (2, 1), (4, 9), (5, 6), (6, 5)].map(|(a, b)| (id(a), id(b)));
         let waves = by_depth(&[6, 5, 4, 3, 2, 1].map(id), &callers.into());
-        assert_eq!(
-            waves,
-            [
-                vec![id(1)],
-                vec![id(4), id(2)],
-                vec![id(3)],
-                vec![id(6), id(5)]
-            ]
-        );
+        assert_eq!(waves, [vec![id(1)], vec![id(4), id(2)], vec![id(3)], vec![id(6), id(5)]]);
     }
 }

@@ -33,10 +33,7 @@ pub(crate) fn router() -> RouteTable {
         .route("/cluster-health", get(health))
         .route(STATS, get(stats))
         .route(EVENTS, get(events))
-        .route(
-            LOG_FILTER,
-            get(log_filter).put(set_log_filter).delete(reset_log_filter),
-        )
+        .route(LOG_FILTER, get(log_filter).put(set_log_filter).delete(reset_log_filter))
 }
 
 #[derive(Serialize, ToSchema)]
@@ -64,9 +61,7 @@ async fn health(State(context): State<Arc<Context>>) -> Response {
     match context.engine.membership() {
         Some(membership) => Json(ClusterHealthResponse {
             cluster_name: membership.name,
-            metadata_cluster_health: MetadataHealth {
-                members: membership.metadata_servers,
-            },
+            metadata_cluster_health: MetadataHealth { members: membership.metadata_servers },
         })
         .into_response(),
         None => StatusCode::SERVICE_UNAVAILABLE.into_response(),
@@ -94,14 +89,9 @@ struct StatsQuery {
         BadRequest, NotImplemented, ServiceUnavailable,
     ),
 )]
-async fn stats(
-    State(context): State<Arc<Context>>,
-    Query(query): Query<StatsQuery>,
-) -> Result<Response, AdminError> {
+async fn stats(State(context): State<Arc<Context>>, Query(query): Query<StatsQuery>) -> Result<Response, AdminError> {
     let stats = observer(&context, STATS)?.stats(query.load).await;
-    stats
-        .map(|stats| Json(stats).into_response())
-        .map_err(AdminError::UnknownStatus)
+    stats.map(|stats| Json(stats).into_response()).map_err(AdminError::UnknownStatus)
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -155,10 +145,7 @@ struct EventBody {
     params(EventsQuery),
     responses((status = 200, description = "The events.", body = EventsBody), BadRequest, NotImplemented),
 )]
-async fn events(
-    State(context): State<Arc<Context>>,
-    Query(query): Query<EventsQuery>,
-) -> Result<Response, AdminError> {
+async fn events(State(context): State<Arc<Context>>, Query(query): Query<EventsQuery>) -> Result<Response, AdminError> {
     let events = observer(&context, EVENTS)?.events(query.after);
     let next = events.last().map_or(query.after, |event| event.number);
     let event = |event: ClusterEvent| EventBody {
@@ -172,10 +159,7 @@ async fn events(
         values: event.values,
         message: event.message,
     };
-    let body = EventsBody {
-        events: events.into_iter().map(event).collect(),
-        next: next.to_string(),
-    };
+    let body = EventsBody { events: events.into_iter().map(event).collect(), next: next.to_string() };
     Ok(Json(body).into_response())
 }
 
@@ -236,11 +220,7 @@ struct FilterBody {
 }
 
 fn change_filter(context: &Context, change: FilterChange) -> Result<Response, AdminError> {
-    let FilterState {
-        filter,
-        configured,
-        refused,
-    } = observer(context, LOG_FILTER)?.log_filter(change);
+    let FilterState { filter, configured, refused } = observer(context, LOG_FILTER)?.log_filter(change);
     match refused {
         Some(reason) => Err(AdminError::InvalidLogFilter(reason)),
         None => Ok(Json(FilterBody { filter, configured }).into_response()),

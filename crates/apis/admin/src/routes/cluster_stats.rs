@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use abide_rpc::proto::cluster::{
-    ClusterStatus, NodeEntry, NodeLoad, PartitionEntry, ReplicaStatus,
-};
+use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeLoad, PartitionEntry, ReplicaStatus};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -139,8 +137,8 @@ struct ClusterDisk {
     free_bytes_min: u64,
 }
 
-/// Counters since the start of a node. `invocations_invoked`, `attempts_running`, `resident_bytes` and the times of appends are
-/// current values.
+/// Counters since the start of a node. `invocations_invoked`, `attempts_running`, `resident_bytes` and the times of
+/// appends are current values.
 #[derive(Serialize, ToSchema)]
 struct ClusterLoad {
     invocations_completed: u64,
@@ -200,8 +198,8 @@ struct ClusterProblem {
     /// Affected objects, such as `N2` or `partition 3`.
     subjects: Vec<String>,
     message: String,
-    /// The parts of the message that a translation needs, as far as it has them: `partitions` (with commas between them),
-    /// `nodes`, `cause`, `offset_ms`, `count`, `service`, `key` and `scope`.
+    /// The parts of the message that a translation needs, as far as it has them: `partitions` (with commas between
+    /// them), `nodes`, `cause`, `offset_ms`, `count`, `service`, `key` and `scope`.
     values: BTreeMap<String, String>,
     /// How to solve the problem.
     advice: String,
@@ -250,15 +248,9 @@ impl ClusterStats {
     /// Describes a cluster.
     pub fn of(cluster: &ClusterStatus) -> Self {
         let has = |severity| cluster.problems.iter().any(|it| it.severity == severity);
-        let alive = cluster
-            .nodes
-            .iter()
-            .filter(|node| node.liveness == "alive")
-            .count();
+        let alive = cluster.nodes.iter().filter(|node| node.liveness == "alive").count();
         let active = (cluster.partitions.iter())
-            .filter(|entry| {
-                leader_of(cluster, entry).is_some_and(|leader| leader.state == "active")
-            })
+            .filter(|entry| leader_of(cluster, entry).is_some_and(|leader| leader.state == "active"))
             .count();
         Self {
             cluster_name: cluster.cluster_name.clone(),
@@ -276,24 +268,18 @@ impl ClusterStats {
             nodes_alive: alive,
             partitions_total: cluster.partitions_count,
             partitions_active: active,
-            replication: ClusterReplication {
-                replicas: cluster.replicas,
-                write_quorum: cluster.write_quorum,
-            },
+            replication: ClusterReplication { replicas: cluster.replicas, write_quorum: cluster.write_quorum },
             moves: cluster.moves.as_ref().map(|moves| ClusterMoves {
                 replicas_copying: moves.replicas_copying,
                 replicas_waiting: moves.replicas_waiting,
                 leaders_waiting: moves.leaders_waiting,
                 copied_bytes: moves.copied_bytes,
             }),
-            tolerance: cluster.tolerance.map(|tolerance| ClusterTolerance {
-                nodes: tolerance.nodes,
-                zones: tolerance.zones,
-            }),
+            tolerance: cluster
+                .tolerance
+                .map(|tolerance| ClusterTolerance { nodes: tolerance.nodes, zones: tolerance.zones }),
             members: cluster.nodes.iter().map(member).collect(),
-            partitions: (cluster.partitions.iter())
-                .map(|entry| partition(cluster, entry))
-                .collect(),
+            partitions: (cluster.partitions.iter()).map(|entry| partition(cluster, entry)).collect(),
             problems: (cluster.problems.iter())
                 .map(|problem| ClusterProblem {
                     severity: problem.severity.clone(),
@@ -347,17 +333,12 @@ fn member(node: &NodeEntry) -> ClusterMember {
         status: node.liveness.clone(),
         state: node.state.clone(),
         phase: status.map(|status| status.state.clone()),
-        ready: status
-            .and_then(|status| status.unready.as_ref())
-            .map(String::is_empty),
-        unready_reason: status
-            .and_then(|status| some(status.unready.as_deref().unwrap_or_default())),
+        ready: status.and_then(|status| status.unready.as_ref()).map(String::is_empty),
+        unready_reason: status.and_then(|status| some(status.unready.as_deref().unwrap_or_default())),
         unreachable_reason: some(&node.unreachable),
         version: status.map(|status| status.version.clone()),
         uptime_ms: status.map(|status| status.uptime_ms),
-        panics: status
-            .and_then(|status| status.panics.as_ref())
-            .map(|panics| panics.count),
+        panics: status.and_then(|status| status.panics.as_ref()).map(|panics| panics.count),
         metadata_server: server.map(|server| ClusterMetadataServer {
             state: server.state.clone(),
             term: server.term,
@@ -396,9 +377,7 @@ fn load(load: &NodeLoad) -> ClusterLoad {
 fn replica_of(cluster: &ClusterStatus, node: u32, partition: u32) -> Option<&ReplicaStatus> {
     let entry = cluster.nodes.iter().find(|entry| entry.node == node)?;
     let replicas = &entry.status.as_ref()?.replicas;
-    replicas
-        .iter()
-        .find(|replica| replica.partition == partition)
+    replicas.iter().find(|replica| replica.partition == partition)
 }
 
 fn leader_of<'a>(cluster: &'a ClusterStatus, entry: &PartitionEntry) -> Option<&'a ReplicaStatus> {
@@ -413,9 +392,7 @@ fn partition(cluster: &ClusterStatus, entry: &PartitionEntry) -> ClusterPartitio
             node: id(*node),
             name: name_of(cluster, *node),
             role: replica.map(|replica| replica.role.clone()),
-            state: replica
-                .map_or("unreachable", |replica| &replica.state)
-                .to_owned(),
+            state: replica.map_or("unreachable", |replica| &replica.state).to_owned(),
             applied: replica.map(|replica| replica.applied),
             durable: replica.map(|replica| replica.durable),
             lag: replica.map(|replica| replica.tail.saturating_sub(replica.applied + 1)),
@@ -427,9 +404,7 @@ fn partition(cluster: &ClusterStatus, entry: &PartitionEntry) -> ClusterPartitio
         leader: known(entry.leader).map(id),
         leader_name: name_of(cluster, entry.leader),
         epoch: entry.epoch,
-        state: leader_of(cluster, entry)
-            .map_or("no-leader", |leader| &leader.state)
-            .to_owned(),
+        state: leader_of(cluster, entry).map_or("no-leader", |leader| &leader.state).to_owned(),
         replicas: replicas.collect(),
     }
 }

@@ -71,10 +71,7 @@ pub(super) async fn delete(
     State(context): State<Arc<Context>>,
     body: Result<Json<DeleteBody>, Rejection>,
 ) -> Result<Json<DeletedBody>, AdminError> {
-    let Json(DeleteBody {
-        deployment_ids,
-        force,
-    }) = body.map_err(|rejection| AdminError::Body(rejection.text))?;
+    let Json(DeleteBody { deployment_ids, force }) = body.map_err(|rejection| AdminError::Body(rejection.text))?;
     if deployment_ids.len() > BATCH_MAX {
         return Err(AdminError::BatchTooLarge(deployment_ids.len()));
     }
@@ -85,8 +82,7 @@ pub(super) async fn delete(
     let mut known = BTreeSet::<DeploymentId>::new();
     context
         .change_schema(|schema| {
-            ids.iter()
-                .try_for_each(|id| check_traffic(schema, *id, true))?;
+            ids.iter().try_for_each(|id| check_traffic(schema, *id, true))?;
             // Later attempts find nothing if the first succeeded and its acknowledgement was lost.
             let found = ids.iter().filter(|id| schema.deployment(**id).is_some());
             let found: BTreeSet<_> = found.copied().collect();
@@ -102,8 +98,5 @@ pub(super) async fn delete(
         reason: DeletionFailure::NotFound,
         error: AdminError::DeploymentNotFound(*id).to_string(),
     });
-    Ok(Json(DeletedBody {
-        failed: failed.collect(),
-        succeeded: known.iter().map(DeploymentId::to_string).collect(),
-    }))
+    Ok(Json(DeletedBody { failed: failed.collect(), succeeded: known.iter().map(DeploymentId::to_string).collect() }))
 }

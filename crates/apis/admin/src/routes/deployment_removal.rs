@@ -26,8 +26,8 @@ pub(super) struct DeleteQuery {
 
 /// Delete a deployment
 ///
-/// Without `force`, only one that receives no new invocations, and that no unfinished invocation, schedule or subscription
-/// needs. The candidate of a ramp cannot be deleted.
+/// Without `force`, only one that receives no new invocations, and that no unfinished invocation, schedule or
+/// subscription needs. The candidate of a ramp cannot be deleted.
 #[utoipa::path(
     delete, path = "/deployments/{deployment}", operation_id = "delete_deployment", tag = "deployment",
     params(
@@ -65,29 +65,14 @@ pub(super) async fn delete(
 }
 
 /// Fails if accepted work needs a deployment.
-async fn check_work(
-    context: &Context,
-    schema: &Schema,
-    id: DeploymentId,
-) -> Result<(), AdminError> {
-    let deployment = schema
-        .deployment(id)
-        .ok_or(AdminError::NoDeploymentToDelete(id))?;
-    let runs_there = |service: &str, handler: &str| {
-        schema
-            .resolve_retained(service, handler)
-            .is_ok_and(|it| it.deployment == id)
-    };
+async fn check_work(context: &Context, schema: &Schema, id: DeploymentId) -> Result<(), AdminError> {
+    let deployment = schema.deployment(id).ok_or(AdminError::NoDeploymentToDelete(id))?;
+    let runs_there =
+        |service: &str, handler: &str| schema.resolve_retained(service, handler).is_ok_and(|it| it.deployment == id);
     let refuse = |service: &str, handler: &str, work: String, advice: &str| {
-        Err(
-            ReleaseError::HasHandler(id, format!("{service}/{handler}"), work, advice.to_owned())
-                .into(),
-        )
+        Err(ReleaseError::HasHandler(id, format!("{service}/{handler}"), work, advice.to_owned()).into())
     };
-    if let Some(it) = schema
-        .subscriptions()
-        .find(|it| runs_there(&it.service, &it.handler))
-    {
+    if let Some(it) = schema.subscriptions().find(|it| runs_there(&it.service, &it.handler)) {
         return refuse(
             &it.service,
             &it.handler,
@@ -97,17 +82,9 @@ async fn check_work(
     }
     // Also paused and ended schedules, which can be resumed and backfilled.
     for schedule in context.engine.schedules().await? {
-        if let Some(it) = schedule
-            .definition
-            .filter(|it| runs_there(&it.service, &it.handler))
-        {
+        if let Some(it) = schedule.definition.filter(|it| runs_there(&it.service, &it.handler)) {
             let work = format!("the invocations of schedule '{}'", schedule.name);
-            return refuse(
-                &it.service,
-                &it.handler,
-                work,
-                "change or delete the schedule",
-            );
+            return refuse(&it.service, &it.handler, work, "change or delete the schedule");
         }
     }
     let found = dependents(context.engine.partitions(), schema, deployment).await?;
@@ -115,12 +92,7 @@ async fn check_work(
         let advice = format!(
             "wait for those that `abide invocations list --service {service} --handler {handler} --status unfinished` shows, cancel them"
         );
-        return refuse(
-            service,
-            handler,
-            format!("unfinished invocations ({count})"),
-            &advice,
-        );
+        return refuse(service, handler, format!("unfinished invocations ({count})"), &advice);
     }
     match found.started {
         0 => Ok(()),
@@ -129,11 +101,7 @@ async fn check_work(
 }
 
 /// Fails if the traffic of a deployment forbids its deletion.
-pub(super) fn check_traffic(
-    schema: &Schema,
-    id: DeploymentId,
-    force: bool,
-) -> Result<(), ReleaseError> {
+pub(super) fn check_traffic(schema: &Schema, id: DeploymentId, force: bool) -> Result<(), ReleaseError> {
     if schema.ramp(id).is_some() {
         return Err(ReleaseError::IsCandidate(id));
     }

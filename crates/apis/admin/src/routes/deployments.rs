@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_access::Visible;
-use abide_admin_types::deployments::{
-    DetailedDeploymentResponse, ListDeploymentsResponse, RegisterDeploymentResponse,
-};
+use abide_admin_types::deployments::{DetailedDeploymentResponse, ListDeploymentsResponse, RegisterDeploymentResponse};
 use abide_invoker::DiscoverRequest;
 use abide_schema::{
-    Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema,
-    keep_restrictions, register_standby, update_deployment,
+    Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema, keep_restrictions,
+    register_standby, update_deployment,
 };
 use abide_types::{DeploymentId, Timestamp};
 use axum::extract::{Extension, Path, State};
@@ -58,13 +56,7 @@ pub(crate) fn router(version: ApiVersion) -> RouteTable {
             }),
         )
         .route("/deployments/bulk-delete", post(deployment_batches::delete))
-        .route(
-            "/deployments/{deployment}",
-            put_one
-                .get(get_one)
-                .patch(update)
-                .delete(deployment_removal::delete),
-        )
+        .route("/deployments/{deployment}", put_one.get(get_one).patch(update).delete(deployment_removal::delete))
 }
 
 /// Where an endpoint is.
@@ -92,10 +84,7 @@ impl Address {
             Self::Http(uri) => Ok((absolute(uri)?.to_string(), None)),
             Self::Function { arn, role } => match arn.parse::<FunctionArn>() {
                 Ok(arn) => Ok((arn.to_string(), role)),
-                Err(error) => Err(AdminError::Field {
-                    field: "arn",
-                    reason: error.to_string(),
-                }),
+                Err(error) => Err(AdminError::Field { field: "arn", reason: error.to_string() }),
             },
         }
     }
@@ -153,14 +142,8 @@ enum Auth {
 
 impl From<Auth> for IdToken {
     fn from(auth: Auth) -> Self {
-        let Auth::GoogleIdToken {
-            audience,
-            impersonate_service_account,
-        } = auth;
-        Self {
-            audience,
-            service_account: impersonate_service_account,
-        }
+        let Auth::GoogleIdToken { audience, impersonate_service_account } = auth;
+        Self { audience, service_account: impersonate_service_account }
     }
 }
 
@@ -228,20 +211,13 @@ async fn register(
 ) -> Result<Response, AdminError> {
     let Some(address) = Address::new(body.uri, body.arn, body.assume_role_arn) else {
         // As for other missing fields.
-        return Ok((
-            StatusCode::UNPROCESSABLE_ENTITY,
-            "missing field `uri` or `arn`",
-        )
-            .into_response());
+        return Ok((StatusCode::UNPROCESSABLE_ENTITY, "missing field `uri` or `arn`").into_response());
     };
     let (address, role) = address.check()?;
     let id_token = body.auth.map(IdToken::from);
     if id_token.is_some() && FunctionArn::is_arn(&address) {
         let reason = "AWS Lambda functions are not called with Google ID tokens".to_owned();
-        return Err(AdminError::Field {
-            field: "auth",
-            reason,
-        });
+        return Err(AdminError::Field { field: "auth", reason });
     }
     let Headers(additional_headers) = body.additional_headers.unwrap_or_default();
     let force = body.force.unwrap_or(version == ApiVersion::V2);
@@ -252,13 +228,7 @@ async fn register(
     if let (Some(known), false) = (known, force) {
         return unchanged(version, &schema, known);
     }
-    let request = DiscoverRequest {
-        uri: address,
-        role,
-        id_token,
-        use_http_11: body.use_http_11,
-        additional_headers,
-    };
+    let request = DiscoverRequest { uri: address, role, id_token, use_http_11: body.use_http_11, additional_headers };
     let discovered = discover(&context, request, body.metadata).await?;
     let options = RegisterOptions {
         id: DeploymentId(ulid::Ulid::generate().into()),
@@ -334,9 +304,7 @@ fn registration(
     dry_run: bool,
 ) -> Result<Response, AdminError> {
     let id = registered.deployment();
-    let deployment = schema
-        .deployment(id)
-        .ok_or(AdminError::DeploymentNotFound(id))?;
+    let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let (status, event) = match (registered, version) {
         (Registered::Unchanged(_), _) => return unchanged(version, schema, deployment),
         (Registered::Created(_), _) => (StatusCode::CREATED, "deployment registered"),
@@ -350,11 +318,7 @@ fn registration(
 }
 
 /// The response if the address was registered before and `force` is off.
-fn unchanged(
-    version: ApiVersion,
-    schema: &Schema,
-    deployment: &Deployment,
-) -> Result<Response, AdminError> {
+fn unchanged(version: ApiVersion, schema: &Schema, deployment: &Deployment) -> Result<Response, AdminError> {
     match version {
         ApiVersion::V2 => Err(AdminError::DeploymentExists(deployment.id)),
         ApiVersion::Current => Ok(show_registered(StatusCode::OK, schema, deployment)),
@@ -375,9 +339,7 @@ fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment)
 async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
     let schema = context.schema();
     let deployments = schema.deployments();
-    let deployments: Vec<_> = deployments
-        .filter_map(|deployment| visible_part(deployment, &visible))
-        .collect();
+    let deployments: Vec<_> = deployments.filter_map(|deployment| visible_part(deployment, &visible)).collect();
     let deployments: Vec<_> = deployments.iter().map(bodies::deployment_summary).collect();
     Json(ListDeploymentsResponse { deployments }).into_response()
 }
@@ -415,9 +377,7 @@ async fn get_one(
 }
 
 fn show(schema: &Schema, id: DeploymentId) -> Result<Response, AdminError> {
-    let deployment = schema
-        .deployment(id)
-        .ok_or(AdminError::DeploymentNotFound(id))?;
+    let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     Ok(Json(bodies::deployment(schema, deployment)).into_response())
 }
 
@@ -467,16 +427,10 @@ async fn update(
 ) -> Result<Response, AdminError> {
     let id = id_in_path("deployment", id)?;
     let schema = context.schema();
-    let old = schema
-        .deployment(id)
-        .ok_or(AdminError::DeploymentNotFound(id))?;
+    let old = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let role = body.assume_role_arn;
     let address = Address::new(body.uri, body.arn, role.clone());
-    if address.is_none()
-        && role.is_none()
-        && body.additional_headers.is_none()
-        && body.use_http_11.is_none()
-    {
+    if address.is_none() && role.is_none() && body.additional_headers.is_none() && body.use_http_11.is_none() {
         return show(&schema, id);
     }
     // A new address may support another HTTP version, so discovery tries HTTP/2 first.
@@ -499,14 +453,7 @@ async fn update(
         additional_headers,
     };
     let discovered = discover(&context, request, old.metadata.clone()).await?;
-    let change = |schema: &Schema| {
-        Ok(update_deployment(
-            schema,
-            id,
-            discovered.clone(),
-            body.overwrite,
-        )?)
-    };
+    let change = |schema: &Schema| Ok(update_deployment(schema, id, discovered.clone(), body.overwrite)?);
     let next = store(&context, body.dry_run, change).await?;
     warn_of_ended_ramps(&warnings, &schema, &next);
     show(&next, id)
@@ -537,17 +484,12 @@ async fn update_under_v2(
 
 /// Checks that a URI is absolute. A URI without a path gets a slash.
 fn absolute(UriText { text, uri }: UriText) -> Result<Uri, AdminError> {
-    let invalid = |reason: String| AdminError::Field {
-        field: "uri",
-        reason,
-    };
+    let invalid = |reason: String| AdminError::Field { field: "uri", reason };
     match (uri.scheme_str(), uri.authority()) {
         (Some("http" | "https" | "registry"), Some(_)) => Ok(uri),
-        (Some("http" | "https" | "registry"), None) | (None, _) => Err(invalid(format!(
-            "The provided uri {text} is not absolute, only absolute URIs can be used."
-        ))),
-        (Some(scheme), _) => Err(invalid(format!(
-            "the scheme '{scheme}' is not supported, use http or https"
-        ))),
+        (Some("http" | "https" | "registry"), None) | (None, _) => {
+            Err(invalid(format!("The provided uri {text} is not absolute, only absolute URIs can be used.")))
+        }
+        (Some(scheme), _) => Err(invalid(format!("the scheme '{scheme}' is not supported, use http or https"))),
     }
 }

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_admin_types::figures::{
-    Counts, DeploymentFigures, HandlerFigures, PeriodFigures, ServiceFigures,
-};
+use abide_admin_types::figures::{Counts, DeploymentFigures, HandlerFigures, PeriodFigures, ServiceFigures};
 use abide_figures::{Period, Query as FiguresQuery, Series};
 use abide_partition_client::millis;
 use abide_types::Timestamp;
@@ -55,14 +53,8 @@ async fn figures(
     Path(service): Path<String>,
     Query(selection): Query<Selection>,
 ) -> Result<Json<ServiceFigures>, AdminError> {
-    let invalid = |reason: String| AdminError::Parameter {
-        parameter: "last",
-        reason,
-    };
-    let last = selection
-        .last
-        .as_deref()
-        .map_or(Ok(DAY), abide_input::duration::parse);
+    let invalid = |reason: String| AdminError::Parameter { parameter: "last", reason };
+    let last = selection.last.as_deref().map_or(Ok(DAY), abide_input::duration::parse);
     let last = last.map_err(|error| invalid(error.to_string()))?;
     if DAY < last {
         return Err(invalid("figures are kept for a day".to_owned()));
@@ -71,18 +63,10 @@ async fn figures(
     if !(schema.deployments()).any(|deployment| deployment.services.contains_key(&service)) {
         return Err(AdminError::ServiceNotFound(service));
     }
-    let period_ms = if last <= HOUR {
-        MINUTE_MS
-    } else {
-        10 * MINUTE_MS
-    };
+    let period_ms = if last <= HOUR { MINUTE_MS } else { 10 * MINUTE_MS };
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let since = now.0.saturating_sub(millis(last)) / period_ms * period_ms;
-    let query = FiguresQuery {
-        service,
-        since,
-        period_ms,
-    };
+    let query = FiguresQuery { service, since, period_ms };
     let figures = abide_figures::collect(context.engine.partitions(), &query).await;
     let mut series = figures.report.series;
     series.retain(|series| (selection.handler.as_ref()).is_none_or(|it| *it == series.handler));
@@ -101,18 +85,14 @@ fn totals(all: &[Series]) -> Vec<HandlerFigures> {
     let mut sums = BTreeMap::<_, Period>::new();
     for series in all {
         for period in &series.periods {
-            sums.entry((&series.handler, &series.deployment))
-                .or_default()
-                .add(period);
+            sums.entry((&series.handler, &series.deployment)).or_default().add(period);
         }
     }
-    let bodies = sums
-        .into_iter()
-        .map(|((handler, deployment), sum)| HandlerFigures {
-            handler: handler.clone(),
-            deployment: unless_empty(deployment),
-            counts: counts(&sum),
-        });
+    let bodies = sums.into_iter().map(|((handler, deployment), sum)| HandlerFigures {
+        handler: handler.clone(),
+        deployment: unless_empty(deployment),
+        counts: counts(&sum),
+    });
     bodies.collect()
 }
 
@@ -124,16 +104,11 @@ fn histories(all: &[Series]) -> Vec<DeploymentFigures> {
             history.entry(period.at).or_default().add(period);
         }
     }
-    let period = |(at, sum): (u64, Period)| PeriodFigures {
-        at: time_of(Timestamp(at)),
-        counts: counts(&sum),
-    };
-    let bodies = sums
-        .into_iter()
-        .map(|(deployment, history)| DeploymentFigures {
-            deployment: unless_empty(deployment),
-            periods: history.into_iter().map(period).collect(),
-        });
+    let period = |(at, sum): (u64, Period)| PeriodFigures { at: time_of(Timestamp(at)), counts: counts(&sum) };
+    let bodies = sums.into_iter().map(|(deployment, history)| DeploymentFigures {
+        deployment: unless_empty(deployment),
+        periods: history.into_iter().map(period).collect(),
+    });
     bodies.collect()
 }
 
@@ -142,11 +117,7 @@ fn unless_empty(text: &str) -> Option<String> {
 }
 
 fn counts(period: &Period) -> Counts {
-    let quantile = |share| {
-        period
-            .quantile(share)
-            .map(|millis| (millis * 10.0).round() / 10.0)
-    };
+    let quantile = |share| period.quantile(share).map(|millis| (millis * 10.0).round() / 10.0);
     Counts {
         succeeded: period.succeeded,
         failed: period.failed,

@@ -44,8 +44,8 @@ struct IncidentQuery {
 
 /// Group stuck and failed invocations
 ///
-/// Answers from the memory of the leaders, however many invocations there are. After a rollback, it also reads the invocations
-/// to find those that remain on the withdrawn deployment.
+/// Answers from the memory of the leaders, however many invocations there are. After a rollback, it also reads the
+/// invocations to find those that remain on the withdrawn deployment.
 #[utoipa::path(
     get, path = "/api/v1/incidents", operation_id = "list_incidents", tag = "invocation",
     params(IncidentQuery),
@@ -58,49 +58,28 @@ async fn incidents(
 ) -> Result<Json<Incidents>, AdminError> {
     let is_wanted = |service: &str| (query.service.as_deref()).is_none_or(|it| it == service);
     let is_listed = |service: &str, handler: &str| {
-        let handler = Handler {
-            service,
-            handler: Some(handler),
-            scope: None,
-        };
+        let handler = Handler { service, handler: Some(handler), scope: None };
         is_wanted(service) && visible.covers(handler)
     };
     let (client, schema) = (context.engine.partitions(), context.schema());
-    let (incidents, stranded) = futures::join!(
-        abide_inspection::incidents::incidents(client),
-        context.stranded.get(client, &schema)
-    );
+    let (incidents, stranded) =
+        futures::join!(abide_inspection::incidents::incidents(client), context.stranded.get(client, &schema));
     let incidents = incidents?;
     let mut found = incidents.found;
     found.retain(|signature, _| is_listed(&signature.service, &signature.handler));
     // Invocations are not counted by scope.
-    let sees_all = visible
-        .services()
-        .map_or(!visible.is_limited(), |services| {
-            (services.into_iter()).all(|it| !is_wanted(it) || visible.covers_service(it))
-        });
+    let sees_all = visible.services().map_or(!visible.is_limited(), |services| {
+        (services.into_iter()).all(|it| !is_wanted(it) || visible.covers_service(it))
+    });
     let has_all_causes = found.keys().all(|it| it.cause.is_some());
-    let mut all: Vec<_> = (found.into_iter())
-        .map(|(signature, incident)| body(&schema, &visible, signature, incident))
-        .collect();
+    let mut all: Vec<_> =
+        (found.into_iter()).map(|(signature, incident)| body(&schema, &visible, signature, incident)).collect();
     for ((service, handler, id), tally) in stranded.iter().flat_map(|it| it.iter()) {
         if is_listed(service, handler) {
-            all.push(stranded_body(
-                &schema,
-                &visible,
-                [service, handler],
-                *id,
-                tally,
-            ));
+            all.push(stranded_body(&schema, &visible, [service, handler], *id, tally));
         }
     }
-    all.sort_by_key(|it| {
-        (
-            it.kind == Kind::Failed,
-            it.kind == Kind::Stranded,
-            Reverse(it.count),
-        )
-    });
+    all.sort_by_key(|it| (it.kind == Kind::Failed, it.kind == Kind::Stranded, Reverse(it.count)));
     let more = all.len().saturating_sub(INCIDENTS_MAX);
     all.truncate(INCIDENTS_MAX);
     Ok(Json(Incidents {
@@ -127,12 +106,7 @@ fn stranded_body(
         count: tally.count,
         since: time_of(tally.since),
         latest: time_of(tally.latest),
-        deployments: releases(
-            schema,
-            visible,
-            [service, handler],
-            &[(id, tally.count)].into(),
-        ),
+        deployments: releases(schema, visible, [service, handler], &[(id, tally.count)].into()),
         advice: move_to.map(|_| Advice::Move),
         move_to: move_to.map(|it| it.to_string()),
         ..Incident::default()
@@ -140,12 +114,7 @@ fn stranded_body(
 }
 
 fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Group) -> Incident {
-    let deployments = releases(
-        schema,
-        visible,
-        [&signature.service, &signature.handler],
-        &incident.deployments,
-    );
+    let deployments = releases(schema, visible, [&signature.service, &signature.handler], &incident.deployments);
     let advice = advice(schema, &signature, &deployments);
     let count = |kind| incident.kinds.get(&kind).copied().unwrap_or(0);
     Incident {
@@ -198,11 +167,7 @@ fn releases(
 }
 
 /// The same advice as for one of its invocations.
-fn advice(
-    schema: &Schema,
-    signature: &Signature,
-    releases: &[IncidentDeployment],
-) -> Option<Advice> {
+fn advice(schema: &Schema, signature: &Signature, releases: &[IncidentDeployment]) -> Option<Advice> {
     let cause = signature.cause.as_ref()?;
     let current = (schema.resolve_retained(&signature.service, &signature.handler)).ok();
     if signature.has_failed {
@@ -228,8 +193,5 @@ fn action(advice: &Advice) -> Option<Action> {
         // A move has its own route, which checks each journal.
         Advice::Move => return None,
     };
-    Some(Action {
-        operation: operation.to_owned(),
-        deployment: deployment.to_owned(),
-    })
+    Some(Action { operation: operation.to_owned(), deployment: deployment.to_owned() })
 }

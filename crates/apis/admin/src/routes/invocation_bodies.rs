@@ -74,11 +74,7 @@ impl From<InvocationInfo> for InvocationBody {
             target_handler_name: info.target.handler,
             status: info.status.name(),
             idempotency_key: info.idempotency_key,
-            invoked_by: if info.invoked_by.is_some() {
-                "service"
-            } else {
-                "ingress"
-            },
+            invoked_by: if info.invoked_by.is_some() { "service" } else { "ingress" },
             invoked_by_id: info.invoked_by.map(|id| id.to_string()),
             created_at: time(info.created_at),
             modified_at: time(info.modified_at),

@@ -78,10 +78,9 @@ fn parse_ids(query: &str) -> Result<Vec<InvocationId>, AdminError> {
     ids.dedup();
     match ids.len() {
         1..=MAX_IDS => Ok(ids),
-        count => Err(AdminError::Parameter {
-            parameter: "id",
-            reason: format!("{count} invocations, use 1 to {MAX_IDS}"),
-        }),
+        count => {
+            Err(AdminError::Parameter { parameter: "id", reason: format!("{count} invocations, use 1 to {MAX_IDS}") })
+        }
     }
 }
 
@@ -116,12 +115,7 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn new(
-        context: Arc<Context>,
-        sender: Sender,
-        visible: Visible,
-        ids: Vec<InvocationId>,
-    ) -> Option<Self> {
+    fn new(context: Arc<Context>, sender: Sender, visible: Visible, ids: Vec<InvocationId>) -> Option<Self> {
         context.watches.add(&ids).then(|| Self {
             context,
             sender,
@@ -152,9 +146,7 @@ impl Watcher {
 
     /// Looks for changes, and pauses if there are none.
     async fn refresh(&mut self) {
-        let Context {
-            watches, engine, ..
-        } = &*self.context;
+        let Context { watches, engine, .. } = &*self.context;
         let states = watches.states(&**engine, Instant::now()).await;
         for id in &self.ids {
             let Some(info) = states.get(id) else {

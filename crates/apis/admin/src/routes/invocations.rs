@@ -8,8 +8,8 @@ use abide_admin_types::invocations::{
     BatchOperationResult, FailedInvocationOperation, RestartAsNewInvocationResponse, Succeeded,
 };
 use abide_partition_client::api::{
-    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome,
-    Operation, RestartOptions, RestartOutcome, ResumeError, Unsuitable,
+    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome, Operation, RestartOptions,
+    RestartOutcome, ResumeError, Unsuitable,
 };
 use abide_types::{IdError, InvocationId};
 use axum::Extension;
@@ -31,8 +31,7 @@ use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::parameters::{BatchOperation, DeleteModeName, StatusName};
 use crate::openapi::responses::{
-    BadRequest, Conflict, Gone, InvalidJson, NotFound, ServerError, ServiceUnavailable, TooEarly,
-    UnprocessableEntity,
+    BadRequest, Conflict, Gone, InvalidJson, NotFound, ServerError, ServiceUnavailable, TooEarly, UnprocessableEntity,
 };
 use crate::request::{Json, Query, Warnings};
 
@@ -47,19 +46,7 @@ pub(super) const RANDOM_VALUES_UNCHECKED: &str = "values of `ctx.rand` cannot be
     such as that of a payment, a repeated step uses another key";
 
 #[derive(OpenApi)]
-#[openapi(paths(
-    list,
-    get_one,
-    delete,
-    cancel,
-    kill,
-    pause,
-    resume,
-    purge,
-    purge_journal,
-    restart_as_new,
-    batch
-))]
+#[openapi(paths(list, get_one, delete, cancel, kill, pause, resume, purge, purge_journal, restart_as_new, batch))]
 pub(super) struct Api;
 
 #[expect(deprecated, reason = "deprecated routes keep working")]
@@ -72,18 +59,9 @@ pub(crate) fn router() -> RouteTable {
         .route("/invocations/{invocation_id}/pause", patch(pause))
         .route("/invocations/{invocation_id}/resume", patch(resume))
         .route("/invocations/{invocation_id}/purge", patch(purge))
-        .route(
-            "/invocations/{invocation_id}/purge-journal",
-            patch(purge_journal),
-        )
-        .route(
-            "/invocations/{invocation_id}/restart-as-new",
-            patch(restart_as_new),
-        )
-        .route(
-            "/internal/invocations_batch_operations/{operation}",
-            post(batch),
-        )
+        .route("/invocations/{invocation_id}/purge-journal", patch(purge_journal))
+        .route("/invocations/{invocation_id}/restart-as-new", patch(restart_as_new))
+        .route("/internal/invocations_batch_operations/{operation}", post(batch))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -121,11 +99,7 @@ async fn list(
     Readable(visible): Readable,
     Query(query): Query<ListQuery>,
 ) -> Result<Response, AdminError> {
-    let limit = query
-        .limit
-        .filter(|it| 0 < *it)
-        .unwrap_or(LIST_DEFAULT)
-        .min(LIST_MAX);
+    let limit = query.limit.filter(|it| 0 < *it).unwrap_or(LIST_DEFAULT).min(LIST_MAX);
     let filter = InvocationFilter {
         service: query.service,
         key: query.key,
@@ -137,10 +111,8 @@ async fn list(
     let complete = found.len() <= limit;
     found.truncate(limit);
     let large = LargeFailures::of(&found);
-    let response = ListInvocationsResponse {
-        complete,
-        invocations: found.into_iter().map(InvocationBody::from).collect(),
-    };
+    let response =
+        ListInvocationsResponse { complete, invocations: found.into_iter().map(InvocationBody::from).collect() };
     Ok(large.respond(context, response, "invocations"))
 }
 
@@ -167,10 +139,7 @@ pub(super) fn parse_status(text: &str) -> Result<InvocationStatus, AdminError> {
         BadRequest, NotFound, ServiceUnavailable,
     ),
 )]
-async fn get_one(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<Response, AdminError> {
+async fn get_one(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<Response, AdminError> {
     let id = parse_id(&id)?;
     let info = context.engine.get(id).await?;
     let mut info = info.ok_or(AdminError::InvocationNotFound(id))?;
@@ -186,10 +155,7 @@ async fn get_one(
 }
 
 pub(super) fn parse_id(id: &str) -> Result<InvocationId, AdminError> {
-    id.parse().map_err(|error: IdError| AdminError::Field {
-        field: "invocation_id",
-        reason: error.to_string(),
-    })
+    id.parse().map_err(|error: IdError| AdminError::Field { field: "invocation_id", reason: error.to_string() })
 }
 
 /// The HTTP status of an operation, or the error: see `docs/interfaces/admin-api.md`, "Operations on invocations".
@@ -200,36 +166,25 @@ fn operation_status(
 ) -> Result<StatusCode, AdminError> {
     match (operated, operation) {
         (OperateOutcome::Done, _) => Ok(StatusCode::OK),
-        (OperateOutcome::Appended, Operation::Cancel | Operation::Pause) => {
-            Ok(StatusCode::ACCEPTED)
-        }
+        (OperateOutcome::Appended, Operation::Cancel | Operation::Pause) => Ok(StatusCode::ACCEPTED),
         (OperateOutcome::Appended | OperateOutcome::Spared, _) => Ok(StatusCode::OK),
         (OperateOutcome::CannotMove, _) => Err(AdminError::CannotMove(id)),
         (OperateOutcome::NotFound, _) => Err(AdminError::InvocationNotFound(id)),
         (OperateOutcome::AlreadyCompleted | OperateOutcome::WrongState, Operation::Pause) => {
             Err(AdminError::NotRunning(id))
         }
-        (OperateOutcome::AlreadyCompleted, Operation::Resume) => {
-            Err(AdminError::CompletedCannotResume(id))
-        }
+        (OperateOutcome::AlreadyCompleted, Operation::Resume) => Err(AdminError::CompletedCannotResume(id)),
         (OperateOutcome::WrongState, Operation::Resume) => Err(AdminError::NotStarted(id)),
         (OperateOutcome::NotCompleted, _)
-        | (OperateOutcome::WrongState, Operation::Purge | Operation::PurgeJournal) => {
-            Err(AdminError::NotCompleted(id))
-        }
+        | (OperateOutcome::WrongState, Operation::Purge | Operation::PurgeJournal) => Err(AdminError::NotCompleted(id)),
         (OperateOutcome::AlreadyCompleted, _)
-        | (
-            OperateOutcome::WrongState,
-            Operation::Cancel | Operation::CancelInBulk | Operation::Kill,
-        ) => Err(AdminError::AlreadyCompleted(id)),
+        | (OperateOutcome::WrongState, Operation::Cancel | Operation::CancelInBulk | Operation::Kill) => {
+            Err(AdminError::AlreadyCompleted(id))
+        }
     }
 }
 
-async fn operate(
-    context: &Context,
-    id: InvocationId,
-    operation: Operation,
-) -> Result<StatusCode, AdminError> {
+async fn operate(context: &Context, id: InvocationId, operation: Operation) -> Result<StatusCode, AdminError> {
     operation_status(id, operation, context.engine.operate(id, operation).await?)
 }
 
@@ -247,10 +202,7 @@ async fn operate(
         BadRequest, NotFound, Conflict, ServiceUnavailable,
     ),
 )]
-async fn cancel(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn cancel(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     operate(&context, parse_id(&id)?, Operation::Cancel).await
 }
 
@@ -267,10 +219,7 @@ async fn cancel(
         BadRequest, NotFound, Conflict, ServiceUnavailable,
     ),
 )]
-async fn kill(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn kill(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     operate(&context, parse_id(&id)?, Operation::Kill).await
 }
 
@@ -286,10 +235,7 @@ async fn kill(
         BadRequest, NotFound, Conflict, ServiceUnavailable,
     ),
 )]
-async fn pause(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn pause(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     operate(&context, parse_id(&id)?, Operation::Pause).await
 }
 
@@ -304,10 +250,7 @@ async fn pause(
         BadRequest, NotFound, Conflict, ServiceUnavailable,
     ),
 )]
-async fn purge(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn purge(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     operate(&context, parse_id(&id)?, Operation::Purge).await
 }
 
@@ -322,10 +265,7 @@ async fn purge(
         BadRequest, NotFound, Conflict, ServiceUnavailable,
     ),
 )]
-async fn purge_journal(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn purge_journal(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     operate(&context, parse_id(&id)?, Operation::PurgeJournal).await
 }
 
@@ -386,7 +326,8 @@ struct RestartQuery {
     from: u32,
     /// Deployment that runs the new invocation: `keep`, `latest` or an id. The default is `latest`.
     deployment: Option<String>,
-    /// Restart although an awakeable was answered after `from` and may belong to the copied entries. It needs a new answer then.
+    /// Restart although an awakeable was answered after `from` and may belong to the copied entries. It needs a new
+    /// answer then.
     #[serde(default)]
     force: bool,
 }
@@ -416,21 +357,13 @@ async fn restart_as_new(
     if 0 < query.from {
         warn_of_other_code(&warnings, deployment);
     }
-    let options = RestartOptions {
-        from: query.from,
-        deployment,
-        force: query.force,
-    };
+    let options = RestartOptions { from: query.from, deployment, force: query.force };
     let new = restart_one(&context, id, options).await?;
     let new_invocation_id = new.to_string();
     Ok(Json(RestartAsNewInvocationResponse { new_invocation_id }).into_response())
 }
 
-async fn restart_one(
-    context: &Context,
-    id: InvocationId,
-    options: RestartOptions,
-) -> Result<InvocationId, AdminError> {
+async fn restart_one(context: &Context, id: InvocationId, options: RestartOptions) -> Result<InvocationId, AdminError> {
     let (new, restarted) = match context.engine.restart(id, options).await {
         Ok(restarted) => restarted,
         Err(ResumeError::Unsuitable(Unsuitable::Unknown)) => {
@@ -455,18 +388,9 @@ async fn restart_one(
 fn protocol_outside(id: InvocationId, why: Unsuitable) -> AdminError {
     match why {
         Unsuitable::Unknown => AdminError::NoDeploymentToResume(id),
-        Unsuitable::Protocol {
-            deployment,
-            bound,
-            min,
-            max,
-        } => AdminError::ProtocolOutside {
-            id,
-            bound,
-            deployment,
-            min,
-            max,
-        },
+        Unsuitable::Protocol { deployment, bound, min, max } => {
+            AdminError::ProtocolOutside { id, bound, deployment, min, max }
+        }
     }
 }
 
@@ -477,10 +401,7 @@ fn deployment(text: Option<&str>, default: DeploymentChoice) -> Result<Deploymen
         Some(text) if text.eq_ignore_ascii_case("keep") => Ok(DeploymentChoice::Keep),
         Some(text) if text.eq_ignore_ascii_case("latest") => Ok(DeploymentChoice::Latest),
         // Clients expect the error of an id that is too short, not of one with a bad format.
-        Some("") => Err(IdError::BadLength {
-            expected: DEPLOYMENT_ID_LENGTH,
-            actual: 0,
-        }),
+        Some("") => Err(IdError::BadLength { expected: DEPLOYMENT_ID_LENGTH, actual: 0 }),
         Some(id) => id.parse().map(DeploymentChoice::Deployment),
     }
 }
@@ -489,17 +410,12 @@ fn deployment(text: Option<&str>, default: DeploymentChoice) -> Result<Deploymen
 const DEPLOYMENT_ID_LENGTH: usize = 26;
 
 fn in_query(text: Option<&str>, default: DeploymentChoice) -> Result<DeploymentChoice, AdminError> {
-    deployment(text, default).map_err(|error| AdminError::Parameter {
-        parameter: "deployment",
-        reason: error.to_string(),
-    })
+    deployment(text, default)
+        .map_err(|error| AdminError::Parameter { parameter: "deployment", reason: error.to_string() })
 }
 
 fn in_body(text: Option<&str>, default: DeploymentChoice) -> Result<DeploymentChoice, AdminError> {
-    deployment(text, default).map_err(|error| AdminError::Field {
-        field: "deployment",
-        reason: error.to_string(),
-    })
+    deployment(text, default).map_err(|error| AdminError::Field { field: "deployment", reason: error.to_string() })
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -624,18 +540,12 @@ async fn batch(
             return Ok(resumed.await);
         }
         "restart-as-new" => {
-            let options = RestartOptions {
-                from: 0,
-                deployment: in_body(deployment, DeploymentChoice::Latest)?,
-                force: false,
-            };
+            let options =
+                RestartOptions { from: 0, deployment: in_body(deployment, DeploymentChoice::Latest)?, force: false };
             let restarted = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
                 let new = restart_one(context, id, options).await?;
-                Ok(Some(Succeeded::Restarted {
-                    old_invocation_id: id.to_string(),
-                    new_invocation_id: new.to_string(),
-                }))
+                Ok(Some(Succeeded::Restarted { old_invocation_id: id.to_string(), new_invocation_id: new.to_string() }))
             });
             return Ok(restarted.await);
         }
@@ -654,8 +564,8 @@ async fn batch(
     Ok(operated.await)
 }
 
-/// Applies `operate` to each invocation, one wave after the other, and reports which succeeded. `None` means that it has
-/// spared the invocation.
+/// Applies `operate` to each invocation, one wave after the other, and reports which succeeded. `None` means that it
+/// has spared the invocation.
 async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> Response
 where
     F: Future<Output = Result<Option<Succeeded>, AdminError>>,
@@ -673,10 +583,9 @@ where
         match result {
             Ok(Some(done)) => all.succeeded.push(done),
             Ok(None) => all.spared.push(id.to_string()),
-            Err(error) => all.failed.push(FailedInvocationOperation {
-                invocation_id: id.to_string(),
-                error: error.in_batch(),
-            }),
+            Err(error) => {
+                all.failed.push(FailedInvocationOperation { invocation_id: id.to_string(), error: error.in_batch() })
+            }
         }
     }
     Json(all).into_response()

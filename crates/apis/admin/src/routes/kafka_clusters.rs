@@ -31,10 +31,7 @@ pub(super) struct Api;
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
         .route("/kafka-clusters", get(list).post(create))
-        .route(
-            "/kafka-clusters/{cluster_name}",
-            get(show).patch(update).delete(delete),
-        )
+        .route("/kafka-clusters/{cluster_name}", get(show).patch(update).delete(delete))
 }
 
 /// A name is valid if it can be the host of a subscription's `source` URI.
@@ -64,10 +61,7 @@ struct CreateBody {
         BadRequest, Conflict, InvalidJson, ServerError,
     ),
 )]
-async fn create(
-    State(context): State<Arc<Context>>,
-    Json(body): Json<CreateBody>,
-) -> Result<Response, AdminError> {
+async fn create(State(context): State<Arc<Context>>, Json(body): Json<CreateBody>) -> Result<Response, AdminError> {
     let cluster = KafkaCluster {
         name: body.name.to_string(),
         properties: body.properties,
@@ -77,8 +71,7 @@ async fn create(
     context
         .change_schema(|schema| {
             // An earlier attempt succeeded, but its acknowledgement was lost.
-            let is_done = std::mem::replace(&mut tried, true)
-                && schema.kafka_cluster(&cluster.name) == Some(&cluster);
+            let is_done = std::mem::replace(&mut tried, true) && schema.kafka_cluster(&cluster.name) == Some(&cluster);
             match is_done {
                 true => Ok(schema.clone()),
                 false => Ok(schema.add_kafka_cluster(cluster.clone())?),
@@ -104,9 +97,7 @@ struct ListKafkaClustersResponse<'a> {
 async fn list(State(context): State<Arc<Context>>) -> Response {
     let schema = context.schema();
     let clusters = schema.kafka_clusters();
-    let clusters: Vec<_> = clusters
-        .map(|cluster| ClusterBody::new(&schema, cluster))
-        .collect();
+    let clusters: Vec<_> = clusters.map(|cluster| ClusterBody::new(&schema, cluster)).collect();
     Json(ListKafkaClustersResponse { clusters }).into_response()
 }
 
@@ -136,15 +127,10 @@ async fn show(
     let Some(cluster) = schema.kafka_cluster(&name) else {
         return Err(AdminError::KafkaClusterNotFound(name));
     };
-    let readers = schema
-        .subscriptions()
-        .filter(|subscription| query.include_subscriptions && subscription.cluster == name);
+    let readers =
+        schema.subscriptions().filter(|subscription| query.include_subscriptions && subscription.cluster == name);
     let ClusterBody { fields, info } = ClusterBody::new(&schema, cluster);
-    let body = DetailedClusterBody {
-        fields,
-        subscriptions: readers.map(SubscriptionBody::from).collect(),
-        info,
-    };
+    let body = DetailedClusterBody { fields, subscriptions: readers.map(SubscriptionBody::from).collect(), info };
     Ok(Json(body).into_response())
 }
 
@@ -186,11 +172,7 @@ async fn update(
 
 /// Restores secrets that a client sends back masked, as `GET` shows them. Tools read all properties, change one, and
 /// write all of them.
-fn restore_secrets(
-    schema: &Schema,
-    name: &str,
-    mut properties: KafkaProperties,
-) -> KafkaProperties {
+fn restore_secrets(schema: &Schema, name: &str, mut properties: KafkaProperties) -> KafkaProperties {
     let current = schema.kafka_cluster(name);
     for (property, value) in &mut properties {
         if value == HIDDEN_SECRET
@@ -272,19 +254,12 @@ struct DetailedClusterBody<'a> {
 impl<'a> ClusterBody<'a> {
     fn new(schema: &Schema, cluster: &'a KafkaCluster) -> Self {
         let configured = schema.is_configured_kafka_cluster(&cluster.name);
-        let note = configured.then(|| SchemaInfo {
-            code: None,
-            message: CONFIGURED_IN_FILE.to_owned(),
-        });
+        let note = configured.then(|| SchemaInfo { code: None, message: CONFIGURED_IN_FILE.to_owned() });
         Self {
             fields: ClusterFields {
                 name: &cluster.name,
                 properties: without_secrets(&cluster.properties),
-                created_at: if configured {
-                    "1970-01-01T00:00:00Z".to_owned()
-                } else {
-                    time(cluster.created_at)
-                },
+                created_at: if configured { "1970-01-01T00:00:00Z".to_owned() } else { time(cluster.created_at) },
             },
             info: note.into_iter().collect(),
         }

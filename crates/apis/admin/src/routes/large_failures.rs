@@ -1,8 +1,8 @@
 //! Completes the large failures in lists of invocations.
 //!
-//! The description of an invocation has only the beginning of a large failure. A list shows the whole one, but twenty failures
-//! of 30 MB must not be in memory together. The body of such a list therefore reads each failure when the client is ready for
-//! it. Start at [`LargeFailures::of`].
+//! The description of an invocation has only the beginning of a large failure. A list shows the whole one, but twenty
+//! failures of 30 MB must not be in memory together. The body of such a list therefore reads each failure when the
+//! client is ready for it. Start at [`LargeFailures::of`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,12 +30,7 @@ impl LargeFailures {
     }
 
     /// Answers with `body`, an object that has the list in its field `name`.
-    pub(super) fn respond(
-        self,
-        context: Arc<Context>,
-        body: impl Serialize,
-        name: &str,
-    ) -> Response {
+    pub(super) fn respond(self, context: Arc<Context>, body: impl Serialize, name: &str) -> Response {
         if self.0.is_empty() {
             return Json(body).into_response();
         }

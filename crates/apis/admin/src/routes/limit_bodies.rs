@@ -94,10 +94,7 @@ struct WrittenRate {
 impl<'de> Deserialize<'de> for WrittenRate {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        Ok(Self {
-            rate: text.parse().map_err(de::Error::custom)?,
-            is_doubtful: has_point_of_thousands(&text),
-        })
+        Ok(Self { rate: text.parse().map_err(de::Error::custom)?, is_doubtful: has_point_of_thousands(&text) })
     }
 }
 
@@ -114,9 +111,7 @@ enum PreconditionBody {
 }
 
 /// Distinguishes `null`, which becomes `Some(None)`, from a missing field.
-fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<Option<T>>, D::Error> {
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(deserializer).map(Some)
 }
 
@@ -127,16 +122,10 @@ pub(super) fn pattern<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Patt
 
 impl RuleRequest {
     /// What the sender probably does not mean.
-    pub(super) fn warnings(
-        &self,
-        schema: &Schema,
-        now: Timestamp,
-    ) -> impl Iterator<Item = String> + use<> {
+    pub(super) fn warnings(&self, schema: &Schema, now: Timestamp) -> impl Iterator<Item = String> + use<> {
         let rate = self.rate().flatten().filter(|rate| rate.is_doubtful);
         let rate = rate.map(|WrittenRate { rate, .. }| {
-            format!(
-                "the rate is {rate}, because a point starts a fraction; write thousands without it"
-            )
+            format!("the rate is {rate}, because a point starts a fraction; write thousands without it")
         });
         let until = self.closed_until().flatten().filter(|until| *until < now);
         let until = until.map(|until| {
@@ -161,8 +150,7 @@ impl RuleRequest {
         let (kind, subject) = pattern.split_once(':').unwrap_or(("", pattern));
         let (name, rest) = subject.split_at(subject.find('/').unwrap_or(subject.len()));
         let similar = closest(name, schema.services().map(|service| &*service.name));
-        let hint =
-            |kind: &str, name: &str, rest: &str| format!("; did you mean `{kind}:{name}{rest}`?");
+        let hint = |kind: &str, name: &str, rest: &str| format!("; did you mean `{kind}:{name}{rest}`?");
         match (kind, schema.service(name).ok()) {
             ("", _) => similar.filter(|it| it.eq_ignore_ascii_case(name)).map(|service| {
                 let hint = hint("service", service, rest);
@@ -182,16 +170,11 @@ impl RuleRequest {
     }
 
     /// The change of `book` that the request asks for.
-    pub(super) fn change(
-        &self,
-        book: &RuleBook,
-        missing: Missing,
-    ) -> Result<RuleChange, AdminError> {
+    pub(super) fn change(&self, book: &RuleBook, missing: Missing) -> Result<RuleChange, AdminError> {
         let known = book.get(&self.pattern);
         let limits = known.map(|rule| rule.limits.clone()).unwrap_or_default();
         let kept = known.filter(|_| missing == Missing::Keep);
-        let closed_until =
-            (self.closed_until()).map_or(limits.closed_until, |until| until.map(|at| at.0));
+        let closed_until = (self.closed_until()).map_or(limits.closed_until, |until| until.map(|at| at.0));
         let limits = Limits {
             concurrency: (self.limits.concurrency.or(self.concurrency))
                 .unwrap_or_else(|| kept.and_then(|rule| rule.limits.concurrency)),
@@ -203,17 +186,13 @@ impl RuleRequest {
         };
         if limits.burst.is_some() && limits.rate.is_none() {
             // It would have no effect.
-            return Err(AdminError::Field {
-                field: "limits",
-                reason: "a burst needs a rate".to_owned(),
-            });
+            return Err(AdminError::Field { field: "limits", reason: "a burst needs a rate".to_owned() });
         }
         let description = self.description.clone();
         Ok(RuleChange {
             pattern: self.pattern.clone(),
             limits,
-            description: description
-                .unwrap_or_else(|| kept.and_then(|rule| rule.description.clone())),
+            description: description.unwrap_or_else(|| kept.and_then(|rule| rule.description.clone())),
             disabled: (self.disabled).unwrap_or_else(|| kept.is_some_and(|rule| rule.disabled)),
             precondition: match self.precondition {
                 PreconditionBody::None => Precondition::None,
@@ -265,11 +244,7 @@ impl RuleBody {
         let limits = &rule.limits;
         Self {
             pattern: pattern.to_string(),
-            limits: LimitsBody {
-                concurrency: limits.concurrency,
-                rate: limits.rate,
-                burst: limits.burst,
-            },
+            limits: LimitsBody { concurrency: limits.concurrency, rate: limits.rate, burst: limits.burst },
             priority: Some(limits.priority).filter(|priority| *priority > 0),
             paused: limits.paused.then_some(true),
             closed_until: limits.closed_until.map(|until| time(Timestamp(until))),

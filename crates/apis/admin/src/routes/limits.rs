@@ -122,13 +122,8 @@ async fn delete(
     State(context): State<Arc<Context>>,
     Json(rules): Json<Vec<DeleteRule>>,
 ) -> Result<Json<Vec<String>>, AdminError> {
-    let removals: Vec<_> = rules
-        .into_iter()
-        .map(|rule| (rule.pattern, rule.expected_version))
-        .collect();
-    let (_, removed) = context
-        .change_rules(|book| Ok(book.without(&removals)?))
-        .await?;
+    let removals: Vec<_> = rules.into_iter().map(|rule| (rule.pattern, rule.expected_version)).collect();
+    let (_, removed) = context.change_rules(|book| Ok(book.without(&removals)?)).await?;
     Ok(Json(removed.iter().map(Pattern::to_string).collect()))
 }
 
@@ -138,10 +133,7 @@ async fn delete(
     params(("vqueue_id" = String, Path, description = "Id of the virtual queue.")),
     responses((status = 202, description = "Accepted."), BadRequest, NotFound, ServerError),
 )]
-async fn pause(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn pause(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     set_paused(&context, &id, true).await
 }
 
@@ -151,10 +143,7 @@ async fn pause(
     params(("vqueue_id" = String, Path, description = "Id of the virtual queue.")),
     responses((status = 202, description = "Accepted."), BadRequest, NotFound, ServerError),
 )]
-async fn resume(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn resume(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     set_paused(&context, &id, false).await
 }
 
@@ -177,8 +166,7 @@ impl Context {
         self.change_document(keys::LIMITS, move |stored| {
             let current = match stored {
                 [] => RuleBook::default(),
-                stored => RuleBook::from_json(stored)
-                    .map_err(|error| StoreError::Broken(error.to_string()))?,
+                stored => RuleBook::from_json(stored).map_err(|error| StoreError::Broken(error.to_string()))?,
             };
             let (next, answer) = change(&current)?;
             let changed = (next != current).then(|| next.to_json());

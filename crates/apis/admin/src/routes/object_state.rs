@@ -29,9 +29,7 @@ use crate::request::Json;
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default()
-        .route("/services/{service}/state", post(change))
-        .merge(entries::router())
+    RouteTable::default().route("/services/{service}/state", post(change)).merge(entries::router())
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -47,14 +45,9 @@ struct ChangeBody {
 }
 
 fn state_schema() -> ObjectBuilder {
-    let byte = ObjectBuilder::new()
-        .schema_type(Type::Integer)
-        .minimum(Some(0))
-        .maximum(Some(255));
+    let byte = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(0)).maximum(Some(255));
     ObjectBuilder::new()
-        .description(Some(
-            "The whole new state: a value, as an array of bytes, for each key.",
-        ))
+        .description(Some("The whole new state: a value, as an array of bytes, for each key."))
         .additional_properties(Some(ArrayBuilder::new().items(byte)))
 }
 

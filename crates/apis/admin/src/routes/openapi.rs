@@ -14,9 +14,9 @@ use utoipa::OpenApi;
 
 use super::table::RouteTable;
 use super::{
-    cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters,
-    limits, object_state, payloads, placement, query, repairs, replays, schedules, search,
-    services, subscriptions, summary, system, traffic, why,
+    cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits, object_state,
+    payloads, placement, query, repairs, replays, schedules, search, services, subscriptions, summary, system, traffic,
+    why,
 };
 use crate::openapi::responses;
 
@@ -105,25 +105,17 @@ pub(crate) fn document() -> Value {
     responses::add_to(&mut api);
     let mut document = json!(api);
     let schemas = &mut document["components"]["schemas"];
-    for schema in schemas
-        .as_object_mut()
-        .into_iter()
-        .flat_map(Map::values_mut)
-    {
+    for schema in schemas.as_object_mut().into_iter().flat_map(Map::values_mut) {
         merge_flattened(schema);
     }
-    schemas["RegisterDeploymentRequest"]["anyOf"] =
-        json!([{ "required": ["uri"] }, { "required": ["arn"] }]);
+    schemas["RegisterDeploymentRequest"]["anyOf"] = json!([{ "required": ["uri"] }, { "required": ["arn"] }]);
     document
 }
 
 /// Turns the `allOf` of a response with `#[serde(flatten)]` into one object. Otherwise a part that denies unknown
 /// fields would reject the fields of the other parts.
 fn merge_flattened(schema: &mut Value) {
-    let Some(Value::Array(parts)) = schema
-        .as_object_mut()
-        .and_then(|schema| schema.remove("allOf"))
-    else {
+    let Some(Value::Array(parts)) = schema.as_object_mut().and_then(|schema| schema.remove("allOf")) else {
         return;
     };
     let (mut properties, mut required) = (Map::new(), Vec::new());
@@ -168,10 +160,7 @@ mod tests {
             // that no value satisfies. Put them on the enumeration.
             assert!(value.get("allOf").is_none(), "{value}");
             if let Some(id) = value.get("operationId").and_then(Value::as_str) {
-                assert!(
-                    operations.insert(id.to_owned()),
-                    "duplicate operation id {id}"
-                );
+                assert!(operations.insert(id.to_owned()), "duplicate operation id {id}");
             }
         });
         for (name, _) in document["components"]["schemas"].as_object().unwrap() {
@@ -189,20 +178,14 @@ mod tests {
         assert!(has("ScheduleResponse", "cron") && has("ScheduleResponse", "runs"));
         assert!(has("ScheduleRequest", "dry_run") && !has("ScheduleResponse", "dry_run"));
         assert_eq!(schemas["ScheduleRequest"]["additionalProperties"], false);
-        assert!(
-            schemas["ScheduleResponse"]
-                .get("additionalProperties")
-                .is_none()
-        );
+        assert!(schemas["ScheduleResponse"].get("additionalProperties").is_none());
     }
 
     #[test]
     fn every_path_declares_its_parameters() {
         for (path, item) in document()["paths"].as_object().unwrap() {
-            let expected: BTreeSet<_> = path
-                .split('/')
-                .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
-                .collect();
+            let expected: BTreeSet<_> =
+                path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect();
             for operation in item.as_object().unwrap().values() {
                 let parameters = operation.get("parameters").and_then(Value::as_array);
                 let found: BTreeSet<_> = parameters

@@ -25,10 +25,7 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route(
-            "/api/v1/invocations/{invocation_id}/journal/{index}/{payload}",
-            get(journal_payload),
-        )
+        .route("/api/v1/invocations/{invocation_id}/journal/{index}/{payload}", get(journal_payload))
         .route("/api/v1/state/{service}/{key}", get(state))
 }
 
@@ -91,9 +88,7 @@ async fn state(
     let entries = state.entries.into_iter();
     let body = StateSummary {
         version: state.version,
-        entries: entries
-            .map(|(name, size)| StateEntry { name, size })
-            .collect(),
+        entries: entries.map(|(name, size)| StateEntry { name, size }).collect(),
     };
     Ok(Json(body).into_response())
 }

@@ -11,9 +11,7 @@ use utoipa::{IntoParams, OpenApi, ToSchema};
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
-use crate::openapi::responses::{
-    BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServiceUnavailable,
-};
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServiceUnavailable};
 use crate::ports::{NodeChange, NodeChangeRequest, Operator};
 use crate::request::{Json, Query};
 
@@ -98,12 +96,7 @@ async fn change(
     change: NodeChange,
     query: ChangeQuery,
 ) -> Result<Json<EffectsBody>, AdminError> {
-    let request = NodeChangeRequest {
-        node,
-        change,
-        force: query.force,
-        dry_run: query.dry_run,
-    };
+    let request = NodeChangeRequest { node, change, force: query.force, dry_run: query.dry_run };
     let effects = operator.change_node(request).await?;
     Ok(Json(EffectsBody { effects }))
 }
@@ -120,10 +113,7 @@ impl LeaderBody {
     fn node(self) -> Result<String, AdminError> {
         if self.to.is_empty() {
             let reason = "must name a node".to_owned();
-            return Err(AdminError::Field {
-                field: "to",
-                reason,
-            });
+            return Err(AdminError::Field { field: "to", reason });
         }
         Ok(self.to)
     }
@@ -172,14 +162,9 @@ struct PinBody {
         BadRequest, NotImplemented, ServiceUnavailable,
     ),
 )]
-async fn pinned(
-    State(context): State<Arc<Context>>,
-    Path(partition): Path<u32>,
-) -> Result<Json<PinBody>, AdminError> {
+async fn pinned(State(context): State<Arc<Context>>, Path(partition): Path<u32>) -> Result<Json<PinBody>, AdminError> {
     let node = operator(&context, PIN)?.pinned_leader(partition).await?;
-    Ok(Json(PinBody {
-        node: node.map(|node| node.to_string()),
-    }))
+    Ok(Json(PinBody { node: node.map(|node| node.to_string()) }))
 }
 
 /// Prefer a node as the leader of a partition
@@ -213,10 +198,7 @@ async fn pin(
         BadRequest, NotFound, Conflict, NotImplemented, ServiceUnavailable,
     ),
 )]
-async fn unpin(
-    State(context): State<Arc<Context>>,
-    Path(partition): Path<u32>,
-) -> Result<StatusCode, AdminError> {
+async fn unpin(State(context): State<Arc<Context>>, Path(partition): Path<u32>) -> Result<StatusCode, AdminError> {
     let operator = operator(&context, PIN)?;
     operator.pin_leader(partition, None).await?;
     Ok(StatusCode::OK)

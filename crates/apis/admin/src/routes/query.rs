@@ -72,9 +72,7 @@ async fn query(
     let Some(sql) = &context.sql else {
         return Err(AdminError::Unavailable("/query"));
     };
-    let wants_json = headers
-        .get(header::ACCEPT)
-        .is_some_and(|accept| accept == "application/json");
+    let wants_json = headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json");
     let (format, content_type) = match wants_json {
         true => (SqlFormat::Json, "application/json"),
         false => (SqlFormat::Arrow, "application/vnd.apache.arrow.stream"),
@@ -116,8 +114,6 @@ fn failure(error: &SqlError) -> Response {
         SqlError::Overloaded(_) | SqlError::Unavailable(_) => {
             (status, [(header::RETRY_AFTER, "1")], body).into_response()
         }
-        SqlError::Refused(_) | SqlError::Denied(_) | SqlError::Failed(_) => {
-            (status, body).into_response()
-        }
+        SqlError::Refused(_) | SqlError::Denied(_) | SqlError::Failed(_) => (status, body).into_response(),
     }
 }

@@ -26,14 +26,8 @@ pub(super) struct Api;
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
         .route("/api/v1/invocations/{invocation_id}/wake", post(wake))
-        .route(
-            "/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/resolve",
-            post(resolve),
-        )
-        .route(
-            "/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/reject",
-            post(reject),
-        )
+        .route("/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/resolve", post(resolve))
+        .route("/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/reject", post(reject))
 }
 
 /// End a sleep early
@@ -44,10 +38,7 @@ pub(crate) fn router() -> RouteTable {
     params(("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz")),
     responses((status = 200, description = "The wait has ended."), BadRequest, NotFound, Conflict, ServerError),
 )]
-async fn wake(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn wake(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     let id = parse_id(&id)?;
     let inspected = unfinished(&context, id).await?;
     match abide_inspection::inspect::wake(context.engine.partitions(), &inspected).await? {
@@ -101,29 +92,14 @@ async fn complete(
     outcome: Outcome,
 ) -> Result<StatusCode, AdminError> {
     let id = parse_id(&id)?;
-    let invalid = |reason| AdminError::Field {
-        field: "awakeable_id",
-        reason,
-    };
-    let foreign = || {
-        invalid(format!(
-            "use the id of an awakeable of {id}, which starts with sign_"
-        ))
-    };
+    let invalid = |reason| AdminError::Field { field: "awakeable_id", reason };
+    let foreign = || invalid(format!("use the id of an awakeable of {id}, which starts with sign_"));
     // Other signals include the cancellation.
     let is_awakeable = |it: &AwakeableId| NotificationId::Signal(it.signal).awakeable().is_some();
-    let awakeable = awakeable
-        .parse()
-        .ok()
-        .filter(is_awakeable)
-        .ok_or_else(foreign)?;
+    let awakeable = awakeable.parse().ok().filter(is_awakeable).ok_or_else(foreign)?;
     let inspected = inspect(context.engine.partitions(), id, Detail::Waits).await?;
     let inspected = inspected.ok_or(AdminError::InvocationNotFound(id))?;
-    let own = AwakeableId {
-        invocation: id,
-        run: inspected.run(),
-        signal: awakeable.signal,
-    };
+    let own = AwakeableId { invocation: id, run: inspected.run(), signal: awakeable.signal };
     // The grant covers only the invocation of the path. A restart has the awakeables of its original.
     if awakeable != own && awakeable != inspected.awakeable(awakeable.signal) {
         return Err(match awakeable.invocation == id {
@@ -147,9 +123,7 @@ async fn complete(
 async fn unfinished(context: &Context, id: InvocationId) -> Result<Inspected, AdminError> {
     match inspect(context.engine.partitions(), id, Detail::Waits).await? {
         None => Err(AdminError::InvocationNotFound(id)),
-        Some(it) if it.stored.info.status == InvocationStatus::Completed => {
-            Err(AdminError::AlreadyCompleted(id))
-        }
+        Some(it) if it.stored.info.status == InvocationStatus::Completed => Err(AdminError::AlreadyCompleted(id)),
         Some(inspected) => Ok(inspected),
     }
 }

@@ -7,14 +7,10 @@ use std::time::Duration;
 
 use abide_admin_types::replays::{ReplayResult, ReplayResults, VerdictName};
 use abide_inspection::inspect::{Detail, Inspected, inspect};
-use abide_partition_client::api::{
-    DeploymentChoice, InvocationStatus, OperateOutcome, Operation, ResumeError,
-};
+use abide_partition_client::api::{DeploymentChoice, InvocationStatus, OperateOutcome, Operation, ResumeError};
 use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
-use abide_service_protocol::replay::{
-    Difference, Recording, TESTED_SDKS, Verdict, failed, is_tested,
-};
+use abide_service_protocol::replay::{Difference, Recording, TESTED_SDKS, Verdict, failed, is_tested};
 use abide_types::{DeploymentId, Feature, InvocationId};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -30,9 +26,7 @@ use super::invocations::{RANDOM_VALUES_UNCHECKED, parse_id};
 use super::table::RouteTable;
 use crate::context::{Context, REPLAYS_MAX};
 use crate::error::{AdminError, ReleaseError};
-use crate::openapi::responses::{
-    BadRequest, Conflict, Gone, InvalidJson, NotFound, NotImplemented, ServerError,
-};
+use crate::openapi::responses::{BadRequest, Conflict, Gone, InvalidJson, NotFound, NotImplemented, ServerError};
 use crate::request::{Json, Warnings};
 
 /// The invocations of one request.
@@ -40,8 +34,7 @@ const IDS_MAX: usize = 100;
 /// The time for one replay, and that after which a request starts no more of them.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const COMPLETED: &str = "it has completed";
-const RUNNING: &str =
-    "an attempt is running; try again when it has suspended, or let the move interrupt it";
+const RUNNING: &str = "an attempt is running; try again when it has suspended, or let the move interrupt it";
 
 #[derive(OpenApi)]
 #[openapi(paths(replay, move_to, export))]
@@ -72,7 +65,8 @@ struct MoveBody {
     /// Resume the paused ones after their move.
     #[serde(default)]
     resume: bool,
-    /// Also move those with a running attempt: pause them, check them again, and resume them. A running step is repeated.
+    /// Also move those with a running attempt: pause them, check them again, and resume them. A running step is
+    /// repeated.
     #[serde(default)]
     interrupt: bool,
     /// Only tell which would move.
@@ -82,8 +76,8 @@ struct MoveBody {
 
 /// Check a deployment against journals
 ///
-/// Replays each journal and names the first step that differs. No step is executed and nothing is stored, but code outside
-/// of steps runs.
+/// Replays each journal and names the first step that differs. No step is executed and nothing is stored, but code
+/// outside of steps runs.
 #[utoipa::path(
     post, path = "/api/v1/deployments/{deployment}/replays", operation_id = "replay_invocations", tag = "deployment",
     params(("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
@@ -98,13 +92,7 @@ async fn replay(
     Path(id): Path<String>,
     Json(body): Json<ReplayBody>,
 ) -> Result<Json<ReplayResults>, AdminError> {
-    run(
-        &context,
-        id_in_path("deployment", id)?,
-        &body.invocation_ids,
-        None,
-    )
-    .await
+    run(&context, id_in_path("deployment", id)?, &body.invocation_ids, None).await
 }
 
 /// Move invocations to a deployment
@@ -145,23 +133,15 @@ async fn move_to(
     params(("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz")),
     responses((status = 200, description = "The file.", body = Object), BadRequest, NotFound, Conflict, Gone, ServerError),
 )]
-async fn export(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<Response, AdminError> {
+async fn export(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<Response, AdminError> {
     let id = parse_id(&id)?;
     let inspected = inspect(context.engine.partitions(), id, Detail::Entries).await?;
-    let recording = inspected
-        .ok_or(AdminError::InvocationNotFound(id))?
-        .recording();
+    let recording = inspected.ok_or(AdminError::InvocationNotFound(id))?.recording();
     let mut recording = recording.map_err(|reason| ReleaseError::NoRecording(id, reason))?;
     context.secret_headers.remove(&mut recording.journal);
     let headers = [
         (header::CONTENT_TYPE, "application/json".to_owned()),
-        (
-            header::CONTENT_DISPOSITION,
-            format!("attachment; filename=\"{id}.json\""),
-        ),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{id}.json\"")),
     ];
     Ok((headers, recording.to_export()).into_response())
 }
@@ -174,39 +154,20 @@ async fn run(
 ) -> Result<Json<ReplayResults>, AdminError> {
     if IDS_MAX < ids.len() {
         let reason = format!("use at most {IDS_MAX} ids");
-        return Err(AdminError::Field {
-            field: "invocation_ids",
-            reason,
-        });
+        return Err(AdminError::Field { field: "invocation_ids", reason });
     }
-    let ids: Vec<_> = ids
-        .iter()
-        .map(|id| parse_id(id))
-        .collect::<Result<_, _>>()?;
+    let ids: Vec<_> = ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?;
     let schema = context.schema();
-    let deployment = schema
-        .deployment(id)
-        .ok_or(AdminError::DeploymentNotFound(id))?;
-    let sdk = deployment
-        .sdk_version
-        .clone()
-        .unwrap_or_else(|| "unknown".to_owned());
+    let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
+    let sdk = deployment.sdk_version.clone().unwrap_or_else(|| "unknown".to_owned());
     if !is_tested(&sdk) {
         let tested = TESTED_SDKS.map(|(name, [a, b, c])| format!("{name}/{a}.{b}.{c}"));
         return Err(ReleaseError::UntestedSdk(id, sdk, tested.join(", ")).into());
     }
     let _permit = (context.replays.requests.try_acquire()).map_err(|_| ReleaseError::Busy)?;
-    let check = &Check {
-        context,
-        schema: &schema,
-        deployment,
-        moves,
-        begun: Instant::now(),
-    };
+    let check = &Check { context, schema: &schema, deployment, moves, begun: Instant::now() };
     // The first error drops the other replays.
-    let results = stream::iter(ids)
-        .map(|id| check.run(id))
-        .buffered(REPLAYS_MAX);
+    let results = stream::iter(ids).map(|id| check.run(id)).buffered(REPLAYS_MAX);
     let mut results: Vec<_> = results.try_collect().await?;
     for result in &mut results {
         result.cause = result.reason.as_deref().map(cause_of);
@@ -231,8 +192,7 @@ impl Check<'_> {
             return Ok(result);
         }
         let engine = &self.context.engine;
-        let is_interrupted =
-            engine.operate(id, Operation::Pause).await? == OperateOutcome::Appended;
+        let is_interrupted = engine.operate(id, Operation::Pause).await? == OperateOutcome::Appended;
         // The attempt may have added steps since the first check.
         let result = self.check_and_move(id).await;
         if is_interrupted {
@@ -257,9 +217,7 @@ impl Check<'_> {
             moved: self.moves.map(|_| false),
             ..ReplayResult::default()
         };
-        let Some(inspected) =
-            inspect(self.context.engine.partitions(), id, Detail::Entries).await?
-        else {
+        let Some(inspected) = inspect(self.context.engine.partitions(), id, Detail::Entries).await? else {
             result.reason = Some("it does not exist".to_owned());
             return Ok(result);
         };
@@ -274,20 +232,15 @@ impl Check<'_> {
             Verdict::Incompatible(difference) | Verdict::OtherResult(difference) => {
                 set_difference(&mut result, VerdictName::Incompatible, difference);
             }
-            Verdict::FailsAfterwards(code, message) => {
-                match self.is_new_failure(&inspected, &message).await? {
-                    true => result.reason = Some(failed(code, &message)),
-                    false => result.verdict = VerdictName::Compatible,
-                }
-            }
+            Verdict::FailsAfterwards(code, message) => match self.is_new_failure(&inspected, &message).await? {
+                true => result.reason = Some(failed(code, &message)),
+                false => result.verdict = VerdictName::Compatible,
+            },
             Verdict::Unknown(reason) => result.reason = Some(reason),
             Verdict::Escaped(message) => return Err(ReleaseError::Escaped(id, message).into()),
         }
         drop(permit);
-        if let Some(options) = self
-            .moves
-            .filter(|_| result.verdict == VerdictName::Compatible)
-        {
+        if let Some(options) = self.moves.filter(|_| result.verdict == VerdictName::Compatible) {
             let obstacle = self.move_one(inspected, options).await?;
             (result.moved, result.reason) = (Some(obstacle.is_none()), obstacle.map(str::to_owned));
         }
@@ -322,18 +275,12 @@ impl Check<'_> {
             return Verdict::Unknown("earlier replays took too long".to_owned());
         }
         let replayed = timeout(TIMEOUT, self.context.engine.replay(deployment, recording)).await;
-        replayed.unwrap_or_else(|_| {
-            Verdict::Unknown("the replay timed out after 30 seconds".to_owned())
-        })
+        replayed.unwrap_or_else(|_| Verdict::Unknown("the replay timed out after 30 seconds".to_owned()))
     }
 
-    /// Whether an error after the last command can be due to the other code, which may be unable to read the last result. It
-    /// is harmless if the invocation has ended, or also fails there at its own deployment.
-    async fn is_new_failure(
-        &self,
-        inspected: &Inspected,
-        message: &str,
-    ) -> Result<bool, AdminError> {
+    /// Whether an error after the last command can be due to the other code, which may be unable to read the last
+    /// result. It is harmless if the invocation has ended, or also fails there at its own deployment.
+    async fn is_new_failure(&self, inspected: &Inspected, message: &str) -> Result<bool, AdminError> {
         let info = &inspected.stored.info;
         let is_known = (info.last_failure.as_ref()).is_some_and(|(_, known, _)| known == message);
         if is_known || info.status == InvocationStatus::Completed {
@@ -356,45 +303,28 @@ impl Check<'_> {
         let (deployment, target) = (self.deployment, &stored.info.target);
         let protocol = u32::from(recording.protocol.number());
         let protocols = deployment.min_protocol_version..=deployment.max_protocol_version;
-        match self
-            .schema
-            .resolve_at(deployment.id, &target.service, &target.handler)
-        {
-            Err(_) => Some(format!(
-                "the deployment lacks the handler {}/{}",
-                target.service, target.handler
-            )),
-            Ok(it)
-                if (it.service_kind, it.handler_kind)
-                    != (target.service_kind, target.handler_kind) =>
-            {
+        match self.schema.resolve_at(deployment.id, &target.service, &target.handler) {
+            Err(_) => Some(format!("the deployment lacks the handler {}/{}", target.service, target.handler)),
+            Ok(it) if (it.service_kind, it.handler_kind) != (target.service_kind, target.handler_kind) => {
                 Some("the handler has another type".to_owned())
             }
-            Ok(_) if stored.info.deployment.is_some() && !protocols.contains(&protocol) => Some(
-                format!("the deployment does not support its protocol version {protocol}"),
-            ),
+            Ok(_) if stored.info.deployment.is_some() && !protocols.contains(&protocol) => {
+                Some(format!("the deployment does not support its protocol version {protocol}"))
+            }
             Ok(_) => None,
         }
     }
 
     /// Returns why a compatible invocation has not moved.
-    async fn move_one(
-        &self,
-        inspected: Inspected,
-        options: &MoveBody,
-    ) -> Result<Option<&'static str>, AdminError> {
+    async fn move_one(&self, inspected: Inspected, options: &MoveBody) -> Result<Option<&'static str>, AdminError> {
         let (engine, has_awakeable) = (&self.context.engine, inspected.may_await_awakeable());
         let (stored, to) = (inspected.into_stored(), self.deployment.id);
         let outcome = match (stored.info.deployment, stored.info.status) {
             (None, _) => {
-                return Ok(Some(
-                    "it has no step yet, so its next attempt uses the current deployment",
-                ));
+                return Ok(Some("it has no step yet, so its next attempt uses the current deployment"));
             }
             (Some(from), _) if from == to => OperateOutcome::Done,
-            (_, InvocationStatus::Running) if !(options.interrupt && options.dry_run) => {
-                OperateOutcome::CannotMove
-            }
+            (_, InvocationStatus::Running) if !(options.interrupt && options.dry_run) => OperateOutcome::CannotMove,
             _ if has_awakeable && !options.force => {
                 return Ok(Some(
                     "it may wait for an awakeable; force the move if the new code creates the same awakeables in the same order",

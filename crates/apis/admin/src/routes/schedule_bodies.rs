@@ -26,7 +26,8 @@ use super::values::{Moment, Span};
 
 const CATCH_UP_DEFAULT: Duration = Duration::from_hours(1);
 
-/// What a schedule runs, and when. Unknown fields are errors, so that an option that does not exist has no silent effect.
+/// What a schedule runs, and when. Unknown fields are errors, so that an option that does not exist has no silent
+/// effect.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = ScheduleRequest)]
@@ -43,11 +44,7 @@ pub(super) struct DefinitionBody {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, String>,
     /// Cron expressions with five or six fields; the first of six is the second.
-    #[serde(
-        default,
-        deserialize_with = "one_or_more",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(default, deserialize_with = "one_or_more", skip_serializing_if = "Vec::is_empty")]
     cron: Vec<String>,
     /// The time zone of the expressions, such as `Europe/Berlin`. The default is UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -132,12 +129,7 @@ impl DefinitionBody {
     fn times(&self, former: &[String]) -> Result<ScheduleTimes, String> {
         let span = |span: Option<Span>| span.map_or(0, |Span(millis)| millis);
         let mut times = ScheduleTimes {
-            time_zone: self
-                .time_zone
-                .as_deref()
-                .unwrap_or_default()
-                .trim()
-                .to_owned(),
+            time_zone: self.time_zone.as_deref().unwrap_or_default().trim().to_owned(),
             interval_ms: span(self.interval),
             offset_ms: span(self.offset),
             jitter_ms: span(self.jitter),
@@ -172,16 +164,11 @@ impl DefinitionBody {
     }
 
     /// The definition that replaces `existing`. The error is the reason why it is invalid.
-    pub(super) fn definition(
-        self,
-        existing: Option<&Schedule>,
-    ) -> Result<ScheduleDefinition, String> {
+    pub(super) fn definition(self, existing: Option<&Schedule>) -> Result<ScheduleDefinition, String> {
         let former = existing.and_then(|it| it.definition.as_ref()?.times.as_ref());
         let times = self.times(former.map_or(&[], |times| &times.cron))?;
         let headers = self.headers.into_iter();
-        let mut headers: BTreeMap<_, _> = headers
-            .map(|(name, value)| (name.to_ascii_lowercase(), value))
-            .collect();
+        let mut headers: BTreeMap<_, _> = headers.map(|(name, value)| (name.to_ascii_lowercase(), value)).collect();
         let payload = (self.payload).map_or_else(Bytes::new, |json| json.get().to_owned().into());
         if !payload.is_empty() {
             let content_type = headers.entry("content-type".to_owned());
@@ -192,10 +179,7 @@ impl DefinitionBody {
             service: self.service,
             key: self.key,
             handler: self.handler,
-            headers: headers
-                .into_iter()
-                .map(|(key, value)| Pair { key, value })
-                .collect(),
+            headers: headers.into_iter().map(|(key, value)| Pair { key, value }).collect(),
             payload,
             overlap: match self.overlap {
                 OverlapBody::Skip => Overlap::Skip,
@@ -226,9 +210,7 @@ impl From<ScheduleDefinition> for DefinitionBody {
             handler: definition.handler,
             key: definition.key,
             payload: serde_json::from_slice(&definition.payload).unwrap_or_default(),
-            headers: headers
-                .map(|header| (header.key, shown(&header.value).into_owned()))
-                .collect(),
+            headers: headers.map(|header| (header.key, shown(&header.value).into_owned())).collect(),
             cron: times.cron,
             time_zone: Some(times.time_zone).filter(|name| !name.is_empty()),
             interval: span(times.interval_ms),
@@ -295,7 +277,8 @@ impl ScheduleBody {
     }
 }
 
-/// The last run of a schedule that has an end. `None` if `max_runs` can end it earlier, after too many runs to count them here.
+/// The last run of a schedule that has an end. `None` if `max_runs` can end it earlier, after too many runs to count
+/// them here.
 fn final_run(schedule: &Schedule) -> Option<Timestamp> {
     const COUNTED_MAX: usize = 1000;
     let definition = schedule.definition.as_ref()?;
@@ -349,11 +332,7 @@ pub(super) struct BackfillRequest {
 
 impl BackfillRequest {
     /// The first and the last possible time. By default, the range ends now.
-    pub(super) fn range(
-        &self,
-        times: &ScheduleTimes,
-        now: Timestamp,
-    ) -> Result<(Timestamp, Timestamp), String> {
+    pub(super) fn range(&self, times: &ScheduleTimes, now: Timestamp) -> Result<(Timestamp, Timestamp), String> {
         let at = |moment: &Moment| moment.in_zone(zone_of(times), Direction::Past);
         let until = self.until.as_ref().map(at).transpose()?;
         Ok((at(&self.from)?, until.unwrap_or(now)))

@@ -8,9 +8,7 @@ use abide_admin_types::Time;
 use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_calendar::{Calendar, text_of};
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
-use abide_partition_client::schedules::{
-    Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of,
-};
+use abide_partition_client::schedules::{Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of};
 use abide_sealing::is_hidden;
 use abide_types::{Feature, Timestamp, check_name};
 use axum::extract::{Path, State};
@@ -26,9 +24,7 @@ use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, ScheduleError};
-use crate::openapi::responses::{
-    BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError,
-};
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError};
 use crate::request::{Json, Query};
 
 /// Times of one response.
@@ -73,9 +69,7 @@ fn upcoming(schedule: &Schedule, from: Timestamp, count: usize) -> Vec<Time> {
         .map(|max| usize::try_from(max.get().saturating_sub(schedule.runs)).unwrap_or(count));
     let next = |at: &Timestamp| calendar.next(*at);
     let all = std::iter::successors(next(&from), next);
-    all.take(left.unwrap_or(count).min(count))
-        .map(time_of)
-        .collect()
+    all.take(left.unwrap_or(count).min(count)).map(time_of).collect()
 }
 
 fn body(schedule: Schedule) -> ScheduleBody {
@@ -90,11 +84,7 @@ fn is_visible(schedule: &Schedule, visible: &Visible) -> bool {
     let definition = schedule.definition.as_ref();
     !visible.is_limited()
         || definition.is_some_and(|definition| {
-            visible.covers(Handler {
-                service: &definition.service,
-                handler: Some(&definition.handler),
-                scope: None,
-            })
+            visible.covers(Handler { service: &definition.service, handler: Some(&definition.handler), scope: None })
         })
 }
 
@@ -115,10 +105,7 @@ struct ListSchedulesResponse {
         ServerError,
     ),
 )]
-async fn list(
-    State(context): State<Arc<Context>>,
-    Readable(visible): Readable,
-) -> Result<Response, AdminError> {
+async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Result<Response, AdminError> {
     let schedules = context.engine.schedules().await?;
     let schedules = schedules
         .into_iter()
@@ -135,11 +122,7 @@ impl Context {
     }
 
     /// The schedule, if the sender may read it.
-    async fn readable_schedule(
-        &self,
-        name: &str,
-        visible: &Visible,
-    ) -> Result<Schedule, AdminError> {
+    async fn readable_schedule(&self, name: &str, visible: &Visible) -> Result<Schedule, AdminError> {
         let schedule = self.schedule(name).await?;
         match is_visible(&schedule, visible) {
             true => Ok(schedule),
@@ -158,11 +141,9 @@ impl Context {
         Err(match changed.await? {
             ScheduleOutcome::Done => return Ok(()),
             ScheduleOutcome::NotFound => ScheduleError::NotFound(name()),
-            ScheduleOutcome::Conflict(actual) => ScheduleError::Conflict {
-                name: name(),
-                expected: expected_version.unwrap_or_default(),
-                actual,
-            },
+            ScheduleOutcome::Conflict(actual) => {
+                ScheduleError::Conflict { name: name(), expected: expected_version.unwrap_or_default(), actual }
+            }
             ScheduleOutcome::Unsupported => ScheduleError::Unsupported,
             ScheduleOutcome::Busy => ScheduleError::Busy(name()),
         }
@@ -202,17 +183,11 @@ async fn write(
     Path(name): Path<String>,
     Json(wanted): Json<DefinitionBody>,
 ) -> Result<Json<ScheduleBody>, AdminError> {
-    check_name(&name).map_err(|error| AdminError::Field {
-        field: "name",
-        reason: error.to_string(),
-    })?;
+    check_name(&name).map_err(|error| AdminError::Field { field: "name", reason: error.to_string() })?;
     let expected_version = wanted.expected_version;
     let is_dry = wanted.dry_run;
     let existing = context.engine.schedule(&name).await?;
-    let invalid = |reason| ScheduleError::Invalid {
-        name: name.clone(),
-        reason,
-    };
+    let invalid = |reason| ScheduleError::Invalid { name: name.clone(), reason };
     let mut definition = wanted.definition(existing.as_ref()).map_err(invalid)?;
     check(&context, &name, &definition, existing.as_ref()).map_err(invalid)?;
     for header in &mut definition.headers {
@@ -220,14 +195,8 @@ async fn write(
         secret.seal_for_schedule(&header.key, &mut header.value);
     }
     if is_dry {
-        let schedule = existing.unwrap_or_else(|| Schedule {
-            name,
-            ..Default::default()
-        });
-        return Ok(Json(body(Schedule {
-            definition: Some(definition),
-            ..schedule
-        })));
+        let schedule = existing.unwrap_or_else(|| Schedule { name, ..Default::default() });
+        return Ok(Json(body(Schedule { definition: Some(definition), ..schedule })));
     }
     let change = Change::Put(definition);
     (context.change_schedule(&name, expected_version, change)).await?;
@@ -259,9 +228,7 @@ fn check(
                 return Err(format!("only the server sets the header '{name}'"));
             }
             name if is_hidden(&header.value) => {
-                return Err(format!(
-                    "the server does not show the header '{name}': enter its value again"
-                ));
+                return Err(format!("the server does not show the header '{name}': enter its value again"));
             }
             _ => {}
         }
@@ -359,27 +326,12 @@ async fn resume(
         BadRequest, NotFound, ServerError,
     ),
 )]
-async fn trigger(
-    State(context): State<Arc<Context>>,
-    Path(name): Path<String>,
-) -> Result<Response, AdminError> {
-    let definition = context
-        .schedule(&name)
-        .await?
-        .definition
-        .unwrap_or_default();
+async fn trigger(State(context): State<Arc<Context>>, Path(name): Path<String>) -> Result<Response, AdminError> {
+    let definition = context.schedule(&name).await?.definition.unwrap_or_default();
     let (time, unique) = (text_of(now()), ulid::Ulid::generate());
-    let run = Run::new(
-        &context.schema(),
-        context.engine.service_keys(),
-        &name,
-        &definition,
-        &format!("{time}-{unique}"),
-    );
-    let run = run.map_err(|error| ScheduleError::Invalid {
-        name: name.clone(),
-        reason: error.to_string(),
-    })?;
+    let run =
+        Run::new(&context.schema(), context.engine.service_keys(), &name, &definition, &format!("{time}-{unique}"));
+    let run = run.map_err(|error| ScheduleError::Invalid { name: name.clone(), reason: error.to_string() })?;
     let invocation = NewInvocation {
         id: run.id,
         target: run.target,
@@ -393,9 +345,7 @@ async fn trigger(
         client: None,
     };
     context.engine.send(invocation).await?;
-    let body = Json(TriggerScheduleResponse {
-        invocation_id: run.id.to_string(),
-    });
+    let body = Json(TriggerScheduleResponse { invocation_id: run.id.to_string() });
     Ok((StatusCode::ACCEPTED, body).into_response())
 }
 
@@ -418,15 +368,8 @@ async fn backfill(
     Json(wanted): Json<BackfillRequest>,
 ) -> Result<Json<ScheduleBody>, AdminError> {
     let schedule = context.schedule(&name).await?;
-    let invalid = |reason: String| AdminError::Field {
-        field: "until",
-        reason,
-    };
-    let times = schedule
-        .definition
-        .unwrap_or_default()
-        .times
-        .unwrap_or_default();
+    let invalid = |reason: String| AdminError::Field { field: "until", reason };
+    let times = schedule.definition.unwrap_or_default().times.unwrap_or_default();
     let (from, until) = wanted.range(&times, now()).map_err(invalid)?;
     if now() < until {
         return Err(invalid("it must not be in the future".to_owned()));
@@ -435,9 +378,7 @@ async fn backfill(
     let calendar = Calendar::new(&name, &times);
     let calendar = calendar.map_err(|error| invalid(error.to_string()))?;
     let next = |at: &Timestamp| calendar.next(*at).filter(|next| *next <= until);
-    let count = std::iter::successors(next(&done_until), next)
-        .take(BACKFILL_MAX + 1)
-        .count();
+    let count = std::iter::successors(next(&done_until), next).take(BACKFILL_MAX + 1).count();
     if count == 0 {
         let reason = "the schedule has no time in this range";
         return Err(invalid(reason.to_owned()));
@@ -446,20 +387,14 @@ async fn backfill(
         let reason = format!("the range has more than {BACKFILL_MAX} times: use several requests");
         return Err(invalid(reason));
     }
-    let change = Change::Backfill(Backfill {
-        done_until: done_until.0,
-        until: until.0,
-        running: 0,
-    });
+    let change = Change::Backfill(Backfill { done_until: done_until.0, until: until.0, running: 0 });
     // An older state machine would replace an earlier backfill, also one that was requested just now.
     let replaces = !context.engine.has(Feature::BackfillQueue);
     if replaces && schedule.backfill.is_some() {
         return Err(ScheduleError::Busy(name).into());
     }
     let expected_version = replaces.then_some(schedule.version);
-    context
-        .change_schedule(&name, expected_version, change)
-        .await?;
+    context.change_schedule(&name, expected_version, change).await?;
     Ok(Json(body(context.schedule(&name).await?)))
 }
 

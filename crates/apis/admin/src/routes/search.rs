@@ -99,10 +99,7 @@ async fn search(
         deployment: id("deployment", query.deployment)?,
         incident: id("incident", query.incident)?,
     };
-    let (after, limit) = (
-        id("after", query.after)?,
-        query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX),
-    );
+    let (after, limit) = (id("after", query.after)?, query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX));
     let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
     let partitions = context.engine.partitions();
     let (page, count, next) = if query.order == Order::Id || after.is_some() {
@@ -116,12 +113,7 @@ async fn search(
         (page, Some(newest.count), None)
     };
     let large = LargeFailures::of(page.iter().map(|stored| &stored.info));
-    let body = InvocationSearch {
-        invocations: page.into_iter().map(found).collect(),
-        count,
-        complete: true,
-        next,
-    };
+    let body = InvocationSearch { invocations: page.into_iter().map(found).collect(), count, complete: true, next };
     Ok(large.respond(context, body, "invocations"))
 }
 
@@ -131,33 +123,22 @@ fn status(text: &str) -> Result<StatusFilter, AdminError> {
         "unfinished" => Ok(StatusFilter::Unfinished),
         "succeeded" => Ok(StatusFilter::Succeeded),
         "failed" => Ok(StatusFilter::Failed),
-        _ => parse_status(&text)
-            .map(StatusFilter::Is)
-            .map_err(|error| match error {
-                AdminError::Parameter { parameter, reason } => AdminError::Parameter {
-                    parameter,
-                    reason: format!("{reason}, unfinished, succeeded, failed"),
-                },
-                other => other,
-            }),
+        _ => parse_status(&text).map(StatusFilter::Is).map_err(|error| match error {
+            AdminError::Parameter { parameter, reason } => {
+                AdminError::Parameter { parameter, reason: format!("{reason}, unfinished, succeeded, failed") }
+            }
+            other => other,
+        }),
     }
 }
 
-fn id<T: FromStr<Err: Display>>(
-    parameter: &'static str,
-    text: Option<String>,
-) -> Result<Option<T>, AdminError> {
+fn id<T: FromStr<Err: Display>>(parameter: &'static str, text: Option<String>) -> Result<Option<T>, AdminError> {
     let parsed = text.map(|text| text.trim().parse::<T>()).transpose();
-    parsed.map_err(|error| AdminError::Parameter {
-        parameter,
-        reason: error.to_string(),
-    })
+    parsed.map_err(|error| AdminError::Parameter { parameter, reason: error.to_string() })
 }
 
 fn found(stored: Stored) -> FoundInvocation {
-    let labels = stored
-        .labels()
-        .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let labels = stored.labels().map(|(name, value)| (name.to_owned(), value.to_owned()));
     FoundInvocation {
         labels: labels.collect(),
         idempotency_key: stored.info.idempotency_key.clone(),

@@ -22,9 +22,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::parameters::SerdesDirection;
-use crate::openapi::responses::{
-    BadRequest, InternalServerError, InvalidJson, NotFound, NotImplemented, ServerError,
-};
+use crate::openapi::responses::{BadRequest, InternalServerError, InvalidJson, NotFound, NotImplemented, ServerError};
 use crate::openapi::service::service_document;
 use crate::request::Json;
 
@@ -55,9 +53,7 @@ async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) 
     let schema = context.schema();
     let services = schema.services();
     let services = services.filter(|service| visible.covers_service(&service.name));
-    let services: Vec<_> = services
-        .filter_map(|view| bodies::service(&schema, view))
-        .collect();
+    let services: Vec<_> = services.filter_map(|view| bodies::service(&schema, view)).collect();
     Json(ListServicesResponse { services }).into_response()
 }
 
@@ -67,10 +63,7 @@ async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) 
     params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
     responses((status = 200, description = "The latest revision of the service.", body = ServiceMetadata), NotFound),
 )]
-async fn get_one(
-    State(context): State<Arc<Context>>,
-    Path(name): Path<String>,
-) -> Result<Response, AdminError> {
+async fn get_one(State(context): State<Arc<Context>>, Path(name): Path<String>) -> Result<Response, AdminError> {
     show(&context.schema(), &name)
 }
 
@@ -95,16 +88,11 @@ struct ListServiceHandlersResponse {
         NotFound,
     ),
 )]
-async fn handlers(
-    State(context): State<Arc<Context>>,
-    Path(name): Path<String>,
-) -> Result<Response, AdminError> {
+async fn handlers(State(context): State<Arc<Context>>, Path(name): Path<String>) -> Result<Response, AdminError> {
     let schema = context.schema();
     let offer = Offer::latest(&schema, &name).ok_or(AdminError::ServiceNotFound(name))?;
     let handlers = offer.service.handlers.values();
-    let handlers: Vec<_> = handlers
-        .map(|handler| bodies::handler(offer, handler))
-        .collect();
+    let handlers: Vec<_> = handlers.map(|handler| bodies::handler(offer, handler)).collect();
     Ok(Json(ListServiceHandlersResponse { handlers }).into_response())
 }
 
@@ -122,14 +110,10 @@ async fn handler(
     Path((name, handler)): Path<(String, String)>,
 ) -> Result<Response, AdminError> {
     let schema = context.schema();
-    let found = Offer::latest(&schema, &name)
-        .and_then(|offer| Some((offer, offer.service.handlers.get(&handler)?)));
+    let found = Offer::latest(&schema, &name).and_then(|offer| Some((offer, offer.service.handlers.get(&handler)?)));
     match found {
         Some((offer, handler)) => Ok(Json(bodies::handler(offer, handler)).into_response()),
-        None => Err(AdminError::HandlerNotFound {
-            service: name,
-            handler,
-        }),
+        None => Err(AdminError::HandlerNotFound { service: name, handler }),
     }
 }
 
@@ -142,10 +126,7 @@ async fn handler(
         NotFound,
     ),
 )]
-async fn openapi(
-    State(context): State<Arc<Context>>,
-    Path(name): Path<String>,
-) -> Result<Response, AdminError> {
+async fn openapi(State(context): State<Arc<Context>>, Path(name): Path<String>) -> Result<Response, AdminError> {
     let schema = context.schema();
     let offer = Offer::latest(&schema, &name).ok_or(AdminError::ServiceNotFound(name))?;
     let ingress = context.options.ingress_endpoint.as_deref();
@@ -186,16 +167,9 @@ async fn serdes(
         _ => return Ok(StatusCode::NOT_FOUND.into_response()),
     };
     let schema = context.schema();
-    let deployment = schema
-        .latest_deployment_of(&service)
-        .ok_or_else(|| AdminError::ServiceNotFound(service.clone()))?;
-    let request = SerdesRequest {
-        deployment,
-        service: &service,
-        operation,
-        serde: &serde,
-        body,
-    };
+    let deployment =
+        schema.latest_deployment_of(&service).ok_or_else(|| AdminError::ServiceNotFound(service.clone()))?;
+    let request = SerdesRequest { deployment, service: &service, operation, serde: &serde, body };
     let answer = context.engine.serdes(request).await?;
     // The response has no content type, because only the caller knows it.
     Ok(axum::body::Body::from(answer).into_response())
@@ -229,7 +203,8 @@ struct UpdateBody {
     state_size_limit: Option<ByteCount>,
     /// Whether the service has streams. Turning them off deletes none.
     streams: Option<bool>,
-    /// Time after the last use at which a stream without an expiry of its own is deleted, such as `7 days`. `0s`: never.
+    /// Time after the last use at which a stream without an expiry of its own is deleted, such as `7 days`. `0s`:
+    /// never.
     #[schema(value_type = Option<String>)]
     stream_retention: Option<Span>,
     /// Maximum size of a stream in bytes, or as a text such as `1 MB`. `0`: unlimited.
@@ -247,11 +222,8 @@ impl From<UpdateBody> for ServiceChanges {
             journal_retention: read(body.journal_retention),
             inactivity_timeout: read(body.inactivity_timeout),
             abort_timeout: read(body.abort_timeout),
-            state_retention: read(body.state_retention)
-                .map(|retention| (!retention.is_zero()).then_some(retention)),
-            state_size_limit: body
-                .state_size_limit
-                .map(|ByteCount(size)| (size > 0).then_some(size)),
+            state_retention: read(body.state_retention).map(|retention| (!retention.is_zero()).then_some(retention)),
+            state_size_limit: body.state_size_limit.map(|ByteCount(size)| (size > 0).then_some(size)),
             streams: body.streams,
             stream_retention: read(body.stream_retention),
             stream_size_limit: body.stream_size_limit.map(|ByteCount(size)| size),
@@ -278,20 +250,16 @@ async fn update(
     Json(body): Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
     let changes = ServiceChanges::from(body);
-    let limits_state =
-        changes.state_retention.flatten().is_some() || changes.state_size_limit.flatten().is_some();
+    let limits_state = changes.state_retention.flatten().is_some() || changes.state_size_limit.flatten().is_some();
     // An older node would drop these settings when it changes the schema.
     if limits_state && !context.engine.has(Feature::StateLimits) {
         return Err(AdminError::StateLimitsUnsupported);
     }
-    let changes_streams = changes.streams == Some(true)
-        || changes.stream_retention.is_some()
-        || changes.stream_size_limit.is_some();
+    let changes_streams =
+        changes.streams == Some(true) || changes.stream_retention.is_some() || changes.stream_size_limit.is_some();
     if changes_streams && !context.engine.has(Feature::Streams) {
         return Err(AdminError::StreamsUnsupported);
     }
-    let schema = context
-        .change_schema(|schema| Ok(update_service(schema, &name, &changes)?))
-        .await?;
+    let schema = context.change_schema(|schema| Ok(update_service(schema, &name, &changes)?)).await?;
     show(&schema, &name)
 }

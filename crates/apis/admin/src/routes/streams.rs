@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use abide_access::Handler;
 use abide_admin_types::streams::StreamMessages;
-use abide_partition_client::streams::{
-    JSON, Start, StreamOffset, StreamPage, StreamPath, StreamStatus, is_same_type,
-};
+use abide_partition_client::streams::{JSON, Start, StreamOffset, StreamPage, StreamPath, StreamStatus, is_same_type};
 use axum::Json;
 use axum::extract::State;
 use axum::routing::get;
@@ -61,32 +59,18 @@ async fn messages(
     let invalid = |parameter, reason: String| AdminError::Parameter { parameter, reason };
     let path = StreamPath::parse(selection.scope.as_deref(), &selection.path);
     let path = path.map_err(|error| invalid("path", error.to_string()))?;
-    let unknown_offset = || {
-        invalid(
-            "offset",
-            "it is not part of this stream, which may have been replaced".to_owned(),
-        )
-    };
+    let unknown_offset = || invalid("offset", "it is not part of this stream, which may have been replaced".to_owned());
     let from = match &selection.offset {
-        Some(offset) => Some(Start::Offset(
-            StreamOffset::parse(offset).ok_or_else(unknown_offset)?,
-        )),
+        Some(offset) => Some(Start::Offset(StreamOffset::parse(offset).ok_or_else(unknown_offset)?)),
         None => selection.message.map(Start::Message),
     };
-    let service = Handler {
-        service: &path.service,
-        handler: None,
-        scope: path.scope.as_deref(),
-    };
+    let service = Handler { service: &path.service, handler: None, scope: path.scope.as_deref() };
     if !visible.covers(service) {
         return Err(AdminError::StreamNotFound(path.to_string()));
     }
     let mut page = context.engine.stream_page(path.id(), from).await?;
     let _permit = context.value_reads.permit().await;
-    context
-        .engine
-        .complete_stream_page(path.id(), &mut page)
-        .await?;
+    context.engine.complete_stream_page(path.id(), &mut page).await?;
     match page.status() {
         StreamStatus::Done => Ok(Json(describe(&page))),
         StreamStatus::UnknownOffset => Err(unknown_offset()),

@@ -52,11 +52,7 @@ struct CreateBody {
 }
 
 /// Host and path of `uri`, without the slash between them. `end` names the URI in errors.
-fn parts(
-    end: &'static str,
-    scheme: &'static str,
-    uri: Uri,
-) -> Result<(String, String), AdminError> {
+fn parts(end: &'static str, scheme: &'static str, uri: Uri) -> Result<(String, String), AdminError> {
     match (uri.scheme_str(), uri.authority()) {
         (Some(found), Some(host)) if found == scheme => {
             let path = uri.path();
@@ -116,9 +112,7 @@ async fn create(
         let (source, sink) = (subscription.source(), subscription.sink());
         tracing::info!(subscription = %id, source, sink, "subscription created");
     } else {
-        warnings.add(&format!(
-            "the subscription exists already as {id}; delete it first to read the topic again"
-        ));
+        warnings.add(&format!("the subscription exists already as {id}; delete it first to read the topic again"));
     }
     if let Some(other) = schema.subscriptions_beside(subscription).next() {
         warnings.add(&format!(
@@ -155,18 +149,10 @@ async fn list(State(context): State<Arc<Context>>, Query(query): Query<ListQuery
     let schema = context.schema();
     let bodies = schema.subscriptions().map(SubscriptionBody::from);
     let wanted: Vec<_> = bodies
-        .filter(|body| {
-            query
-                .source
-                .as_ref()
-                .is_none_or(|source| *source == body.source)
-        })
+        .filter(|body| query.source.as_ref().is_none_or(|source| *source == body.source))
         .filter(|body| query.sink.as_ref().is_none_or(|sink| *sink == body.sink))
         .collect();
-    Json(ListSubscriptionsResponse {
-        subscriptions: wanted,
-    })
-    .into_response()
+    Json(ListSubscriptionsResponse { subscriptions: wanted }).into_response()
 }
 
 /// Get a subscription
@@ -177,10 +163,7 @@ async fn list(State(context): State<Arc<Context>>, Query(query): Query<ListQuery
     ),
     responses((status = 200, description = "The subscription.", body = SubscriptionBody), BadRequest, NotFound),
 )]
-async fn show(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<Response, AdminError> {
+async fn show(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<Response, AdminError> {
     let id = id_in_path("subscription", id)?;
     let schema = context.schema();
     let subscription = schema.subscription(id);
@@ -196,10 +179,7 @@ async fn show(
     ),
     responses((status = 202, description = "Deleted."), BadRequest, NotFound, ServerError),
 )]
-async fn delete(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, AdminError> {
+async fn delete(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     let id = id_in_path("subscription", id)?;
     let mut tried = false;
     context

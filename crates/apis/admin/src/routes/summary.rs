@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use abide_access::Visible;
-use abide_admin_types::invocations::{
-    CompletionResult, InvocationCount, InvocationSummary, SummarizedInvocation,
-};
+use abide_admin_types::invocations::{CompletionResult, InvocationCount, InvocationSummary, SummarizedInvocation};
 use abide_partition_client::api::{InvocationInfo, Outcome};
 use abide_partition_client::summary::{Listed, Summary, SummaryFilter};
 use abide_types::{InvocationId, Timestamp};
@@ -86,14 +84,8 @@ async fn summary(
 ) -> Result<Response, AdminError> {
     let filter = SummaryFilter {
         service: query.service.filter(|service| !service.is_empty()),
-        status: (query.status.as_deref())
-            .filter(|status| !status.is_empty())
-            .map(parse_status)
-            .transpose()?,
-        before: (query.before.as_deref())
-            .filter(|before| !before.is_empty())
-            .map(parse_position)
-            .transpose()?,
+        status: (query.status.as_deref()).filter(|status| !status.is_empty()).map(parse_status).transpose()?,
+        before: (query.before.as_deref()).filter(|before| !before.is_empty()).map(parse_position).transpose()?,
         limit: query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX),
         oldest_first: query.order == Order::Oldest,
         lists_invoked: false,
@@ -129,20 +121,12 @@ async fn summarize_visible(
     if services.is_empty() {
         visible.needs_everything().map_err(AdminError::Denied)?;
     }
-    let mut merged = Summary {
-        counts: Vec::new(),
-        latest: Vec::new(),
-        next: None,
-        complete: true,
-    };
+    let mut merged = Summary { counts: Vec::new(), latest: Vec::new(), next: None, complete: true };
     let is_wanted = |service: &&str| (filter.service.as_deref()).is_none_or(|it| it == *service);
     merged.complete = !in_part.iter().any(is_wanted);
     for service in services.into_iter().filter(is_wanted) {
         let service = Some(service.to_owned());
-        let filter = SummaryFilter {
-            service,
-            ..filter.clone()
-        };
+        let filter = SummaryFilter { service, ..filter.clone() };
         let summary = context.engine.summary(filter).await?;
         merged.counts.extend(summary.counts);
         merged.latest.extend(summary.latest);
@@ -151,9 +135,7 @@ async fn summarize_visible(
     }
     (merged.counts).retain(|count| visible.covers_service(&count.service));
     (merged.latest).retain(|info| visible.covers_invocation(info.id, &info.target));
-    merged
-        .latest
-        .sort_unstable_by(|one, other| filter.compare(&Listed::from(one), &Listed::from(other)));
+    merged.latest.sort_unstable_by(|one, other| filter.compare(&Listed::from(one), &Listed::from(other)));
     let has_more = merged.next.is_some() || merged.latest.len() > filter.limit;
     merged.latest.truncate(filter.limit);
     let last = merged.latest.last().map(Listed::from);
@@ -164,9 +146,7 @@ async fn summarize_visible(
 pub(super) fn summarized(info: InvocationInfo) -> SummarizedInvocation {
     let (completion_result, completion_failure) = match info.outcome {
         Some(Outcome::Value(_)) => (Some(CompletionResult::Success), None),
-        Some(Outcome::Failure(failure)) => {
-            (Some(CompletionResult::Failure), Some(failure.to_string()))
-        }
+        Some(Outcome::Failure(failure)) => (Some(CompletionResult::Failure), Some(failure.to_string())),
         None => (None, None),
     };
     SummarizedInvocation {
@@ -195,10 +175,7 @@ fn show_position(position: Listed) -> String {
 
 fn parse_position(text: &str) -> Result<Listed, AdminError> {
     let position = text.split_once('.').and_then(|(millis, id)| {
-        Some(Listed {
-            created_at: Timestamp(millis.parse().ok()?),
-            id: id.parse::<InvocationId>().ok()?,
-        })
+        Some(Listed { created_at: Timestamp(millis.parse().ok()?), id: id.parse::<InvocationId>().ok()? })
     });
     position.ok_or_else(|| AdminError::Parameter {
         parameter: "before",

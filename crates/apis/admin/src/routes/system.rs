@@ -40,10 +40,7 @@ const FEATURES: [(&str, bool); 17] = [
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default()
-        .route("/version", get(version))
-        .route("/health", get(health))
-        .route("/metrics", get(metrics))
+    RouteTable::default().route("/version", get(version)).route("/health", get(health)).route("/metrics", get(metrics))
 }
 
 #[derive(Serialize, ToSchema)]

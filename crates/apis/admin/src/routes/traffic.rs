@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use abide_access::Visible;
 use abide_admin_types::traffic::{
-    DeploymentTraffic, RampHandler, RampStatus, RampTally, Release, ServiceTraffic, Traffic,
-    TrafficState,
+    DeploymentTraffic, RampHandler, RampStatus, RampTally, Release, ServiceTraffic, Traffic, TrafficState,
 };
 use abide_figures::{Collected, Query as FiguresQuery};
 use abide_input::duration;
 use abide_metadata::keys;
 use abide_schema::{
-    Comparison, Deployment, Judgement, Ramp, RampPlan, ReleaseKind, RuleBook, Schema, Tally,
-    promote, roll_back, start_ramp,
+    Comparison, Deployment, Judgement, Ramp, RampPlan, ReleaseKind, RuleBook, Schema, Tally, promote, roll_back,
+    start_ramp,
 };
 use abide_types::{DeploymentId, Feature, Timestamp};
 use axum::extract::{Extension, Path, State};
@@ -27,9 +26,7 @@ use super::values::Span;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, ReleaseError};
-use crate::openapi::responses::{
-    BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError,
-};
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError};
 use crate::request::{Json, NoParameters, Query, Warnings};
 
 const EVERY_DEFAULT: Duration = Duration::from_secs(600);
@@ -55,15 +52,10 @@ pub(crate) fn router() -> RouteTable {
 async fn show(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Json<Traffic> {
     let schema = context.schema();
     let figures = figures_of_ramps(&context, &schema).await;
-    let shares =
-        (schema.deployments()).map(|deployment| share(&schema, deployment, &figures, &visible));
+    let shares = (schema.deployments()).map(|deployment| share(&schema, deployment, &figures, &visible));
     Json(Traffic {
-        deployments: shares
-            .filter(|it| !visible.is_limited() || !it.services.is_empty())
-            .collect(),
-        releases: releases(&schema, Timestamp(0), |service| {
-            visible.covers_service(service)
-        }),
+        deployments: shares.filter(|it| !visible.is_limited() || !it.services.is_empty()).collect(),
+        releases: releases(&schema, Timestamp(0), |service| visible.covers_service(service)),
     })
 }
 
@@ -91,47 +83,33 @@ impl TryFrom<ChangeBody> for Change {
     type Error = AdminError;
 
     fn try_from(body: ChangeBody) -> Result<Self, AdminError> {
-        let invalid = |field, reason: &str| {
-            Err(AdminError::Field {
-                field,
-                reason: reason.to_owned(),
-            })
-        };
+        let invalid = |field, reason: &str| Err(AdminError::Field { field, reason: reason.to_owned() });
         let invocations_min = body.min_invocations.unwrap_or(0);
         if 0 < invocations_min && body.steps.as_deref().is_none_or(|steps| steps == [100]) {
-            return invalid(
-                "min_invocations",
-                "use it with `steps` that begin below 100",
-            );
+            return invalid("min_invocations", "use it with `steps` that begin below 100");
         }
         match (body.percent, body.steps, body.every.map(Span::duration)) {
             (Some(100), None, None) => Ok(Self::Promote),
             (Some(0), None, None) => Ok(Self::RollBack),
-            (None, Some(_), Some(every)) if every < Duration::from_secs(1) => {
-                invalid("every", "use at least 1s")
-            }
+            (None, Some(_), Some(every)) if every < Duration::from_secs(1) => invalid("every", "use at least 1s"),
             (None, Some(steps), every) => {
                 // The schema rejects 0.
-                let steps = steps
-                    .into_iter()
-                    .map(|step| u8::try_from(step).unwrap_or(0));
+                let steps = steps.into_iter().map(|step| u8::try_from(step).unwrap_or(0));
                 Ok(Self::Ramp(RampPlan {
                     steps: steps.collect(),
                     every: every.unwrap_or(EVERY_DEFAULT),
                     invocations_min,
                 }))
             }
-            _ => invalid(
-                "percent",
-                "use 100 to promote, 0 to roll back, or only `steps` and `every` for a ramp",
-            ),
+            _ => invalid("percent", "use 100 to promote, 0 to roll back, or only `steps` and `every` for a ramp"),
         }
     }
 }
 
 /// Promote, roll back or ramp a deployment
 ///
-/// Affects invocations that are not pinned yet. Private services stay private. A ramp begins only if the deployment answers.
+/// Affects invocations that are not pinned yet. Private services stay private. A ramp begins only if the deployment
+/// answers.
 #[utoipa::path(
     put, path = "/api/v1/deployments/{deployment}/traffic", operation_id = "change_traffic", tag = "deployment",
     params(("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
@@ -164,9 +142,7 @@ async fn change(
     let schema = changed.await?;
     tracing::info!(deployment = %id, "traffic changed");
     let gains = |it: &&Deployment| {
-        it.services
-            .keys()
-            .any(|name| schema.is_current(it.id, name) && !before.is_current(it.id, name))
+        it.services.keys().any(|name| schema.is_current(it.id, name) && !before.is_current(it.id, name))
     };
     for deployment in schema.deployments().filter(gains) {
         if is_paused(&context, deployment.id, now).await {
@@ -179,16 +155,9 @@ async fn change(
             warnings.add(&format!("the traffic has changed, but {cause}"));
         }
     }
-    let deployment = schema
-        .deployment(id)
-        .ok_or(AdminError::DeploymentNotFound(id))?;
+    let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let figures = figures_of_ramps(&context, &schema).await;
-    Ok(Json(share(
-        &schema,
-        deployment,
-        &figures,
-        &Visible::everything(),
-    )))
+    Ok(Json(share(&schema, deployment, &figures, &Visible::everything())))
 }
 
 /// Fails unless a ramp is valid, all nodes can follow its plan, and its candidate answers.
@@ -206,9 +175,7 @@ async fn check_ramp(
         }
         warnings.add("until all nodes are upgraded, a ramp can overlook a rare handler and hanging invocations");
     }
-    let candidate = schema
-        .deployment(id)
-        .ok_or(AdminError::DeploymentNotFound(id))?;
+    let candidate = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let answer = contact(context, candidate, CONTACT_TIMEOUT).await;
     answer.map_err(|cause| ReleaseError::Unanswered(id, cause).into())
 }
@@ -221,19 +188,13 @@ async fn is_paused(context: &Context, id: DeploymentId, now: Timestamp) -> bool 
 }
 
 /// Fails with the cause unless a deployment answers a discovery.
-async fn contact(
-    context: &Context,
-    deployment: &Deployment,
-    within: Duration,
-) -> Result<(), String> {
+async fn contact(context: &Context, deployment: &Deployment, within: Duration) -> Result<(), String> {
     let id = deployment.id.to_string();
     match tokio::time::timeout(within, context.engine.discover(deployment.into())).await {
         Ok(Ok(_)) => Ok(()),
         // The address can contain credentials.
         Ok(Err(error)) => Err(error.to_string().replace(&deployment.uri, &id)),
-        Err(_) => Err(format!(
-            "the endpoint {id} has not answered within {within:?}"
-        )),
+        Err(_) => Err(format!("the endpoint {id} has not answered within {within:?}")),
     }
 }
 
@@ -244,23 +205,15 @@ async fn figures_of_ramps(context: &Context, schema: &Schema) -> Collected {
     }
 }
 
-fn share(
-    schema: &Schema,
-    deployment: &Deployment,
-    figures: &Collected,
-    visible: &Visible,
-) -> DeploymentTraffic {
+fn share(schema: &Schema, deployment: &Deployment, figures: &Collected, visible: &Visible) -> DeploymentTraffic {
     let id = deployment.id;
-    let services =
-        (deployment.services.values()).filter(|service| visible.covers_service(&service.name));
+    let services = (deployment.services.values()).filter(|service| visible.covers_service(&service.name));
     let services = services.map(|service| ServiceTraffic {
         name: service.name.clone(),
         revision: service.revision,
         percent: match schema.candidate_of(&service.name) {
             Some((candidate, ramp)) if candidate == id => ramp.percent(),
-            ramp if schema.is_current(id, &service.name) => {
-                100 - ramp.map_or(0, |(_, it)| it.percent())
-            }
+            ramp if schema.is_current(id, &service.name) => 100 - ramp.map_or(0, |(_, it)| it.percent()),
             _ => 0,
         },
     });
@@ -272,16 +225,12 @@ fn share(
         created_at: time_of(deployment.created_at),
         state: match schema.ramp(id) {
             Some(_) => TrafficState::Candidate,
-            None if (deployment.services.keys()).any(|it| schema.is_standby(id, it)) => {
-                TrafficState::Standby
-            }
+            None if (deployment.services.keys()).any(|it| schema.is_standby(id, it)) => TrafficState::Standby,
             None if schema.has_traffic(deployment) => TrafficState::Current,
             None => TrafficState::Previous,
         },
         services: services.collect(),
-        ramp: schema
-            .ramp(id)
-            .map(|ramp| ramp_body(id, ramp, figures, visible)),
+        ramp: schema.ramp(id).map(|ramp| ramp_body(id, ramp, figures, visible)),
     }
 }
 
@@ -289,11 +238,7 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
     let (evidence, review) = figures.report.reviewed(id, ramp);
     let obstacle = review.and_then(|it| it.obstacle.as_deref());
     let may_read = |service: &str| visible.covers_service(service);
-    let handlers = || {
-        evidence
-            .handlers()
-            .filter(|(name, _)| service_in(name).is_some_and(may_read))
-    };
+    let handlers = || evidence.handlers().filter(|(name, _)| service_in(name).is_some_and(may_read));
     let total: Comparison = handlers().map(|(_, both)| both).sum();
     let handlers = handlers().map(|(name, both)| RampHandler {
         name: name.to_owned(),
@@ -344,33 +289,19 @@ fn readable(judgement: &str, may_read: impl Fn(&str) -> bool) -> String {
 }
 
 /// The registrations and the changes of the traffic from `since` on that concern a wanted service.
-pub(super) fn releases(
-    schema: &Schema,
-    since: Timestamp,
-    is_wanted: impl Fn(&str) -> bool,
-) -> Vec<Release> {
-    let registered =
-        (schema.deployments()).filter(|it| it.services.keys().any(|name| is_wanted(name)));
+pub(super) fn releases(schema: &Schema, since: Timestamp, is_wanted: impl Fn(&str) -> bool) -> Vec<Release> {
+    let registered = (schema.deployments()).filter(|it| it.services.keys().any(|name| is_wanted(name)));
     let registered = registered.map(|it| (it.created_at, it.id, "registered", ""));
-    let changed =
-        (schema.releases().iter()).filter(|it| it.services.iter().any(|name| is_wanted(name)));
+    let changed = (schema.releases().iter()).filter(|it| it.services.iter().any(|name| is_wanted(name)));
     let changed = changed.map(|release| {
         let kind = match release.kind {
             ReleaseKind::Promoted => "promoted",
             ReleaseKind::RampStarted => "ramp-started",
             ReleaseKind::RolledBack => "rolled-back",
         };
-        (
-            release.at,
-            release.deployment,
-            kind,
-            release.reason.as_str(),
-        )
+        (release.at, release.deployment, kind, release.reason.as_str())
     });
-    let mut all: Vec<_> = registered
-        .chain(changed)
-        .filter(|(at, ..)| since <= *at)
-        .collect();
+    let mut all: Vec<_> = registered.chain(changed).filter(|(at, ..)| since <= *at).collect();
     all.sort_by_key(|(at, ..)| *at);
     let bodies = all.into_iter().map(|(at, deployment, kind, reason)| {
         let evidence = (!reason.is_empty()).then(|| readable(reason, &is_wanted));

@@ -55,20 +55,9 @@ impl Serialize for Span {
 pub(super) struct Moment(String);
 
 impl Moment {
-    pub(super) fn in_zone(
-        &self,
-        zone: TimeZone,
-        direction: Direction,
-    ) -> Result<Timestamp, String> {
+    pub(super) fn in_zone(&self, zone: TimeZone, direction: Direction) -> Result<Timestamp, String> {
         let now = jiff::Timestamp::try_from(abide_clock::time_of_day()).unwrap_or_default();
-        let at = time::parse(
-            &self.0,
-            &Context {
-                zone,
-                now,
-                direction,
-            },
-        );
+        let at = time::parse(&self.0, &Context { zone, now, direction });
         let at = u64::try_from(at.map_err(|error| error.to_string())?.as_millisecond());
         (at.map(Timestamp)).map_err(|_| "the time must not be before 1970".to_owned())
     }

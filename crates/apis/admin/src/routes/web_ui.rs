@@ -33,22 +33,10 @@ async fn document(State(context): State<Arc<Context>>, request: HeaderMap) -> Re
         (header::ETAG, etag),
         // Browsers ask each time, because the next node may have another version.
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
-        (
-            header::CONTENT_SECURITY_POLICY,
-            abide_ui::content_security_policy(ingress.as_ref()),
-        ),
-        (
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("text/html; charset=utf-8"),
-        ),
-        (
-            header::X_CONTENT_TYPE_OPTIONS,
-            HeaderValue::from_static("nosniff"),
-        ),
-        (
-            header::REFERRER_POLICY,
-            HeaderValue::from_static("no-referrer"),
-        ),
+        (header::CONTENT_SECURITY_POLICY, abide_ui::content_security_policy(ingress.as_ref())),
+        (header::CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8")),
+        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+        (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
     ];
     match is_known {
         true => (StatusCode::NOT_MODIFIED, headers).into_response(),
@@ -59,8 +47,6 @@ async fn document(State(context): State<Arc<Context>>, request: HeaderMap) -> Re
 /// Whether the browser has the document with this tag. Proxies that compress can mark the tag as weak.
 fn is_listed(request: &HeaderMap, etag: &HeaderValue) -> bool {
     let known = request.get_all(header::IF_NONE_MATCH).iter();
-    let mut known = known
-        .filter_map(|tags| tags.to_str().ok())
-        .flat_map(|tags| tags.split(','));
+    let mut known = known.filter_map(|tags| tags.to_str().ok()).flat_map(|tags| tags.split(','));
     known.any(|tag| tag.trim().trim_start_matches("W/").as_bytes() == etag.as_bytes())
 }

@@ -43,18 +43,11 @@ async fn why(
     let id = parse_id(&id)?;
     let mut chain = explain(context.engine.partitions(), id).await?;
     let is_hidden = |info: &InvocationInfo| !visible.covers_invocation(info.id, &info.target);
-    if let Some(hidden) = chain
-        .links
-        .iter()
-        .position(|(it, _)| is_hidden(&it.stored.info))
-    {
+    if let Some(hidden) = chain.links.iter().position(|(it, _)| is_hidden(&it.stored.info)) {
         chain.links.truncate(hidden);
         chain.end = ChainEnd::Cause;
     }
-    let (last, cause) = chain
-        .links
-        .last()
-        .ok_or(AdminError::InvocationNotFound(id))?;
+    let (last, cause) = chain.links.last().ok_or(AdminError::InvocationNotFound(id))?;
     let schema = context.schema();
     let (end, advice) = match chain.end {
         ChainEnd::Cause => ("cause", advice(&schema, last, cause)),
@@ -63,16 +56,8 @@ async fn why(
         ChainEnd::Deadlock => ("deadlock", Some(Advice::Cancel)),
         ChainEnd::Cut => ("cut", None),
     };
-    let links = chain
-        .links
-        .iter()
-        .map(|(it, cause)| link(&schema, it, cause));
-    Ok(Json(Chain {
-        links: links.collect(),
-        end: end.to_owned(),
-        complete: Some(chain.is_complete),
-        advice,
-    }))
+    let links = chain.links.iter().map(|(it, cause)| link(&schema, it, cause));
+    Ok(Json(Chain { links: links.collect(), end: end.to_owned(), complete: Some(chain.is_complete), advice }))
 }
 
 fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
@@ -81,19 +66,11 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         id: info.id.to_string(),
         target: info.target.to_string(),
         waits_for: name(cause).to_owned(),
-        blocked_by: inspected
-            .stored
-            .attempt
-            .blocked
-            .map(|it| it.name().to_owned()),
+        blocked_by: inspected.stored.attempt.blocked.map(|it| it.name().to_owned()),
         next: cause.next().map(|id| id.to_string()),
         deployment: inspected.stored.deployment().map(|id| id.to_string()),
         latest_deployment: other_deployment(schema, info).map(|id| id.to_string()),
-        awakeables: inspected
-            .awakeables()
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        awakeables: inspected.awakeables().iter().map(ToString::to_string).collect(),
         actions: actions(schema, inspected),
         ..Link::default()
     };
@@ -103,28 +80,17 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         Cause::Limit(rule) => link.rule = rule.clone(),
         Cause::Sleep(until) => link.until = Some(time_of(*until)),
         Cause::Scheduled => link.until = info.execute_at.map(time_of),
-        Cause::Promise(name) | Cause::Step(name) | Cause::Working(name) => {
-            link.name = Some(name.clone())
-        }
+        Cause::Promise(name) | Cause::Step(name) | Cause::Working(name) => link.name = Some(name.clone()),
         Cause::Retry { is_limited } => {
-            (link.until, link.retries_limited) =
-                (info.next_retry_at.map(time_of), Some(*is_limited));
+            (link.until, link.retries_limited) = (info.next_retry_at.map(time_of), Some(*is_limited));
         }
         _ => {}
     }
-    if matches!(
-        cause,
-        Cause::Callee(_) | Cause::Promise(_) | Cause::Signal | Cause::Step(_) | Cause::Working(_)
-    ) {
+    if matches!(cause, Cause::Callee(_) | Cause::Promise(_) | Cause::Signal | Cause::Step(_) | Cause::Working(_)) {
         link.timeout_at = inspected.timeout().map(time_of);
     }
-    if let (Cause::Retry { .. } | Cause::Paused, Some((code, message, _))) =
-        (cause, &info.last_failure)
-    {
-        link.failure = Some(format!(
-            "[{code}] {}",
-            message.lines().next().unwrap_or_default()
-        ));
+    if let (Cause::Retry { .. } | Cause::Paused, Some((code, message, _))) = (cause, &info.last_failure) {
+        link.failure = Some(format!("[{code}] {}", message.lines().next().unwrap_or_default()));
     }
     link
 }
@@ -151,9 +117,7 @@ fn name(cause: &Cause) -> &'static str {
 
 /// The current deployment of its handler, if the invocation is pinned to another one.
 fn other_deployment(schema: &Schema, info: &InvocationInfo) -> Option<DeploymentId> {
-    let current = schema
-        .resolve_retained(&info.target.service, &info.target.handler)
-        .ok()?;
+    let current = schema.resolve_retained(&info.target.service, &info.target.handler).ok()?;
     (info.deployment? != current.deployment).then_some(current.deployment)
 }
 
@@ -161,49 +125,32 @@ fn actions(schema: &Schema, inspected: &Inspected) -> Vec<Action> {
     use InvocationStatus::{BackingOff, Completed, Paused, Running, Suspended};
     let info = &inspected.stored.info;
     let is_completed = info.status == Completed;
-    let can_move =
-        other_deployment(schema, info).is_some() && matches!(info.status, Paused | BackingOff);
+    let can_move = other_deployment(schema, info).is_some() && matches!(info.status, Paused | BackingOff);
     let can_restart = info.target.service_kind != ServiceKind::Workflow && 0 < info.journal_length;
     let actions = [
         (Action::Resume, matches!(info.status, Paused | BackingOff)),
         (Action::ResumeOnLatest, can_move),
         (Action::Wake, inspected.can_wake()),
-        (
-            Action::CompleteAwakeable,
-            !inspected.awakeables().is_empty(),
-        ),
-        (
-            Action::Pause,
-            matches!(info.status, Running | BackingOff | Suspended),
-        ),
+        (Action::CompleteAwakeable, !inspected.awakeables().is_empty()),
+        (Action::Pause, matches!(info.status, Running | BackingOff | Suspended)),
         (Action::Cancel, !is_completed),
         (Action::Kill, !is_completed),
         (Action::Restart, is_completed && can_restart),
         (Action::Purge, is_completed),
     ];
-    actions
-        .into_iter()
-        .filter_map(|(action, is_allowed)| is_allowed.then_some(action))
-        .collect()
+    actions.into_iter().filter_map(|(action, is_allowed)| is_allowed.then_some(action)).collect()
 }
 
 fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advice> {
     let info = &inspected.stored.info;
-    let current = schema
-        .resolve_retained(&info.target.service, &info.target.handler)
-        .ok();
+    let current = schema.resolve_retained(&info.target.service, &info.target.handler).ok();
     // Its next attempt goes to the current deployment.
-    let has_left = info.deployment.is_none()
-        && inspected.stored.deployment() != current.map(|it| it.deployment);
+    let has_left = info.deployment.is_none() && inspected.stored.deployment() != current.map(|it| it.deployment);
     Some(match (cause, &info.last_failure) {
         (Cause::Paused, None) => Advice::Resume,
-        (Cause::Paused | Cause::Retry { .. }, _) if other_deployment(schema, info).is_some() => {
-            Advice::ResumeOnLatest
-        }
+        (Cause::Paused | Cause::Retry { .. }, _) if other_deployment(schema, info).is_some() => Advice::ResumeOnLatest,
         (Cause::Retry { .. }, _) if has_left => Advice::Resume,
-        (Cause::Paused | Cause::Retry { .. }, Some((_, _, Some(code)))) if code == "RT0010" => {
-            Advice::StartService
-        }
+        (Cause::Paused | Cause::Retry { .. }, Some((_, _, Some(code)))) if code == "RT0010" => Advice::StartService,
         (Cause::Paused | Cause::Retry { .. }, _) => Advice::Release,
         (Cause::Sleep(_) | Cause::Scheduled, _) => Advice::Wake,
         (Cause::Signal, _) if !inspected.awakeables().is_empty() => Advice::CompleteAwakeable,

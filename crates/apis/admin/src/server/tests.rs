@@ -7,14 +7,12 @@ use std::num::NonZeroUsize;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use abide_invoker::{
-    DiscoverError, DiscoverRequest, DiscoveredEndpoint, SerdesError, SerdesRequest,
-};
+use abide_invoker::{DiscoverError, DiscoverRequest, DiscoveredEndpoint, SerdesError, SerdesRequest};
 use abide_metadata::keys;
 use abide_partition_client::api::{
-    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, MayRead, NewInvocation,
-    OperateOutcome, Operation, Outcome, RestartOptions, RestartOutcome, ResumeError, RouteError,
-    ScheduleOutcome, StateChange, Unsuitable,
+    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, MayRead, NewInvocation, OperateOutcome,
+    Operation, Outcome, RestartOptions, RestartOutcome, ResumeError, RouteError, ScheduleOutcome, StateChange,
+    Unsuitable,
 };
 use abide_partition_client::fake::FakePartitions;
 use abide_partition_client::rows::{JournalPayload, StateSummary};
@@ -26,8 +24,8 @@ use abide_schema::{Defaults, HttpVersion};
 use abide_service_protocol::replay::{Recording, Verdict};
 use abide_service_protocol::{Failure, manifest};
 use abide_types::{
-    DeploymentId, Feature, HandlerKind, InvocationId, InvocationTarget, PartitionId, PartitionKey,
-    QueueId, ServiceKind, Timestamp,
+    DeploymentId, Feature, HandlerKind, InvocationId, InvocationTarget, PartitionId, PartitionKey, QueueId,
+    ServiceKind, Timestamp,
 };
 use async_trait::async_trait;
 use axum::body::Body;
@@ -84,22 +82,12 @@ struct FakeEngine {
 
 #[async_trait]
 impl Engine for FakeEngine {
-    async fn discover(
-        &self,
-        request: DiscoverRequest,
-    ) -> Result<DiscoveredEndpoint, DiscoverError> {
+    async fn discover(&self, request: DiscoverRequest) -> Result<DiscoveredEndpoint, DiscoverError> {
         if request.uri.contains("unreachable") {
             let reason = "connection refused".to_owned();
-            return Err(DiscoverError::Unreachable {
-                uri: request.uri,
-                reason,
-            });
+            return Err(DiscoverError::Unreachable { uri: request.uri, reason });
         }
-        let protocol = if request.uri.contains("old-sdk") {
-            5
-        } else {
-            7
-        };
+        let protocol = if request.uri.contains("old-sdk") { 5 } else { 7 };
         let body = json!({
             "protocolMode": "BIDI_STREAM", "minProtocolVersion": 5, "maxProtocolVersion": protocol,
             "services": *self.services.lock().unwrap(),
@@ -118,13 +106,8 @@ impl Engine for FakeEngine {
 
     async fn serdes(&self, request: SerdesRequest<'_>) -> Result<Bytes, SerdesError> {
         match request.serde {
-            "json" | "greet/input" => {
-                Ok(format!("{:?} {:?}", request.operation, request.body).into())
-            }
-            _ => Err(SerdesError::Status {
-                status: StatusCode::NOT_FOUND,
-                body: "no".to_owned(),
-            }),
+            "json" | "greet/input" => Ok(format!("{:?} {:?}", request.operation, request.body).into()),
+            _ => Err(SerdesError::Status { status: StatusCode::NOT_FOUND, body: "no".to_owned() }),
         }
     }
 
@@ -169,11 +152,7 @@ impl Engine for FakeEngine {
         Ok(self.operated.lock().unwrap().unwrap())
     }
 
-    async fn resume(
-        &self,
-        _: InvocationId,
-        deployment: DeploymentChoice,
-    ) -> Result<OperateOutcome, ResumeError> {
+    async fn resume(&self, _: InvocationId, deployment: DeploymentChoice) -> Result<OperateOutcome, ResumeError> {
         self.asked.lock().unwrap().push(format!("{deployment:?}"));
         Ok((*self.operated.lock().unwrap())?)
     }
@@ -185,10 +164,7 @@ impl Engine for FakeEngine {
     ) -> Result<(InvocationId, RestartOutcome), ResumeError> {
         let (from, deployment) = (options.from, options.deployment);
         let force = if options.force { " with force" } else { "" };
-        self.asked
-            .lock()
-            .unwrap()
-            .push(format!("from {from} {deployment:?}{force}"));
+        self.asked.lock().unwrap().push(format!("from {from} {deployment:?}{force}"));
         let new = InvocationId::new(id.partition_key(), [9; 16]);
         Ok((new, (*self.restarted.lock().unwrap())?))
     }
@@ -209,15 +185,8 @@ impl Engine for FakeEngine {
     }
 
     async fn stream_page(&self, _: StreamId, _: Option<Start>) -> Result<StreamPage, RouteError> {
-        let chunk = StreamChunk {
-            data: r#"{"a": 1}, "b""#.into(),
-            ..Default::default()
-        };
-        Ok(StreamPage {
-            content_type: "application/json".to_owned(),
-            chunks: vec![chunk],
-            ..Default::default()
-        })
+        let chunk = StreamChunk { data: r#"{"a": 1}, "b""#.into(), ..Default::default() };
+        Ok(StreamPage { content_type: "application/json".to_owned(), chunks: vec![chunk], ..Default::default() })
     }
 
     async fn complete_stream_page(&self, _: StreamId, _: &mut StreamPage) -> Result<(), ScanError> {
@@ -225,18 +194,10 @@ impl Engine for FakeEngine {
     }
 
     async fn state(&self, _: &str, _: &str) -> Result<StateSummary, ScanError> {
-        Ok(StateSummary {
-            version: "v1".to_owned(),
-            entries: vec![("count".to_owned(), PAYLOAD.len())],
-        })
+        Ok(StateSummary { version: "v1".to_owned(), entries: vec![("count".to_owned(), PAYLOAD.len())] })
     }
 
-    async fn state_value(
-        &self,
-        _: &str,
-        key: &str,
-        name: &str,
-    ) -> Result<Option<Bytes>, ScanError> {
+    async fn state_value(&self, _: &str, key: &str, name: &str) -> Result<Option<Bytes>, ScanError> {
         let known = ["k", "a/b"].contains(&key) && name == "count";
         Ok(known.then(|| PAYLOAD.into()))
     }
@@ -273,9 +234,7 @@ impl Engine for FakeEngine {
             Change::Put(definition) => schedule.definition = Some(definition),
             Change::Pause(note) => (schedule.paused, schedule.note) = (true, note),
             Change::Resume(_) => schedule.paused = false,
-            Change::Backfill(wanted) if schedule.backfill.is_some() => {
-                schedule.queued_backfills.push(wanted)
-            }
+            Change::Backfill(wanted) if schedule.backfill.is_some() => schedule.queued_backfills.push(wanted),
             Change::Backfill(wanted) => schedule.backfill = Some(wanted),
             Change::Delete(_) => drop(schedules.remove(name)),
         }
@@ -290,54 +249,30 @@ impl Engine for FakeEngine {
         Ok(self.schedules.lock().unwrap().values().cloned().collect())
     }
 
-    async fn list(
-        &self,
-        filter: InvocationFilter,
-        may_read: MayRead<'_>,
-    ) -> Result<Vec<InvocationInfo>, ScanError> {
+    async fn list(&self, filter: InvocationFilter, may_read: MayRead<'_>) -> Result<Vec<InvocationInfo>, ScanError> {
         let _permit = self.gate.acquire().await.unwrap();
         let wanted = filter.status.is_none_or(|status| status == info().status);
-        Ok(if wanted && may_read(&info()) {
-            vec![info()]
-        } else {
-            Vec::new()
-        })
+        Ok(if wanted && may_read(&info()) { vec![info()] } else { Vec::new() })
     }
 
     async fn summary(&self, filter: SummaryFilter) -> Result<Summary, RouteError> {
         self.asked.lock().unwrap().push(format!("{filter:?}"));
         Ok(Summary {
-            counts: vec![StatusCount {
-                service: "counter".to_owned(),
-                status: InvocationStatus::Completed,
-                count: 7,
-            }],
+            counts: vec![StatusCount { service: "counter".to_owned(), status: InvocationStatus::Completed, count: 7 }],
             latest: vec![info()],
-            next: Some(Listed {
-                created_at: Timestamp(5),
-                id: known_id(),
-            }),
+            next: Some(Listed { created_at: Timestamp(5), id: known_id() }),
             complete: true,
         })
     }
 
-    async fn describe(
-        &self,
-        ids: &[InvocationId],
-    ) -> HashMap<InvocationId, Option<InvocationInfo>> {
-        self.asked
-            .lock()
-            .unwrap()
-            .push(format!("describe {}", ids.len()));
+    async fn describe(&self, ids: &[InvocationId]) -> HashMap<InvocationId, Option<InvocationInfo>> {
+        self.asked.lock().unwrap().push(format!("describe {}", ids.len()));
         let state = |id: &InvocationId| (*id, (*id == known_id()).then(info));
         ids.iter().map(state).collect()
     }
 
     fn membership(&self) -> Option<Membership> {
-        Some(Membership {
-            name: "test".to_owned(),
-            metadata_servers: vec![1, 2],
-        })
+        Some(Membership { name: "test".to_owned(), metadata_servers: vec![1, 2] })
     }
 
     fn has(&self, feature: Feature) -> bool {
@@ -399,10 +334,7 @@ struct Api {
 }
 
 fn api() -> Api {
-    with_options(AdminOptions {
-        ingress_endpoint: Some("http://ingress:8080/".to_owned()),
-        ..AdminOptions::default()
-    })
+    with_options(AdminOptions { ingress_endpoint: Some("http://ingress:8080/".to_owned()), ..AdminOptions::default() })
 }
 
 fn with_options(options: AdminOptions) -> Api {
@@ -464,9 +396,7 @@ fn with_all(options: AdminOptions, defaults: Defaults, ports: Ports) -> Api {
         context.access = Arc::new(access);
     }
     let context = Arc::new(context);
-    let admin = Admin {
-        context: Arc::clone(&context),
-    };
+    let admin = Admin { context: Arc::clone(&context) };
     Api {
         router: admin.router(),
         context,
@@ -486,13 +416,7 @@ impl Api {
         self.schema.borrow().clone()
     }
 
-    async fn raw(
-        &self,
-        method: &str,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: String,
-    ) -> (u16, String, String) {
+    async fn raw(&self, method: &str, path: &str, headers: &[(&str, &str)], body: String) -> (u16, String, String) {
         let mut request = http::Request::builder().method(method).uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -500,10 +424,7 @@ impl Api {
         let request = request.body(Body::from(body)).unwrap();
         let answer = self.router.clone().oneshot(request).await.unwrap();
         let (parts, body) = answer.into_parts();
-        let location = parts
-            .headers
-            .get("location")
-            .map(|value| value.to_str().unwrap().to_owned());
+        let location = parts.headers.get("location").map(|value| value.to_str().unwrap().to_owned());
         let body = body.collect().await.unwrap().to_bytes();
         let body = String::from_utf8(body.to_vec()).unwrap();
         (parts.status.as_u16(), location.unwrap_or_default(), body)
@@ -546,8 +467,5 @@ fn check((status, body): (u16, String), id: &str, expected: Expect) {
 
 fn check_error((status, body): (u16, String), expected_status: u16, message: &str) {
     let body: Value = serde_json::from_str(&body).unwrap_or_else(|_| panic!("{status} {body}"));
-    assert_eq!(
-        (status, body["message"].as_str().unwrap()),
-        (expected_status, message)
-    );
+    assert_eq!((status, body["message"].as_str().unwrap()), (expected_status, message));
 }

@@ -42,7 +42,8 @@ impl Cluster {
         }
     }
 
-    /// Sends calls for 20 seconds, and at least 600 for three nodes. `ingress` maps the number of a call to the index of its ingress.
+    /// Sends calls for 20 seconds, and at least 600 for three nodes. `ingress` maps the number of a call to the index
+    /// of its ingress.
     fn call(&mut self, rate: f64, ingress: impl Fn(usize) -> usize) -> Shares {
         let nodes = self.leaders.len();
         let calls = ((rate * 20.0) as usize).max(100 * nodes * (nodes - 1));
@@ -170,10 +171,7 @@ fn reports_are_much_rarer_than_calls() {
         let mut cluster = Cluster::new(3);
         cluster.call(rate, any_of(3));
         let shares = cluster.call(rate, any_of(3));
-        assert!(
-            100 * shares.reports / shares.calls <= percent_max,
-            "{rate} a second: {shares:?}"
-        );
+        assert!(100 * shares.reports / shares.calls <= percent_max, "{rate} a second: {shares:?}");
     }
 }
 

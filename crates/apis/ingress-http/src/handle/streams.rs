@@ -1,4 +1,5 @@
-//! Checks and admits the requests to streams, which `abide-streams` then executes. Start at [`IngressService::respond_to_stream`].
+//! Checks and admits the requests to streams, which `abide-streams` then executes. Start at
+//! [`IngressService::respond_to_stream`].
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -6,9 +7,7 @@ use std::time::Instant;
 use abide_access::{Handler, Target};
 use abide_listener::{BodyError, ClientInfo, discard_body, read_body};
 use abide_partition_client::api::HeldMemory;
-use abide_partition_client::streams::{
-    APPEND_BYTES_MAX, StreamLimits, StreamPath, StreamStatus, limits_of,
-};
+use abide_partition_client::streams::{APPEND_BYTES_MAX, StreamLimits, StreamPath, StreamStatus, limits_of};
 use abide_streams::{Exchange, Request as StreamRequest, Response, StreamError};
 use abide_types::Feature;
 use http::request::Parts;
@@ -48,27 +47,12 @@ impl IngressService {
     ) -> Response {
         let (start, (parts, body)) = (Instant::now(), request.into_parts());
         let series = self.metrics.unknown.clone();
-        let mut arrived = Arrived {
-            parts,
-            body,
-            client,
-            port,
-            series,
-        };
+        let mut arrived = Arrived { parts, body, client, port, series };
         let result = self.execute_on_stream(&mut arrived, path).await;
-        let Arrived {
-            parts,
-            body,
-            series,
-            ..
-        } = arrived;
+        let Arrived { parts, body, series, .. } = arrived;
         let (response, outcome) = match result {
-            Ok(response) if response.status().is_server_error() => {
-                (response, RequestOutcome::IngressError)
-            }
-            Ok(response) if response.status().is_client_error() => {
-                (response, RequestOutcome::RequestError)
-            }
+            Ok(response) if response.status().is_server_error() => (response, RequestOutcome::IngressError),
+            Ok(response) if response.status().is_client_error() => (response, RequestOutcome::RequestError),
             Ok(response) => (response, RequestOutcome::Completed),
             Err(error) => {
                 if error.is_lack_of_room() {
@@ -77,17 +61,11 @@ impl IngressService {
                 if !body.is_end_stream() {
                     tokio::spawn(discard_body(body));
                 }
-                (
-                    rejection(&parts, &error).map(Either::Left),
-                    RequestOutcome::of_error(&error),
-                )
+                (rejection(&parts, &error).map(Either::Left), RequestOutcome::of_error(&error))
             }
         };
         series.record(outcome, start);
-        let mut response = cors::allow(
-            cors::origin(&parts.headers, &self.options.allowed_origins),
-            response,
-        );
+        let mut response = cors::allow(cors::origin(&parts.headers, &self.options.allowed_origins), response);
         abide_streams::protect(response.headers_mut());
         response
     }
@@ -97,13 +75,7 @@ impl IngressService {
         arrived: &mut Arrived<'_>,
         path: Result<StreamPath, StreamError>,
     ) -> Result<Response, IngressError> {
-        let Arrived {
-            parts,
-            body,
-            client,
-            port,
-            series,
-        } = arrived;
+        let Arrived { parts, body, client, port, series } = arrived;
         self.check_arrival(parts, client)?;
         let _in_flight = self.admit(parts).ok_or(IngressError::TooManyRequests)?;
         let path = path?;
@@ -121,11 +93,7 @@ impl IngressService {
             Err(StreamError::NotEnabled(_)) if request.is_deletion() => StreamLimits::default(),
             limits => limits.inspect(|_| *series = self.metrics.of_streams(&path.service))?,
         };
-        let kind = if request.is_live() {
-            Kind::Follow
-        } else {
-            Kind::Brief
-        };
+        let kind = if request.is_live() { Kind::Follow } else { Kind::Brief };
         let place = self.place(parts, kind, |kind| parties_of_stream(&path, kind))?;
         let parties = parties_of_stream(&path, Kind::Brief);
         let bytes_max = APPEND_BYTES_MAX.min(self.options.request_bytes_max);
@@ -173,9 +141,6 @@ impl IngressService {
 fn origin(parts: &Parts, port: &Port) -> String {
     let text = |name: &str| parts.headers.get(name)?.to_str().ok();
     let is_secure = text("x-forwarded-proto").map_or(port.has_tls, |scheme| scheme == "https");
-    let host =
-        (parts.uri.authority().map(|it| it.as_str())).or_else(|| text(header::HOST.as_str()));
-    host.map_or_else(String::new, |host| {
-        format!("http{}://{host}", if is_secure { "s" } else { "" })
-    })
+    let host = (parts.uri.authority().map(|it| it.as_str())).or_else(|| text(header::HOST.as_str()));
+    host.map_or_else(String::new, |host| format!("http{}://{host}", if is_secure { "s" } else { "" }))
 }

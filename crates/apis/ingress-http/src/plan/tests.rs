@@ -6,10 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::fixture::schema;
 
-const ARRIVAL: Arrival = Arrival {
-    at: Timestamp(1_000),
-    unique: 7,
-};
+const ARRIVAL: Arrival = Arrival { at: Timestamp(1_000), unique: 7 };
 
 /// The generated idempotency key of an invocation with this arrival.
 const GENERATED_KEY: &str = "00000000000000000000000007";
@@ -32,10 +29,7 @@ fn plan(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Strin
                 let mode = callee.mode;
                 let body = Bytes::copy_from_slice(body.as_bytes());
                 let new = new_invocation(callee, &parts, body, ARRIVAL, ServiceKeys::Few)?;
-                let at = new
-                    .execute_at
-                    .map(|at| format!(" at {}", at.0))
-                    .unwrap_or_default();
+                let at = new.execute_at.map(|at| format!(" at {}", at.0)).unwrap_or_default();
                 let key = new
                     .idempotency_key
                     .filter(|key| *key != GENERATED_KEY)
@@ -52,26 +46,14 @@ fn plan(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Strin
             }
             Operation::Get { read_mode, id, .. } => format!("{read_mode:?} {id}"),
             Operation::GetByBody(read_mode) => {
-                format!(
-                    "{read_mode:?} {}",
-                    invocation_in_body(body.as_bytes(), ServiceKeys::Few)?.0
-                )
+                format!("{read_mode:?} {}", invocation_in_body(body.as_bytes(), ServiceKeys::Few)?.0)
             }
             Operation::LookUp => {
-                format!(
-                    "LookUp {}",
-                    invocation_in_body(body.as_bytes(), ServiceKeys::Few)?.0
-                )
+                format!("LookUp {}", invocation_in_body(body.as_bytes(), ServiceKeys::Few)?.0)
             }
             Operation::Awakeable { id: None, .. } => "nothing".to_owned(),
-            Operation::Awakeable {
-                id: Some(id),
-                resolve: true,
-            } => format!("resolve {id}"),
-            Operation::Awakeable {
-                id: Some(id),
-                resolve: false,
-            } => format!("reject {id}"),
+            Operation::Awakeable { id: Some(id), resolve: true } => format!("resolve {id}"),
+            Operation::Awakeable { id: Some(id), resolve: false } => format!("reject {id}"),
             Operation::Health => "health".to_owned(),
             Operation::NodeHealth => "node health".to_owned(),
             Operation::ClusterStats => "cluster stats".to_owned(),
@@ -86,14 +68,13 @@ fn check(table: &[(&str, &str, &str)]) {
     }
 }
 
-const OLD: &str =
-    "400 bad path, expected either /:service-name/:handler or /:object-name/:object-key/:handler";
+const OLD: &str = "400 bad path, expected either /:service-name/:handler or /:object-name/:object-key/:handler";
 const NEW: &str = "400 bad path, expected /restate/call/:service/:handler, /restate/send/:service/:handler, /restate/scope/:scope/call/:service/:handler, /restate/attach/:invocation_id, /restate/output/:invocation_id, or /restate/lookup";
 const INVOCATION: &str = "400 bad path, expected either /restate/invocation/:invocation_id/output or /restate/invocation/:invocation_id/attach or /restate/invocation/:invocation_target/:idempotency_key/output or /restate/invocation/:invocation_target/:idempotency_key/attach";
 const WORKFLOW: &str = "400 bad path, expected either /restate/workflow/:workflow_name/:workflow_key/output or /restate/workflow/:workflow_name/:workflow_key/attach";
-const AWAKEABLE: &str = "400 bad path, expected either /restate/awakeables/:id/resolve or /restate/awakeables/:id/reject";
-const NO_SERVICE: &str =
-    "404 service 'nope' not found, make sure to register the service before calling it.";
+const AWAKEABLE: &str =
+    "400 bad path, expected either /restate/awakeables/:id/resolve or /restate/awakeables/:id/reject";
+const NO_SERVICE: &str = "404 service 'nope' not found, make sure to register the service before calling it.";
 const NO_HANDLER: &str = "404 the service 'greeter' exists, but the handler 'nope' was not found, check that the handler exists in the latest registered service version.";
 const NOT_FOUND: &str = "404 not found";
 const NOT_ALLOWED: &str = "405 method not allowed";
@@ -111,11 +92,7 @@ fn the_older_form_calls_and_sends() {
         ("POST", "/counter/k1/add", r#"Call "counter/k1/add""#),
         ("POST", "/counter/k1/add/send", r#"Send "counter/k1/add""#),
         ("POST", "/counter//get", r#"Call "counter//get""#),
-        (
-            "POST",
-            "/counter/a%2Fb%20c+d/get",
-            r#"Call "counter/a/b c+d/get""#,
-        ),
+        ("POST", "/counter/a%2Fb%20c+d/get", r#"Call "counter/a/b c+d/get""#),
         ("POST", "/wf/w1/run", r#"Call "wf/w1/run""#),
         ("POST", "/greeter/greet/other", OLD),
         ("POST", "/greeter/greet/send/more", OLD),
@@ -138,9 +115,7 @@ fn the_older_form_calls_and_sends() {
         plan("POST", "/old/hi", &[], "")
             .starts_with("400 the service old is exposed by the deprecated deployment dp_1")
     );
-    assert!(
-        plan("POST", "/counter/%ff/get", &[], "").starts_with("400 bad path, cannot decode key: ")
-    );
+    assert!(plan("POST", "/counter/%ff/get", &[], "").starts_with("400 bad path, cannot decode key: "));
 }
 
 #[test]
@@ -175,42 +150,18 @@ fn health_checks_do_not_hide_services() {
 #[test]
 fn the_newer_form_calls_and_sends() {
     check(&[
-        (
-            "POST",
-            "/restate/call/greeter/greet",
-            r#"Call "greeter/greet""#,
-        ),
-        (
-            "GET",
-            "/restate/call/counter/k1/add",
-            r#"Call "counter/k1/add""#,
-        ),
-        (
-            "POST",
-            "/restate/send/counter/k%201/add/",
-            r#"Send "counter/k 1/add""#,
-        ),
+        ("POST", "/restate/call/greeter/greet", r#"Call "greeter/greet""#),
+        ("GET", "/restate/call/counter/k1/add", r#"Call "counter/k1/add""#),
+        ("POST", "/restate/send/counter/k%201/add/", r#"Send "counter/k 1/add""#),
         ("POST", "/restate/call/nope/hi", NO_SERVICE),
         ("POST", "/restate/call/greeter", NEW),
         ("POST", "/restate/call/greeter/greet/send", NEW),
         ("POST", "/restate/send/counter/k1", NEW),
         ("POST", "/restate/call", NEW),
         ("POST", "/restate/signal/x/y", NOT_FOUND),
-        (
-            "POST",
-            "/restate/scope/s1/call/greeter/greet",
-            r#"Call "greeter/greet" in s1"#,
-        ),
-        (
-            "POST",
-            "/restate/scope/s%31/send/wf/k/run?limit-key=a/b/",
-            r#"Send "wf/k/run" in s1 as a/b"#,
-        ),
-        (
-            "POST",
-            "/restate/scope/s1/call/counter/k/add",
-            "400 scope is not supported for Virtual Object targets",
-        ),
+        ("POST", "/restate/scope/s1/call/greeter/greet", r#"Call "greeter/greet" in s1"#),
+        ("POST", "/restate/scope/s%31/send/wf/k/run?limit-key=a/b/", r#"Send "wf/k/run" in s1 as a/b"#),
+        ("POST", "/restate/scope/s1/call/counter/k/add", "400 scope is not supported for Virtual Object targets"),
         ("PUT", "/restate/scope/s1/call/greeter/greet", NOT_ALLOWED),
         (
             "POST",
@@ -240,46 +191,20 @@ fn results_are_read_by_id_idempotency_key_or_workflow() {
         (
             "GET",
             &format!("/restate/invocation/{id}/output/more"),
-            &format!(
-                "404 service '{id}' not found, make sure to register the service before calling it."
-            ),
+            &format!("404 service '{id}' not found, make sure to register the service before calling it."),
         ),
         ("GET", &format!("/restate/invocation/{id}"), INVOCATION),
         ("GET", "/restate/invocation/greeter/greet/k10", INVOCATION),
-        (
-            "POST",
-            &format!("/restate/invocation/{id}/attach"),
-            NOT_ALLOWED,
-        ),
+        ("POST", &format!("/restate/invocation/{id}/attach"), NOT_ALLOWED),
         ("GET", "/restate/workflow/wf/w1/attach", &attach),
         ("GET", "/restate/workflow/wf/w%31/output", &output),
         ("GET", "/restate/workflow/wf/w1/wait", NOT_FOUND),
         ("GET", "/restate/workflow/wf/w1", WORKFLOW),
-        (
-            "GET",
-            "/restate/invocation/greeter/greet/k10/attach",
-            "Attach inv_1lmfX5cbbSnS2DgKYygpElnlIRLYeqD5aQ",
-        ),
-        (
-            "GET",
-            "/restate/invocation/counter/k1/add/k10/output",
-            "Output inv_1foAirY4KKzi2z575de9oJaWADn6BWZ4Kk",
-        ),
-        (
-            "GET",
-            "/restate/invocation/nope/greet/k10/attach",
-            NO_SERVICE,
-        ),
-        (
-            "GET",
-            "/restate/invocation/garbage/attach",
-            "400 bad invocation id 'garbage': bad format",
-        ),
-        (
-            "GET",
-            "/restate/attach/inv_2x",
-            "400 bad invocation id 'inv_2x': unrecognized codec version",
-        ),
+        ("GET", "/restate/invocation/greeter/greet/k10/attach", "Attach inv_1lmfX5cbbSnS2DgKYygpElnlIRLYeqD5aQ"),
+        ("GET", "/restate/invocation/counter/k1/add/k10/output", "Output inv_1foAirY4KKzi2z575de9oJaWADn6BWZ4Kk"),
+        ("GET", "/restate/invocation/nope/greet/k10/attach", NO_SERVICE),
+        ("GET", "/restate/invocation/garbage/attach", "400 bad invocation id 'garbage': bad format"),
+        ("GET", "/restate/attach/inv_2x", "400 bad invocation id 'inv_2x': unrecognized codec version"),
         ("POST", &format!("/restate/attach/{id}"), NOT_ALLOWED),
         ("GET", "/restate/attach", NOT_ALLOWED),
         ("GET", "/restate/health", "health"),
@@ -315,12 +240,7 @@ fn a_body_selects_an_invocation() {
         "400 bad scope value: value cannot be empty"
     );
     assert_eq!(
-        plan(
-            "POST",
-            "/restate/output",
-            &[],
-            r#"{"target":"invocation","invocationId":"x"}"#
-        ),
+        plan("POST", "/restate/output", &[], r#"{"target":"invocation","invocationId":"x"}"#),
         "400 bad invocation id 'x': bad format"
     );
     assert!(json("{").starts_with("400 invalid request body: "));
@@ -334,62 +254,26 @@ fn awakeables_are_resolved_and_rejected() {
     let resolve = format!("resolve {id}");
     let reject = format!("reject {id}");
     check(&[
-        (
-            "POST",
-            &format!("/restate/awakeables/{id}/resolve"),
-            &resolve,
-        ),
+        ("POST", &format!("/restate/awakeables/{id}/resolve"), &resolve),
         ("POST", &format!("/restate/a/{id}/reject"), &reject),
         ("GET", &format!("/restate/a/{id}/reject"), NOT_ALLOWED),
         ("POST", &format!("/restate/a/{id}/forget"), NOT_FOUND),
         ("POST", &format!("/restate/a/{id}"), AWAKEABLE),
         ("GET", "/restate/a/garbage/resolve", NOT_ALLOWED),
-        (
-            "POST",
-            "/restate/a/prom_18AonhJFDSX9Ia-QxwkD4kF47XWiNx3foAAAAEQ/resolve",
-            "nothing",
-        ),
-        (
-            "POST",
-            "/restate/a/prom_1abc/resolve",
-            "400 bad awakeable id 'prom_1abc': bad length",
-        ),
-        (
-            "POST",
-            "/restate/a/garbage/resolve",
-            "400 bad awakeable id 'garbage': bad format",
-        ),
+        ("POST", "/restate/a/prom_18AonhJFDSX9Ia-QxwkD4kF47XWiNx3foAAAAEQ/resolve", "nothing"),
+        ("POST", "/restate/a/prom_1abc/resolve", "400 bad awakeable id 'prom_1abc': bad length"),
+        ("POST", "/restate/a/garbage/resolve", "400 bad awakeable id 'garbage': bad format"),
     ]);
 }
 
 #[test]
 fn sends_can_be_delayed() {
     check(&[
-        (
-            "POST",
-            "/greeter/greet/send?delay=300ms",
-            r#"Send "greeter/greet" at 1300"#,
-        ),
-        (
-            "POST",
-            "/greeter/greet/send?x=1&DELAY=1h+2m",
-            r#"Send "greeter/greet" at 3721000"#,
-        ),
-        (
-            "POST",
-            "/restate/send/wf/w1/run?delay=PT10S",
-            r#"Send "wf/w1/run" at 11000"#,
-        ),
-        (
-            "POST",
-            "/greeter/greet/send?delay=0s",
-            r#"Send "greeter/greet" at 1000"#,
-        ),
-        (
-            "POST",
-            "/greeter/greet/send?delayMs=5",
-            r#"Send "greeter/greet""#,
-        ),
+        ("POST", "/greeter/greet/send?delay=300ms", r#"Send "greeter/greet" at 1300"#),
+        ("POST", "/greeter/greet/send?x=1&DELAY=1h+2m", r#"Send "greeter/greet" at 3721000"#),
+        ("POST", "/restate/send/wf/w1/run?delay=PT10S", r#"Send "wf/w1/run" at 11000"#),
+        ("POST", "/greeter/greet/send?delay=0s", r#"Send "greeter/greet" at 1000"#),
+        ("POST", "/greeter/greet/send?delayMs=5", r#"Send "greeter/greet""#),
         (
             "POST",
             "/greeter/greet?delay=1s",
@@ -406,23 +290,14 @@ fn sends_can_be_delayed() {
 #[test]
 fn idempotency_keys_apply_to_all_handlers_except_workflow_runs() {
     let key = [("idempotency-key", "k10")];
-    assert_eq!(
-        plan("POST", "/greeter/greet", &key, ""),
-        r#"Call "greeter/greet" key "k10""#
-    );
-    assert_eq!(
-        plan("POST", "/wf/w1/peek", &key, ""),
-        r#"Call "wf/w1/peek" key "k10""#
-    );
+    assert_eq!(plan("POST", "/greeter/greet", &key, ""), r#"Call "greeter/greet" key "k10""#);
+    assert_eq!(plan("POST", "/wf/w1/peek", &key, ""), r#"Call "wf/w1/peek" key "k10""#);
     assert_eq!(
         plan("POST", "/wf/w1/run", &key, ""),
         "400 cannot use the idempotency key with workflow handlers. The handler invocation will already be idempotent by the workflow key itself."
     );
     let empty = [("idempotency-key", "")];
-    assert_eq!(
-        plan("POST", "/greeter/greet", &empty, ""),
-        r#"Call "greeter/greet" key """#
-    );
+    assert_eq!(plan("POST", "/greeter/greet", &empty, ""), r#"Call "greeter/greet" key """#);
 }
 
 #[test]
@@ -449,21 +324,12 @@ fn the_id_depends_on_the_idempotency_key() {
     let schema = schema();
     let id = |headers: &[(&str, &str)]| {
         let parts = parts("POST", "/greeter/greet", headers);
-        let Operation::Invoke(callee) = operation(&parts, &schema, ServiceKeys::Few).unwrap()
-        else {
-            panic!("a call")
-        };
-        new_invocation(callee, &parts, Bytes::new(), ARRIVAL, ServiceKeys::Few)
-            .unwrap()
-            .id
+        let Operation::Invoke(callee) = operation(&parts, &schema, ServiceKeys::Few).unwrap() else { panic!("a call") };
+        new_invocation(callee, &parts, Bytes::new(), ARRIVAL, ServiceKeys::Few).unwrap().id
     };
     let named = id(&[("idempotency-key", "k10")]);
     assert_eq!(named.to_string(), "inv_1lmfX5cbbSnS2DgKYygpElnlIRLYeqD5aQ");
-    assert_eq!(
-        id(&[]),
-        id(&[("idempotency-key", GENERATED_KEY)]),
-        "the key is generated"
-    );
+    assert_eq!(id(&[]), id(&[("idempotency-key", GENERATED_KEY)]), "the key is generated");
 }
 
 #[test]
@@ -480,23 +346,12 @@ fn input_is_checked_before_the_delay_and_headers_after_it() {
 
 #[test]
 fn a_limit_key_requires_a_scope() {
-    let with = |key: &str| {
-        plan(
-            "POST",
-            "/greeter/greet",
-            &[("x-restate-limit-key", key)],
-            "",
-        )
-    };
+    let with = |key: &str| plan("POST", "/greeter/greet", &[("x-restate-limit-key", key)], "");
     assert_eq!(with("a/b"), "400 limit-key requires a scope to be set");
     assert!(with("a/b/c").starts_with("400 invalid limit-key: "));
     assert!(with("a//").starts_with("400 invalid limit-key: "));
     assert_eq!(with(""), r#"Call "greeter/greet""#);
-    check(&[(
-        "POST",
-        "/greeter/greet?limit-key=a",
-        "400 limit-key requires a scope to be set",
-    )]);
+    check(&[("POST", "/greeter/greet?limit-key=a", "400 limit-key requires a scope to be set")]);
 }
 
 #[test]
@@ -519,10 +374,7 @@ fn handlers_receive_the_path_and_the_first_value_of_each_header() {
         ],
     );
     let headers = handler_headers(&parts);
-    let headers: Vec<_> = headers
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()))
-        .collect();
+    let headers: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let expected = [
         ("x-restate-ingress-path", "/greeter/greet?x=1"),
         ("x-foo", "bar"),

@@ -42,27 +42,14 @@ fn check(response: Response, expected: Expect) {
     expected.assert_eq(&text);
 }
 
-fn block_on(
-    body: impl Future<Output = Result<http_body_util::Collected<Bytes>, std::convert::Infallible>>,
-) -> Bytes {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .build()
-        .unwrap();
+fn block_on(body: impl Future<Output = Result<http_body_util::Collected<Bytes>, std::convert::Infallible>>) -> Bytes {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(body).unwrap().to_bytes()
 }
 
 fn ended(outcome: Outcome, expires_at: Option<Timestamp>, service: &str) -> Response {
     let target = target(service);
-    finished(
-        &id(),
-        Finished {
-            outcome,
-            expires_at,
-            target,
-            memory: HeldMemory::default(),
-        },
-        &schema(),
-    )
+    finished(&id(), Finished { outcome, expires_at, target, memory: HeldMemory::default() }, &schema())
 }
 
 #[test]
@@ -124,14 +111,7 @@ fn failures_of_handlers_carry_their_code_and_metadata() {
 #[test]
 fn sends_return_the_accepted_invocation() {
     check(
-        accepted(
-            &id(),
-            Accepted {
-                new: true,
-                execute_at: None,
-            },
-            None,
-        ),
+        accepted(&id(), Accepted { new: true, execute_at: None }, None),
         expect![[r#"
             202
             content-type: application/json
@@ -140,14 +120,7 @@ fn sends_return_the_accepted_invocation() {
         "#]],
     );
     check(
-        accepted(
-            &id(),
-            Accepted {
-                new: false,
-                execute_at: None,
-            },
-            Some(AT),
-        ),
+        accepted(&id(), Accepted { new: false, execute_at: None }, Some(AT)),
         expect![[r#"
             202
             content-type: application/json
@@ -168,15 +141,9 @@ fn errors_of_the_ingress_have_the_source_ingress() {
             {"code":470,"message":"the invocation exists but has not completed yet","source":"ingress"}
         "#]],
     );
-    let cause = RouteError::NoLeader {
-        partition: PartitionId(3),
-        waited: Duration::from_secs(5),
-    };
+    let cause = RouteError::NoLeader { partition: PartitionId(3), waited: Duration::from_secs(5) };
     check(
-        error(&IngressError::Routing {
-            attempted: Attempted::Read,
-            cause,
-        }),
+        error(&IngressError::Routing { attempted: Attempted::Read, cause }),
         expect![[r#"
             503
             content-type: application/json
@@ -234,20 +201,9 @@ fn other_responses_have_the_documented_shape() {
 
 #[test]
 fn out_of_range_timestamps_do_not_panic() {
-    let response = ended(
-        Outcome::Value(Bytes::new()),
-        Some(Timestamp(u64::MAX)),
-        "greeter",
-    );
+    let response = ended(Outcome::Value(Bytes::new()), Some(Timestamp(u64::MAX)), "greeter");
     assert!(response.headers().contains_key(EXPIRES));
-    accepted(
-        &id(),
-        Accepted {
-            new: true,
-            execute_at: Some(Timestamp(u64::MAX)),
-        },
-        None,
-    );
+    accepted(&id(), Accepted { new: true, execute_at: Some(Timestamp(u64::MAX)) }, None);
 }
 
 fn status_of(status: InvocationStatus, outcome: Option<Outcome>) -> Response {
@@ -286,10 +242,7 @@ fn a_status_tells_the_stage_and_the_failure_but_not_the_result() {
         };
         assert_eq!(body, expected, "{status:?}");
     }
-    let failure = Failure {
-        metadata: vec![("a".to_owned(), "b".to_owned())],
-        ..Failure::new(418, "no tea")
-    };
+    let failure = Failure { metadata: vec![("a".to_owned(), "b".to_owned())], ..Failure::new(418, "no tea") };
     check(
         status_of(Completed, Some(Outcome::Failure(failure))),
         expect![[r#"

@@ -78,11 +78,7 @@ async fn start(fake: &FakePartitions, options: IngressOptions) -> Running {
     start_with_status(fake, options, FakeStatus::default()).await
 }
 
-async fn start_with_status(
-    fake: &FakePartitions,
-    options: IngressOptions,
-    status: FakeStatus,
-) -> Running {
+async fn start_with_status(fake: &FakePartitions, options: IngressOptions, status: FakeStatus) -> Running {
     let (_, schema) = watch::channel(Arc::new(schema()));
     start_with_schema(fake, options, status, schema).await
 }
@@ -96,19 +92,9 @@ async fn start_with_schema(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let shutdown = CancellationToken::new();
-    let ingress = Ingress::new(
-        options,
-        fake.client(),
-        schema,
-        Arc::new(status),
-        ByteBudget::new(1 << 20),
-    );
+    let ingress = Ingress::new(options, fake.client(), schema, Arc::new(status), ByteBudget::new(1 << 20));
     let served = tokio::spawn(Arc::new(ingress).serve(listener, None, shutdown.clone()));
-    Running {
-        address,
-        shutdown,
-        served,
-    }
+    Running { address, shutdown, served }
 }
 
 impl Running {
@@ -163,9 +149,7 @@ async fn a_call_over_http_1_returns_the_documented_headers() {
             "Bob"
         "#]],
     );
-    let response = running
-        .exchange("POST /nope/hi HTTP/1.1\nhost: x\nconnection: close\n\n")
-        .await;
+    let response = running.exchange("POST /nope/hi HTTP/1.1\nhost: x\nconnection: close\n\n").await;
     check(
         &response,
         expect![[r#"
@@ -185,10 +169,7 @@ async fn a_call_over_http_1_returns_the_documented_headers() {
 #[tokio::test]
 async fn a_service_that_another_node_has_just_registered_is_found() {
     let (known, schema) = watch::channel(Arc::new(Schema::new([], Defaults::default())));
-    let status = FakeStatus {
-        registered_elsewhere: Some(known),
-        ..FakeStatus::default()
-    };
+    let status = FakeStatus { registered_elsewhere: Some(known), ..FakeStatus::default() };
     let fake = FakePartitions::new(4);
     let running = start_with_schema(&fake, IngressOptions::default(), status, schema).await;
     let response = running
@@ -221,19 +202,13 @@ async fn a_preflight_request_is_allowed() {
 
 #[tokio::test]
 async fn only_allowed_websites_can_read_responses() {
-    let options = IngressOptions {
-        allowed_origins: vec!["Shop.example/".parse().unwrap()],
-        ..IngressOptions::default()
-    };
+    let options =
+        IngressOptions { allowed_origins: vec!["Shop.example/".parse().unwrap()], ..IngressOptions::default() };
     let running = start(&FakePartitions::new(4), options).await;
-    for (origin, is_allowed) in [
-        ("https://shop.example", true),
-        ("https://evil.example", false),
-    ] {
+    for (origin, is_allowed) in [("https://shop.example", true), ("https://evil.example", false)] {
         for method in ["GET", "OPTIONS"] {
-            let request = format!(
-                "{method} /restate/health HTTP/1.1\nhost: x\norigin: {origin}\nconnection: close\n\n"
-            );
+            let request =
+                format!("{method} /restate/health HTTP/1.1\nhost: x\norigin: {origin}\nconnection: close\n\n");
             let response = running.exchange(&request).await;
             let header = format!("access-control-allow-origin: {origin}");
             assert_eq!(response.contains(&header), is_allowed, "{response}");
@@ -243,36 +218,18 @@ async fn only_allowed_websites_can_read_responses() {
 
 #[tokio::test]
 async fn large_bodies_are_rejected_with_and_without_content_length() {
-    let options = IngressOptions {
-        request_bytes_max: 4,
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { request_bytes_max: 4, ..IngressOptions::default() };
     let running = start(&FakePartitions::new(4), options).await;
-    let announced = running
-        .exchange("POST /greeter/greet HTTP/1.1\nhost: x\ncontent-length: 5\n\n12345")
-        .await;
+    let announced = running.exchange("POST /greeter/greet HTTP/1.1\nhost: x\ncontent-length: 5\n\n12345").await;
     assert!(announced.starts_with("HTTP/1.1 413"), "{announced}");
     assert!(announced.contains("\nconnection: close\n"), "{announced}");
-    assert!(
-        announced.ends_with("\n\nlength limit exceeded"),
-        "{announced}"
-    );
+    assert!(announced.ends_with("\n\nlength limit exceeded"), "{announced}");
     let head = "POST /greeter/greet HTTP/1.1\nhost: x\ncontent-type: application/json\ntransfer-encoding: chunked\nconnection: close\n\n";
-    let found = running
-        .exchange(&format!("{head}3\n123\n3\n456\n0\n\n"))
-        .await;
+    let found = running.exchange(&format!("{head}3\n123\n3\n456\n0\n\n")).await;
     assert!(found.starts_with("HTTP/1.1 413"), "{found}");
-    assert!(
-        found.contains(r#""message":"cannot read body: LengthLimitError""#),
-        "{found}"
-    );
-    let fits = running
-        .exchange(&format!("{head}2\n12\n2\n34\n0\n\n"))
-        .await;
-    assert!(
-        fits.starts_with("HTTP/1.1 200") && fits.ends_with("\n\n1234"),
-        "{fits}"
-    );
+    assert!(found.contains(r#""message":"cannot read body: LengthLimitError""#), "{found}");
+    let fits = running.exchange(&format!("{head}2\n12\n2\n34\n0\n\n")).await;
+    assert!(fits.starts_with("HTTP/1.1 200") && fits.ends_with("\n\n1234"), "{fits}");
 }
 
 #[tokio::test]
@@ -286,9 +243,7 @@ async fn awakeables_are_completed_with_the_body() {
         assert!(response.starts_with("HTTP/1.1 202"), "{response}");
     }
     let signals = fake.signals().into_iter();
-    let signals: Vec<_> = signals
-        .map(|(signal, outcome)| format!("{signal} {outcome:?}"))
-        .collect();
+    let signals: Vec<_> = signals.map(|(signal, outcome)| format!("{signal} {outcome:?}")).collect();
     assert_eq!(
         signals,
         [
@@ -301,10 +256,7 @@ async fn awakeables_are_completed_with_the_body() {
 /// Returns the status and the body of a `GET` request to a node.
 async fn get(unready: Option<&'static str>, path: &str) -> String {
     let fake = FakePartitions::new(4);
-    let status = FakeStatus {
-        unready,
-        ..FakeStatus::default()
-    };
+    let status = FakeStatus { unready, ..FakeStatus::default() };
     let running = start_with_status(&fake, IngressOptions::default(), status).await;
     let request = format!("GET {path} HTTP/1.1\nhost: x\nconnection: close\n\n");
     let response = running.exchange(&request).await;
@@ -318,10 +270,7 @@ async fn health_checks_return_the_state_of_the_node_and_the_cluster() {
     let starting = Some("it starts");
     let stats = "/api/v1/cluster/stats";
     assert_eq!(get(None, "/health").await, r#"200 {"ready":true}"#);
-    assert_eq!(
-        get(starting, "/health").await,
-        r#"503 {"ready":false,"reason":"it starts"}"#
-    );
+    assert_eq!(get(starting, "/health").await, r#"503 {"ready":false,"reason":"it starts"}"#);
     assert_eq!(get(None, stats).await, r#"200 {"status":"healthy"}"#);
     assert_eq!(
         get(starting, stats).await,
@@ -332,10 +281,7 @@ async fn health_checks_return_the_state_of_the_node_and_the_cluster() {
 #[tokio::test]
 async fn a_client_above_its_rate_is_told_when_to_retry() {
     let options = IngressOptions {
-        rate: Arc::new(RateLimiter::new(RateOptions {
-            per_client: NonZeroU32::new(1),
-            ..Default::default()
-        })),
+        rate: Arc::new(RateLimiter::new(RateOptions { per_client: NonZeroU32::new(1), ..Default::default() })),
         ..Default::default()
     };
     let running = start(&FakePartitions::new(4), options).await;
@@ -369,16 +315,11 @@ async fn results_of_private_handlers_are_hidden() {
             handler_kind: HandlerKind::Plain,
         };
         let id = target.scoped_id(None, Some("key"), 0);
-        let finished = Finished {
-            outcome: Outcome::Value(Bytes::new()),
-            expires_at: None,
-            target,
-            memory: HeldMemory::default(),
-        };
+        let finished =
+            Finished { outcome: Outcome::Value(Bytes::new()), expires_at: None, target, memory: HeldMemory::default() };
         fake.insert_result(id, finished);
         for path in ["attach", "output"] {
-            let request =
-                format!("GET /restate/{path}/{id} HTTP/1.1\nhost: x\nconnection: close\n\n");
+            let request = format!("GET /restate/{path}/{id} HTTP/1.1\nhost: x\nconnection: close\n\n");
             let response = running.exchange(&request).await;
             let expected = format!("HTTP/1.1 {status}");
             assert!(response.starts_with(&expected), "{response}");
@@ -393,10 +334,7 @@ async fn limited_callers_reach_only_the_handlers_that_their_token_names() {
     let secret = tokens.create("shop", [grant], 0, None).unwrap();
     let access = AccessControl::new(Mode::Required);
     access.set_tokens(&tokens);
-    let options = IngressOptions {
-        access: Arc::new(access),
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { access: Arc::new(access), ..IngressOptions::default() };
     let fake = FakePartitions::new(4);
     let running = start(&fake, options).await;
     let ask = async |method: &str, path: &str| {
@@ -409,10 +347,7 @@ async fn limited_callers_reach_only_the_handlers_that_their_token_names() {
     assert!(called.starts_with("HTTP/1.1 200"), "{called}");
     let refused = ask("POST", "/counter/k/get").await;
     let reason = "the token 'shop' needs the grant 'caller on counter/get'";
-    assert!(
-        refused.starts_with("HTTP/1.1 403") && refused.contains(reason),
-        "{refused}"
-    );
+    assert!(refused.starts_with("HTTP/1.1 403") && refused.contains(reason), "{refused}");
     // Clients can compute the ids of invocations with a key.
     for (handler, status) in [("add", 200), ("get", 403)] {
         let target = InvocationTarget {
@@ -423,12 +358,8 @@ async fn limited_callers_reach_only_the_handlers_that_their_token_names() {
             handler_kind: HandlerKind::Exclusive,
         };
         let id = target.scoped_id(None, Some("key"), 0);
-        let finished = Finished {
-            outcome: Outcome::Value(Bytes::new()),
-            expires_at: None,
-            target,
-            memory: HeldMemory::default(),
-        };
+        let finished =
+            Finished { outcome: Outcome::Value(Bytes::new()), expires_at: None, target, memory: HeldMemory::default() };
         fake.insert_result(id, finished);
         let read = ask("GET", &format!("/restate/attach/{id}")).await;
         assert!(read.starts_with(&format!("HTTP/1.1 {status}")), "{read}");
@@ -441,20 +372,14 @@ async fn callers_need_a_token_that_handlers_do_not_see() {
     let secret = tokens.create("shop", [Role::Caller], 0, None).unwrap();
     let access = AccessControl::new(Mode::Required);
     access.set_tokens(&tokens);
-    let options = IngressOptions {
-        access: Arc::new(access),
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { access: Arc::new(access), ..IngressOptions::default() };
     let running = start(&FakePartitions::new(4), options).await;
     for (authorization, status) in [("x", 401), (&format!("Bearer {secret}"), 200)] {
         let request = format!(
             "POST /counter/k/add HTTP/1.1\nhost: x\nauthorization: {authorization}\ncontent-length: 0\nconnection: close\n\n"
         );
         let response = running.exchange(&request).await;
-        assert!(
-            response.starts_with(&format!("HTTP/1.1 {status}")),
-            "{response}"
-        );
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
     }
     assert!(running.exchange(HEALTH).await.starts_with("HTTP/1.1 200"));
 }
@@ -465,10 +390,7 @@ const HEALTH: &str = "GET /restate/health HTTP/1.1\nhost: x\nconnection: close\n
 
 #[tokio::test]
 async fn requests_above_the_limit_are_rejected_until_another_one_completes() {
-    let options = IngressOptions {
-        concurrent_requests_max: NonZeroUsize::new(1),
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { concurrent_requests_max: NonZeroUsize::new(1), ..IngressOptions::default() };
     let fake = FakePartitions::new(4);
     let running = start(&fake, options).await;
     let mut first = running.connect().await;
@@ -476,10 +398,7 @@ async fn requests_above_the_limit_are_rejected_until_another_one_completes() {
     fake.until_waiting(1).await;
     assert!(running.exchange(HEALTH).await.starts_with("HTTP/1.1 200"));
     let refused = running.exchange(CALL).await;
-    assert!(
-        refused.starts_with("HTTP/1.1 429") && refused.contains("retry-after: 1"),
-        "{refused}"
-    );
+    assert!(refused.starts_with("HTTP/1.1 429") && refused.contains("retry-after: 1"), "{refused}");
     fake.finish_one();
     assert!(read_all(first).await.starts_with("HTTP/1.1 200"));
     assert!(running.exchange(CALL).await.starts_with("HTTP/1.1 200"));
@@ -503,35 +422,23 @@ async fn http_2_is_served_on_the_same_port() {
     let io = TokioIo::new(running.connect().await);
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
     tokio::spawn(connection);
-    let request = |path: &str| {
-        Request::get(format!("http://{}{path}", running.address))
-            .body(Full::<Bytes>::default())
-            .unwrap()
-    };
+    let request =
+        |path: &str| Request::get(format!("http://{}{path}", running.address)).body(Full::<Bytes>::default()).unwrap();
     // Resetting a stream frees its request and does not affect the other streams.
     let waiting = tokio::spawn(sender.send_request(request("/counter/wait/get")));
     fake.until_waiting(1).await;
     waiting.abort();
     fake.until_waiting(0).await;
-    let response = sender
-        .send_request(request("/restate/health"))
-        .await
-        .unwrap();
+    let response = sender.send_request(request("/restate/health")).await.unwrap();
     assert_eq!(response.status(), 200);
     let body = response.into_body().collect().await.unwrap().to_bytes();
-    assert_eq!(
-        body,
-        r#"{"services":["api","counter","greeter","health","old","priv","wf"]}"#
-    );
+    assert_eq!(body, r#"{"services":["api","counter","greeter","health","old","priv","wf"]}"#);
 }
 
 #[tokio::test]
 async fn shutdown_completes_requests_in_progress_and_refuses_new_connections() {
     let fake = FakePartitions::new(4);
-    let options = IngressOptions {
-        drain: TIMEOUT,
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { drain: TIMEOUT, ..IngressOptions::default() };
     let running = start(&fake, options).await;
     let idle = running.connect().await;
     let mut stream = running.connect().await;
@@ -555,8 +462,7 @@ async fn closing_the_listener_resets_no_connection() {
         let client = move || async move {
             let mut answered = 0;
             while let Ok(mut stream) = TcpStream::connect(address).await {
-                let request =
-                    "GET /restate/health HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+                let request = "GET /restate/health HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
                 stream.write_all(request.as_bytes()).await.unwrap();
                 let response = read_all(stream).await;
                 assert!(response.starts_with("HTTP/1.1 200"), "{response:?}");
@@ -576,19 +482,13 @@ async fn closing_the_listener_resets_no_connection() {
 #[tokio::test]
 async fn requests_that_exceed_the_drain_timeout_are_aborted() {
     let fake = FakePartitions::new(4);
-    let options = IngressOptions {
-        drain: Duration::from_millis(10),
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { drain: Duration::from_millis(10), ..IngressOptions::default() };
     let running = start(&fake, options).await;
     let mut stream = running.connect().await;
     stream.write_all(WAIT.as_bytes()).await.unwrap();
     fake.until_waiting(1).await;
     running.shutdown.cancel();
-    tokio::time::timeout(TIMEOUT, running.served)
-        .await
-        .unwrap()
-        .unwrap();
+    tokio::time::timeout(TIMEOUT, running.served).await.unwrap().unwrap();
     assert_eq!(fake.waiting(), 0);
 }
 

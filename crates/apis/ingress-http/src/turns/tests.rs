@@ -3,22 +3,15 @@
 use std::collections::BTreeMap;
 
 use abide_partition_client::Leader;
-use abide_types::{
-    Epoch, HandlerKind, InvocationTarget, PartitionKey, ServiceKind, Timestamp, with_mark,
-};
+use abide_types::{Epoch, HandlerKind, InvocationTarget, PartitionKey, ServiceKind, Timestamp, with_mark};
 
 use super::*;
 
 const SERVICES: [&str; 4] = ["S", "greeter", "Checkout", "mail.Sender"];
 
 fn leaders(nodes: u16, partitions: u16) -> Leaders {
-    let leader = |partition: u16| Leader {
-        node: NodeId((partition % nodes).into()),
-        epoch: Epoch(1),
-    };
-    (0..partitions)
-        .map(|it| (PartitionId(it), leader(it)))
-        .collect()
+    let leader = |partition: u16| Leader { node: NodeId((partition % nodes).into()), epoch: Epoch(1) };
+    (0..partitions).map(|it| (PartitionId(it), leader(it))).collect()
 }
 
 fn random(number: u32) -> u128 {
@@ -112,8 +105,7 @@ fn each_call_without_a_key_reaches_the_chosen_one_of_thirty_nodes() {
 fn other_invocations_spread_over_thirty_nodes() {
     let keys = ServiceKeys::of_new_cluster(240);
     for service in SERVICES {
-        let of =
-            |key: Option<String>, random| partition(service, keys, key.as_deref(), random, 240);
+        let of = |key: Option<String>, random| partition(service, keys, key.as_deref(), random, 240);
         assert_spread("keys", |call| of(Some(format!("order-{call}")), 0));
         assert_spread("records", |call| of(None, random(call)));
     }

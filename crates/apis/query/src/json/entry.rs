@@ -163,8 +163,7 @@ impl Call {
                 ("journal_retention_duration", retention.journal),
             ] {
                 out.object(name, |out| {
-                    out.number("secs", duration.as_secs())
-                        .number("nanos", duration.subsec_nanos());
+                    out.number("secs", duration.as_secs()).number("nanos", duration.subsec_nanos());
                 });
             }
         }
@@ -189,12 +188,7 @@ pub(crate) fn callee_completion(entry: &RawEntry) -> Option<u32> {
 /// The callee in the form `Service/handler` or `Service/key/handler`.
 pub(crate) fn invoked_target(entry: &RawEntry, schema: &Schema) -> Option<String> {
     let call = Call::read(entry)?;
-    let Call {
-        service,
-        key,
-        handler,
-        ..
-    } = &call;
+    let Call { service, key, handler, .. } = &call;
     Some(match call.kinds(schema).0.is_keyed() {
         true => format!("{service}/{key}/{handler}"),
         false => format!("{service}/{handler}"),
@@ -204,9 +198,7 @@ pub(crate) fn invoked_target(entry: &RawEntry, schema: &Schema) -> Option<String
 fn put_headers(out: &mut Object<'_>, headers: &[sdk::Header]) {
     put_list(out.member("headers"), headers, |out, header| {
         let mut object = Object::new(out);
-        object
-            .text("name", &header.key)
-            .text("value", &header.value);
+        object.text("name", &header.key).text("value", &header.value);
         object.end();
     });
 }
@@ -238,8 +230,7 @@ fn put_failure(out: &mut Object<'_>, name: &str, failure: &sdk::Failure, detail:
     }
     out.object(name, |out| {
         out.object("Failure", |out| {
-            out.number("code", failure.code)
-                .text("message", &failure.message);
+            out.number("code", failure.code).text("message", &failure.message);
             if !failure.metadata.is_empty() {
                 put_list(out.member("metadata"), &failure.metadata, |out, pair| {
                     let mut object = Object::new(out);
@@ -294,13 +285,7 @@ fn read<M: Message + Default>(raw: &RawEntry) -> Option<M> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a flat match")]
-fn command(
-    ty: MessageType,
-    raw: &RawEntry,
-    schema: &Schema,
-    callee: &Callee,
-    detail: Detail,
-) -> Option<String> {
+fn command(ty: MessageType, raw: &RawEntry, schema: &Schema, callee: &Callee, detail: Detail) -> Option<String> {
     let full = detail == Detail::Full;
     // The short form contains names only if they are not empty.
     let put_name = |out: &mut Object<'_>, name: &str| {
@@ -383,8 +368,7 @@ fn command(
         MessageType::GetPromise | MessageType::PeekPromise => {
             // Both messages have the same fields.
             let message: sdk::GetPromiseCommand = read(raw)?;
-            out.text("key", &message.key)
-                .number("completion_id", message.result_completion_id);
+            out.text("key", &message.key).number("completion_id", message.result_completion_id);
             put_name(&mut out, &message.name);
         }
         MessageType::CompletePromise => {
@@ -405,8 +389,7 @@ fn command(
         }
         MessageType::Sleep => {
             let message: sdk::SleepCommand = read(raw)?;
-            out.number("wake_up_time", message.wake_up_time)
-                .number("completion_id", message.result_completion_id);
+            out.number("wake_up_time", message.wake_up_time).number("completion_id", message.result_completion_id);
             put_name(&mut out, &message.name);
         }
         MessageType::Call | MessageType::OneWayCall => {
@@ -425,8 +408,7 @@ fn command(
         MessageType::SendSignal => send_signal(&read(raw)?, &mut out, detail),
         MessageType::Run => {
             let message: sdk::RunCommand = read(raw)?;
-            out.number("completion_id", message.result_completion_id)
-                .text("name", &message.name);
+            out.number("completion_id", message.result_completion_id).text("name", &message.name);
         }
         MessageType::AttachInvocation => {
             use sdk::attach_invocation_command::Target;
@@ -482,15 +464,13 @@ fn idempotent(out: &mut Object<'_>, target: &sdk::IdempotentRequestTarget) {
             Some(key) => out.text("service_key", key),
             None => out.raw("service_key", "null"),
         };
-        out.text("service_handler", &target.handler_name)
-            .text("idempotency_key", &target.idempotency_key);
+        out.text("service_handler", &target.handler_name).text("idempotency_key", &target.idempotency_key);
     });
 }
 
 fn workflow(out: &mut Object<'_>, target: &sdk::WorkflowTarget) {
     out.object("Workflow", |out| {
-        out.text("service_name", &target.workflow_name)
-            .text("key", &target.workflow_key);
+        out.text("service_name", &target.workflow_name).text("key", &target.workflow_key);
     });
 }
 

@@ -14,10 +14,7 @@ pub(crate) struct Object<'a> {
 impl<'a> Object<'a> {
     pub(crate) fn new(out: &'a mut String) -> Self {
         out.push('{');
-        Self {
-            out,
-            is_first: true,
-        }
+        Self { out, is_first: true }
     }
 
     /// Starts a member. The caller must write its value next.
@@ -98,11 +95,7 @@ pub(crate) fn put_bytes(out: &mut String, bytes: &[u8]) {
     put_list(out, bytes, |out, byte| put_number(out, u64::from(*byte)));
 }
 
-pub(crate) fn put_list<T>(
-    out: &mut String,
-    items: impl IntoIterator<Item = T>,
-    mut put: impl FnMut(&mut String, T),
-) {
+pub(crate) fn put_list<T>(out: &mut String, items: impl IntoIterator<Item = T>, mut put: impl FnMut(&mut String, T)) {
     out.push('[');
     for (index, item) in items.into_iter().enumerate() {
         if index > 0 {

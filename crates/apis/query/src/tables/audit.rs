@@ -31,9 +31,7 @@ fn columns() -> Vec<Column<Row>> {
         Column::new("kind", Ty::Text, |row| (&row.entry.kind).into()),
         Column::new("number", Ty::U64, |row| row.entry.number.into()),
         Column::new("sender", Ty::Text, |row| (&row.entry.sender).into()),
-        Column::new("client", Ty::Text, |row| {
-            not_empty(&row.entry.client).into()
-        }),
+        Column::new("client", Ty::Text, |row| not_empty(&row.entry.client).into()),
         Column::new("action", Ty::Text, |row| (&row.entry.action).into()),
         Column::new("result", Ty::Text, |row| (&row.entry.result).into()),
         Column::new("lost", Ty::U64, |row| row.entry.lost.into()),

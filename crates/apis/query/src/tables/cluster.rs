@@ -7,9 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use abide_rpc::proto::cluster::{
-    ChainSegment, ClusterStatus, LogReplica, NodeEntry, PartitionEntry, ReplicaStatus,
-};
+use abide_rpc::proto::cluster::{ChainSegment, ClusterStatus, LogReplica, NodeEntry, PartitionEntry, ReplicaStatus};
 use abide_types::{PartitionId, partition_range};
 use futures::future::BoxFuture;
 
@@ -59,10 +57,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let nodes = rows(|sources| async move {
         let status = sources.cluster.describe().await?;
         let metadata_version = status.metadata_version;
-        let node = |node| Node {
-            node,
-            metadata_version,
-        };
+        let node = |node| Node { node, metadata_version };
         Ok(status.nodes.into_iter().map(node).collect())
     });
     let nodes = LocalTable::new(node_columns(), nodes, sources.clone());
@@ -71,11 +66,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let partitions = rows(|sources| async move {
         let status = sources.cluster.describe().await?;
         let count = u16::try_from(status.partitions_count).unwrap_or(u16::MAX);
-        let partition = |entry| Partition {
-            entry,
-            count,
-            metadata_version: status.metadata_version,
-        };
+        let partition = |entry| Partition { entry, count, metadata_version: status.metadata_version };
         Ok(status.partitions.into_iter().map(partition).collect())
     });
     let partitions = LocalTable::new(partition_columns(), partitions, sources.clone());
@@ -105,10 +96,7 @@ fn add_logs(tables: &mut Tables, sources: &Sources) {
     let segments = rows(|sources| async move {
         let logs = sources.cluster.logs().await?;
         let segments = logs.into_iter().flat_map(|log| {
-            let segment = move |segment| Segment {
-                log: log.partition,
-                segment,
-            };
+            let segment = move |segment| Segment { log: log.partition, segment };
             log.segments.into_iter().map(segment)
         });
         Ok(segments.collect())
@@ -119,10 +107,7 @@ fn add_logs(tables: &mut Tables, sources: &Sources) {
     let log_replicas = rows(|sources| async move {
         let logs = sources.cluster.logs().await?;
         let log_replicas = logs.into_iter().flat_map(|log| {
-            let replica = move |replica| LogReplicaRow {
-                log: log.partition,
-                replica,
-            };
+            let replica = move |replica| LogReplicaRow { log: log.partition, replica };
             log.replicas.into_iter().map(replica)
         });
         Ok(log_replicas.collect())
@@ -142,10 +127,7 @@ fn replicas(status: ClusterStatus) -> Vec<Replica> {
     let rule_books = &applied_rule_books(&status);
     let of_node = |node: NodeEntry| {
         let (id, generation) = (node.node, node.generation);
-        let replicas = node
-            .status
-            .map(|status| status.replicas)
-            .unwrap_or_default();
+        let replicas = node.status.map(|status| status.replicas).unwrap_or_default();
         replicas.into_iter().map(move |replica| Replica {
             node: id,
             generation,
@@ -160,14 +142,10 @@ fn replicas(status: ClusterStatus) -> Vec<Replica> {
 /// leader may not know yet that it was replaced.
 fn applied_rule_books(status: &ClusterStatus) -> BTreeMap<u32, Option<u64>> {
     let statuses = status.nodes.iter().filter_map(|node| node.status.as_ref());
-    let mut leaders: Vec<&ReplicaStatus> = statuses
-        .flat_map(|status| &status.replicas)
-        .filter(|replica| replica.role == "leader")
-        .collect();
+    let mut leaders: Vec<&ReplicaStatus> =
+        statuses.flat_map(|status| &status.replicas).filter(|replica| replica.role == "leader").collect();
     leaders.sort_by_key(|leader| leader.epoch);
-    let versions = leaders
-        .iter()
-        .map(|leader| (leader.partition, leader.rule_book_version));
+    let versions = leaders.iter().map(|leader| (leader.partition, leader.rule_book_version));
     versions.collect()
 }
 
@@ -189,53 +167,28 @@ pub(super) fn not_empty(text: &String) -> Option<&String> {
 
 fn node_columns() -> Vec<Column<Node>> {
     vec![
-        Column::new("plain_node_id", Ty::Text, |row| {
-            node_name(row.node.node).into()
-        }),
-        Column::new("gen_node_id", Ty::Text, |row| {
-            generation_name(row.node.node, row.node.generation).into()
-        }),
+        Column::new("plain_node_id", Ty::Text, |row| node_name(row.node.node).into()),
+        Column::new("gen_node_id", Ty::Text, |row| generation_name(row.node.node, row.node.generation).into()),
         Column::new("state", Ty::Text, |row| (&row.node.liveness).into()),
         Column::new("name", Ty::Text, |row| (&row.node.name).into()),
         Column::new("address", Ty::Text, |row| (&row.node.address).into()),
         // The control address of the reference interface; here it is the same port.
         Column::new("ctrl_address", Ty::Text, |row| (&row.node.address).into()),
-        Column::new("location", Ty::Text, |row| {
-            not_empty(&row.node.location).into()
-        }),
+        Column::new("location", Ty::Text, |row| not_empty(&row.node.location).into()),
         Column::new("has_admin_role", Ty::Bool, |row| has_role(row, "admin")),
         Column::new("has_worker_role", Ty::Bool, |row| has_role(row, "worker")),
-        Column::new("has_metadata_server_role", Ty::Bool, |row| {
-            has_role(row, "metadata-server")
-        }),
-        Column::new("has_log_server_role", Ty::Bool, |row| {
-            has_role(row, "log-server")
-        }),
-        Column::new("has_ingress_role", Ty::Bool, |row| {
-            has_role(row, "http-ingress")
-        }),
+        Column::new("has_metadata_server_role", Ty::Bool, |row| has_role(row, "metadata-server")),
+        Column::new("has_log_server_role", Ty::Bool, |row| has_role(row, "log-server")),
+        Column::new("has_ingress_role", Ty::Bool, |row| has_role(row, "http-ingress")),
         Column::new("storage_state", Ty::Text, |row| (&row.node.state).into()),
         Column::new("worker_state", Ty::Text, |row| (&row.node.state).into()),
         Column::new("metadata_server_state", Ty::Text, |row| {
             let status = row.node.status.as_ref();
-            status
-                .and_then(|status| status.metadata_server.as_ref())
-                .map(|server| &server.state)
-                .into()
+            status.and_then(|status| status.metadata_server.as_ref()).map(|server| &server.state).into()
         }),
-        Column::new("nodes_configuration_version", Ty::U64, |row| {
-            row.metadata_version.into()
-        }),
-        Column::new("binary_version", Ty::Text, |row| {
-            row.node
-                .status
-                .as_ref()
-                .map(|status| &status.version)
-                .into()
-        }),
-        Column::new("unreachable", Ty::Text, |row| {
-            not_empty(&row.node.unreachable).into()
-        }),
+        Column::new("nodes_configuration_version", Ty::U64, |row| row.metadata_version.into()),
+        Column::new("binary_version", Ty::Text, |row| row.node.status.as_ref().map(|status| &status.version).into()),
+        Column::new("unreachable", Ty::Text, |row| not_empty(&row.node.unreachable).into()),
     ]
 }
 
@@ -245,40 +198,25 @@ fn range(row: &Partition) -> Option<std::ops::RangeInclusive<abide_types::Partit
 }
 
 fn nodes(ids: &[u32]) -> Cell<'static> {
-    ids.iter()
-        .map(|id| node_name(*id))
-        .collect::<Vec<_>>()
-        .into()
+    ids.iter().map(|id| node_name(*id)).collect::<Vec<_>>().into()
 }
 
 fn partition_columns() -> Vec<Column<Partition>> {
     vec![
         Column::new("partition_id", Ty::U32, |row| row.entry.partition.into()),
-        Column::new("start_key", Ty::U64, |row| {
-            range(row).map(|range| range.start().0).into()
-        }),
-        Column::new("end_key", Ty::U64, |row| {
-            range(row).map(|range| range.end().0).into()
-        }),
+        Column::new("start_key", Ty::U64, |row| range(row).map(|range| range.start().0).into()),
+        Column::new("end_key", Ty::U64, |row| range(row).map(|range| range.end().0).into()),
         Column::new("log_id", Ty::U32, |row| row.entry.partition.into()),
         Column::new("leader_gen_node_id", Ty::Text, |row| {
             let leader = (row.entry.leader, row.entry.leader_generation);
-            (leader.0 > 0)
-                .then(|| generation_name(leader.0, leader.1))
-                .into()
+            (leader.0 > 0).then(|| generation_name(leader.0, leader.1)).into()
         }),
         Column::new("leader_plain_node_id", Ty::Text, |row| {
-            (row.entry.leader > 0)
-                .then(|| node_name(row.entry.leader))
-                .into()
+            (row.entry.leader > 0).then(|| node_name(row.entry.leader)).into()
         }),
         Column::new("leader_epoch", Ty::U64, |row| row.entry.epoch.into()),
-        Column::new("current_replica_set", Ty::Texts, |row| {
-            nodes(&row.entry.replicas)
-        }),
-        Column::new("partition_table_version", Ty::U64, |row| {
-            row.metadata_version.into()
-        }),
+        Column::new("current_replica_set", Ty::Texts, |row| nodes(&row.entry.replicas)),
+        Column::new("partition_table_version", Ty::U64, |row| row.metadata_version.into()),
     ]
 }
 
@@ -286,9 +224,7 @@ fn replica_columns() -> Vec<Column<Replica>> {
     vec![
         Column::new("partition_id", Ty::U32, |row| row.replica.partition.into()),
         Column::new("plain_node_id", Ty::Text, |row| node_name(row.node).into()),
-        Column::new("gen_node_id", Ty::Text, |row| {
-            generation_name(row.node, row.generation).into()
-        }),
+        Column::new("gen_node_id", Ty::Text, |row| generation_name(row.node, row.generation).into()),
         Column::new("effective_mode", Ty::Text, |row| (&row.replica.role).into()),
         Column::new("replay_status", Ty::Text, |row| (&row.replica.state).into()),
         Column::new("leader_epoch", Ty::U64, |row| row.replica.epoch.into()),
@@ -296,17 +232,11 @@ fn replica_columns() -> Vec<Column<Replica>> {
         Column::new("durable_log_lsn", Ty::U64, |row| row.replica.durable.into()),
         // Only reported by leaders.
         Column::new("archived_log_lsn", Ty::U64, |row| {
-            (row.replica.snapshot_lsn > 0)
-                .then_some(row.replica.snapshot_lsn)
-                .into()
+            (row.replica.snapshot_lsn > 0).then_some(row.replica.snapshot_lsn).into()
         }),
         Column::new("target_tail_lsn", Ty::U64, |row| row.replica.tail.into()),
-        Column::new("applied_rule_book_version", Ty::U64, |row| {
-            row.rule_book_version.into()
-        }),
-        Column::new("broken_reason", Ty::Text, |row| {
-            not_empty(&row.replica.problem).into()
-        }),
+        Column::new("applied_rule_book_version", Ty::U64, |row| row.rule_book_version.into()),
+        Column::new("broken_reason", Ty::Text, |row| not_empty(&row.replica.problem).into()),
     ]
 }
 
@@ -318,56 +248,28 @@ fn segment_columns() -> Vec<Column<Segment>> {
         // Null for the open segment.
         Column::new("end_lsn", Ty::U64, |row| row.segment.end.into()),
         Column::new("replica_set", Ty::Texts, |row| nodes(&row.segment.replicas)),
-        Column::new("write_quorum", Ty::U32, |row| {
-            row.segment.write_quorum.into()
-        }),
+        Column::new("write_quorum", Ty::U32, |row| row.segment.write_quorum.into()),
     ]
 }
 
 fn log_replica_columns() -> Vec<Column<LogReplicaRow>> {
     vec![
         Column::new("log_id", Ty::U32, |row| row.log.into()),
-        Column::new("plain_node_id", Ty::Text, |row| {
-            node_name(row.replica.node).into()
-        }),
-        Column::new("promised_epoch", Ty::U64, |row| {
-            row.replica
-                .status
-                .as_ref()
-                .map(|status| status.promised)
-                .into()
-        }),
-        Column::new("trimmed_lsn", Ty::U64, |row| {
-            row.replica
-                .status
-                .as_ref()
-                .map(|status| status.trimmed)
-                .into()
-        }),
+        Column::new("plain_node_id", Ty::Text, |row| node_name(row.replica.node).into()),
+        Column::new("promised_epoch", Ty::U64, |row| row.replica.status.as_ref().map(|status| status.promised).into()),
+        Column::new("trimmed_lsn", Ty::U64, |row| row.replica.status.as_ref().map(|status| status.trimmed).into()),
         Column::new("tail_lsn", Ty::U64, |row| {
             let status = row.replica.status.as_ref();
-            status
-                .and_then(|status| status.segments.last())
-                .map(|segment| segment.tail)
-                .into()
+            status.and_then(|status| status.segments.last()).map(|segment| segment.tail).into()
         }),
         Column::new("committed_lsn", Ty::U64, |row| {
             let status = row.replica.status.as_ref();
-            status
-                .and_then(|status| status.segments.last())
-                .map(|segment| segment.committed)
-                .into()
+            status.and_then(|status| status.segments.last()).map(|segment| segment.committed).into()
         }),
         // What the leader knows about the copies of the open segment.
-        Column::new("acknowledged_lsn", Ty::U64, |row| {
-            row.replica.copy.as_ref().map(|copy| copy.end).into()
-        }),
-        Column::new("behind_ms", Ty::U64, |row| {
-            row.replica.copy.as_ref().map(|copy| copy.behind_ms).into()
-        }),
-        Column::new("unreachable", Ty::Text, |row| {
-            not_empty(&row.replica.unreachable).into()
-        }),
+        Column::new("acknowledged_lsn", Ty::U64, |row| row.replica.copy.as_ref().map(|copy| copy.end).into()),
+        Column::new("behind_ms", Ty::U64, |row| row.replica.copy.as_ref().map(|copy| copy.behind_ms).into()),
+        Column::new("unreachable", Ty::Text, |row| not_empty(&row.replica.unreachable).into()),
     ]
 }
 

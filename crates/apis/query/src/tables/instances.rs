@@ -23,13 +23,7 @@ struct Row {
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let definition = Definition {
-        lookup: Lookup {
-            table: Table::Instance,
-            shape: KeyShape::Object,
-            service: None,
-            status: None,
-            scoped: false,
-        },
+        lookup: Lookup { table: Table::Instance, shape: KeyShape::Object, service: None, status: None, scoped: false },
         columns: columns(),
         read,
         guard: Guard::Row(|row, visible| visible.covers_service(&row.service)),
@@ -45,20 +39,14 @@ fn read(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row>, String> {
         let service = service.to_owned();
         let instance = Instance::decode(row.value);
         let instance = instance.map_err(|error| malformed(&format!("instance ({error})")))?;
-        Ok(Row {
-            service,
-            instance,
-            last_heartbeat_at: row.last_heartbeat_at,
-        })
+        Ok(Row { service, instance, last_heartbeat_at: row.last_heartbeat_at })
     };
     page.rows.into_iter().map(row).collect()
 }
 
 fn columns() -> Vec<Column<Row>> {
     vec![
-        Column::new("partition_key", Ty::U64, |row| {
-            PartitionKey::of_key(&row.service).0.into()
-        }),
+        Column::new("partition_key", Ty::U64, |row| PartitionKey::of_key(&row.service).0.into()),
         Column::new("service_id", Ty::Text, |row| (&row.service).into()),
         Column::new("id", Ty::Text, |row| (&row.instance.id).into()),
         Column::new("ip", Ty::Text, |row| (&row.instance.ip).into()),
@@ -70,12 +58,8 @@ fn columns() -> Vec<Column<Row>> {
             let metadata = metadata.map(|pair| format!("{}={}", pair.key, pair.value));
             metadata.collect::<Vec<_>>().into()
         }),
-        Column::new("registered_at", Ty::Time, |row| {
-            row.instance.registered_at.into()
-        }),
-        Column::live("last_heartbeat_at", Ty::Time, |row| {
-            row.last_heartbeat_at.into()
-        }),
+        Column::new("registered_at", Ty::Time, |row| row.instance.registered_at.into()),
+        Column::live("last_heartbeat_at", Ty::Time, |row| row.last_heartbeat_at.into()),
     ]
 }
 

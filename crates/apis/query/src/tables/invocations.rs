@@ -9,9 +9,7 @@ use abide_partition_client::scan::{AttemptInfo, ScanPage};
 use abide_schema::Schema;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status, outcome::Outcome};
-use abide_types::{
-    ConcurrencyScope, DeploymentId, InvocationId, QueueId, ServiceKind, SubscriptionId, Timestamp,
-};
+use abide_types::{ConcurrencyScope, DeploymentId, InvocationId, QueueId, ServiceKind, SubscriptionId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -53,10 +51,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_invocation_status", Arc::new(table));
     let definition = Definition {
-        lookup: Lookup {
-            service: None,
-            ..lookup(None)
-        },
+        lookup: Lookup { service: None, ..lookup(None) },
         columns: sys_invocation_state(),
         read: read_attempted,
         guard: Guard::Row(is_visible),
@@ -69,11 +64,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
 fn lookup(status: Option<fn(&str) -> &'static [Status]>) -> Lookup {
     Lookup {
         table: Table::Invocation,
-        shape: KeyShape::Id {
-            id: "id",
-            object_key: Some("target_service_key"),
-            queue: Some("vqueue_id"),
-        },
+        shape: KeyShape::Id { id: "id", object_key: Some("target_service_key"), queue: Some("vqueue_id") },
         service: Some("target_service_name"),
         status,
         scoped: false,
@@ -93,8 +84,8 @@ pub(super) fn read(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row>, Str
     let mut rows = Vec::with_capacity(page.rows.len());
     for row in page.rows {
         let id = keys::parse_invocation(&row.key).ok_or_else(|| malformed("invocation id"))?;
-        let invocation = state::Invocation::decode(row.value)
-            .map_err(|error| malformed(&format!("invocation {id} ({error})")))?;
+        let invocation =
+            state::Invocation::decode(row.value).map_err(|error| malformed(&format!("invocation {id} ({error})")))?;
         // Its row is only kept to recognize duplicates.
         if abide_state_machine::is_forgotten(&invocation, now) {
             continue;
@@ -118,21 +109,14 @@ pub(super) fn read(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row>, Str
 /// Reads only invocations that have been attempted.
 fn read_attempted(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row>, String> {
     let mut rows = read(page, schema)?;
-    rows.retain(|row| {
-        row.attempt
-            .as_ref()
-            .is_some_and(|attempt| attempt.started > 0)
-    });
+    rows.retain(|row| row.attempt.as_ref().is_some_and(|attempt| attempt.started > 0));
     Ok(rows)
 }
 
 /// The last failure of a paused invocation.
 fn paused(invocation: &state::Invocation) -> Option<AttemptInfo> {
     let failure = invocation.last_failure.as_deref()?.clone();
-    (invocation.status() == Status::Paused).then(|| AttemptInfo {
-        failure: Some(failure),
-        ..AttemptInfo::default()
-    })
+    (invocation.status() == Status::Paused).then(|| AttemptInfo { failure: Some(failure), ..AttemptInfo::default() })
 }
 
 /// The stored states for a value of `sys_invocation.status`.
@@ -239,8 +223,7 @@ impl Row {
         self.invocation.status() == Status::Invoked
             && self.invocation.flow.is_some()
             && self.invocation.pinned.is_none()
-            && (self.attempt.as_ref())
-                .is_some_and(|attempt| attempt.started == 0 && !attempt.in_flight)
+            && (self.attempt.as_ref()).is_some_and(|attempt| attempt.started == 0 && !attempt.in_flight)
     }
 
     /// When it left its queue for the first attempt; 0 if it still waits.
@@ -255,9 +238,7 @@ impl Row {
     fn inboxed_at(&self) -> u64 {
         let invocation = &self.invocation;
         match &invocation.flow {
-            Some(_) if invocation.inboxed_at == 0 && invocation.execute_at == 0 => {
-                invocation.created_at
-            }
+            Some(_) if invocation.inboxed_at == 0 && invocation.execute_at == 0 => invocation.created_at,
             _ => invocation.inboxed_at,
         }
     }
@@ -318,11 +299,7 @@ fn code_name(code: u32) -> Option<&'static str> {
 fn last_failure(row: &Row) -> Option<String> {
     let failure = row.failure()?.failure.as_ref()?;
     let mut text = failure_text(failure);
-    if let Some(stacktrace) = failure
-        .stacktrace
-        .as_deref()
-        .filter(|text| !text.is_empty())
-    {
+    if let Some(stacktrace) = failure.stacktrace.as_deref().filter(|text| !text.is_empty()) {
         text.push('\n');
         text.push_str(stacktrace);
     }
@@ -332,17 +309,11 @@ fn last_failure(row: &Row) -> Option<String> {
 /// The middle part of `version-trace-span-flags`.
 fn trace_id(row: &Row) -> Option<&str> {
     let trace = row.invocation.trace.as_ref()?;
-    trace
-        .traceparent
-        .split('-')
-        .nth(1)
-        .filter(|id| !id.is_empty())
+    trace.traceparent.split('-').nth(1).filter(|id| !id.is_empty())
 }
 
 pub(super) fn partition_key() -> Column<Row> {
-    Column::new("partition_key", Ty::U64, |row| {
-        row.id.partition_key().0.into()
-    })
+    Column::new("partition_key", Ty::U64, |row| row.id.partition_key().0.into())
 }
 
 fn id() -> Column<Row> {
@@ -350,23 +321,15 @@ fn id() -> Column<Row> {
 }
 
 fn vqueue_id() -> Column<Row> {
-    Column::new("vqueue_id", Ty::Text, |row| {
-        row.queue().map(|queue| queue.to_string()).into()
-    })
+    Column::new("vqueue_id", Ty::Text, |row| row.queue().map(|queue| queue.to_string()).into())
 }
 
 fn target() -> [Column<Row>; 5] {
     [
         Column::new("target", Ty::Text, |row| row.target.to_string().into()),
-        Column::new("target_service_name", Ty::Text, |row| {
-            (&row.target.service).into()
-        }),
-        Column::new("target_service_key", Ty::Text, |row| {
-            row.target.key.as_ref().into()
-        }),
-        Column::new("target_handler_name", Ty::Text, |row| {
-            (&row.target.handler).into()
-        }),
+        Column::new("target_service_name", Ty::Text, |row| (&row.target.service).into()),
+        Column::new("target_service_key", Ty::Text, |row| row.target.key.as_ref().into()),
+        Column::new("target_handler_name", Ty::Text, |row| (&row.target.handler).into()),
         Column::new("target_service_ty", Ty::Text, |row| {
             match row.target.service_kind {
                 ServiceKind::Service => "service",
@@ -380,100 +343,57 @@ fn target() -> [Column<Row>; 5] {
 
 fn flow() -> [Column<Row>; 4] {
     [
-        Column::new("scope", Ty::Text, |row| {
-            row.invocation.flow.as_ref().map(|flow| &flow.scope).into()
-        }),
+        Column::new("scope", Ty::Text, |row| row.invocation.flow.as_ref().map(|flow| &flow.scope).into()),
         Column::new("limit_key", Ty::Text, |row| {
             let flow = row.invocation.flow.as_ref();
             flow.and_then(|flow| flow.limit_key.as_ref()).into()
         }),
-        Column::new("idempotency_key", Ty::Text, |row| {
-            row.invocation.idempotency_key.as_ref().into()
-        }),
+        Column::new("idempotency_key", Ty::Text, |row| row.invocation.idempotency_key.as_ref().into()),
         Column::new("invoked_by", Ty::Text, |row| row.invoked_by().into()),
     ]
 }
 
 fn invoked_by_service_name() -> Column<Row> {
-    Column::new("invoked_by_service_name", Ty::Text, |row| {
-        row.caller().map(|caller| caller.service).into()
-    })
+    Column::new("invoked_by_service_name", Ty::Text, |row| row.caller().map(|caller| caller.service).into())
 }
 
 fn invoked_by_id() -> Column<Row> {
-    Column::new("invoked_by_id", Ty::Text, |row| {
-        id_of(&row.invocation.invoked_by).into()
-    })
+    Column::new("invoked_by_id", Ty::Text, |row| id_of(&row.invocation.invoked_by).into())
 }
 
 fn invoked_by_subscription_id() -> Column<Row> {
-    Column::new("invoked_by_subscription_id", Ty::Text, |row| {
-        row.subscription().into()
-    })
+    Column::new("invoked_by_subscription_id", Ty::Text, |row| row.subscription().into())
 }
 
 fn invoked_by_target() -> Column<Row> {
-    Column::new("invoked_by_target", Ty::Text, |row| {
-        row.caller().map(|caller| caller.to_string()).into()
-    })
+    Column::new("invoked_by_target", Ty::Text, |row| row.caller().map(|caller| caller.to_string()).into())
 }
 
 /// From `restarted_from` to `suspended_waiting_future_json`.
 fn durable() -> Vec<Column<Row>> {
     vec![
-        Column::new("restarted_from", Ty::Text, |row| {
-            id_of(&row.invocation.restarted_from).into()
-        }),
+        Column::new("restarted_from", Ty::Text, |row| id_of(&row.invocation.restarted_from).into()),
         Column::new("pinned_deployment_id", Ty::Text, |row| pinned(row).into()),
         Column::new("pinned_service_protocol_version", Ty::U32, |row| {
-            row.invocation
-                .pinned
-                .as_ref()
-                .map(|pinned| pinned.protocol)
-                .into()
+            row.invocation.pinned.as_ref().map(|pinned| pinned.protocol).into()
         }),
         Column::new("trace_id", Ty::Text, |row| trace_id(row).into()),
-        Column::new("journal_size", Ty::U32, |row| {
-            row.has_journal()
-                .then_some(row.invocation.journal_length)
-                .into()
-        }),
+        Column::new("journal_size", Ty::U32, |row| row.has_journal().then_some(row.invocation.journal_length).into()),
         Column::new("journal_commands_size", Ty::U32, |row| {
-            row.has_journal()
-                .then_some(row.invocation.command_count)
-                .into()
+            row.has_journal().then_some(row.invocation.command_count).into()
         }),
-        Column::new("created_at", Ty::Time, |row| {
-            row.invocation.created_at.into()
-        }),
-        Column::new("created_using_restate_version", Ty::Text, |_| {
-            abide_types::INTERFACE_VERSION.into()
-        }),
-        Column::new("modified_at", Ty::Time, |row| {
-            row.invocation.modified_at.into()
-        }),
+        Column::new("created_at", Ty::Time, |row| row.invocation.created_at.into()),
+        Column::new("created_using_restate_version", Ty::Text, |_| abide_types::INTERFACE_VERSION.into()),
+        Column::new("modified_at", Ty::Time, |row| row.invocation.modified_at.into()),
         Column::new("inboxed_at", Ty::Time, |row| at(row.inboxed_at())),
-        Column::new("scheduled_at", Ty::Time, |row| {
-            at(row.invocation.scheduled_at)
-        }),
-        Column::new("scheduled_start_at", Ty::Time, |row| {
-            at(row.invocation.execute_at)
-        }),
+        Column::new("scheduled_at", Ty::Time, |row| at(row.invocation.scheduled_at)),
+        Column::new("scheduled_start_at", Ty::Time, |row| at(row.invocation.execute_at)),
         Column::live("running_at", Ty::Time, |row| at(row.first_attempt_at())),
-        Column::new("completed_at", Ty::Time, |row| {
-            at(row.invocation.completed_at)
-        }),
-        Column::new("completion_retention", Ty::Duration, |row| {
-            row.invocation.completion_retention_ms.into()
-        }),
-        Column::new("journal_retention", Ty::Duration, |row| {
-            row.invocation.journal_retention_ms.into()
-        }),
+        Column::new("completed_at", Ty::Time, |row| at(row.invocation.completed_at)),
+        Column::new("completion_retention", Ty::Duration, |row| row.invocation.completion_retention_ms.into()),
+        Column::new("journal_retention", Ty::Duration, |row| row.invocation.journal_retention_ms.into()),
         Column::new("suspended_waiting_for_completions", Ty::U32s, |row| {
-            row.waits
-                .as_ref()
-                .map(|waits| waits.completions.clone())
-                .into()
+            row.waits.as_ref().map(|waits| waits.completions.clone()).into()
         }),
         Column::new("suspended_waiting_for_signals", Ty::U32s, |row| {
             row.waits.as_ref().map(|waits| waits.signals.clone()).into()
@@ -494,38 +414,24 @@ fn completion() -> [Column<Row>; 2] {
                 })
                 .into()
         }),
-        Column::new("completion_failure", Ty::Text, |row: &Row| {
-            match row.completed() {
-                Some(Outcome::Failure(failure)) => {
-                    format!("[{}] {}", failure.code, failure.message).into()
-                }
-                _ => Cell::Null,
-            }
+        Column::new("completion_failure", Ty::Text, |row: &Row| match row.completed() {
+            Some(Outcome::Failure(failure)) => format!("[{}] {}", failure.code, failure.message).into(),
+            _ => Cell::Null,
         })
         .reading_values(),
     ]
 }
 
 fn retry_count() -> Column<Row> {
-    Column::live("retry_count", Ty::U64, |row| {
-        row.started().map(|attempt| attempt.started).into()
-    })
+    Column::live("retry_count", Ty::U64, |row| row.started().map(|attempt| attempt.started).into())
 }
 
 fn last_start_at() -> Column<Row> {
-    Column::live("last_start_at", Ty::Time, |row| {
-        row.started()
-            .and_then(|attempt| attempt.last_start_at)
-            .into()
-    })
+    Column::live("last_start_at", Ty::Time, |row| row.started().and_then(|attempt| attempt.last_start_at).into())
 }
 
 fn next_retry_at() -> Column<Row> {
-    Column::live("next_retry_at", Ty::Time, |row| {
-        row.started()
-            .and_then(|attempt| attempt.next_retry_at)
-            .into()
-    })
+    Column::live("next_retry_at", Ty::Time, |row| row.started().and_then(|attempt| attempt.next_retry_at).into())
 }
 
 fn last_attempt() -> [Column<Row>; 2] {
@@ -534,9 +440,7 @@ fn last_attempt() -> [Column<Row>; 2] {
             row.last_deployment().map(|id| id.to_string()).into()
         }),
         Column::live("last_attempt_server", Ty::Text, |row| {
-            row.last_deployment()
-                .and_then(|id| row.schema.deployment(id)?.sdk_version.as_ref())
-                .into()
+            row.last_deployment().and_then(|id| row.schema.deployment(id)?.sdk_version.as_ref()).into()
         }),
     ]
 }
@@ -545,10 +449,7 @@ fn failure() -> [Column<Row>; 2] {
     [
         Column::live("last_failure", Ty::Text, |row| last_failure(row).into()),
         Column::live("last_failure_error_code", Ty::Text, |row| {
-            row.failure()
-                .map(|failure| failure.documented_code.as_str())
-                .filter(|code| !code.is_empty())
-                .into()
+            row.failure().map(|failure| failure.documented_code.as_str()).filter(|code| !code.is_empty()).into()
         }),
     ]
 }
@@ -568,35 +469,23 @@ fn related_command() -> [Column<Row>; 3] {
             row.related().and_then(|related| related.index).into()
         }),
         Column::live("last_failure_related_command_name", Ty::Text, |row| {
-            row.related()
-                .map(|related| &related.name)
-                .filter(|name| !name.is_empty())
-                .into()
+            row.related().map(|related| &related.name).filter(|name| !name.is_empty()).into()
         }),
         Column::live("last_failure_related_command_type", Ty::Text, |row| {
-            row.related()
-                .and_then(|related| command_type(related.ty?))
-                .into()
+            row.related().and_then(|related| command_type(related.ty?)).into()
         }),
     ]
 }
 
 fn last_awaiting() -> Column<Row> {
-    Column::live("last_awaiting_on_future_json", Ty::Text, |row| {
-        row.live_waits().map(|waits| waits.tree).into()
-    })
+    Column::live("last_awaiting_on_future_json", Ty::Text, |row| row.live_waits().map(|waits| waits.tree).into())
 }
 
 fn sys_invocation() -> Vec<Column<Row>> {
     let mut columns = vec![id(), vqueue_id()];
     columns.extend(target());
     columns.extend(flow());
-    columns.extend([
-        invoked_by_service_name(),
-        invoked_by_id(),
-        invoked_by_subscription_id(),
-        invoked_by_target(),
-    ]);
+    columns.extend([invoked_by_service_name(), invoked_by_id(), invoked_by_subscription_id(), invoked_by_target()]);
     columns.extend(durable());
     columns.extend([retry_count(), last_start_at(), next_retry_at()]);
     columns.extend(last_attempt());
@@ -634,9 +523,7 @@ fn sys_invocation() -> Vec<Column<Row>> {
 
 /// The id with a number that distinguishes successive invocations with the same id.
 pub(super) fn canonical_id() -> Column<Row> {
-    Column::new("canonical_id", Ty::Text, |row| {
-        format!("{}_{}", row.id, row.invocation.incarnation).into()
-    })
+    Column::new("canonical_id", Ty::Text, |row| format!("{}_{}", row.id, row.invocation.incarnation).into())
 }
 
 fn sys_invocation_status() -> Vec<Column<Row>> {
@@ -650,12 +537,7 @@ fn sys_invocation_status() -> Vec<Column<Row>> {
     columns.extend(completion());
     columns.extend(target());
     columns.extend(flow());
-    columns.extend([
-        invoked_by_id(),
-        invoked_by_subscription_id(),
-        invoked_by_service_name(),
-        invoked_by_target(),
-    ]);
+    columns.extend([invoked_by_id(), invoked_by_subscription_id(), invoked_by_service_name(), invoked_by_target()]);
     columns.extend(durable());
     columns
 }
@@ -664,9 +546,7 @@ fn sys_invocation_state() -> Vec<Column<Row>> {
     let mut columns = vec![
         partition_key(),
         id(),
-        Column::live("in_flight", Ty::Bool, |row| {
-            row.attempt.as_ref().map(|attempt| attempt.in_flight).into()
-        }),
+        Column::live("in_flight", Ty::Bool, |row| row.attempt.as_ref().map(|attempt| attempt.in_flight).into()),
         retry_count(),
         last_start_at(),
     ];

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use abide_partition_client::scan::{ScanPage, ScanRow};
 use abide_schema::Schema;
-use abide_service_protocol::{
-    MessageType, Notification, NotificationId, NotificationResult, RawEntry,
-};
+use abide_service_protocol::{MessageType, Notification, NotificationId, NotificationResult, RawEntry};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto as state;
 use abide_types::InvocationId;
@@ -42,11 +40,7 @@ struct Event {
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let lookup = |table| Lookup {
         table,
-        shape: KeyShape::Id {
-            id: "id",
-            object_key: None,
-            queue: None,
-        },
+        shape: KeyShape::Id { id: "id", object_key: None, queue: None },
         service: None,
         status: None,
         scoped: false,
@@ -84,10 +78,7 @@ fn read_entries(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Entry>, Stri
         let (id, index) = key_of(&row)?;
         let stored = state::JournalEntry::decode(row.value)
             .map_err(|error| malformed(&format!("entry {index} of {id} ({error})")))?;
-        let entry = RawEntry {
-            ty: u16::try_from(stored.ty).unwrap_or(u16::MAX),
-            payload: stored.payload,
-        };
+        let entry = RawEntry { ty: u16::try_from(stored.ty).unwrap_or(u16::MAX), payload: stored.payload };
         if entry.message_type() == Some(MessageType::CallInvocationIdCompletion)
             && let Ok(Notification {
                 id: NotificationId::Completion(completion),
@@ -131,59 +122,36 @@ fn read_events(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Event>, String> {
 
 fn sys_journal() -> Vec<Column<Entry>> {
     vec![
-        Column::new("partition_key", Ty::U64, |row| {
-            row.id.partition_key().0.into()
-        }),
+        Column::new("partition_key", Ty::U64, |row| row.id.partition_key().0.into()),
         Column::new("id", Ty::Text, |row| row.id.to_string().into()),
         Column::new("index", Ty::U32, |row| row.index.into()),
-        Column::new("entry_type", Ty::Text, |row| {
-            json::entry_type(&row.entry).into()
-        }),
+        Column::new("entry_type", Ty::Text, |row| json::entry_type(&row.entry).into()),
         Column::new("name", Ty::Text, |row| match row.entry.is_command() {
             true => row.entry.command_name().into(),
             false => Cell::Null,
         }),
         Column::null("completed", Ty::Bool),
         Column::null("invoked_id", Ty::Text),
-        Column::new("invoked_target", Ty::Text, |row| {
-            json::invoked_target(&row.entry, &row.schema).into()
-        }),
+        Column::new("invoked_target", Ty::Text, |row| json::invoked_target(&row.entry, &row.schema).into()),
         Column::null("sleep_wakeup_at", Ty::Time),
         Column::null("promise_name", Ty::Text),
-        Column::new("raw", Ty::Bytes, |row: &Entry| {
-            row.entry.payload.as_ref().into()
-        })
-        .reading_values(),
-        Column::new("raw_length", Ty::U64, |row: &Entry| {
-            (row.entry.payload.len() as u64 + row.omitted_bytes).into()
-        }),
+        Column::new("raw", Ty::Bytes, |row: &Entry| row.entry.payload.as_ref().into()).reading_values(),
+        Column::new("raw_length", Ty::U64, |row: &Entry| (row.entry.payload.len() as u64 + row.omitted_bytes).into()),
         Column::new("version", Ty::U32, |_| JOURNAL_VERSION.into()),
-        Column::new("entry_json", Ty::Text, |row: &Entry| {
-            json::entry(&row.entry, &row.schema, &row.callee).into()
-        })
-        .listing_bytes(),
-        Column::new("entry_lite_json", Ty::Text, |row| {
-            json::lite(&row.entry, &row.schema, &row.callee).into()
-        }),
+        Column::new("entry_json", Ty::Text, |row: &Entry| json::entry(&row.entry, &row.schema, &row.callee).into())
+            .listing_bytes(),
+        Column::new("entry_lite_json", Ty::Text, |row| json::lite(&row.entry, &row.schema, &row.callee).into()),
         Column::new("appended_at", Ty::Time, |row| row.at.into()),
     ]
 }
 
 fn sys_journal_events() -> Vec<Column<Event>> {
     vec![
-        Column::new("partition_key", Ty::U64, |row| {
-            row.id.partition_key().0.into()
-        }),
+        Column::new("partition_key", Ty::U64, |row| row.id.partition_key().0.into()),
         Column::new("id", Ty::Text, |row| row.id.to_string().into()),
-        Column::new("after_journal_entry_index", Ty::U32, |row| {
-            row.event.after_index.into()
-        }),
+        Column::new("after_journal_entry_index", Ty::U32, |row| row.event.after_index.into()),
         Column::new("appended_at", Ty::Time, |row| row.event.at.into()),
-        Column::new("event_type", Ty::Text, |row| {
-            json::event(&row.event).0.into()
-        }),
-        Column::new("event_json", Ty::Text, |row| {
-            json::event(&row.event).1.into()
-        }),
+        Column::new("event_type", Ty::Text, |row| json::event(&row.event).0.into()),
+        Column::new("event_json", Ty::Text, |row| json::event(&row.event).1.into()),
     ]
 }

@@ -52,21 +52,12 @@ impl<V> Row<V> {
 
 /// State and promises belong to no single handler.
 fn is_visible<V>(row: &mut Row<V>, visible: &Visible) -> bool {
-    visible.covers(Handler {
-        service: &row.service,
-        handler: None,
-        scope: row.scope.as_deref(),
-    })
+    visible.covers(Handler { service: &row.service, handler: None, scope: row.scope.as_deref() })
 }
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
-    let lookup = |table| Lookup {
-        table,
-        shape: KeyShape::Object,
-        service: Some("service_name"),
-        status: None,
-        scoped: false,
-    };
+    let lookup =
+        |table| Lookup { table, shape: KeyShape::Object, service: Some("service_name"), status: None, scoped: false };
     let definition = Definition {
         lookup: lookup(Table::State),
         columns: state_columns(),
@@ -74,10 +65,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         guard: Guard::Row(is_visible),
         is_view: false,
     };
-    tables.insert(
-        "state",
-        Arc::new(PartitionTable::new(definition, sources.clone())),
-    );
+    tables.insert("state", Arc::new(PartitionTable::new(definition, sources.clone())));
     let definition = Definition {
         lookup: lookup(Table::Promise),
         columns: promise_columns(),
@@ -85,10 +73,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         guard: Guard::Row(is_visible),
         is_view: false,
     };
-    tables.insert(
-        "sys_promise",
-        Arc::new(PartitionTable::new(definition, sources.clone())),
-    );
+    tables.insert("sys_promise", Arc::new(PartitionTable::new(definition, sources.clone())));
     let definition = Definition {
         lookup: lookup(Table::Inbox),
         columns: inbox_columns(),
@@ -96,10 +81,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         guard: Guard::Row(is_visible),
         is_view: false,
     };
-    tables.insert(
-        "sys_inbox",
-        Arc::new(PartitionTable::new(definition, sources.clone())),
-    );
+    tables.insert("sys_inbox", Arc::new(PartitionTable::new(definition, sources.clone())));
     let definition = Definition {
         lookup: lookup(Table::Lock),
         columns: status_columns(),
@@ -111,10 +93,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     tables.insert("sys_keyed_service_status", Arc::new(table));
     let definition = Definition {
         // Service and key are in one column, `lock_name`.
-        lookup: Lookup {
-            service: None,
-            ..lookup(Table::Lock)
-        },
+        lookup: Lookup { service: None, ..lookup(Table::Lock) },
         columns: lock_columns(),
         read: read_holders,
         guard: Guard::Row(is_visible),
@@ -124,10 +103,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     tables.insert("sys_locks", Arc::new(table));
 }
 
-fn read<V>(
-    page: ScanPage,
-    value: impl Fn(Bytes) -> Result<V, String>,
-) -> Result<Vec<Row<V>>, String> {
+fn read<V>(page: ScanPage, value: impl Fn(Bytes) -> Result<V, String>) -> Result<Vec<Row<V>>, String> {
     let row = |row: abide_partition_client::scan::ScanRow| {
         let object = keys::parse_object(&row.key).ok_or_else(|| malformed("key of an object"))?;
         let (scope, service) = keys::scope_and_service(object.service);
@@ -148,27 +124,19 @@ fn read_bytes(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row<Bytes>>, String
 }
 
 fn read_promises(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row<state::Promise>>, String> {
-    read(page, |value| {
-        state::Promise::decode(value).map_err(|error| malformed(&format!("promise ({error})")))
-    })
+    read(page, |value| state::Promise::decode(value).map_err(|error| malformed(&format!("promise ({error})"))))
 }
 
 /// Reads ids. What follows an id in a lock is its former position in the inbox.
 fn read_holders(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row<InvocationId>>, String> {
     read(page, |value| {
-        (value.get(..InvocationId::LENGTH))
-            .and_then(InvocationId::from_bytes)
-            .ok_or_else(|| malformed("invocation id"))
+        (value.get(..InvocationId::LENGTH)).and_then(InvocationId::from_bytes).ok_or_else(|| malformed("invocation id"))
     })
 }
 
 /// Reads waiting invocations. Inboxes also contain state changes, which are longer than an id.
-fn read_waiting(
-    mut page: ScanPage,
-    schema: &Arc<Schema>,
-) -> Result<Vec<Row<InvocationId>>, String> {
-    page.rows
-        .retain(|row| row.value.len() == InvocationId::LENGTH);
+fn read_waiting(mut page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row<InvocationId>>, String> {
+    page.rows.retain(|row| row.value.len() == InvocationId::LENGTH);
     read_holders(page, schema)
 }
 
@@ -198,17 +166,10 @@ fn utf8(bytes: &[u8]) -> Cell<'_> {
 fn state_columns() -> Vec<Column<Row<Bytes>>> {
     let mut columns = scoped_object();
     columns.extend([
-        Column::new("key_length", Ty::U64, |row: &Row<Bytes>| {
-            (row.rest.len() as u64).into()
-        }),
+        Column::new("key_length", Ty::U64, |row: &Row<Bytes>| (row.rest.len() as u64).into()),
         Column::new("value_utf8", Ty::Text, |row: &Row<Bytes>| utf8(&row.value)).reading_values(),
-        Column::new("value", Ty::Bytes, |row: &Row<Bytes>| {
-            row.value.as_ref().into()
-        })
-        .reading_values(),
-        Column::new("value_length", Ty::U64, |row: &Row<Bytes>| {
-            (row.value.len() as u64 + row.omitted_bytes).into()
-        }),
+        Column::new("value", Ty::Bytes, |row: &Row<Bytes>| row.value.as_ref().into()).reading_values(),
+        Column::new("value_length", Ty::U64, |row: &Row<Bytes>| (row.value.len() as u64 + row.omitted_bytes).into()),
     ]);
     columns
 }
@@ -227,29 +188,17 @@ fn success(promise: &state::Promise) -> Option<&[u8]> {
 fn promise_columns() -> Vec<Column<Row<state::Promise>>> {
     let mut columns = scoped_object();
     columns.extend([
-        Column::new("completed", Ty::Bool, |row: &Row<state::Promise>| {
-            row.value.outcome.is_some().into()
-        }),
-        Column::new(
-            "completion_success_value",
-            Ty::Bytes,
-            |row: &Row<state::Promise>| success(&row.value).into(),
-        )
+        Column::new("completed", Ty::Bool, |row: &Row<state::Promise>| row.value.outcome.is_some().into()),
+        Column::new("completion_success_value", Ty::Bytes, |row: &Row<state::Promise>| success(&row.value).into())
+            .reading_values(),
+        Column::new("completion_success_value_utf8", Ty::Text, |row: &Row<state::Promise>| {
+            success(&row.value).map_or(Cell::Null, utf8)
+        })
         .reading_values(),
-        Column::new(
-            "completion_success_value_utf8",
-            Ty::Text,
-            |row: &Row<state::Promise>| success(&row.value).map_or(Cell::Null, utf8),
-        )
-        .reading_values(),
-        Column::new(
-            "completion_failure",
-            Ty::Text,
-            |row: &Row<state::Promise>| match outcome(&row.value) {
-                Some(Outcome::Failure(failure)) => failure_text(failure).into(),
-                _ => Cell::Null,
-            },
-        )
+        Column::new("completion_failure", Ty::Text, |row: &Row<state::Promise>| match outcome(&row.value) {
+            Some(Outcome::Failure(failure)) => failure_text(failure).into(),
+            _ => Cell::Null,
+        })
         .reading_values(),
     ]);
     columns
@@ -259,9 +208,7 @@ fn inbox_columns() -> Vec<Column<Row<InvocationId>>> {
     let mut columns = vec![partition_key()];
     columns.extend(object());
     columns.extend([
-        Column::new("id", Ty::Text, |row: &Row<InvocationId>| {
-            row.value.to_string().into()
-        }),
+        Column::new("id", Ty::Text, |row: &Row<InvocationId>| row.value.to_string().into()),
         Column::new("sequence_number", Ty::U64, |row| row.position().into()),
         Column::null("created_at", Ty::Time),
     ]);
@@ -271,23 +218,15 @@ fn inbox_columns() -> Vec<Column<Row<InvocationId>>> {
 fn status_columns() -> Vec<Column<Row<InvocationId>>> {
     let mut columns = vec![partition_key()];
     columns.extend(object());
-    columns.push(Column::new(
-        "invocation_id",
-        Ty::Text,
-        |row: &Row<InvocationId>| row.value.to_string().into(),
-    ));
+    columns.push(Column::new("invocation_id", Ty::Text, |row: &Row<InvocationId>| row.value.to_string().into()));
     columns
 }
 
 fn lock_columns() -> Vec<Column<Row<InvocationId>>> {
     vec![
         partition_key(),
-        Column::new("scope", Ty::Text, |row: &Row<InvocationId>| {
-            row.scope.as_ref().into()
-        }),
-        Column::new("lock_name", Ty::Text, |row| {
-            format!("{}/{}", row.service, row.key).into()
-        }),
+        Column::new("scope", Ty::Text, |row: &Row<InvocationId>| row.scope.as_ref().into()),
+        Column::new("lock_name", Ty::Text, |row| format!("{}/{}", row.service, row.key).into()),
         // Not stored; `running_at` of the holder is the same.
         Column::null("acquired_at", Ty::Time),
         Column::new("acquired_by", Ty::Text, |row| row.value.to_string().into()),

@@ -18,11 +18,8 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         sources.clone(),
     );
     tables.insert("sys_user_limits", Arc::new(limits));
-    let scheduler = LocalTable::new(
-        scheduler_columns(),
-        Box::new(|sources| Box::pin(scheduled(sources))),
-        sources.clone(),
-    );
+    let scheduler =
+        LocalTable::new(scheduler_columns(), Box::new(|sources| Box::pin(scheduled(sources))), sources.clone());
     tables.insert("sys_scheduler", Arc::new(scheduler));
 }
 
@@ -45,12 +42,8 @@ fn limit_columns() -> Vec<Column<UserLimit>> {
         Column::new("l2", Ty::Text, |row| row.l2.as_ref().into()),
         Column::new("level", Ty::Text, |row| row.level.into()),
         Column::new("usage", Ty::U32, |row| row.usage.into()),
-        Column::new("concurrency_limit", Ty::U32, |row| {
-            row.concurrency_limit.into()
-        }),
-        Column::new("rule_pattern", Ty::Text, |row| {
-            row.rule_pattern.as_ref().into()
-        }),
+        Column::new("concurrency_limit", Ty::U32, |row| row.concurrency_limit.into()),
+        Column::new("rule_pattern", Ty::Text, |row| row.rule_pattern.as_ref().into()),
         Column::new("available", Ty::U32, |row| row.available.into()),
         Column::new("num_waiters", Ty::U64, |row| row.num_waiters.into()),
     ]
@@ -84,9 +77,7 @@ fn scheduler_columns() -> Vec<Column<QueueState>> {
     // Resources that never block a queue in this server.
     let zero = |name| Column::<QueueState>::new(name, Ty::Duration, |_| 0u64.into());
     vec![
-        Column::new("partition_key", Ty::U64, |row| {
-            row.id.partition_key.0.into()
-        }),
+        Column::new("partition_key", Ty::U64, |row| row.id.partition_key.0.into()),
         Column::new("id", Ty::Text, |row| row.id.to_string().into()),
         Column::new("num_inbox", Ty::U64, |row| row.waiting.into()),
         Column::new("status", Ty::Text, |row| {
@@ -96,9 +87,7 @@ fn scheduler_columns() -> Vec<Column<QueueState>> {
             }
             .into()
         }),
-        Column::new("head_entry_id", Ty::Text, |row| {
-            row.head.map(|id| id.to_string()).into()
-        }),
+        Column::new("head_entry_id", Ty::Text, |row| row.head.map(|id| id.to_string()).into()),
         Column::null("scheduled_at", Ty::Time),
         Column::new("blocked_on", Ty::Text, |row| {
             let blocked = row.blocked.as_ref();

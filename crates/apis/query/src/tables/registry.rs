@@ -41,9 +41,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         Box::new(|sources| Box::pin(async move { Ok(services(&sources)) })),
         sources.clone(),
     )
-    .guarded_by(Guard::Row(|service, visible| {
-        visible.covers_service(&service.name)
-    }));
+    .guarded_by(Guard::Row(|service, visible| visible.covers_service(&service.name)));
     tables.insert("sys_service", Arc::new(services));
     let rules = LocalTable::new(
         rule_columns(),
@@ -68,20 +66,12 @@ fn services(sources: &Sources) -> Vec<Service> {
 fn deployment_columns() -> Vec<Column<Deployment>> {
     vec![
         Column::new("id", Ty::Text, |row| row.id.to_string().into()),
-        Column::new("ty", Ty::Text, |row| {
-            if row.is_function() { "lambda" } else { "http" }.into()
-        }),
+        Column::new("ty", Ty::Text, |row| if row.is_function() { "lambda" } else { "http" }.into()),
         Column::new("endpoint", Ty::Text, |row| (&row.uri).into()),
         Column::new("created_at", Ty::Time, |row| row.created_at.into()),
-        Column::new("min_service_protocol_version", Ty::U32, |row| {
-            row.min_protocol_version.into()
-        }),
-        Column::new("max_service_protocol_version", Ty::U32, |row| {
-            row.max_protocol_version.into()
-        }),
-        Column::new("services", Ty::Texts, |row| {
-            row.services.keys().cloned().collect::<Vec<_>>().into()
-        }),
+        Column::new("min_service_protocol_version", Ty::U32, |row| row.min_protocol_version.into()),
+        Column::new("max_service_protocol_version", Ty::U32, |row| row.max_protocol_version.into()),
+        Column::new("services", Ty::Texts, |row| row.services.keys().cloned().collect::<Vec<_>>().into()),
     ]
 }
 
@@ -98,9 +88,7 @@ fn service_columns() -> Vec<Column<Service>> {
             }
             .into()
         }),
-        Column::new("deployment_id", Ty::Text, |row| {
-            row.deployment.to_string().into()
-        }),
+        Column::new("deployment_id", Ty::Text, |row| row.deployment.to_string().into()),
     ]
 }
 
@@ -108,9 +96,7 @@ fn rule_columns() -> Vec<Column<Rule>> {
     vec![
         Column::new("pattern", Ty::Text, |row| (&row.pattern).into()),
         Column::new("concurrency", Ty::U32, |row| row.concurrency.into()),
-        Column::new("description", Ty::Text, |row| {
-            row.description.as_ref().into()
-        }),
+        Column::new("description", Ty::Text, |row| row.description.as_ref().into()),
         Column::new("disabled", Ty::Bool, |row| row.disabled.into()),
         Column::new("version", Ty::U32, |row| row.version.into()),
         Column::new("last_modified", Ty::Time, |row| row.last_modified.into()),
@@ -121,8 +107,6 @@ fn rule_columns() -> Vec<Column<Rule>> {
         Column::new("closed_until", Ty::Time, |row| row.closed_until.into()),
         Column::new("num_running", Ty::U64, |row| row.usage.running.into()),
         Column::new("num_waiting", Ty::U64, |row| row.usage.waiting.into()),
-        Column::new("waiting_since", Ty::Time, |row| {
-            row.usage.waiting_since.into()
-        }),
+        Column::new("waiting_since", Ty::Time, |row| row.usage.waiting_since.into()),
     ]
 }

@@ -6,9 +6,7 @@ use abide_access::{Handler, Visible};
 use abide_partition_client::scan::ScanPage;
 use abide_schema::Schema;
 use abide_state_machine::keys::Table;
-use abide_state_machine::proto::{
-    Overlap, Schedule, ScheduleDefinition, ScheduleTimes, SkipReason,
-};
+use abide_state_machine::proto::{Overlap, Schedule, ScheduleDefinition, ScheduleTimes, SkipReason};
 use abide_types::{InvocationId, PartitionKey};
 use prost::Message as _;
 
@@ -30,11 +28,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let definition = Definition {
         lookup: Lookup {
             table: Table::Schedule,
-            shape: KeyShape::Id {
-                id: "id",
-                object_key: None,
-                queue: None,
-            },
+            shape: KeyShape::Id { id: "id", object_key: None, queue: None },
             service: None,
             status: None,
             scoped: false,
@@ -49,24 +43,15 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
 }
 
 fn is_visible(row: &mut Row, visible: &Visible) -> bool {
-    visible.covers(Handler {
-        service: &row.definition.service,
-        handler: Some(&row.definition.handler),
-        scope: None,
-    })
+    visible.covers(Handler { service: &row.definition.service, handler: Some(&row.definition.handler), scope: None })
 }
 
 fn read(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row>, String> {
     let row = |row: abide_partition_client::scan::ScanRow| {
-        let mut schedule = Schedule::decode(row.value)
-            .map_err(|error| malformed(&format!("schedule ({error})")))?;
+        let mut schedule = Schedule::decode(row.value).map_err(|error| malformed(&format!("schedule ({error})")))?;
         let mut definition = schedule.definition.take().unwrap_or_default();
         let times = definition.times.take().unwrap_or_default();
-        Ok(Row {
-            schedule,
-            definition,
-            times,
-        })
+        Ok(Row { schedule, definition, times })
     };
     page.rows.into_iter().map(row).collect()
 }
@@ -74,20 +59,12 @@ fn read(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row>, String> {
 #[expect(clippy::too_many_lines, reason = "a table")]
 fn columns() -> Vec<Column<Row>> {
     vec![
-        Column::new("partition_key", Ty::U64, |row| {
-            PartitionKey::of_key(&row.schedule.name).0.into()
-        }),
+        Column::new("partition_key", Ty::U64, |row| PartitionKey::of_key(&row.schedule.name).0.into()),
         Column::new("name", Ty::Text, |row| (&row.schedule.name).into()),
         Column::new("version", Ty::U64, |row| row.schedule.version.into()),
-        Column::new("service_name", Ty::Text, |row| {
-            (&row.definition.service).into()
-        }),
-        Column::new("service_key", Ty::Text, |row| {
-            row.definition.key.as_ref().into()
-        }),
-        Column::new("handler_name", Ty::Text, |row| {
-            (&row.definition.handler).into()
-        }),
+        Column::new("service_name", Ty::Text, |row| (&row.definition.service).into()),
+        Column::new("service_key", Ty::Text, |row| row.definition.key.as_ref().into()),
+        Column::new("handler_name", Ty::Text, |row| (&row.definition.handler).into()),
         Column::new("cron", Ty::Texts, |row| row.times.cron.clone().into()),
         Column::new("time_zone", Ty::Text, |row| {
             let zone = Some(&row.times.time_zone);
@@ -150,8 +127,6 @@ fn columns() -> Vec<Column<Row>> {
             problem.filter(|problem| !problem.is_empty()).into()
         }),
         Column::new("created_at", Ty::Time, |row| row.schedule.created_at.into()),
-        Column::new("modified_at", Ty::Time, |row| {
-            row.schedule.modified_at.into()
-        }),
+        Column::new("modified_at", Ty::Time, |row| row.schedule.modified_at.into()),
     ]
 }

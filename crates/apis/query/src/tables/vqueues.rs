@@ -22,11 +22,7 @@ use crate::tables::invocations::{self, Row, canonical_id, partition_key, pinned}
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let lookup = |id, queue| Lookup {
         table: Table::Invocation,
-        shape: KeyShape::Id {
-            id,
-            object_key: None,
-            queue: Some(queue),
-        },
+        shape: KeyShape::Id { id, object_key: None, queue: Some(queue) },
         service: None,
         status: None,
         scoped: true,
@@ -50,8 +46,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_vqueue_entry_status", Arc::new(table));
     let rows = Box::new(|sources| Box::pin(queues(sources)) as _);
-    let table =
-        LocalTable::new(meta_columns(), rows, sources.clone()).guarded_by(Guard::Row(is_visible));
+    let table = LocalTable::new(meta_columns(), rows, sources.clone()).guarded_by(Guard::Row(is_visible));
     tables.insert("sys_vqueue_meta", Arc::new(table));
 }
 
@@ -78,13 +73,11 @@ fn stage(row: &Row) -> &'static str {
 fn status(row: &Row) -> &'static str {
     match (row.invocation.status(), row.completed()) {
         (Status::Completed, Some(Outcome::Success(_))) => "succeeded",
-        (Status::Completed, Some(Outcome::Failure(failure))) => {
-            match (failure.code, failure.message.as_str()) {
-                (409, "killed") => "killed",
-                (409, "canceled") => "cancelled",
-                _ => "failed",
-            }
-        }
+        (Status::Completed, Some(Outcome::Failure(failure))) => match (failure.code, failure.message.as_str()) {
+            (409, "killed") => "killed",
+            (409, "canceled") => "cancelled",
+            _ => "failed",
+        },
         (Status::Completed, None) => "unknown",
         (Status::Scheduled, _) => "scheduled",
         _ if next_retry(row).is_some() => "backing-off",
@@ -122,9 +115,7 @@ fn latest_attempt(row: &Row) -> u64 {
 }
 
 fn queue(name: &'static str) -> Column<Row> {
-    Column::new(name, Ty::Text, |row| {
-        row.queue().map(|queue| queue.to_string()).into()
-    })
+    Column::new(name, Ty::Text, |row| row.queue().map(|queue| queue.to_string()).into())
 }
 
 fn entry_id() -> Column<Row> {
@@ -141,9 +132,7 @@ fn stage_columns() -> [Column<Row>; 3] {
 }
 
 fn sequence_number() -> Column<Row> {
-    Column::new("sequence_number", Ty::U64, |row| {
-        row.invocation.incarnation.into()
-    })
+    Column::new("sequence_number", Ty::U64, |row| row.invocation.incarnation.into())
 }
 
 fn entry_kind() -> Column<Row> {
@@ -154,27 +143,19 @@ fn entry_kind() -> Column<Row> {
 /// From `created_at` to `deployment`.
 fn history() -> Vec<Column<Row>> {
     vec![
-        Column::new("created_at", Ty::Time, |row| {
-            row.invocation.created_at.into()
-        }),
-        Column::new("transitioned_at", Ty::Time, |row| {
-            row.invocation.modified_at.into()
-        }),
+        Column::new("created_at", Ty::Time, |row| row.invocation.created_at.into()),
+        Column::new("transitioned_at", Ty::Time, |row| row.invocation.modified_at.into()),
         Column::live("num_attempts", Ty::U32, |row| attempts(row).into()),
         // Not recorded.
         Column::null("num_errors", Ty::U32),
         Column::null("num_pauses", Ty::U32),
         Column::null("num_suspensions", Ty::U32),
         Column::null("num_yields", Ty::U32),
-        Column::live("first_attempt_at", Ty::Time, |row| {
-            at(row.first_attempt_at())
-        }),
+        Column::live("first_attempt_at", Ty::Time, |row| at(row.first_attempt_at())),
         Column::live("latest_attempt_at", Ty::Time, |row| at(latest_attempt(row))),
-        Column::new("first_runnable_at", Ty::Time, |row| {
-            match row.invocation.execute_at {
-                0 => row.invocation.created_at.into(),
-                at => at.into(),
-            }
+        Column::new("first_runnable_at", Ty::Time, |row| match row.invocation.execute_at {
+            0 => row.invocation.created_at.into(),
+            at => at.into(),
         }),
         Column::live("deployment", Ty::Text, |row| {
             let last = || row.last_deployment().map(|id| id.to_string());
@@ -203,18 +184,12 @@ fn entries() -> Vec<Column<Row>> {
 fn entry_status() -> Vec<Column<Row>> {
     let mut columns = vec![partition_key(), entry_id(), queue("vqueue_id")];
     columns.extend(stage_columns());
-    columns.extend([
-        Column::live("next_at", Ty::Time, |row| run_at(row).into()),
-        sequence_number(),
-        entry_kind(),
-    ]);
+    columns.extend([Column::live("next_at", Ty::Time, |row| run_at(row).into()), sequence_number(), entry_kind()]);
     columns.extend(history());
     columns.extend([
         Column::null("needed_memory", Ty::U64),
         Column::live("retry_attempts", Ty::U32, |row: &Row| {
-            row.started()
-                .map_or(0, |attempt| attempt.started.saturating_sub(1))
-                .into()
+            row.started().map_or(0, |attempt| attempt.started.saturating_sub(1)).into()
         }),
         Column::null("retry_count_since_last_stored_command", Ty::U32),
     ]);
@@ -311,13 +286,8 @@ impl Queue {
 }
 
 fn is_visible(queue: &mut Queue, visible: &Visible) -> bool {
-    (queue.service.as_ref()).is_some_and(|service| {
-        visible.covers(Handler {
-            service,
-            handler: None,
-            scope: queue.scope.as_deref(),
-        })
-    })
+    (queue.service.as_ref())
+        .is_some_and(|service| visible.covers(Handler { service, handler: None, scope: queue.scope.as_deref() }))
 }
 
 /// All queues that have invocations or are paused.
@@ -359,9 +329,7 @@ async fn queues(sources: Sources) -> Result<Vec<Queue>, String> {
 
 fn meta_columns() -> Vec<Column<Queue>> {
     let mut columns = vec![
-        Column::new("partition_key", Ty::U64, |row: &Queue| {
-            row.id.partition_key.0.into()
-        }),
+        Column::new("partition_key", Ty::U64, |row: &Queue| row.id.partition_key.0.into()),
         Column::new("id", Ty::Text, |row| row.id.to_string().into()),
         Column::new("is_active", Ty::Bool, |row| row.is_active().into()),
         Column::new("queue_is_paused", Ty::Bool, |row| row.paused.into()),

@@ -9,10 +9,7 @@ async fn invocations_are_listed_by_filter() {
     let sql = sql();
     let all = "status != 'completed' AND inv.target_service_name IN ('Greeter','Counter')";
     assert_eq!(
-        sql.count(&format!(
-            "SELECT COUNT(1) FROM (SELECT * FROM sys_invocation inv LIMIT 50000 ) WHERE {all}"
-        ))
-        .await,
+        sql.count(&format!("SELECT COUNT(1) FROM (SELECT * FROM sys_invocation inv LIMIT 50000 ) WHERE {all}")).await,
         6
     );
     for filter in [
@@ -25,12 +22,13 @@ async fn invocations_are_listed_by_filter() {
         "(inv.pinned_deployment_id IS NOT NULL AND inv.pinned_deployment_id NOT IN (select id from sys_deployment))",
     ] {
         for order in ["DESC", "ASC"] {
-            sql.rows(&format!("SELECT id FROM sys_invocation inv WHERE {filter} ORDER BY inv.created_at {order}, inv.id LIMIT 5")).await;
+            sql.rows(&format!(
+                "SELECT id FROM sys_invocation inv WHERE {filter} ORDER BY inv.created_at {order}, inv.id LIMIT 5"
+            ))
+            .await;
         }
-        sql.count(&format!(
-            "SELECT COUNT(1) FROM (SELECT * FROM sys_invocation inv LIMIT 50000 ) WHERE {filter}"
-        ))
-        .await;
+        sql.count(&format!("SELECT COUNT(1) FROM (SELECT * FROM sys_invocation inv LIMIT 50000 ) WHERE {filter}"))
+            .await;
     }
 }
 
@@ -51,32 +49,33 @@ async fn an_invocation_is_shown_with_its_journal() {
     )).await;
     assert_eq!(details.len(), 1);
     assert_eq!(details[0]["pinned_deployment_exists"], false);
-    for (names, count) in [
-        ("'promise_name'", 1),
-        ("'version', 'entry_json', 'appended_at'", 3),
-    ] {
+    for (names, count) in [("'promise_name'", 1), ("'version', 'entry_json', 'appended_at'", 3)] {
         let text = format!(
             "SELECT COUNT(*) FROM information_schema.columns WHERE table_name = 'sys_journal' AND column_name IN ({names})"
         );
         assert_eq!(sql.count(&text).await, count);
     }
-    let journal = sql.rows(&format!(
+    let journal = sql
+        .rows(&format!(
         "SELECT sj.index, sj.entry_type, sj.completed, sj.invoked_id, sj.invoked_target, sj.sleep_wakeup_at, sj.name,
          sj.promise_name, sj.version, sj.entry_json, sj.appended_at
          FROM sys_journal sj WHERE sj.id = '{id}' ORDER BY index DESC LIMIT 100"
-    )).await;
+    ))
+        .await;
     assert_eq!(journal.len(), 2);
 }
 
 #[tokio::test]
 async fn invocations_are_counted_by_handler() {
     let sql = sql();
-    let counts = sql.rows(
-        "SELECT target_service_name, target_handler_name, 'pending' as status, COUNT(1) as num_invocations,
+    let counts = sql
+        .rows(
+            "SELECT target_service_name, target_handler_name, 'pending' as status, COUNT(1) as num_invocations,
          MIN(created_at) as oldest_at, FIRST_VALUE(id ORDER BY created_at ASC) as oldest_invocation
          FROM sys_invocation_status WHERE status == 'inboxed' AND target_service_name IN ('Counter')
          GROUP BY target_service_name, target_handler_name",
-    ).await;
+        )
+        .await;
     assert_eq!(counts[0]["num_invocations"], 1);
     let counts = sql
         .rows(
@@ -92,14 +91,13 @@ async fn invocations_are_counted_by_handler() {
 #[tokio::test]
 async fn locks_and_deployments_are_shown() {
     let sql = sql();
-    let pending = sql.rows(
-        "SELECT service_name, service_key, COUNT(1) as num_pending FROM sys_inbox WHERE service_name IN ('Counter')
+    let pending = sql
+        .rows(
+            "SELECT service_name, service_key, COUNT(1) as num_pending FROM sys_inbox WHERE service_name IN ('Counter')
          GROUP BY service_name, service_key ORDER BY num_pending DESC",
-    ).await;
-    assert_eq!(
-        pending,
-        [json!({"service_name": "Counter", "service_key": "k1", "num_pending": 1})]
-    );
+        )
+        .await;
+    assert_eq!(pending, [json!({"service_name": "Counter", "service_key": "k1", "num_pending": 1})]);
     let locked = sql.rows(
         "SELECT target_service_name as service_name, target_service_key as service_key, status as invocation_status,
          first_value(id) as invocation_holding_lock, first_value(target_handler_name) as invocation_method_holding_lock,
@@ -111,9 +109,12 @@ async fn locks_and_deployments_are_shown() {
          GROUP BY target_service_name, target_service_key, status",
     ).await;
     assert_eq!(locked.len(), 2);
-    sql.rows("SELECT target_service_name as service, target_handler_name as handler, COUNT(1) AS inv_count
+    sql.rows(
+        "SELECT target_service_name as service, target_handler_name as handler, COUNT(1) AS inv_count
          FROM sys_invocation_status WHERE pinned_deployment_id = 'd' AND status != 'completed'
-         GROUP BY pinned_deployment_id, target_service_name, target_handler_name").await;
+         GROUP BY pinned_deployment_id, target_service_name, target_handler_name",
+    )
+    .await;
     assert_eq!(sql.count("SELECT COUNT(1) AS inv_count FROM sys_invocation_status WHERE pinned_deployment_id = 'd' AND status != 'completed'").await, 0);
 }
 
@@ -135,18 +136,10 @@ async fn invocations_are_found_by_id_or_target() {
 #[tokio::test]
 async fn state_and_queues_are_shown() {
     let sql = sql();
-    let state = sql
-        .rows(
-            "select key, value from state where service_name = 'Counter' and service_key = 'k2' ;",
-        )
-        .await;
+    let state = sql.rows("select key, value from state where service_name = 'Counter' and service_key = 'k2' ;").await;
     assert_eq!(state, [json!({"key": "count", "value": "31"})]);
     assert_eq!(
-        sql.rows(
-            "SELECT service_name, service_key, key, value FROM state WHERE service_name = 'Counter'"
-        )
-        .await
-        .len(),
+        sql.rows("SELECT service_name, service_key, key, value FROM state WHERE service_name = 'Counter'").await.len(),
         3
     );
     for text in [

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use abide_query::Cluster;
-use abide_rpc::proto::cluster::{
-    AuditEntry, ClusterStatus, LogEntry, NodeEntry, NodeStatus, ReplicaStatus,
-};
+use abide_rpc::proto::cluster::{AuditEntry, ClusterStatus, LogEntry, NodeEntry, NodeStatus, ReplicaStatus};
 use async_trait::async_trait;
 use serde_json::Value;
 
@@ -53,17 +51,11 @@ fn partition_0(replicas: &[(&str, u64, Option<u64>)]) -> ClusterStatus {
         };
         NodeEntry {
             node,
-            status: Some(NodeStatus {
-                replicas: vec![replica],
-                ..NodeStatus::default()
-            }),
+            status: Some(NodeStatus { replicas: vec![replica], ..NodeStatus::default() }),
             ..NodeEntry::default()
         }
     });
-    ClusterStatus {
-        nodes: nodes.collect(),
-        ..ClusterStatus::default()
-    }
+    ClusterStatus { nodes: nodes.collect(), ..ClusterStatus::default() }
 }
 
 async fn rule_books(status: ClusterStatus) -> Vec<Value> {

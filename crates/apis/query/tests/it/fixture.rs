@@ -7,16 +7,12 @@ use abide_access::Visible;
 use abide_partition_client::fake::FakePartitions;
 use abide_partition_client::scan::AttemptInfo;
 use abide_query::{Cluster, EmptySource, Format, QueryEngine, QueryError, QueryOptions, Sources};
-use abide_schema::{
-    Defaults, Deployment, HttpVersion, Overrides, ProtocolType, Schema, ServiceRevision,
-    StateLimits,
-};
+use abide_schema::{Defaults, Deployment, HttpVersion, Overrides, ProtocolType, Schema, ServiceRevision, StateLimits};
 use abide_service_protocol::{Notification, Outcome, RawEntry};
 use abide_state_machine::keys;
 use abide_state_machine::proto::{self as state, Status};
 use abide_types::{
-    DeploymentId, HandlerKind, InvocationId, InvocationTarget, Lsn, PartitionKey, ServiceKind,
-    Timestamp, partition_of,
+    DeploymentId, HandlerKind, InvocationId, InvocationTarget, Lsn, PartitionKey, ServiceKind, Timestamp, partition_of,
 };
 use bytes::Bytes;
 use datafusion::arrow::array::{Array as _, Int64Array};
@@ -87,11 +83,7 @@ impl Rows {
             ..Default::default()
         };
         change(&mut row);
-        self.put(
-            id.partition_key(),
-            keys::invocation(&id),
-            row.encode_to_vec(),
-        );
+        self.put(id.partition_key(), keys::invocation(&id), row.encode_to_vec());
         id
     }
 
@@ -101,17 +93,9 @@ impl Rows {
     }
 
     pub(crate) fn entry(&mut self, id: InvocationId, index: u32, entry: RawEntry) {
-        let stored = state::JournalEntry {
-            ty: entry.ty.into(),
-            payload: entry.payload,
-            at: CREATED,
-            ..Default::default()
-        };
-        self.put(
-            id.partition_key(),
-            keys::journal(&id, index),
-            stored.encode_to_vec(),
-        );
+        let stored =
+            state::JournalEntry { ty: entry.ty.into(), payload: entry.payload, at: CREATED, ..Default::default() };
+        self.put(id.partition_key(), keys::journal(&id, index), stored.encode_to_vec());
     }
 }
 
@@ -131,9 +115,8 @@ fn add_attempted(rows: &mut Rows) -> (InvocationId, InvocationId) {
     let add = target("Counter", Some("k1"), "add");
     let done = rows.invocation(1, &greet, Status::Completed, |row| {
         row.completed_at = CREATED + 10;
-        row.outcome = Some(state::Outcome {
-            outcome: Some(state::outcome::Outcome::Success(Bytes::from_static(b"1"))),
-        });
+        row.outcome =
+            Some(state::Outcome { outcome: Some(state::outcome::Outcome::Success(Bytes::from_static(b"1"))) });
     });
     rows.invocation(2, &greet, Status::Completed, |row| {
         row.completed_at = CREATED + 10;
@@ -142,25 +125,10 @@ fn add_attempted(rows: &mut Rows) -> (InvocationId, InvocationId) {
     let running = rows.invocation(3, &add, Status::Invoked, |row| {
         row.invoked_by = Bytes::copy_from_slice(&done.to_bytes());
         row.invoked_by_target = Some(Box::new((&greet).into()));
-        row.pinned = Some(state::Pinned {
-            deployment: Bytes::copy_from_slice(&7u128.to_be_bytes()),
-            protocol: 6,
-        });
+        row.pinned = Some(state::Pinned { deployment: Bytes::copy_from_slice(&7u128.to_be_bytes()), protocol: 6 });
     });
-    rows.attempt(
-        running,
-        AttemptInfo {
-            in_flight: true,
-            started: 1,
-            ..AttemptInfo::default()
-        },
-    );
-    let failing = rows.invocation(
-        5,
-        &target("Counter", Some("k2"), "add"),
-        Status::Invoked,
-        |_| (),
-    );
+    rows.attempt(running, AttemptInfo { in_flight: true, started: 1, ..AttemptInfo::default() });
+    let failing = rows.invocation(5, &target("Counter", Some("k2"), "add"), Status::Invoked, |_| ());
     rows.attempt(
         failing,
         AttemptInfo {
@@ -207,11 +175,7 @@ fn add_waiting(rows: &mut Rows) {
     });
     rows.invocation(8, &greet, Status::Paused, |row| {
         row.last_failure = Some(Box::new(state::AttemptFailure {
-            failure: Some(state::Failure {
-                code: 500,
-                message: "gave up".to_owned(),
-                ..Default::default()
-            }),
+            failure: Some(state::Failure { code: 500, message: "gave up".to_owned(), ..Default::default() }),
             ..Default::default()
         }));
     });
@@ -219,57 +183,24 @@ fn add_waiting(rows: &mut Rows) {
 
 fn add_journal(rows: &mut Rows, done: InvocationId) {
     rows.entry(done, 0, RawEntry::input(vec![], Bytes::from_static(b"1")));
-    rows.entry(
-        done,
-        1,
-        Notification::run(3, Outcome::Value(Bytes::from_static(b"2"))).into_entry(),
-    );
+    rows.entry(done, 1, Notification::run(3, Outcome::Value(Bytes::from_static(b"2"))).into_entry());
     let event = state::JournalEvent {
         at: CREATED,
         after_index: 1,
-        kind: Some(state::journal_event::Kind::Paused(
-            state::AttemptFailure::default(),
-        )),
+        kind: Some(state::journal_event::Kind::Paused(state::AttemptFailure::default())),
     };
-    rows.put(
-        done.partition_key(),
-        keys::event(&done, 0),
-        event.encode_to_vec(),
-    );
+    rows.put(done.partition_key(), keys::event(&done, 0), event.encode_to_vec());
 }
 
 fn add_objects(rows: &mut Rows, running: InvocationId) {
-    for (key, name, value) in [
-        ("k1", "count", &b"6"[..]),
-        ("k1", "raw", &[255, 254]),
-        ("k2", "count", b"1"),
-    ] {
-        rows.put(
-            PartitionKey::of_key(key),
-            keys::state("Counter", key, name.as_bytes()),
-            value.to_vec(),
-        );
+    for (key, name, value) in [("k1", "count", &b"6"[..]), ("k1", "raw", &[255, 254]), ("k2", "count", b"1")] {
+        rows.put(PartitionKey::of_key(key), keys::state("Counter", key, name.as_bytes()), value.to_vec());
     }
     let waiting = id_of(&target("Counter", Some("k1"), "add"), 4);
-    rows.put(
-        PartitionKey::of_key("k1"),
-        keys::inbox("Counter", "k1", Lsn(9), 0),
-        waiting.to_bytes().to_vec(),
-    );
-    rows.put(
-        PartitionKey::of_key("k1"),
-        keys::lock("Counter", "k1"),
-        running.to_bytes().to_vec(),
-    );
-    let promise = state::Promise {
-        outcome: Some(state::Outcome::failed(500, "bad")),
-        ..Default::default()
-    };
-    rows.put(
-        PartitionKey::of_key("w"),
-        keys::promise("Signup", "w", "done"),
-        promise.encode_to_vec(),
-    );
+    rows.put(PartitionKey::of_key("k1"), keys::inbox("Counter", "k1", Lsn(9), 0), waiting.to_bytes().to_vec());
+    rows.put(PartitionKey::of_key("k1"), keys::lock("Counter", "k1"), running.to_bytes().to_vec());
+    let promise = state::Promise { outcome: Some(state::Outcome::failed(500, "bad")), ..Default::default() };
+    rows.put(PartitionKey::of_key("w"), keys::promise("Signup", "w", "done"), promise.encode_to_vec());
 }
 
 /// A schema with the object `Counter`. `Signup` is not registered.
@@ -327,26 +258,13 @@ pub(crate) fn sql_with_cluster(cluster: Arc<dyn Cluster>) -> Sql {
 fn sql_with_sources(rows: Rows, options: QueryOptions, cluster: Arc<dyn Cluster>) -> Sql {
     let Rows(partitions) = rows;
     let (sender, schema) = watch::channel(Arc::new(registry()));
-    let sources = Sources {
-        partitions: partitions.client(),
-        schema,
-        cluster,
-        limits: Arc::new(EmptySource),
-    };
-    Sql {
-        partitions,
-        engine: QueryEngine::new(options, sources),
-        visible: Visible::everything(),
-        _schema: sender,
-    }
+    let sources = Sources { partitions: partitions.client(), schema, cluster, limits: Arc::new(EmptySource) };
+    Sql { partitions, engine: QueryEngine::new(options, sources), visible: Visible::everything(), _schema: sender }
 }
 
 impl Sql {
     pub(crate) async fn bytes(&self, text: &str, format: Format) -> Result<Vec<u8>, QueryError> {
-        let mut answer = self
-            .engine
-            .query(text.to_owned(), format, self.visible.clone())
-            .await?;
+        let mut answer = self.engine.query(text.to_owned(), format, self.visible.clone()).await?;
         let mut bytes = Vec::new();
         while let Some(piece) = answer.next().await {
             bytes.extend(piece?);
@@ -377,11 +295,7 @@ impl Sql {
         let bytes = self.bytes(text, Format::Arrow).await.unwrap();
         let batch = StreamReader::try_new(&bytes[..], None).unwrap().next();
         let column = batch.unwrap().unwrap().column(0).clone();
-        column
-            .as_any()
-            .downcast_ref::<Int64Array>()
-            .unwrap()
-            .value(0)
+        column.as_any().downcast_ref::<Int64Array>().unwrap().value(0)
     }
 
     /// The number of partitions that a query reads.
@@ -389,9 +303,6 @@ impl Sql {
         self.partitions.forget_scans();
         self.rows(text).await;
         let scans = self.partitions.scans();
-        (scans.iter())
-            .map(|(partition, _)| partition)
-            .collect::<BTreeSet<_>>()
-            .len()
+        (scans.iter()).map(|(partition, _)| partition).collect::<BTreeSet<_>>().len()
     }
 }

@@ -26,10 +26,7 @@ async fn a_limited_client_reads_only_the_rows_of_its_service() {
     let of_counter = "select count(*) from sys_invocation where target_service_name = 'Counter'";
     let count = all.count(of_counter).await;
     assert!(count > 0 && all.count("select count(*) from sys_invocation").await > count);
-    assert_eq!(
-        sql.count("select count(*) from sys_invocation").await,
-        count
-    );
+    assert_eq!(sql.count("select count(*) from sys_invocation").await, count);
     for hidden in [
         "select id from sys_invocation where target_service_name = 'Greeter'",
         "select id from sys_invocation_status where not target_service_name = 'Counter'",
@@ -38,11 +35,7 @@ async fn a_limited_client_reads_only_the_rows_of_its_service() {
         "with w as (select target_service_name s from sys_invocation union all select service_name from state) select s from w where s <> 'Counter'",
         "select j.id from sys_journal j left join sys_invocation i on i.id = j.id where i.id is null",
     ] {
-        assert_eq!(
-            sql.rows(hidden).await,
-            [] as [serde_json::Value; 0],
-            "{hidden}"
-        );
+        assert_eq!(sql.rows(hidden).await, [] as [serde_json::Value; 0], "{hidden}");
     }
     // The limit applies to visible rows.
     for limit in 1..=count {
@@ -73,9 +66,8 @@ async fn journals_follow_the_grants_for_their_invocations() {
 #[tokio::test]
 async fn no_table_shows_anything_to_a_client_without_a_suitable_grant() {
     let sql = sql_for("viewer on Missing").await;
-    let tables = sql
-        .rows("select table_name as name from information_schema.tables where table_schema = 'public'")
-        .await;
+    let tables =
+        sql.rows("select table_name as name from information_schema.tables where table_schema = 'public'").await;
     assert!(tables.len() > 20);
     let mut refused = Vec::new();
     for table in tables {
@@ -111,11 +103,9 @@ async fn no_table_shows_anything_to_a_client_without_a_suitable_grant() {
 #[tokio::test]
 async fn only_clients_that_register_deployments_read_their_credentials() {
     let guess = "select count(*) from sys_deployment where endpoint like '%secret'";
-    for (grant, query, guessed) in [
-        ("developer", "code=secret", 1),
-        ("viewer", "***", 0),
-        ("developer on Counter", "***", 0),
-    ] {
+    for (grant, query, guessed) in
+        [("developer", "code=secret", 1), ("viewer", "***", 0), ("developer on Counter", "***", 0)]
+    {
         let sql = sql_for(grant).await;
         let rows = sql.rows("select endpoint from sys_deployment").await;
         assert_eq!(rows[0]["endpoint"], format!("http://endpoint/?{query}"));

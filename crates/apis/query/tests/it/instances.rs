@@ -16,10 +16,7 @@ async fn instances_have_the_service_under_which_they_are_registered() {
             ip: "10.0.0.7".to_owned(),
             port: 9080,
             zone: "eu-1".to_owned(),
-            metadata: vec![state::Pair {
-                key: "version".to_owned(),
-                value: "2".to_owned(),
-            }],
+            metadata: vec![state::Pair { key: "version".to_owned(), value: "2".to_owned() }],
             registered_at: 1_000,
             ..Default::default()
         };

@@ -16,10 +16,7 @@ async fn schedules_show_their_last_and_next_run() {
             name: name.to_owned(),
             version: 2,
             definition: Some(state::ScheduleDefinition {
-                times: Some(state::ScheduleTimes {
-                    cron: vec!["0 2 * * *".to_owned()],
-                    ..Default::default()
-                }),
+                times: Some(state::ScheduleTimes { cron: vec!["0 2 * * *".to_owned()], ..Default::default() }),
                 service: "Reports".to_owned(),
                 handler: "write".to_owned(),
                 ..Default::default()
@@ -29,20 +26,12 @@ async fn schedules_show_their_last_and_next_run() {
             history: vec![state::ScheduleRun {
                 nominal: 500_000,
                 invocation: id.to_bytes().to_vec().into(),
-                failure: Some(state::Failure {
-                    code: 500,
-                    message: "disk full".to_owned(),
-                    ..Default::default()
-                }),
+                failure: Some(state::Failure { code: 500, message: "disk full".to_owned(), ..Default::default() }),
                 ..Default::default()
             }],
             ..Default::default()
         };
-        rows.put(
-            PartitionKey::of_key(name),
-            keys::schedule(&id),
-            schedule.encode_to_vec(),
-        );
+        rows.put(PartitionKey::of_key(name), keys::schedule(&id), schedule.encode_to_vec());
     }
     let sql = sql_with(rows, Default::default());
     let found = sql.rows("select name, cron, runs, next_run_at, last_run_at, last_run_status, last_run_failure, problem from sys_schedules where name = 'nightly'");

@@ -11,10 +11,7 @@ use serde_json::json;
 use crate::fixture::{CREATED, Rows, YEARS_MS, id_of, rows, sql, sql_with, target};
 
 fn flow() -> ConcurrencyScope {
-    ConcurrencyScope {
-        scope: "tenant".to_owned(),
-        limit_key: Some("a".to_owned()),
-    }
+    ConcurrencyScope { scope: "tenant".to_owned(), limit_key: Some("a".to_owned()) }
 }
 
 pub(super) fn queue() -> QueueId {
@@ -38,11 +35,7 @@ fn scoped() -> Rows {
             ..Default::default()
         };
         change(&mut row);
-        rows.put(
-            id.partition_key(),
-            keys::invocation(&id),
-            row.encode_to_vec(),
-        );
+        rows.put(id.partition_key(), keys::invocation(&id), row.encode_to_vec());
         id
     };
     let running = put(101, Status::Invoked, &|row| row.running_at = CREATED + 200);
@@ -53,27 +46,12 @@ fn scoped() -> Rows {
         row.completed_at = CREATED + 400;
         row.outcome = Some(state::Outcome::failed(409, "canceled"));
     });
-    rows.attempt(
-        running,
-        AttemptInfo {
-            in_flight: true,
-            started: 2,
-            ..AttemptInfo::default()
-        },
-    );
+    rows.attempt(running, AttemptInfo { in_flight: true, started: 2, ..AttemptInfo::default() });
     rows.attempt(waiting, AttemptInfo::default());
     let flow = state::ConcurrencyScope::from(flow());
     let service = keys::service_in(Some(&flow), "Signup");
-    rows.put(
-        PartitionKey::of_scope("tenant"),
-        keys::state(&service, "w", b"n"),
-        &b"1"[..],
-    );
-    rows.put(
-        PartitionKey::of_key("w"),
-        keys::state("Signup", "w", b"n"),
-        &b"2"[..],
-    );
+    rows.put(PartitionKey::of_scope("tenant"), keys::state(&service, "w", b"n"), &b"1"[..]);
+    rows.put(PartitionKey::of_key("w"), keys::state("Signup", "w", b"n"), &b"2"[..]);
     rows
 }
 
@@ -116,14 +94,9 @@ async fn queues_show_their_waiting_and_running_invocations() {
         .await;
     let id = target("Greeter", None, "greet").scoped_id(Some("tenant"), None, 103);
     assert_eq!(rows, [json!({"canonical_id": format!("{id}_103")})]);
-    let rows = sql
-        .rows("select lock_name, acquired_by from sys_locks")
-        .await;
+    let rows = sql.rows("select lock_name, acquired_by from sys_locks").await;
     let holder = id_of(&target("Counter", Some("k1"), "add"), 3);
-    assert_eq!(
-        rows,
-        [json!({"lock_name": "Counter/k1", "acquired_by": holder.to_string()})]
-    );
+    assert_eq!(rows, [json!({"lock_name": "Counter/k1", "acquired_by": holder.to_string()})]);
 }
 
 #[tokio::test]
@@ -147,13 +120,12 @@ async fn a_key_finds_rows_in_every_scope() {
 #[tokio::test]
 async fn filters_are_sent_to_the_leaders() {
     let sql = sql();
-    sql.partitions("select id from sys_invocation where status in ('running','ready') and target_service_name = 'Counter'").await;
+    sql.partitions(
+        "select id from sys_invocation where status in ('running','ready') and target_service_name = 'Counter'",
+    )
+    .await;
     let asked = sql.partitions.scans();
-    assert!(
-        asked
-            .iter()
-            .all(|(_, request)| request.statuses == [Status::Invoked]
-                && request.services == ["Counter"]
-                && request.attempts)
-    );
+    assert!(asked.iter().all(|(_, request)| request.statuses == [Status::Invoked]
+        && request.services == ["Counter"]
+        && request.attempts));
 }

@@ -105,18 +105,9 @@ impl Issuer {
     /// The keys would be read without TLS.
     pub fn new(options: IssuerOptions) -> Result<Self, IssuerError> {
         provider::install();
-        let IssuerOptions {
-            issuer,
-            audience,
-            keys,
-            access,
-        } = options;
+        let IssuerOptions { issuer, audience, keys, access } = options;
         match keys.check(&issuer) {
-            Ok(()) => Ok(Self {
-                keys: Arc::new(KeySet::new(issuer.clone(), keys, access)),
-                issuer,
-                audience,
-            }),
+            Ok(()) => Ok(Self { keys: Arc::new(KeySet::new(issuer.clone(), keys, access)), issuer, audience }),
             Err(source) => Err(IssuerError { issuer, source }),
         }
     }
@@ -184,11 +175,7 @@ impl Issuer {
             return Err(InvalidJwt::Audience(self.audience.clone()));
         }
         let subject = SUBJECT_CLAIMS.iter().find_map(|name| claim(name).as_str());
-        Ok(Verified {
-            subject: subject.ok_or_else(|| invalid("sub"))?.to_owned(),
-            expires_at_ms,
-            claims,
-        })
+        Ok(Verified { subject: subject.ok_or_else(|| invalid("sub"))?.to_owned(), expires_at_ms, claims })
     }
 }
 

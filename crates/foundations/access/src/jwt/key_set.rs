@@ -53,13 +53,7 @@ struct PublicKey {
 
 impl KeySet {
     pub(crate) fn new(issuer: String, source: KeySource, access: KeyAccess) -> Self {
-        Self {
-            issuer,
-            source,
-            access,
-            known: RwLock::default(),
-            requested_at: Mutex::default(),
-        }
+        Self { issuer, source, access, known: RwLock::default(), requested_at: Mutex::default() }
     }
 
     /// The keys that can have signed a token. Reads them if none is known.
@@ -77,11 +71,7 @@ impl KeySet {
         self.find_known(id, algorithm)
     }
 
-    fn find_known(
-        &self,
-        id: Option<&str>,
-        algorithm: Algorithm,
-    ) -> Result<Vec<DecodingKey>, InvalidJwt> {
+    fn find_known(&self, id: Option<&str>, algorithm: Algorithm) -> Result<Vec<DecodingKey>, InvalidJwt> {
         let known = self.known.read();
         if known.read_at.is_none() {
             return Err(InvalidJwt::NoKeys);
@@ -89,8 +79,7 @@ impl KeySet {
         let fits = |key: &&PublicKey| {
             key.key.family() == algorithm.family()
                 && (id.is_none() || key.id.as_deref() == id)
-                && (key.algorithm.as_ref())
-                    .is_none_or(|name| name.parse::<Algorithm>() == Ok(algorithm))
+                && (key.algorithm.as_ref()).is_none_or(|name| name.parse::<Algorithm>() == Ok(algorithm))
         };
         let keys = known.keys.iter().filter(fits).take(CANDIDATES_MAX);
         let keys: Vec<_> = keys.map(|key| key.key.clone()).collect();
@@ -162,11 +151,7 @@ fn parse(document: &[u8], issuer: &str) -> Result<Vec<PublicKey>, KeySourceError
         let purpose = &key.common.public_key_use;
         let is_for_signatures = matches!(purpose, None | Some(PublicKeyUse::Signature));
         is_for_signatures.then_some(())?;
-        Some(PublicKey {
-            key: DecodingKey::from_jwk(&key).ok()?,
-            id: key.common.key_id,
-            algorithm,
-        })
+        Some(PublicKey { key: DecodingKey::from_jwk(&key).ok()?, id: key.common.key_id, algorithm })
     };
     Ok(document.keys.into_iter().filter_map(parse).collect())
 }

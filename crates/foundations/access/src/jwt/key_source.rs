@@ -86,22 +86,15 @@ impl KeySource {
     }
 
     /// Reads the key set.
-    pub(crate) async fn read(
-        &self,
-        issuer: &str,
-        access: &KeyAccess,
-    ) -> Result<Vec<u8>, KeySourceError> {
+    pub(crate) async fn read(&self, issuer: &str, access: &KeyAccess) -> Result<Vec<u8>, KeySourceError> {
         match self {
             Self::File(path) => read_file(path).await,
             Self::Url(url) => request(url, access).await,
             Self::Discovery => {
-                let url = format!(
-                    "{}/.well-known/openid-configuration",
-                    issuer.trim_end_matches('/')
-                );
+                let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
                 let document = request(&url, access).await?;
-                let configuration: OpenIdConfiguration = serde_json::from_slice(&document)
-                    .map_err(|error| KeySourceError::Format(url.clone(), error))?;
+                let configuration: OpenIdConfiguration =
+                    serde_json::from_slice(&document).map_err(|error| KeySourceError::Format(url.clone(), error))?;
                 if configuration.issuer != issuer {
                     return Err(KeySourceError::OtherIssuer(url));
                 }
@@ -127,10 +120,7 @@ fn check_url(url: &str) -> Result<(), KeySourceError> {
 
 /// Requests are minutes apart, so each has its own connection.
 async fn request(url: &str, access: &KeyAccess) -> Result<Vec<u8>, KeySourceError> {
-    let cannot = |source| KeySourceError::Request {
-        url: url.to_owned(),
-        source,
-    };
+    let cannot = |source| KeySourceError::Request { url: url.to_owned(), source };
     // A redirect could lead to a URL without TLS.
     let mut client = Client::builder().timeout(TIMEOUT).redirect(Policy::none());
     if let Some(path) = &access.authority_file {
@@ -139,9 +129,7 @@ async fn request(url: &str, access: &KeyAccess) -> Result<Vec<u8>, KeySourceErro
     }
     let mut request = client.build().map_err(cannot)?.get(url);
     if let Some(path) = &access.token_file {
-        request = request.bearer_auth(text::token(&String::from_utf8_lossy(
-            &read_file(path).await?,
-        )));
+        request = request.bearer_auth(text::token(&String::from_utf8_lossy(&read_file(path).await?)));
     }
     let request = request.header(header::ACCEPT, "application/json");
     let response = request.send().await.map_err(cannot)?;
@@ -157,10 +145,7 @@ async fn request(url: &str, access: &KeyAccess) -> Result<Vec<u8>, KeySourceErro
 }
 
 async fn read_file(path: &Path) -> Result<Vec<u8>, KeySourceError> {
-    let cannot = |source| KeySourceError::File {
-        path: path.to_owned(),
-        source,
-    };
+    let cannot = |source| KeySourceError::File { path: path.to_owned(), source };
     let file = tokio::fs::File::open(path).await.map_err(cannot)?;
     let mut document = Vec::new();
     let limit = DOCUMENT_BYTES_MAX as u64 + 1;

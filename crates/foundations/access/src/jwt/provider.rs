@@ -10,11 +10,8 @@ use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, EncodingKey};
 use parking_lot::RwLock;
 use ring::signature as ring;
 
-static PROVIDER: CryptoProvider = CryptoProvider {
-    signer_factory,
-    verifier_factory,
-    jwk_utils: JwkUtils::new_unimplemented(),
-};
+static PROVIDER: CryptoProvider =
+    CryptoProvider { signer_factory, verifier_factory, jwk_utils: JwkUtils::new_unimplemented() };
 
 /// Sets the cryptography of the process. Repetitions have no effect.
 pub(crate) fn install() {
@@ -24,9 +21,7 @@ pub(crate) fn install() {
 fn signer_factory(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>> {
     let signer = match algorithm {
         Algorithm::EdDSA => ed25519_pair(key).map(RingSigner::Ed25519),
-        Algorithm::RS256 => ring::RsaKeyPair::from_der(key.inner())
-            .ok()
-            .map(|pair| RingSigner::Rsa(Box::new(pair))),
+        Algorithm::RS256 => ring::RsaKeyPair::from_der(key.inner()).ok().map(|pair| RingSigner::Rsa(Box::new(pair))),
         _ => return Err(new_error(ErrorKind::InvalidAlgorithm)),
     };
     Ok(Box::new(signer.ok_or(ErrorKind::InvalidKeyFormat)?))
@@ -77,10 +72,7 @@ impl Signer<Vec<u8>> for RingSigner {
 
 fn verifier_factory(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>> {
     match algorithm.family() == key.family() {
-        true => Ok(Box::new(RingVerifier {
-            algorithm: *algorithm,
-            key: key.clone(),
-        })),
+        true => Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
         false => Err(new_error(ErrorKind::InvalidAlgorithm)),
     }
 }
@@ -97,18 +89,11 @@ impl JwtVerifier for RingVerifier {
 }
 
 impl Verifier<Vec<u8>> for RingVerifier {
-    fn verify(
-        &self,
-        message: &[u8],
-        signature: &Vec<u8>,
-    ) -> std::result::Result<(), SignatureError> {
+    fn verify(&self, message: &[u8], signature: &Vec<u8>) -> std::result::Result<(), SignatureError> {
         let verified = match self.key.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => {
                 let parameters = rsa(self.algorithm).ok_or_else(SignatureError::new)?;
-                let key = ring::RsaPublicKeyComponents {
-                    n: without_leading_zeros(n),
-                    e: without_leading_zeros(e),
-                };
+                let key = ring::RsaPublicKeyComponents { n: without_leading_zeros(n), e: without_leading_zeros(e) };
                 key.verify(parameters, message, signature)
             }
             DecodingKeyKind::SecretOrDer(key) => {

@@ -44,11 +44,7 @@ impl SigningKey {
 
     fn new(algorithm: Algorithm, key: EncodingKey, public_key: &[u8]) -> Self {
         provider::install();
-        Self {
-            header: Header::new(algorithm),
-            key,
-            public_key: public_key.to_vec(),
-        }
+        Self { header: Header::new(algorithm), key, public_key: public_key.to_vec() }
     }
 
     /// Names the key in the header `kid` of its tokens.

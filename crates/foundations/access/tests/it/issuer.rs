@@ -12,8 +12,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{
-    ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256,
-    RsaKeyPair, RsaPublicKeyComponents,
+    ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256, RsaKeyPair,
+    RsaPublicKeyComponents,
 };
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -55,8 +55,7 @@ impl Key {
     fn public(&self, id: &str) -> Value {
         match self {
             Self::Rsa(key) => {
-                let RsaPublicKeyComponents { n, e } =
-                    RsaPublicKeyComponents::<Vec<u8>>::from(key.public());
+                let RsaPublicKeyComponents { n, e } = RsaPublicKeyComponents::<Vec<u8>>::from(key.public());
                 json!({"kid": id, "kty": "RSA", "use": "sig", "n": encode(n), "e": encode(e)})
             }
             Self::EllipticCurve(key) => {
@@ -71,17 +70,12 @@ impl Key {
     }
 
     fn sign(&self, header: &Value, claims: &Value) -> String {
-        let message = format!(
-            "{}.{}",
-            encode(header.to_string()),
-            encode(claims.to_string())
-        );
+        let message = format!("{}.{}", encode(header.to_string()), encode(claims.to_string()));
         let (bytes, random) = (message.as_bytes(), SystemRandom::new());
         let signature = match self {
             Self::Rsa(key) => {
                 let mut signature = vec![0; key.public().modulus_len()];
-                key.sign(&RSA_PKCS1_SHA256, &random, bytes, &mut signature)
-                    .unwrap();
+                key.sign(&RSA_PKCS1_SHA256, &random, bytes, &mut signature).unwrap();
                 signature
             }
             Self::EllipticCurve(key) => key.sign(&random, bytes).unwrap().as_ref().to_vec(),
@@ -101,9 +95,7 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
 
 /// A time relative to now, in seconds since the epoch.
 fn at(offset: i64) -> i64 {
-    let now = abide_clock::time_of_day()
-        .duration_since(UNIX_EPOCH)
-        .unwrap();
+    let now = abide_clock::time_of_day().duration_since(UNIX_EPOCH).unwrap();
     i64::try_from(now.as_secs()).unwrap() + offset
 }
 
@@ -123,12 +115,8 @@ impl Provider {
         let keys = Arc::new(Mutex::new(json!({ "keys": keys })));
         let requests = Arc::new(AtomicU32::new(0));
         let (published, counted) = (Arc::clone(&keys), Arc::clone(&requests));
-        let router = Router::new()
-            .route(
-                "/.well-known/openid-configuration",
-                get(async move || Json(configuration)),
-            )
-            .route(
+        let router =
+            Router::new().route("/.well-known/openid-configuration", get(async move || Json(configuration))).route(
                 "/keys",
                 get(async move || {
                     counted.fetch_add(1, Ordering::Relaxed);
@@ -136,11 +124,7 @@ impl Provider {
                 }),
             );
         tokio::spawn(async move { axum::serve(listener, router).await });
-        Self {
-            url,
-            keys,
-            requests,
-        }
+        Self { url, keys, requests }
     }
 
     fn publish(&self, keys: &[Value]) {
@@ -148,12 +132,8 @@ impl Provider {
     }
 
     fn issuer(&self, keys: KeySource) -> Issuer {
-        let options = IssuerOptions {
-            issuer: self.url.clone(),
-            audience: "abide".to_owned(),
-            keys,
-            access: Default::default(),
-        };
+        let options =
+            IssuerOptions { issuer: self.url.clone(), audience: "abide".to_owned(), keys, access: Default::default() };
         Issuer::new(options).unwrap()
     }
 
@@ -251,9 +231,7 @@ async fn keys_are_requested_with_the_authority_and_the_token_of_the_issuer() {
             },
         };
         let issuer = Issuer::new(options).unwrap();
-        let verified = issuer
-            .verify(&key.token("k", &provider.claims(json!({}))))
-            .await;
+        let verified = issuer.verify(&key.token("k", &provider.claims(json!({})))).await;
         let expected = (!has_authority || !has_token).then_some(InvalidJwt::NoKeys);
         assert_eq!(verified.err(), expected, "{has_authority} {has_token}");
     }
@@ -270,14 +248,8 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
         (json!({"exp": at(-30)}), None),
         (json!({"exp": at(-90)}), Some(InvalidJwt::Expired)),
         // The clock of the provider is an hour behind, or an hour ahead.
-        (
-            json!({"nbf": at(-2 * HOUR), "exp": at(-HOUR)}),
-            Some(InvalidJwt::Expired),
-        ),
-        (
-            json!({"nbf": at(HOUR), "exp": at(2 * HOUR)}),
-            Some(InvalidJwt::TooEarly),
-        ),
+        (json!({"nbf": at(-2 * HOUR), "exp": at(-HOUR)}), Some(InvalidJwt::Expired)),
+        (json!({"nbf": at(HOUR), "exp": at(2 * HOUR)}), Some(InvalidJwt::TooEarly)),
         (json!({"nbf": at(30), "exp": 1e30, "aud": "abide"}), None),
         (json!({"nbf": "now"}), Some(claim("nbf"))),
         (json!({"exp": -1}), Some(InvalidJwt::Expired)),
@@ -288,10 +260,7 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
         (json!({"sub": null}), Some(claim("sub"))),
         (json!({"sub": null, "client_id": "billing"}), None),
         (json!({"sub": null, "azp": "billing"}), None),
-        (
-            json!({"iss": "https://evil.example.com"}),
-            Some(claim("iss")),
-        ),
+        (json!({"iss": "https://evil.example.com"}), Some(claim("iss"))),
     ] {
         let token = key.token("k", &provider.claims(changes.clone()));
         assert_eq!(issuer.verify(&token).await.err(), expected, "{changes}");
@@ -306,18 +275,9 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
         (format!("{message}."), InvalidJwt::Signature),
         (unsigned(json!({"alg": "none"})), InvalidJwt::Algorithm),
         // With the public key as the secret, this signature would be valid.
-        (
-            unsigned(json!({"alg": "HS256", "kid": "k"})),
-            InvalidJwt::Algorithm,
-        ),
-        (
-            unsigned(json!({"alg": "ES256", "kid": "k"})),
-            InvalidJwt::UnknownKey,
-        ),
-        (
-            unsigned(json!({"alg": "EdDSA", "crit": ["b64"]})),
-            InvalidJwt::Malformed,
-        ),
+        (unsigned(json!({"alg": "HS256", "kid": "k"})), InvalidJwt::Algorithm),
+        (unsigned(json!({"alg": "ES256", "kid": "k"})), InvalidJwt::UnknownKey),
+        (unsigned(json!({"alg": "EdDSA", "crit": ["b64"]})), InvalidJwt::Malformed),
         (format!("x.{signature}"), InvalidJwt::Malformed),
     ] {
         let error = issuer.verify(&token).await.unwrap_err();
@@ -361,10 +321,7 @@ async fn new_keys_are_found_and_removed_ones_stop_working() {
     advance(Duration::from_secs(11)).await;
     assert!(issuer.verify(&with_new).await.is_ok());
     assert!(issuer.keys_version() > version);
-    assert_eq!(
-        issuer.verify(&with_old).await.unwrap_err(),
-        InvalidJwt::UnknownKey
-    );
+    assert_eq!(issuer.verify(&with_old).await.unwrap_err(), InvalidJwt::UnknownKey);
 }
 
 #[tokio::test]

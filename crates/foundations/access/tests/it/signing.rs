@@ -4,9 +4,7 @@ use abide_access::jwt::SigningKey;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
-use ring::signature::{
-    ED25519, Ed25519KeyPair, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm,
-};
+use ring::signature::{ED25519, Ed25519KeyPair, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::json;
 
 const RSA_KEY: &[u8] = include_bytes!("rsa.pkcs8");
@@ -16,9 +14,7 @@ fn signed(key: &SigningKey, algorithm: &'static dyn VerificationAlgorithm) -> St
     let token = key.sign(&json!({ "aud": "a" })).unwrap();
     let decode = |part| URL_SAFE_NO_PAD.decode(part).unwrap();
     let (message, signature) = token.rsplit_once('.').unwrap();
-    UnparsedPublicKey::new(algorithm, key.public_key())
-        .verify(message.as_bytes(), &decode(signature))
-        .unwrap();
+    UnparsedPublicKey::new(algorithm, key.public_key()).verify(message.as_bytes(), &decode(signature)).unwrap();
     String::from_utf8(message.split('.').flat_map(decode).collect()).unwrap()
 }
 

@@ -1,7 +1,4 @@
-use chrono::{
-    DateTime, Datelike as _, MappedLocalTime, NaiveDateTime, TimeDelta, TimeZone as _,
-    Timelike as _,
-};
+use chrono::{DateTime, Datelike as _, MappedLocalTime, NaiveDateTime, TimeDelta, TimeZone as _, Timelike as _};
 use chrono_tz::Tz;
 
 use super::*;
@@ -9,11 +6,8 @@ use super::*;
 mod time_zones;
 
 fn calendar(expression: &str, time_zone: &str) -> Calendar {
-    let times = ScheduleTimes {
-        cron: vec![expression.to_owned()],
-        time_zone: time_zone.to_owned(),
-        ..Default::default()
-    };
+    let times =
+        ScheduleTimes { cron: vec![expression.to_owned()], time_zone: time_zone.to_owned(), ..Default::default() };
     Calendar::new("test", &times).unwrap()
 }
 
@@ -40,19 +34,11 @@ fn a_daily_run_happens_once_when_the_clocks_change() {
     let daily = calendar("30 2 * * *", "Europe/Berlin");
     assert_eq!(
         runs(&daily, "2025-03-29T00:00:00Z", "2025-04-01T00:00:00Z"),
-        [
-            "2025-03-29T01:30:00Z",
-            "2025-03-30T01:00:00Z",
-            "2025-03-31T00:30:00Z"
-        ]
+        ["2025-03-29T01:30:00Z", "2025-03-30T01:00:00Z", "2025-03-31T00:30:00Z"]
     );
     assert_eq!(
         runs(&daily, "2025-10-25T00:00:00Z", "2025-10-28T00:00:00Z"),
-        [
-            "2025-10-25T00:30:00Z",
-            "2025-10-26T00:30:00Z",
-            "2025-10-27T01:30:00Z"
-        ]
+        ["2025-10-25T00:30:00Z", "2025-10-26T00:30:00Z", "2025-10-27T01:30:00Z"]
     );
 }
 
@@ -91,36 +77,20 @@ fn reference(zone: Tz, matches: Matches, fixed: bool) -> Vec<u64> {
 fn a_year_in_several_time_zones_equals_that_of_another_library() {
     let expressions: [(&str, bool, Matches); 6] = [
         ("30 2 * * *", true, |at| (at.hour(), at.minute()) == (2, 30)),
-        ("0 0,1,3 * * *", true, |at| {
-            [0, 1, 3].contains(&at.hour()) && at.minute() == 0
-        }),
-        ("0 2 * * 7", true, |at| {
-            (at.hour(), at.minute()) == (2, 0) && at.weekday() == chrono::Weekday::Sun
-        }),
-        ("0 0 1 * *", true, |at| {
-            (at.day(), at.hour(), at.minute()) == (1, 0, 0)
-        }),
+        ("0 0,1,3 * * *", true, |at| [0, 1, 3].contains(&at.hour()) && at.minute() == 0),
+        ("0 2 * * 7", true, |at| (at.hour(), at.minute()) == (2, 0) && at.weekday() == chrono::Weekday::Sun),
+        ("0 0 1 * *", true, |at| (at.day(), at.hour(), at.minute()) == (1, 0, 0)),
         ("*/30 * * * *", false, |_| true),
-        ("0 */2 * * *", false, |at| {
-            at.hour() % 2 == 0 && at.minute() == 0
-        }),
+        ("0 */2 * * *", false, |at| at.hour() % 2 == 0 && at.minute() == 0),
     ];
-    let zones = [
-        Tz::Europe__Berlin,
-        Tz::America__New_York,
-        Tz::Australia__Lord_Howe,
-        Tz::Asia__Kolkata,
-    ];
+    let zones = [Tz::Europe__Berlin, Tz::America__New_York, Tz::Australia__Lord_Howe, Tz::Asia__Kolkata];
     for zone in zones {
         for (expression, fixed, matches) in expressions {
             let calendar = calendar(expression, zone.name());
             let found = runs(&calendar, "2025-01-01T00:00:00Z", "2026-01-01T00:00:00Z");
             let expected = reference(zone, matches, fixed).into_iter();
             let expected: Vec<String> = expected.map(|at| text_of(Timestamp(at))).collect();
-            let differs = found
-                .iter()
-                .zip(&expected)
-                .find(|(one, other)| one != other);
+            let differs = found.iter().zip(&expected).find(|(one, other)| one != other);
             assert_eq!(differs, None, "{expression} in {zone}");
             assert_eq!(found.len(), expected.len(), "{expression} in {zone}");
         }
@@ -129,13 +99,8 @@ fn a_year_in_several_time_zones_equals_that_of_another_library() {
 
 #[test]
 fn intervals_are_aligned_and_limited() {
-    let times = ScheduleTimes {
-        interval_ms: 60_000,
-        offset_ms: 5_000,
-        start: 120_000,
-        end: 245_000,
-        ..Default::default()
-    };
+    let times =
+        ScheduleTimes { interval_ms: 60_000, offset_ms: 5_000, start: 120_000, end: 245_000, ..Default::default() };
     let calendar = Calendar::new("test", &times).unwrap();
     let next = |after| calendar.next(Timestamp(after)).map(|at| at.0);
     assert_eq!(next(0), Some(125_000));
@@ -147,17 +112,11 @@ fn intervals_are_aligned_and_limited() {
 
 #[test]
 fn jitter_delays_each_run_differently_and_always_the_same() {
-    let times = ScheduleTimes {
-        interval_ms: 60_000,
-        jitter_ms: 10_000,
-        ..Default::default()
-    };
+    let times = ScheduleTimes { interval_ms: 60_000, jitter_ms: 10_000, ..Default::default() };
     let delays = |name| {
         let calendar = Calendar::new(name, &times).unwrap();
         let delay = |at| calendar.due(Timestamp(at)).0 - at;
-        (1..100)
-            .map(|minute| delay(minute * 60_000))
-            .collect::<Vec<_>>()
+        (1..100).map(|minute| delay(minute * 60_000)).collect::<Vec<_>>()
     };
     let one = delays("one");
     assert_eq!(one, delays("one"));
@@ -174,14 +133,8 @@ fn errors_name_the_field_and_a_valid_value() {
         time_zone: time_zone.to_owned(),
         ..Default::default()
     };
-    assert_eq!(
-        error(ScheduleTimes::default()),
-        "set either `cron` or `interval`"
-    );
-    assert_eq!(
-        error(cron("0 0 * * *", "Berlin")),
-        "unknown time zone 'Berlin': use a name such as 'Europe/Berlin'"
-    );
+    assert_eq!(error(ScheduleTimes::default()), "set either `cron` or `interval`");
+    assert_eq!(error(cron("0 0 * * *", "Berlin")), "unknown time zone 'Berlin': use a name such as 'Europe/Berlin'");
     for (expression, reason) in [
         ("0 24 * * *", "the hour cannot be '24': use 0 to 23"),
         ("60 0 0 * * *", "the second cannot be '60'"),
@@ -189,22 +142,12 @@ fn errors_name_the_field_and_a_valid_value() {
         ("0 9 * *", "it needs 5 fields and has 4"),
         ("@reboot", "use @hourly"),
     ] {
-        let (found, expected) = (
-            error(cron(expression, "")),
-            format!("'{expression}': {reason}"),
-        );
+        let (found, expected) = (error(cron(expression, "")), format!("'{expression}': {reason}"));
         assert!(found.contains(&expected), "{found}");
     }
-    let interval = |interval_ms, offset_ms| ScheduleTimes {
-        interval_ms,
-        offset_ms,
-        ..Default::default()
-    };
+    let interval = |interval_ms, offset_ms| ScheduleTimes { interval_ms, offset_ms, ..Default::default() };
     assert_eq!(error(interval(10, 0)), "the interval must be at least 1s");
-    assert_eq!(
-        error(interval(1_000, 1_000)),
-        "the offset must be shorter than the interval"
-    );
+    assert_eq!(error(interval(1_000, 1_000)), "the offset must be shorter than the interval");
 }
 
 #[test]

@@ -15,12 +15,7 @@ struct Node {
 impl Node {
     fn start(own: i64, last_run: Option<i64>) -> Self {
         let (begun, bound) = (Instant::now(), Duration::from_millis(500));
-        Self {
-            agreement: Agreement::new(bound, last_run.map(time), begun, time(own)),
-            begun,
-            elapsed: 0,
-            own,
-        }
+        Self { agreement: Agreement::new(bound, last_run.map(time), begun, time(own)), begun, elapsed: 0, own }
     }
 
     fn now(&self) -> Instant {
@@ -32,12 +27,7 @@ impl Node {
     }
 
     fn reading(&self, offset: i64) -> Reading {
-        Reading {
-            at: self.now(),
-            round_trip: Duration::from_millis(1),
-            clock: Some(self.clock(offset)),
-            agreed: None,
-        }
+        Reading { at: self.now(), round_trip: Duration::from_millis(1), clock: Some(self.clock(offset)), agreed: None }
     }
 
     fn compare(&mut self, members: usize, others: &[i64]) {
@@ -118,10 +108,7 @@ fn a_jump_of_the_majority_applies_at_once() {
 #[test]
 fn a_node_that_starts_without_a_majority_adopts_the_agreed_time_of_another() {
     let mut node = Node::start(-YEAR, None);
-    let other = Reading {
-        agreed: Some(node.clock(0)),
-        ..node.reading(0)
-    };
+    let other = Reading { agreed: Some(node.clock(0)), ..node.reading(0) };
     node.receive(3, &[other]);
     assert_eq!(node.times(), (0, 0));
 }
@@ -140,10 +127,7 @@ fn in_a_dispute_nothing_expires_and_the_earliest_possible_clock_applies() {
 #[test]
 fn a_slow_answer_is_not_a_wrong_clock() {
     let mut node = Node::start(0, None);
-    let slow = Reading {
-        round_trip: Duration::from_secs(4),
-        ..node.reading(2)
-    };
+    let slow = Reading { round_trip: Duration::from_secs(4), ..node.reading(2) };
     node.receive(3, &[slow, slow]);
     assert_eq!((node.times(), node.fault()), ((0, 0), None));
 }
@@ -151,10 +135,7 @@ fn a_slow_answer_is_not_a_wrong_clock() {
 #[test]
 fn nodes_of_earlier_versions_do_not_vote() {
     let mut node = Node::start(YEAR, None);
-    let silent = Reading {
-        clock: None,
-        ..node.reading(0)
-    };
+    let silent = Reading { clock: None, ..node.reading(0) };
     node.receive(4, &[silent, node.reading(0), node.reading(0)]);
     assert_eq!(node.times(), (0, 0));
 }

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use abide_config::{
-    ByteCount, Config, ConfigError, KafkaClusterConfig, LogFormat, OnMaxAttempts, Warning,
-    adopt_restate_variables,
+    ByteCount, Config, ConfigError, KafkaClusterConfig, LogFormat, OnMaxAttempts, Warning, adopt_restate_variables,
 };
 use abide_types::Role;
 
@@ -15,25 +14,17 @@ fn load(file: &str, environment: &[(&str, &str)]) -> Result<Config, ConfigError>
 }
 
 /// The configuration, and the warnings without the name of the temporary file.
-fn load_with_warnings(
-    file: &str,
-    environment: &[(&str, &str)],
-) -> Result<(Config, Vec<String>), ConfigError> {
+fn load_with_warnings(file: &str, environment: &[(&str, &str)]) -> Result<(Config, Vec<String>), ConfigError> {
     let mut path = tempfile::NamedTempFile::new().unwrap();
     path.write_all(file.as_bytes()).unwrap();
     let (config, warnings) = Config::load(Some(path.path()), owned(environment))?;
     let name = path.path().display().to_string();
-    let warnings = warnings
-        .iter()
-        .map(|warning| warning.to_string().replace(&name, "FILE"));
+    let warnings = warnings.iter().map(|warning| warning.to_string().replace(&name, "FILE"));
     Ok((config, warnings.collect()))
 }
 
 fn owned(environment: &[(&str, &str)]) -> Vec<(String, String)> {
-    environment
-        .iter()
-        .map(|&(name, value)| (name.to_owned(), value.to_owned()))
-        .collect()
+    environment.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 /// The error message without the name of the temporary file.
@@ -52,10 +43,7 @@ fn error_message(file: &str, environment: &[(&str, &str)]) -> String {
 fn without_sources_all_options_have_their_defaults() {
     let (config, _) = Config::load(None, []).unwrap();
     assert!(!config.node_name.is_empty());
-    let defaults = Config {
-        node_name: config.node_name.clone(),
-        ..Config::default()
-    };
+    let defaults = Config { node_name: config.node_name.clone(), ..Config::default() };
     assert_eq!(config, defaults);
     assert_eq!(config.default_num_partitions, 24);
     assert_eq!(config.node_bind().port(), 5122);
@@ -122,15 +110,9 @@ fn the_environment_overrides_the_file() {
         &[
             ("ABIDE_BIND_PORT", "2"),
             ("ABIDE_WORKER__INVOKER__INACTIVITY_TIMEOUT", "1s 500ms"),
-            (
-                "ABIDE_METADATA_CLIENT__ADDRESSES",
-                r#"["http://n1:5122", "n2:5122"]"#,
-            ),
+            ("ABIDE_METADATA_CLIENT__ADDRESSES", r#"["http://n1:5122", "n2:5122"]"#),
             ("ABIDE_AUTO_PROVISION", "false"),
-            (
-                "ABIDE_WORKER__INVOKER__ADDITIONAL_REQUEST_HEADERS",
-                r#"{ x-one = "1" }"#,
-            ),
+            ("ABIDE_WORKER__INVOKER__ADDITIONAL_REQUEST_HEADERS", r#"{ x-one = "1" }"#),
             ("ABIDE_SERVICE_HOST", "10.0.0.1"),
             ("HOME", "/root"),
         ],
@@ -141,19 +123,13 @@ fn the_environment_overrides_the_file() {
     assert_eq!(config.roles, [Role::Worker]);
     assert_eq!(config.log_format, LogFormat::Json);
     assert_eq!(config.rocksdb_total_memory_size, ByteCount(512_000_000));
-    assert_eq!(
-        config.default_retry_policy.on_max_attempts,
-        OnMaxAttempts::Kill
-    );
+    assert_eq!(config.default_retry_policy.on_max_attempts, OnMaxAttempts::Kill);
     assert_eq!(config.default_retry_policy.max_attempts, None);
     let invoker = &config.worker.invoker;
     assert_eq!(invoker.inactivity_timeout, Duration::from_millis(1_500));
     assert_eq!(invoker.abort_timeout, Duration::from_secs(60));
     assert_eq!(invoker.additional_request_headers["x-one"], "1");
-    assert_eq!(
-        config.metadata_client.addresses,
-        ["http://n1:5122", "n2:5122"]
-    );
+    assert_eq!(config.metadata_client.addresses, ["http://n1:5122", "n2:5122"]);
     assert!(!config.auto_provision);
 }
 
@@ -167,10 +143,7 @@ fn unknown_variables_cause_a_warning() {
         ("PATH", "/bin"),
     ]);
     let (_, warnings) = Config::load(None, environment).unwrap();
-    assert_eq!(
-        warnings,
-        ["ABIDE_PORT", "ABIDE_NODE_NAEM"].map(|name| Warning::UnknownVariable(name.to_owned()))
-    );
+    assert_eq!(warnings, ["ABIDE_PORT", "ABIDE_NODE_NAEM"].map(|name| Warning::UnknownVariable(name.to_owned())));
 }
 
 #[test]
@@ -199,22 +172,11 @@ fn other_spellings_give_the_same_configuration() {
 #[test]
 fn a_mistyped_variable_never_leaves_a_node_open() {
     let tls = "[tls]\ncertificate-file = 'a'\nkey-file = 'b'\nauthority-file = 'c'";
-    let variables = [
-        ("ABIDE_ACCESS_MODE", "required"),
-        ("ABIDE_TLS_MODE", "Required"),
-    ];
+    let variables = [("ABIDE_ACCESS_MODE", "required"), ("ABIDE_TLS_MODE", "Required")];
     let (config, warnings) = load_with_warnings(tls, &variables).unwrap();
     assert_eq!(config.access.mode, abide_config::AccessMode::Required);
-    assert_eq!(
-        warnings[0].to_string(),
-        "reading ABIDE_ACCESS_MODE as ABIDE_ACCESS__MODE"
-    );
-    for name in [
-        "ABIDE_ACCESS_MODE",
-        "ABIDE_ACESS_MODE",
-        "ABIDE_ACCESS__MOD",
-        "ABIDE_ACCESS",
-    ] {
+    assert_eq!(warnings[0].to_string(), "reading ABIDE_ACCESS_MODE as ABIDE_ACCESS__MODE");
+    for name in ["ABIDE_ACCESS_MODE", "ABIDE_ACESS_MODE", "ABIDE_ACCESS__MOD", "ABIDE_ACCESS"] {
         let message = error_message("", &[(name, "required")]);
         assert!(message.starts_with(name), "{message}");
     }
@@ -240,10 +202,7 @@ fn variables_of_test_harnesses_set_options_with_the_same_name() {
         ("RESTATE_LOG_FILTER", "warn,restate=info"),
         ("RESTATE_REQUEST_IDENTITY_PRIVATE_KEY_PEM_FILE", "/key.pem"),
         ("RESTATE_CONNECT_TIMEOUT", "7s"),
-        (
-            "RESTATE_METADATA_CLIENT__ADDRESSES",
-            "[http://runtime:5122]",
-        ),
+        ("RESTATE_METADATA_CLIENT__ADDRESSES", "[http://runtime:5122]"),
         ("RESTATE_ROCKSDB_TOTAL_MEMORY_SIZE", "32 MB"),
         ("RESTATE_ROLES", "[worker,http-ingress]"),
         ("RESTATE_WORKER__INGRESS__BIND_ADDRESS", "0.0.0.0:8080"),
@@ -285,10 +244,8 @@ fn a_configuration_file_for_restate_sets_options_with_the_same_name() {
         no-such-option = 1
     "#;
     file.write_all(text.as_bytes()).unwrap();
-    let environment = owned(&[
-        ("RESTATE_CONFIG", file.path().to_str().unwrap()),
-        ("RESTATE_DEFAULT_NUM_PARTITIONS", "3"),
-    ]);
+    let environment =
+        owned(&[("RESTATE_CONFIG", file.path().to_str().unwrap()), ("RESTATE_DEFAULT_NUM_PARTITIONS", "3")]);
     let (environment, warning) = adopt_restate_variables(None, environment);
     let (config, _) = Config::load(None, environment).unwrap();
     let endpoint = config.tracing_endpoint.as_deref();
@@ -313,10 +270,8 @@ fn keys_of_earlier_versions_are_accepted_with_a_warning() {
         voters-max = 3
         max-voters = 7
     "#;
-    let environment = [
-        ("ABIDE_WORKER__TRIM_NUM_RECORDS_MIN", "5"),
-        ("ABIDE_NETWORKING", r#"{reconnect-interval-max = "1s"}"#),
-    ];
+    let environment =
+        [("ABIDE_WORKER__TRIM_NUM_RECORDS_MIN", "5"), ("ABIDE_NETWORKING", r#"{reconnect-interval-max = "1s"}"#)];
     let (config, warnings) = load_with_warnings(file, &environment).unwrap();
     assert_eq!(config.log_server.min_free_space, ByteCount::mib(1024));
     assert_eq!(config.metadata_server.max_voters, 7, "the new name wins");
@@ -354,31 +309,18 @@ fn a_doubtful_value_is_shown_as_it_is_stored() {
 fn numbers_and_folders_are_read_as_people_write_them() {
     let file = "bind-port = 5000.0\nworker.snapshots.destination = '/a/folder'";
     let config = load(file, &[("ABIDE_DEFAULT_NUM_PARTITIONS", "1,200")]).unwrap();
-    assert_eq!(
-        (config.bind_port, config.default_num_partitions),
-        (5000, 1200)
-    );
-    assert_eq!(
-        config.worker.snapshots.destination.unwrap(),
-        "file:///a/folder"
-    );
+    assert_eq!((config.bind_port, config.default_num_partitions), (5000, 1200));
+    assert_eq!(config.worker.snapshots.destination.unwrap(), "file:///a/folder");
     assert!(error_message("default-num-partitions = '1.5'", &[]).contains("invalid number '1.5'"));
     let (_, warnings) = load_with_warnings("default-num-partitions = 1.5", &[]).unwrap();
-    assert_eq!(
-        warnings,
-        ["FILE:1: `default-num-partitions` is 2, because it takes only whole numbers"]
-    );
+    assert_eq!(warnings, ["FILE:1: `default-num-partitions` is 2, because it takes only whole numbers"]);
 }
 
 #[test]
 fn errors_contain_the_key_the_value_and_a_hint() {
     type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a str);
     let cases: &[Case<'_>] = &[
-        (
-            "bind-prot = 1",
-            &[],
-            "FILE:1: unknown field `bind-prot`, expected one of `roles`, `node-name`",
-        ),
+        ("bind-prot = 1", &[], "FILE:1: unknown field `bind-prot`, expected one of `roles`, `node-name`"),
         (
             "[worker.invoker]\nabort-timout = '1s'",
             &[],
@@ -389,42 +331,18 @@ fn errors_contain_the_key_the_value_and_a_hint() {
             &[],
             "invalid duration 'soon': use a format such as 10s, 1m, 1s 500ms, 1d or PT1M30S",
         ),
-        (
-            "bind-port = 70000",
-            &[],
-            "`bind-port`: invalid number '70000': use a whole number from 0 to 65535",
-        ),
-        (
-            "roles = ['wroker']",
-            &[],
-            "invalid role 'wroker': use metadata-server",
-        ),
-        (
-            "bind-ip = 'localhost'",
-            &[],
-            "`bind-ip`: invalid IP address 'localhost': use a format such as 0.0.0.0 or ::",
-        ),
+        ("bind-port = 70000", &[], "`bind-port`: invalid number '70000': use a whole number from 0 to 65535"),
+        ("roles = ['wroker']", &[], "invalid role 'wroker': use metadata-server"),
+        ("bind-ip = 'localhost'", &[], "`bind-ip`: invalid IP address 'localhost': use a format such as 0.0.0.0 or ::"),
         (
             "[networking]\nmessage-size-limit = '32 MiX'",
             &[],
             "invalid size '32 MiX': use a format such as 32 MiB, 512MB or 4096",
         ),
         ("bind-port = ", &[], "cannot parse FILE: "),
-        (
-            "",
-            &[("ABIDE_BIND_PORT", "many")],
-            "ABIDE_BIND_PORT: `bind-port`: ",
-        ),
-        (
-            "",
-            &[("ABIDE_WORKER__CLEANUP_INTERVALL", "1h")],
-            "ABIDE_WORKER__CLEANUP_INTERVALL: `worker`: unknown field",
-        ),
-        (
-            "",
-            &[("ABIDE_ROLES", "[worker")],
-            "ABIDE_ROLES: invalid list or table",
-        ),
+        ("", &[("ABIDE_BIND_PORT", "many")], "ABIDE_BIND_PORT: `bind-port`: "),
+        ("", &[("ABIDE_WORKER__CLEANUP_INTERVALL", "1h")], "ABIDE_WORKER__CLEANUP_INTERVALL: `worker`: unknown field"),
+        ("", &[("ABIDE_ROLES", "[worker")], "ABIDE_ROLES: invalid list or table"),
         ("", &[("ABIDE_ROLES", "worker,cook")], "ABIDE_ROLES: "),
         (
             "",
@@ -441,23 +359,14 @@ fn errors_contain_the_key_the_value_and_a_hint() {
 #[test]
 fn values_out_of_range_are_rejected() {
     let cases = [
-        (
-            "roles = []",
-            "invalid value [] for `roles`: specify at least one role",
-        ),
+        ("roles = []", "invalid value [] for `roles`: specify at least one role"),
         (
             "cluster-name = '../etc'",
             "invalid value '../etc' for `cluster-name`: use letters, digits, '-', '_' and '.', and do not \
              start with '.'",
         ),
-        (
-            "location = 'eu.'",
-            "invalid value 'eu.' for `location`: use the format `region` or `region.zone`",
-        ),
-        (
-            "default-num-partitions = 0",
-            "invalid value 0 for `default-num-partitions`: use 1 to 65535",
-        ),
+        ("location = 'eu.'", "invalid value 'eu.' for `location`: use the format `region` or `region.zone`"),
+        ("default-num-partitions = 0", "invalid value 0 for `default-num-partitions`: use 1 to 65535"),
         (
             "advertised-address = 'here'",
             "invalid value 'here' for `advertised-address`: use the format host:port, such as 10.0.0.1:5122",
@@ -507,32 +416,18 @@ fn values_out_of_range_are_rejected() {
 #[test]
 fn a_missing_file_is_named() {
     let error = Config::load(Some("/nowhere/abide.toml".as_ref()), []).unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "cannot read configuration file /nowhere/abide.toml"
-    );
+    assert_eq!(error.to_string(), "cannot read configuration file /nowhere/abide.toml");
 }
 
 #[test]
 fn messages_name_invisible_characters_comments_and_variables_in_paths() {
     let error = error_message("node-name = 'a'\r\ncluster-name\u{a0}= 'shop'", &[]);
-    assert!(
-        error.contains("line 2") && error.contains("no-break space"),
-        "{error}"
-    );
+    assert!(error.contains("line 2") && error.contains("no-break space"), "{error}");
     let error = error_message("", &[("ABIDE_DEFAULT_NUM_PARTITIONS", "24 # for now")]);
     assert!(error.contains("includes the comment after '#'"), "{error}");
     for (file, variables, words) in [
-        (
-            "",
-            &[("ABIDE_CLUSTER_NAME", "shop # ours")][..],
-            "includes the comment after '#'",
-        ),
-        (
-            "base-dir = '$HOME/abide'",
-            &[],
-            "variables are not replaced",
-        ),
+        ("", &[("ABIDE_CLUSTER_NAME", "shop # ours")][..], "includes the comment after '#'"),
+        ("base-dir = '$HOME/abide'", &[], "variables are not replaced"),
     ] {
         let text = match load_with_warnings(file, variables) {
             Ok((_, warnings)) => warnings.concat(),
@@ -544,10 +439,7 @@ fn messages_name_invisible_characters_comments_and_variables_in_paths() {
 
 #[test]
 fn two_configurations_differ_in_their_keys() {
-    let (one, other) = (
-        load("", &[]).unwrap(),
-        load("cpu-limit = 2\ningress.bind-port = 1", &[]).unwrap(),
-    );
+    let (one, other) = (load("", &[]).unwrap(), load("cpu-limit = 2\ningress.bind-port = 1", &[]).unwrap());
     assert_eq!(one.differences(&other), ["cpu-limit", "ingress.bind-port"]);
     assert!(one.differences(&one).is_empty());
 }

@@ -27,11 +27,7 @@ fn the_lowest_limit_of_cgroup_2_applies() {
     assert_eq!(available("0::/", &[("memory.max", MIB_512)]), 512);
     assert_eq!(available("0::/", &[("memory.max", "max")]), 16_384);
     assert_eq!(available("0::/a", &[("a/memory.high", MIB_512)]), 512);
-    let nested = [
-        ("a/memory.max", MIB_512),
-        ("a/b:c/memory.max", "1073741824"),
-        ("other/memory.max", "1048576"),
-    ];
+    let nested = [("a/memory.max", MIB_512), ("a/b:c/memory.max", "1073741824"), ("other/memory.max", "1048576")];
     assert_eq!(available("0::/a/b:c", &nested), 512);
     assert_eq!(available("0::/../a", &[("memory.max", MIB_512)]), 16_384);
 }
@@ -54,10 +50,7 @@ fn other_systems_have_no_limit() {
 }
 
 fn machine(mib: u64) -> Machine {
-    Machine {
-        memory: Some(ByteCount::mib(mib)),
-        ..Machine::default()
-    }
+    Machine { memory: Some(ByteCount::mib(mib)), ..Machine::default() }
 }
 
 fn within(mib: u64, variables: &[(&str, &str)]) -> Config {
@@ -81,10 +74,7 @@ fn budgets(config: &Config) -> [u64; 5] {
 fn the_defaults_fit_into_the_memory() {
     let small = within(512, &[]);
     assert_eq!(budgets(&small), [96, 72, 48, 24, 6]);
-    assert_eq!(
-        small.worker.invoker.concurrent_invocations_limit.get(),
-        3072
-    );
+    assert_eq!(small.worker.invoker.concurrent_invocations_limit.get(), 3072);
     for mib in [256, 1024, 2048, 4096, 8192] {
         let sum: u64 = budgets(&within(mib, &[])).iter().sum();
         assert!(sum <= mib * 2 / 3, "{sum} MiB of {mib}");
@@ -95,9 +85,8 @@ fn the_defaults_fit_into_the_memory() {
 
 #[test]
 fn partitions_get_most_of_scarce_memory_unless_a_ratio_is_set() {
-    let shares = |config: Config| {
-        [config.partition_store_memory(), config.log_server_memory()].map(|size| size.0 >> 20)
-    };
+    let shares =
+        |config: Config| [config.partition_store_memory(), config.log_server_memory()].map(|size| size.0 >> 20);
     assert_eq!(shares(within(512, &[])), [71, 23]);
     let ratio = [("ABIDE_LOG_SERVER__ROCKSDB_MEMORY_RATIO", "0.4")];
     assert_eq!(shares(within(512, &ratio)), [47, 38]);
@@ -118,10 +107,7 @@ fn options_that_are_set_do_not_change() {
 
     let variables = [
         ("ABIDE_ROCKSDB_TOTAL_MEMORY_SIZE", "1 GiB"),
-        (
-            "ABIDE_WORKER__INVOKER__PER_INVOCATION_MEMORY_LIMIT",
-            "100 MiB",
-        ),
+        ("ABIDE_WORKER__INVOKER__PER_INVOCATION_MEMORY_LIMIT", "100 MiB"),
     ];
     assert_eq!(budgets(&within(512, &variables)), [1024, 200, 48, 24, 6]);
 }
@@ -129,40 +115,20 @@ fn options_that_are_set_do_not_change() {
 #[test]
 fn the_limit_of_an_invisible_parent_applies_in_cgroup_1() {
     let stat = format!("cache 0\nhierarchical_memory_limit {MIB_512}\nhierarchical_memsw_limit 1");
-    let files = [
-        ("memory/memory.limit_in_bytes", "9223372036854771712"),
-        ("memory/memory.stat", &*stat),
-    ];
+    let files = [("memory/memory.limit_in_bytes", "9223372036854771712"), ("memory/memory.stat", &*stat)];
     assert_eq!(available("4:memory:/ecs/task/container", &files), 512);
 }
 
 #[test]
 fn nodes_divide_their_machine() {
     let share = |variables: &[(&str, &str)]| {
-        let machine = Machine {
-            cores: 16,
-            memory: Some(ByteCount::mib(12_288)),
-            ..Machine::default()
-        };
-        let variables = variables
-            .iter()
-            .map(|(name, value)| (format!("ABIDE_{name}"), (*value).to_owned()));
-        let share = Config::load_within(machine, None, variables)
-            .unwrap()
-            .0
-            .sizing(machine)
-            .machine;
+        let machine = Machine { cores: 16, memory: Some(ByteCount::mib(12_288)), ..Machine::default() };
+        let variables = variables.iter().map(|(name, value)| (format!("ABIDE_{name}"), (*value).to_owned()));
+        let share = Config::load_within(machine, None, variables).unwrap().0.sizing(machine).machine;
         (share.cores, share.memory.unwrap().0 >> 20)
     };
     assert_eq!(share(&[]), (16, 12_288));
     assert_eq!(share(&[("NODES_PER_MACHINE", "3")]), (5, 4096));
     assert_eq!(share(&[("NODES_PER_MACHINE", "99")]), (2, 512));
-    assert_eq!(
-        share(&[
-            ("NODES_PER_MACHINE", "3"),
-            ("CPU_LIMIT", "1"),
-            ("MEMORY_LIMIT", "1GiB")
-        ]),
-        (1, 1024)
-    );
+    assert_eq!(share(&[("NODES_PER_MACHINE", "3"), ("CPU_LIMIT", "1"), ("MEMORY_LIMIT", "1GiB")]), (1, 1024));
 }

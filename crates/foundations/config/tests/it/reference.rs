@@ -88,10 +88,8 @@ fn the_page_is_up_to_date() {
 #[test]
 fn every_key_of_the_tree_is_on_the_page() {
     // The page uses the names in the source code, and this test those of serde. Both must agree.
-    let page = fs::read_to_string(
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/configuration.md"),
-    )
-    .unwrap();
+    let page =
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/configuration.md")).unwrap();
     let defaults: Value = toml::from_str(&Config::default().to_toml()).unwrap();
     let mut keys = Vec::new();
     collect_keys("", &defaults, &mut keys);
@@ -181,10 +179,7 @@ fn value_of(types: &BTreeMap<String, Type>, kind: &str) -> String {
     }
     let inner = inside(kind);
     if let Some(found) = types.get(inner).filter(|found| found.is_enum) {
-        let names = found
-            .members
-            .iter()
-            .map(|member| format!("`\"{}\"`", member.name));
+        let names = found.members.iter().map(|member| format!("`\"{}\"`", member.name));
         return names.collect::<Vec<_>>().join(", ");
     }
     match inner {
@@ -205,9 +200,7 @@ fn value_of(types: &BTreeMap<String, Type>, kind: &str) -> String {
 
 /// Splits `Text. [default: value]` into the text and the value.
 fn split_default(docs: &str) -> (&str, Option<&str>) {
-    let stated = docs
-        .strip_suffix(']')
-        .and_then(|docs| docs.rsplit_once(" [default: "));
+    let stated = docs.strip_suffix(']').and_then(|docs| docs.rsplit_once(" [default: "));
     stated.map_or((docs, None), |(docs, default)| (docs, Some(default)))
 }
 
@@ -228,11 +221,7 @@ fn description(types: &BTreeMap<String, Type>, docs: &str, kind: &str) -> String
         return escaped(&text);
     };
     for Member { name, docs, .. } in &found.members {
-        let name = if found.is_enum {
-            format!("\"{name}\"")
-        } else {
-            name.clone()
-        };
+        let name = if found.is_enum { format!("\"{name}\"") } else { name.clone() };
         write!(text, " <br> `{name}`: {docs}").unwrap();
     }
     escaped(&text)
@@ -282,14 +271,7 @@ fn read_file(source: &str, types: &mut BTreeMap<String, Type>) {
             let docs = docs.join(" ");
             let is_enum = line.starts_with("pub enum");
             let members = Vec::new();
-            open = Some((
-                name,
-                Type {
-                    docs,
-                    is_enum,
-                    members,
-                },
-            ));
+            open = Some((name, Type { docs, is_enum, members }));
         } else if line == "}" {
             if let Some((name, found)) = open.take() {
                 types.insert(name, found);
@@ -300,9 +282,7 @@ fn read_file(source: &str, types: &mut BTreeMap<String, Type>) {
             if text.starts_with(['#', '/', ')', ']']) {
                 continue; // Attributes are between the documentation and the field.
             }
-            found
-                .members
-                .extend(member(text, found.is_enum, docs.join(" ")));
+            found.members.extend(member(text, found.is_enum, docs.join(" ")));
         } else if open.is_some() {
             continue; // Inside of an attribute with several lines.
         }
@@ -314,9 +294,7 @@ fn read_file(source: &str, types: &mut BTreeMap<String, Type>) {
 
 /// The name of the type whose definition starts on this line.
 fn header(line: &str) -> Option<String> {
-    let rest = line
-        .strip_prefix("pub struct ")
-        .or_else(|| line.strip_prefix("pub enum "))?;
+    let rest = line.strip_prefix("pub struct ").or_else(|| line.strip_prefix("pub enum "))?;
     let name = rest.strip_suffix(" {")?;
     Some(name.to_owned())
 }
@@ -325,18 +303,10 @@ fn member(text: &str, is_variant: bool, docs: String) -> Option<Member> {
     let text = text.strip_suffix(',')?;
     if is_variant {
         let name = kebab(text);
-        return Some(Member {
-            name,
-            docs,
-            kind: String::new(),
-        });
+        return Some(Member { name, docs, kind: String::new() });
     }
     let (name, kind) = text.strip_prefix("pub ")?.split_once(": ")?;
-    Some(Member {
-        name: name.replace('_', "-"),
-        docs,
-        kind: kind.to_owned(),
-    })
+    Some(Member { name: name.replace('_', "-"), docs, kind: kind.to_owned() })
 }
 
 /// Converts `OnMax` to `on-max`.

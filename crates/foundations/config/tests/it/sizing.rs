@@ -9,11 +9,7 @@ const CORES: [usize; 5] = [1, 2, 8, 32, 128];
 const MEMORY_MIB: [u64; 6] = [256, 1024, 4096, 32 << 10, 128 << 10, 256 << 10];
 
 fn machine(cores: usize, memory_mib: u64) -> Machine {
-    Machine {
-        cores,
-        memory: Some(ByteCount::mib(memory_mib)),
-        open_files: 1 << 20,
-    }
+    Machine { cores, memory: Some(ByteCount::mib(memory_mib)), open_files: 1 << 20 }
 }
 
 fn load(machine: Machine, variables: &[(&str, &str)]) -> Result<Config, String> {
@@ -28,7 +24,8 @@ fn sizing(machine: Machine, variables: &[(&str, &str)]) -> Sizing {
     load(machine, variables).unwrap().sizing(machine)
 }
 
-/// Workers, queries, log readers, spills, background jobs, subcompactions, cache shards, width of turns and table files.
+/// Workers, queries, log readers, spills, background jobs, subcompactions, cache shards, width of turns and table
+/// files.
 fn counts(it: &Sizing) -> [usize; 9] {
     [
         it.worker_threads,
@@ -55,13 +52,8 @@ fn the_defaults_follow_cores_and_memory() {
     for cores in CORES {
         for mib in MEMORY_MIB {
             let it = sizing(machine(cores, mib), &[]);
-            let (counts, budgets, running) =
-                (counts(&it), budgets_mib(&it), it.budgets.invocations);
-            writeln!(
-                table,
-                "{cores} cores, {mib} MiB: {counts:?} {budgets:?} {running}"
-            )
-            .unwrap();
+            let (counts, budgets, running) = (counts(&it), budgets_mib(&it), it.budgets.invocations);
+            writeln!(table, "{cores} cores, {mib} MiB: {counts:?} {budgets:?} {running}").unwrap();
         }
     }
     expect![[r#"
@@ -111,15 +103,9 @@ fn the_budgets_leave_a_third_of_the_memory() {
 
 #[test]
 fn unknown_memory_raises_only_threads_and_files() {
-    let large = Machine {
-        cores: 32,
-        ..Machine::default()
-    };
+    let large = Machine { cores: 32, ..Machine::default() };
     assert_eq!(load(large, &[]), load(Machine::default(), &[]));
-    assert_eq!(
-        counts(&sizing(large, &[])),
-        [32, 32, 32, 8, 16, 4, 16, 8, 65_536 / 12]
-    );
+    assert_eq!(counts(&sizing(large, &[])), [32, 32, 32, 8, 16, 4, 16, 8, 65_536 / 12]);
 }
 
 #[test]
@@ -166,10 +152,7 @@ fn a_small_cache_on_a_large_machine_has_few_shards() {
 #[test]
 fn partitions_get_the_additional_memory_of_a_large_machine() {
     let config = load(machine(32, 128 << 10), &[]).unwrap();
-    let ratios = (
-        config.worker.storage.rocksdb_memory_ratio,
-        config.log_server.rocksdb_memory_ratio,
-    );
+    let ratios = (config.worker.storage.rocksdb_memory_ratio, config.log_server.rocksdb_memory_ratio);
     assert_eq!(ratios, (0.96, 0.02));
 }
 
@@ -177,16 +160,8 @@ fn partitions_get_the_additional_memory_of_a_large_machine() {
 fn impossible_values_are_rejected() {
     for (name, value, hint) in [
         ("CPU_LIMIT", "5000", "use 1 to 1024"),
-        (
-            "WORKER__STORAGE__ROCKSDB_MAX_BACKGROUND_JOBS",
-            "1",
-            "use 2 to 1024",
-        ),
-        (
-            "LOG_SERVER__ROCKSDB_MAX_OPEN_FILES",
-            "19",
-            "use at least 20",
-        ),
+        ("WORKER__STORAGE__ROCKSDB_MAX_BACKGROUND_JOBS", "1", "use 2 to 1024"),
+        ("LOG_SERVER__ROCKSDB_MAX_OPEN_FILES", "19", "use at least 20"),
     ] {
         let error = load(machine(2, 4096), &[(name, value)]).unwrap_err();
         assert!(error.contains(name) && error.contains(hint), "{error}");

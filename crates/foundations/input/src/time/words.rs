@@ -10,8 +10,7 @@ use super::context::{Context, Direction, zone};
 use crate::cron::{MONTHS, WEEKDAYS};
 
 /// The hint for a text whose mistake is unknown.
-pub(super) const FORMATS: &str =
-    "use a format such as 2027-01-31T09:00:00Z, 2027-01-31 09:00, 14:30, tomorrow or 1h";
+pub(super) const FORMATS: &str = "use a format such as 2027-01-31T09:00:00Z, 2027-01-31 09:00, 14:30, tomorrow or 1h";
 
 /// The parts that the words have set.
 #[derive(Default)]
@@ -36,31 +35,22 @@ pub(super) fn read(text: &str, context: &Context) -> Result<(DateTime, TimeZone)
     let mut parts = Parts::default();
     while let Some(word) = words.next() {
         let half = words.next_if(|it| ["am", "pm"].contains(&&*it.to_ascii_lowercase()));
-        let lower = [word, half.unwrap_or_default()]
-            .concat()
-            .to_ascii_lowercase();
+        let lower = [word, half.unwrap_or_default()].concat().to_ascii_lowercase();
         if has_year_after_slashes(&lower) {
-            return Err(
-                "the day or the month can be first: begin with the year, such as 2027-01-31",
-            );
+            return Err("the day or the month can be first: begin with the year, such as 2027-01-31");
         }
         let added = parts.add(&lower);
-        added
-            .or_else(|| set(&mut parts.zone, word))
-            .ok_or(FORMATS)?;
+        added.or_else(|| set(&mut parts.zone, word)).ok_or(FORMATS)?;
     }
     let named = parts.zone.and_then(zone);
-    let zone = (parts.offset.map(TimeZone::fixed).or_else(|| named.clone()))
-        .unwrap_or_else(|| context.zone.clone());
+    let zone = (parts.offset.map(TimeZone::fixed).or_else(|| named.clone())).unwrap_or_else(|| context.zone.clone());
     let local = parts.local(zone.to_datetime(context.now), context.direction)?;
     let is_abbreviation = |name: &str| {
         let at = zone.to_timestamp(local);
         at.is_ok_and(|at| zone.to_offset_info(at).abbreviation() == name)
     };
     match parts.zone {
-        Some(name) if parts.offset.is_some() || named.is_none() && !is_abbreviation(name) => {
-            Err(FORMATS)
-        }
+        Some(name) if parts.offset.is_some() || named.is_none() && !is_abbreviation(name) => Err(FORMATS),
         _ => Ok((local, zone)),
     }
 }
@@ -135,9 +125,7 @@ impl Parts<'_> {
     fn local(&self, now: DateTime, direction: Direction) -> Result<DateTime, &'static str> {
         let clock = self.clock.unwrap_or_default();
         let after = |days: i8| now.date().saturating_add(i64::from(days).days());
-        let is_weekday = |date: &Date| {
-            (self.weekday).is_none_or(|it| it == date.weekday().to_sunday_zero_offset())
-        };
+        let is_weekday = |date: &Date| (self.weekday).is_none_or(|it| it == date.weekday().to_sunday_zero_offset());
         let date = match (self.year, self.month, self.day, self.days_from_today) {
             (Some(year), Some(month), Some(day), None) => Date::new(year, month, day)
                 .map_err(|_| "the calendar has no such day: use a date such as 2027-01-31")?,

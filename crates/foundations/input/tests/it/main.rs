@@ -37,8 +37,7 @@ fn any_text() -> impl Strategy<Value = String> {
 }
 
 fn any_cron() -> impl Strategy<Value = String> {
-    let item =
-        "(\\*|[0-9]|[0-9]{2}|Monday|SUN|dec)(-([0-9]{1,2}|FRI|SUN|Feb))?(/[0-9]{1,2})?(, ?[0-9])?";
+    let item = "(\\*|[0-9]|[0-9]{2}|Monday|SUN|dec)(-([0-9]{1,2}|FRI|SUN|Feb))?(/[0-9]{1,2})?(, ?[0-9])?";
     prop::collection::vec(item, 5..8).prop_map(|fields| fields.join(" "))
 }
 

@@ -109,10 +109,7 @@ fn a_new_connection_replaces_an_idle_one_of_the_largest_client() {
 #[test]
 fn busy_connections_are_replaced_only_if_allowed() {
     for replace_busy in [false, true] {
-        let connections = Connections::new(Limits {
-            replace_busy,
-            ..limits()
-        });
+        let connections = Connections::new(Limits { replace_busy, ..limits() });
         let (other, largest) = (busy(&connections, 1, 1), busy(&connections, 2, 7));
         assert!(connections.make_room(Instant::now()));
         let orders = [&other[0], &largest[0], &largest[1]].map(|activity| order(activity));

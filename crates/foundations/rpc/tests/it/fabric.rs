@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::{
-    CallError, Fabric, FabricOptions, Handler, Identity, Peer, PeerState, Reply, SendError,
-    Service, Sniffed, sniff,
+    CallError, Fabric, FabricOptions, Handler, Identity, Peer, PeerState, Reply, SendError, Service, Sniffed, sniff,
 };
 use abide_types::{Generation, NodeId};
 use bytes::Bytes;
@@ -23,9 +22,7 @@ const CLUSTER: u64 = 0xfeed;
 
 /// Fails instead of hanging.
 async fn soon<T>(what: impl Future<Output = T>) -> T {
-    timeout(TEST_TIMEOUT, what)
-        .await
-        .expect("the test timed out")
+    timeout(TEST_TIMEOUT, what).await.expect("the test timed out")
 }
 
 /// Echoes `echo…`, never replies to `hold…`, rejects `no…`, drops `drop…`, and records messages.
@@ -69,11 +66,7 @@ fn options() -> FabricOptions {
 }
 
 fn identity(node: u32, generation: u32) -> Identity {
-    Identity {
-        fingerprint: CLUSTER,
-        node: NodeId(node),
-        generation: Generation(generation),
-    }
+    Identity { fingerprint: CLUSTER, node: NodeId(node), generation: Generation(generation) }
 }
 
 impl Node {
@@ -86,13 +79,7 @@ impl Node {
         let address = listener.local_addr().unwrap().to_string();
         let fabric = Fabric::new(identity, options);
         let (sender, messages) = mpsc::unbounded_channel();
-        fabric.register(
-            Service::Log,
-            Arc::new(Recorder {
-                messages: sender,
-                held: Mutex::default(),
-            }),
-        );
+        fabric.register(Service::Log, Arc::new(Recorder { messages: sender, held: Mutex::default() }));
         let accepting = Arc::clone(&fabric);
         let listening = tokio::spawn(async move {
             // Dropped with the listener, because the connections of a process end with it.
@@ -106,12 +93,7 @@ impl Node {
                 });
             }
         });
-        Self {
-            fabric,
-            address,
-            messages,
-            listening,
-        }
+        Self { fabric, address, messages, listening }
     }
 
     /// Closes the port and all connections, as a killed process does.
@@ -124,10 +106,7 @@ impl Node {
 
     fn meet(&self, others: &[(u32, u32, &str)]) {
         let peers = others.iter().map(|&(node, generation, address)| {
-            let peer = Peer {
-                address: address.to_owned(),
-                generation: Generation(generation),
-            };
+            let peer = Peer { address: address.to_owned(), generation: Generation(generation) };
             (NodeId(node), peer)
         });
         self.fabric.set_peers(peers.collect::<BTreeMap<_, _>>());
@@ -135,9 +114,7 @@ impl Node {
 
     async fn until(&self, node: u32, wanted: impl Fn(&PeerState) -> bool) -> PeerState {
         let mut peers = self.fabric.peers();
-        let states = soon(peers.wait_for(|states| states.get(&NodeId(node)).is_some_and(&wanted)))
-            .await
-            .unwrap();
+        let states = soon(peers.wait_for(|states| states.get(&NodeId(node)).is_some_and(&wanted))).await.unwrap();
         states[&NodeId(node)].clone()
     }
 
@@ -155,9 +132,7 @@ impl Node {
 
     async fn call(&self, to: u32, payload: &'static str) -> Result<Bytes, CallError> {
         let payload = Bytes::from_static(payload.as_bytes());
-        self.fabric
-            .call(NodeId(to), Service::Log, payload, TEST_TIMEOUT)
-            .await
+        self.fabric.call(NodeId(to), Service::Log, payload, TEST_TIMEOUT).await
     }
 }
 
@@ -188,10 +163,7 @@ async fn messages_of_any_size_arrive_in_order() {
         let mut payload = number.to_be_bytes().to_vec();
         // Some payloads are copied into the buffer, some are queued by reference, and some exceed
         // one read.
-        payload.resize(
-            8 + (number * 7919) % if number % 100 == 0 { 300_000 } else { 3_000 },
-            7,
-        );
+        payload.resize(8 + (number * 7919) % if number % 100 == 0 { 300_000 } else { 3_000 }, 7);
         one.send(2, payload).unwrap();
     }
     for number in 0..3_000_usize {
@@ -204,16 +176,9 @@ async fn messages_of_any_size_arrive_in_order() {
 
 #[tokio::test]
 async fn three_nodes_reach_each_other_and_themselves() {
-    let mut nodes = [
-        Node::start(1, 1).await,
-        Node::start(2, 1).await,
-        Node::start(3, 1).await,
-    ];
+    let mut nodes = [Node::start(1, 1).await, Node::start(2, 1).await, Node::start(3, 1).await];
     let addresses: Vec<_> = nodes.iter().map(|node| node.address.clone()).collect();
-    let everybody: Vec<_> = (1..)
-        .zip(&addresses)
-        .map(|(id, a)| (id, 1, &a[..]))
-        .collect();
+    let everybody: Vec<_> = (1..).zip(&addresses).map(|(id, a)| (id, 1, &a[..])).collect();
     for node in &nodes {
         node.meet(&everybody);
     }
@@ -249,9 +214,7 @@ async fn concurrent_calls_receive_their_own_responses() {
         let fabric = Arc::clone(&one.fabric);
         calls.spawn(async move {
             let payload = Bytes::from(format!("echo {number}"));
-            let answer = fabric
-                .call(NodeId(2), Service::Log, payload.clone(), TEST_TIMEOUT)
-                .await;
+            let answer = fabric.call(NodeId(2), Service::Log, payload.clone(), TEST_TIMEOUT).await;
             assert_eq!(answer.unwrap(), payload);
         });
     }
@@ -264,45 +227,28 @@ async fn concurrent_calls_receive_their_own_responses() {
 async fn failed_calls_tell_whether_they_were_executed() {
     let (one, two) = pair().await;
     for (me, name) in [(&one, "over the wire"), (&two, "to itself")] {
-        assert_eq!(
-            me.call(2, "no").await,
-            Err(CallError::Refused("not today".into())),
-            "{name}"
-        );
+        assert_eq!(me.call(2, "no").await, Err(CallError::Refused("not today".into())), "{name}");
         assert_eq!(me.call(2, "drop").await, Err(CallError::Broken), "{name}");
         let hold = Bytes::from_static(b"hold");
         let short = Duration::from_millis(20);
         let late = me.fabric.call(NodeId(2), Service::Log, hold, short).await;
         assert_eq!(late, Err(CallError::TimedOut), "{name}");
-        let rejected = me
-            .fabric
-            .call(NodeId(2), Service::Cluster, Bytes::new(), TEST_TIMEOUT)
-            .await;
+        let rejected = me.fabric.call(NodeId(2), Service::Cluster, Bytes::new(), TEST_TIMEOUT).await;
         assert!(matches!(rejected, Err(CallError::Refused(_))), "{name}");
     }
     assert_eq!(one.call(9, "echo").await, Err(CallError::Unreachable));
     assert_eq!(one.send(9, "unknown node"), Err(SendError::Unreachable));
-    assert_eq!(
-        one.call(2, "echo").await.unwrap(),
-        "echo",
-        "still connected"
-    );
+    assert_eq!(one.call(2, "echo").await.unwrap(), "echo", "still connected");
 }
 
 #[tokio::test]
 async fn calls_to_a_killed_peer_fail_immediately() {
     let (one, mut two) = pair().await;
     let fabric = Arc::clone(&one.fabric);
-    let call = tokio::spawn(async move {
-        fabric
-            .call(
-                NodeId(2),
-                Service::Log,
-                Bytes::from_static(b"hold"),
-                TEST_TIMEOUT,
-            )
-            .await
-    });
+    let call =
+        tokio::spawn(
+            async move { fabric.call(NodeId(2), Service::Log, Bytes::from_static(b"hold"), TEST_TIMEOUT).await },
+        );
     two.next().await;
     two.kill().await;
     assert_eq!(soon(call).await.unwrap(), Err(CallError::Broken));
@@ -319,11 +265,7 @@ async fn a_restarted_peer_reconnects_with_its_new_generation() {
     one.until(2, |state| state.refused).await;
     let mut two = Node::start_with(identity(2, 2), options(), &address).await;
     let state = one.connected(2).await;
-    assert_eq!(
-        state.generation,
-        Generation(2),
-        "before the metadata changes"
-    );
+    assert_eq!(state.generation, Generation(2), "before the metadata changes");
     one.send(2, "welcome").unwrap();
     assert_eq!(two.next().await.1, "welcome");
 
@@ -343,33 +285,17 @@ async fn a_higher_generation_closes_the_previous_connection() {
     one.meet(&[(2, 2, &two.address)]);
     let state = one.until(2, |state| state.problem.is_some()).await;
     assert!(!state.connected);
-    assert_eq!(
-        state.problem.as_deref(),
-        Some("expected generation 2 or later, found 1")
-    );
+    assert_eq!(state.problem.as_deref(), Some("expected generation 2 or later, found 1"));
     // The old node's own connection is closed as well, and it cannot reconnect.
-    let state = two
-        .until(1, |state| {
-            state
-                .problem
-                .as_deref()
-                .is_some_and(|p| p.contains("superseded"))
-        })
-        .await;
-    assert_eq!(
-        state.problem.as_deref(),
-        Some("rejected: generation 1 of N2 is superseded by 2")
-    );
+    let state = two.until(1, |state| state.problem.as_deref().is_some_and(|p| p.contains("superseded"))).await;
+    assert_eq!(state.problem.as_deref(), Some("rejected: generation 1 of N2 is superseded by 2"));
     assert_eq!(two.send(1, "not believed"), Err(SendError::Unreachable));
     assert!(one.messages.try_recv().is_err());
 }
 
 #[tokio::test]
 async fn other_clusters_and_unexpected_nodes_are_rejected() {
-    let stranger = Identity {
-        fingerprint: 0xbad,
-        ..identity(2, 1)
-    };
+    let stranger = Identity { fingerprint: 0xbad, ..identity(2, 1) };
     let two = Node::start_with(stranger, options(), "127.0.0.1:0").await;
     let one = Node::start(1, 1).await;
     one.meet(&[(2, 1, &two.address)]);
@@ -398,10 +324,7 @@ async fn a_removed_peer_is_disconnected() {
 
 #[tokio::test]
 async fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
-    let narrow = FabricOptions {
-        queue_bytes_max: 1024 * 1024,
-        ..options()
-    };
+    let narrow = FabricOptions { queue_bytes_max: 1024 * 1024, ..options() };
     let one = Node::start_with(identity(1, 1), narrow, "127.0.0.1:0").await;
     // Completes the handshake as node 2, then reads nothing.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -425,9 +348,7 @@ async fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
         assert!(sent < 10_000, "the queue never filled up");
     };
     assert_eq!(full, SendError::Full);
-    let call = one
-        .fabric
-        .call(NodeId(2), Service::Log, payload.clone(), TEST_TIMEOUT);
+    let call = one.fabric.call(NodeId(2), Service::Log, payload.clone(), TEST_TIMEOUT);
     assert_eq!(call.await, Err(CallError::Full));
 
     // Messages are accepted again as soon as the peer reads.
@@ -446,23 +367,14 @@ async fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
 
 #[tokio::test]
 async fn both_nodes_enforce_the_payload_limit() {
-    let small = FabricOptions {
-        payload_bytes_max: 1_000,
-        ..options()
-    };
+    let small = FabricOptions { payload_bytes_max: 1_000, ..options() };
     let one = Node::start(1, 1).await;
     let mut two = Node::start_with(identity(2, 1), small, "127.0.0.1:0").await;
     one.meet(&[(2, 1, &two.address)]);
     two.meet(&[(1, 1, &one.address)]);
     two.connected(1).await;
     one.connected(2).await;
-    assert_eq!(
-        two.send(1, vec![0; 1_001]),
-        Err(SendError::TooLarge {
-            bytes: 1_001,
-            bytes_max: 1_000
-        })
-    );
+    assert_eq!(two.send(1, vec![0; 1_001]), Err(SendError::TooLarge { bytes: 1_001, bytes_max: 1_000 }));
     one.send(2, vec![0; 1_000]).unwrap();
     assert_eq!(two.next().await.1.len(), 1_000);
     // The receiver does not trust the sender and closes the connection.
@@ -473,10 +385,7 @@ async fn both_nodes_enforce_the_payload_limit() {
 
 #[tokio::test]
 async fn a_silent_connection_is_closed_but_an_idle_one_is_kept() {
-    let quick = FabricOptions {
-        silence_timeout: Duration::from_millis(100),
-        ..options()
-    };
+    let quick = FabricOptions { silence_timeout: Duration::from_millis(100), ..options() };
     let one = Node::start_with(identity(1, 1), quick.clone(), "127.0.0.1:0").await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     one.meet(&[(2, 1, &listener.local_addr().unwrap().to_string())]);
@@ -508,10 +417,7 @@ async fn a_silent_connection_is_closed_but_an_idle_one_is_kept() {
         }
     })
     .await;
-    assert!(
-        four.fabric.last_heard(NodeId(3)).is_some(),
-        "pings count as data"
-    );
+    assert!(four.fabric.last_heard(NodeId(3)).is_some(), "pings count as data");
 }
 
 #[tokio::test]
@@ -520,19 +426,10 @@ async fn invalid_data_affects_only_its_own_connection() {
     let cases: [(&str, Vec<u8>); 7] = [
         ("nothing behind the preface", b"ABIDEFB1".to_vec()),
         ("a hostile length", [&b"ABIDEFB1"[..], &[0xff; 14]].concat()),
-        (
-            "a hostile length in a hello",
-            [&b"ABIDEFB1"[..], &[0xff, 0xff, 0xff, 0xff, 7, 0], &[0; 8]].concat(),
-        ),
-        (
-            "a short hello",
-            [&b"ABIDEFB1"[..], &[0, 0, 0, 2, 7, 0], &[0; 10]].concat(),
-        ),
+        ("a hostile length in a hello", [&b"ABIDEFB1"[..], &[0xff, 0xff, 0xff, 0xff, 7, 0], &[0; 8]].concat()),
+        ("a short hello", [&b"ABIDEFB1"[..], &[0, 0, 0, 2, 7, 0], &[0; 10]].concat()),
         ("our own id", hello(1, 1)),
-        (
-            "an unknown frame behind a good hello",
-            [hello(7, 1), vec![0; 14]].concat(),
-        ),
+        ("an unknown frame behind a good hello", [hello(7, 1), vec![0; 14]].concat()),
         (
             "a frame that is too large behind a good hello",
             [hello(7, 1), vec![0xff, 0xff, 0xff, 0xff, 1, 1], vec![0; 8]].concat(),
@@ -551,10 +448,7 @@ async fn invalid_data_affects_only_its_own_connection() {
 
 #[tokio::test]
 async fn unread_responses_close_the_connection() {
-    let narrow = FabricOptions {
-        queue_bytes_max: 256 * 1024,
-        ..options()
-    };
+    let narrow = FabricOptions { queue_bytes_max: 256 * 1024, ..options() };
     let one = Node::start_with(identity(1, 1), narrow, "127.0.0.1:0").await;
     let mut stream = TcpStream::connect(&one.address).await.unwrap();
     let mut hello = b"ABIDEFB1".to_vec();

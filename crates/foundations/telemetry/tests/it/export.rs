@@ -8,9 +8,7 @@ use std::time::{Duration, SystemTime};
 use abide_telemetry::{Exporting, Span, Stage, Subject, TelemetryOptions, Tracer, Value, start};
 use abide_types::{HandlerKind, InvocationTarget, ServiceKind, TraceContext};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
-    TraceService, TraceServiceServer,
-};
+use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
 use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
 };
@@ -38,9 +36,7 @@ impl TraceService for Receiver {
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
         let left = |left: usize| left.checked_sub(1);
-        let refused = self
-            .refusals
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
+        let refused = self.refusals.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
         if refused.is_ok() {
             return Err(Status::unavailable("not now"));
         }
@@ -111,17 +107,8 @@ fn span() -> Span {
         handler_kind: HandlerKind::Exclusive,
     };
     let context = TraceContext::from_headers(PARENT, "a=b").unwrap();
-    let subject = Subject {
-        id: &target.invocation_id(None, 1),
-        target: &target,
-    };
-    Span::new(
-        Stage::Attempt,
-        subject,
-        &context.with_span(7),
-        context.span_id,
-        SystemTime::now(),
-    )
+    let subject = Subject { id: &target.invocation_id(None, 1), target: &target };
+    Span::new(Stage::Attempt, subject, &context.with_span(7), context.span_id, SystemTime::now())
 }
 
 async fn next(received: &mut Messages) -> Vec<Received> {
@@ -157,14 +144,9 @@ async fn spans_are_exported_over_grpc() {
     );
     tracer.record(failed.failed("transient failure"));
     let spans = next(&mut received).await;
-    let [span] = &spans[..] else {
-        panic!("{spans:?}")
-    };
+    let [span] = &spans[..] else { panic!("{spans:?}") };
     assert_eq!(span.name, "invocation-attempt Counter/{key}/add");
-    assert_eq!(
-        span.trace_id,
-        0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c_u128.to_be_bytes()
-    );
+    assert_eq!(span.trace_id, 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c_u128.to_be_bytes());
     assert_eq!(span.span_id, 7_u64.to_be_bytes());
     assert_eq!(span.parent_span_id, 0xb7ad_6b71_6920_3331_u64.to_be_bytes());
     assert_eq!(span.trace_state, "a=b");
@@ -275,10 +257,7 @@ async fn spans_are_exported_over_http_as_protobuf_or_json() {
     protobuf.record(span());
     let (head, body) = received.recv().await.unwrap();
     assert!(head.starts_with("post /v1/traces http/1.1\r\n"), "{head}");
-    assert!(
-        head.contains("content-type: application/x-protobuf\r\n"),
-        "{head}"
-    );
+    assert!(head.contains("content-type: application/x-protobuf\r\n"), "{head}");
     assert!(head.contains("authorization: secret\r\n"), "{head}");
     assert!(!head.contains("x-ambient"), "{head}");
     let message: ExportTraceServiceRequest = prost::Message::decode(&body[..]).unwrap();
@@ -287,10 +266,7 @@ async fn spans_are_exported_over_http_as_protobuf_or_json() {
     let (json, _exporting) = tracer(&format!("otlp+http+json://{address}/v1/traces"));
     json.record(span());
     let (head, body) = received.recv().await.unwrap();
-    assert!(
-        head.contains("content-type: application/json\r\n"),
-        "{head}"
-    );
+    assert!(head.contains("content-type: application/json\r\n"), "{head}");
     let message: serde_json::Value = serde_json::from_slice(&body).unwrap();
     let span = &message["resourceSpans"][0]["scopeSpans"][0]["spans"][0];
     assert_eq!(span["traceId"], "0af7651916cd43dd8448eb211c80319c");
@@ -302,10 +278,8 @@ struct Rejecting;
 
 impl Rejecting {
     fn response() -> ExportTraceServiceResponse {
-        let partial_success = Some(ExportTracePartialSuccess {
-            rejected_spans: 1,
-            error_message: "too old".to_owned(),
-        });
+        let partial_success =
+            Some(ExportTracePartialSuccess { rejected_spans: 1, error_message: "too old".to_owned() });
         ExportTraceServiceResponse { partial_success }
     }
 }
@@ -327,14 +301,8 @@ async fn rejected_spans_are_counted_as_dropped() {
     let mut endpoints = vec![format!("grpc://{}", serve(grpc).await)];
     for (scheme, body) in [
         ("otlp+http", protobuf),
-        (
-            "otlp+http+json",
-            br#"{"partialSuccess":{"rejectedSpans":"1"}}"#.to_vec(),
-        ),
-        (
-            "otlp+http+json",
-            br#"{"partialSuccess":{"rejectedSpans":1}}"#.to_vec(),
-        ),
+        ("otlp+http+json", br#"{"partialSuccess":{"rejectedSpans":"1"}}"#.to_vec()),
+        ("otlp+http+json", br#"{"partialSuccess":{"rejectedSpans":1}}"#.to_vec()),
     ] {
         let answer = async move |_request: axum::body::Bytes| body;
         let address = serve(axum::Router::new().fallback(answer)).await;
@@ -348,10 +316,7 @@ async fn rejected_spans_are_counted_as_dropped() {
         exporting.finish(PATIENCE).await;
         // The spans can be in two batches.
         let counted = counted(&metrics);
-        assert!(
-            matches!(counted, [2, 1] | [1, 2]),
-            "{endpoint}: {counted:?}"
-        );
+        assert!(matches!(counted, [2, 1] | [1, 2]), "{endpoint}: {counted:?}");
     }
 }
 

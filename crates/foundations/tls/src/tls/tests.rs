@@ -152,10 +152,7 @@ async fn the_mode_decides_whether_clients_need_tls() {
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     assert!(head.contains(&format!("content-length: {}\r\n", body.len())));
     assert!(body.contains("requires TLS"), "{body}");
-    assert_eq!(
-        exchange(&accepting, &requiring).await.unwrap(),
-        Some(Role::Node)
-    );
+    assert_eq!(exchange(&accepting, &requiring).await.unwrap(), Some(Role::Node));
 }
 
 #[tokio::test]
@@ -166,10 +163,7 @@ async fn changed_certificates_are_reloaded_and_invalid_ones_are_not() {
     let certificates = authority.certificates(path, Role::Operator, "prod").await;
     let client = Tls::new(TlsMode::Required, "prod", Arc::clone(&certificates)).unwrap();
     let node = authority.tls(TlsMode::Required, Role::Node, "prod").await;
-    assert_eq!(
-        exchange(&client, &node).await.unwrap(),
-        Some(Role::Operator)
-    );
+    assert_eq!(exchange(&client, &node).await.unwrap(), Some(Role::Operator));
     assert!(!certificates.reload().await.unwrap());
 
     authority.issue(path, vec![name_of(Role::Node, "prod")]);
@@ -182,9 +176,6 @@ async fn changed_certificates_are_reloaded_and_invalid_ones_are_not() {
     assert!(certificates.reload().await.is_err());
     std::fs::write(path.join("key.pem"), "?").unwrap();
     let error = certificates.reload().await.unwrap_err().to_string();
-    assert!(
-        error.ends_with("key.pem contains no private key in PEM format"),
-        "{error}"
-    );
+    assert!(error.ends_with("key.pem contains no private key in PEM format"), "{error}");
     assert_eq!(exchange(&client, &node).await.unwrap(), Some(Role::Node));
 }

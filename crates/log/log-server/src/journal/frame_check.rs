@@ -1,7 +1,7 @@
 //! Verifies the frames of the journal file that is being written, a part at a time.
 //!
-//! Only a start reads these frames, and it fails if one is damaged. A running log server that finds the damage first can
-//! continue in another file. Start at [`FrameCheck::begin`].
+//! Only a start reads these frames, and it fails if one is damaged. A running log server that finds the damage first
+//! can continue in another file. Start at [`FrameCheck::begin`].
 
 use std::path::PathBuf;
 
@@ -23,11 +23,7 @@ impl FrameCheck {
     pub(crate) fn begin(disk: &dyn Disk, number: u32, path: PathBuf, end: u64) -> Option<Self> {
         let found = Found::read(disk, number, path).ok()?;
         let position = HEAD as u64;
-        (0 < found.first).then_some(Self {
-            found,
-            position,
-            end,
-        })
+        (0 < found.first).then_some(Self { found, position, end })
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -37,8 +33,7 @@ impl FrameCheck {
     /// Checks the next frames. Returns the number of bytes read, or `None` if the next frame is damaged.
     pub(crate) fn step(&mut self, disk: &dyn Disk) -> Option<u64> {
         let start = self.position;
-        let read =
-            |bytes: u64| disk.read_range(&self.found.path, start..self.end.min(start + bytes));
+        let read = |bytes: u64| disk.read_range(&self.found.path, start..self.end.min(start + bytes));
         let mut content = read(READ_BYTES).ok()?;
         let length = u32::from_le_bytes(*content.get(8..)?.first_chunk()?);
         let frame_bytes = FRAME_HEAD as u64 + u64::from(length);

@@ -19,8 +19,8 @@ fn payload(lsn: u64) -> Vec<u8> {
     vec![lsn as u8; RECORD_BYTES as usize]
 }
 
-/// Three nodes with 25 records: two full files, and five records in the current one. Without `seals`, the records of the full
-/// files are in the database.
+/// Three nodes with 25 records: two full files, and five records in the current one. Without `seals`, the records of
+/// the full files are in the database.
 async fn filled(seals: bool) -> Cluster {
     let mut cluster = Cluster::new();
     for node in (1..=3).filter(|_| seals) {
@@ -34,8 +34,8 @@ async fn filled(seals: bool) -> Cluster {
     cluster
 }
 
-/// Makes the next large record begin a file. A server leaves its first, unsalted file as soon as another one is ready, so the
-/// number of records in that file would depend on the speed of the disk.
+/// Makes the next large record begin a file. A server leaves its first, unsalted file as soon as another one is ready,
+/// so the number of records in that file would depend on the speed of the disk.
 fn fill_first_files(server: &LogServer) {
     for (lsn, bytes, trimmed) in [(1, 1000 * KIB, 0), (2, 1000 * KIB, 0), (3, 8, 4)] {
         append(server, PartitionId(9), lsn, bytes, trimmed);
@@ -74,9 +74,7 @@ fn damage(cluster: &Cluster, node: u32, lsn: u64) -> PathBuf {
 fn unreadable(cluster: &Cluster, node: u32) -> Vec<u64> {
     let (mut lsn, mut found) = (1, Vec::new());
     while lsn <= RECORDS {
-        let ReadOutcome::Records { records, .. } =
-            read(cluster.server(node), LOG, lsn..RECORDS + 1)
-        else {
+        let ReadOutcome::Records { records, .. } = read(cluster.server(node), LOG, lsn..RECORDS + 1) else {
             found.push(lsn);
             lsn += 1;
             continue;

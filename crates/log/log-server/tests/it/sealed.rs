@@ -9,9 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use abide_log::{BoxFuture, LocalLog as _, ReadOutcome};
-use abide_log_server::{
-    Database, DatabaseError, Disk, DiskFile, LogServer, LogServerOptions, Platform,
-};
+use abide_log_server::{Database, DatabaseError, Disk, DiskFile, LogServer, LogServerOptions, Platform};
 use abide_types::{Lsn, PartitionId};
 
 use crate::space::{KIB, LOG, append, assert_readable, options, read, size_of, wait_until};
@@ -90,16 +88,12 @@ impl Node {
     fn files(&self, extension: &str) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.directory.path().join("journal")).unwrap();
         let paths = entries.map(|entry| entry.unwrap().path());
-        paths
-            .filter(|it| it.extension().unwrap() == extension)
-            .collect()
+        paths.filter(|it| it.extension().unwrap() == extension).collect()
     }
 
     /// As [`Self::files`], while none is being deleted.
     fn oldest_first(&self, extension: &str) -> Vec<PathBuf> {
-        let first_frame = |path: &PathBuf| {
-            u64::from_le_bytes(fs::read(path).unwrap()[20..28].try_into().unwrap())
-        };
+        let first_frame = |path: &PathBuf| u64::from_le_bytes(fs::read(path).unwrap()[20..28].try_into().unwrap());
         let mut files = self.files(extension);
         files.sort_by_cached_key(first_frame);
         files
@@ -332,9 +326,7 @@ fn a_damaged_file_stays_until_its_records_are_trimmed() {
         append(&server, QUIET, lsn, 100 * KIB, 0);
     }
     drop(server);
-    let file = fs::File::options()
-        .write(true)
-        .open(&node.files("sealed")[0]);
+    let file = fs::File::options().write(true).open(&node.files("sealed")[0]);
     file.unwrap().write_all_at(b"x", 10 * KIB).unwrap();
     append(&node.start(), QUIET, 7, 8, 7);
     let server = node.start();
@@ -353,13 +345,7 @@ fn a_damaged_index_affects_only_its_records() {
     drop(server);
     let database = node.database();
     for last in [10_u64, 40] {
-        let key = [
-            &[6, 0, 1][..],
-            &1_u64.to_be_bytes(),
-            &last.to_be_bytes(),
-            &[0],
-        ]
-        .concat();
+        let key = [&[6, 0, 1][..], &1_u64.to_be_bytes(), &last.to_be_bytes(), &[0]].concat();
         let mut value = database.get(&key).unwrap().unwrap();
         value[5] ^= 1;
         database.put(key, value).unwrap();
@@ -391,9 +377,7 @@ fn a_directory_continues_on_a_disk_with_other_sectors() {
 #[test]
 fn a_file_that_ends_early_returns_the_records_before_its_end() {
     let node = Node::filled();
-    let file = fs::File::options()
-        .write(true)
-        .open(&node.oldest_first("sealed")[0]);
+    let file = fs::File::options().write(true).open(&node.oldest_first("sealed")[0]);
     file.unwrap().set_len(350 * KIB).unwrap();
     let found = read(&node.start(), LOG, 1..41);
     assert!(matches!(found, ReadOutcome::Records { records, .. } if records.len() == 3));
@@ -459,11 +443,7 @@ fn a_full_file_that_cannot_be_read_is_kept() {
     let server = node.start();
     append(&server, LOG, 1, 8 * KIB, 0);
     let path = node.oldest_first("journal").pop().unwrap();
-    let file = fs::File::options()
-        .read(true)
-        .write(true)
-        .open(&path)
-        .unwrap();
+    let file = fs::File::options().read(true).write(true).open(&path).unwrap();
     let mut intact = [0];
     file.read_exact_at(&mut intact, 10 * KIB).unwrap();
     file.write_all_at(&[!intact[0]], 10 * KIB).unwrap();

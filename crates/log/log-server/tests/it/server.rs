@@ -5,10 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::channel;
 
-use abide_log::{
-    AppendReply, AppendRequest, FenceRequest, LocalLog as _, ReadOutcome, ReadRequest, Record,
-    Salvaged,
-};
+use abide_log::{AppendReply, AppendRequest, FenceRequest, LocalLog as _, ReadOutcome, ReadRequest, Record, Salvaged};
 use abide_log_server::{LogServer, LogServerOptions};
 use abide_types::{Epoch, Lsn, PartitionId};
 use expect_test::expect;
@@ -55,21 +52,11 @@ fn request(epoch: u64, base: u64, first: u64, count: u64, committed: u64) -> App
 
 fn send(server: &LogServer, request: AppendRequest) -> AppendReply {
     let (reply, answer) = channel();
-    server.append(
-        request,
-        Box::new(move |outcome| reply.send(outcome).unwrap()),
-    );
+    server.append(request, Box::new(move |outcome| reply.send(outcome).unwrap()));
     answer.recv().unwrap()
 }
 
-fn append(
-    server: &LogServer,
-    epoch: u64,
-    base: u64,
-    first: u64,
-    count: u64,
-    committed: u64,
-) -> String {
+fn append(server: &LogServer, epoch: u64, base: u64, first: u64, count: u64, committed: u64) -> String {
     let reply = send(server, request(epoch, base, first, count, committed));
     format!("{:?}", reply.outcome)
 }
@@ -80,23 +67,14 @@ fn fence(server: &LogServer, epoch: u64, segment: u64) -> String {
 
 fn fence_after(recovery: Option<Salvaged>, server: &LogServer, epoch: u64, segment: u64) -> String {
     let (reply, answer) = channel();
-    let fence = FenceRequest {
-        partition: LOG,
-        epoch: Epoch(epoch),
-        segment: Epoch(segment),
-        recovery,
-    };
+    let fence = FenceRequest { partition: LOG, epoch: Epoch(epoch), segment: Epoch(segment), recovery };
     server.fence(fence, Box::new(move |outcome| reply.send(outcome).unwrap()));
     format!("{:?}", answer.recv().unwrap().outcome)
 }
 
 fn trim(server: &LogServer, trimmed: u64) -> u64 {
     let (reply, answer) = channel();
-    server.trim(
-        LOG,
-        Lsn(trimmed),
-        Box::new(move |point| reply.send(point).unwrap()),
-    );
+    server.trim(LOG, Lsn(trimmed), Box::new(move |point| reply.send(point).unwrap()));
     answer.recv().unwrap().0
 }
 
@@ -110,19 +88,14 @@ fn read(server: &LogServer, epoch: u64, from: u64, end: Option<u64>) -> String {
     });
     match reply.outcome {
         ReadOutcome::Records { records, .. } => {
-            let payloads = records
-                .iter()
-                .map(|record| String::from_utf8(record.payload().to_vec()).unwrap());
+            let payloads = records.iter().map(|record| String::from_utf8(record.payload().to_vec()).unwrap());
             payloads.collect::<Vec<_>>().join(" ")
         }
         other => format!("{other:?}"),
     }
 }
 
-const RECOVERY: Option<Salvaged> = Some(Salvaged {
-    epoch: Epoch(3),
-    at: Lsn(4),
-});
+const RECOVERY: Option<Salvaged> = Some(Salvaged { epoch: Epoch(3), at: Lsn(4) });
 
 /// A server that has trimmed records which [`RECOVERY`] replaces.
 fn absent_server(directory: &Path) -> Arc<LogServer> {
@@ -133,10 +106,7 @@ fn absent_server(directory: &Path) -> Arc<LogServer> {
 }
 
 fn append_after_recovery(server: &LogServer, request: AppendRequest) -> String {
-    let request = AppendRequest {
-        recovery: RECOVERY,
-        ..request
-    };
+    let request = AppendRequest { recovery: RECOVERY, ..request };
     format!("{:?}", send(server, request).outcome)
 }
 
@@ -223,10 +193,8 @@ fn promises_tails_and_commits_survive_a_restart() {
     drop(server);
     let server = open(directory.path());
     assert_eq!(server.storage(), storage);
-    expect![
-        "Promised { tail: Some(Lsn(6)), committed: Lsn(4), trimmed: Lsn(0), newest: Epoch(1) }"
-    ]
-    .assert_eq(&fence(&server, 8, 1));
+    expect!["Promised { tail: Some(Lsn(6)), committed: Lsn(4), trimmed: Lsn(0), newest: Epoch(1) }"]
+        .assert_eq(&fence(&server, 8, 1));
     expect!["Fenced { promised: Epoch(8) }"].assert_eq(&append(&server, 7, 6, 6, 1, 4));
     assert_eq!(read(&server, 1, 1, None), "1/1 1/2 1/3");
     assert_eq!(read(&server, 1, 2, Some(99)), "1/2 1/3 1/4 1/5");
@@ -265,8 +233,7 @@ fn commit_notices_do_not_need_a_write() {
     fence(&server, 2, 1);
     let mut notice = request(1, 1, 4, 0, 4);
     notice.probe = false;
-    expect!["Fenced { promised: Epoch(2) }"]
-        .assert_eq(&format!("{:?}", send(&server, notice).outcome));
+    expect!["Fenced { promised: Epoch(2) }"].assert_eq(&format!("{:?}", send(&server, notice).outcome));
 }
 
 #[test]
@@ -290,10 +257,7 @@ fn trimming_deletes_records_and_lets_slow_replicas_skip_them() {
     trim(&server, 22);
     drop(server);
     let server = open(directory.path());
-    assert!(
-        server.tail(LOG).segments.is_empty(),
-        "the segment is deleted"
-    );
+    assert!(server.tail(LOG).segments.is_empty(), "the segment is deleted");
     expect!["Promised { tail: None, committed: Lsn(22), trimmed: Lsn(22), newest: Epoch(0) }"]
         .assert_eq(&fence(&server, 3, 1));
 }
@@ -315,10 +279,7 @@ fn many_logs_share_commits_and_files() {
                 ..request(1, 1, lsn, 0, lsn)
             };
             let reply = reply.clone();
-            server.append(
-                request,
-                Box::new(move |outcome| reply.send(outcome).unwrap()),
-            );
+            server.append(request, Box::new(move |outcome| reply.send(outcome).unwrap()));
         }
     }
     for _ in 0..40 * 24 {
@@ -362,8 +323,7 @@ fn a_full_disk_rejects_appends_until_there_is_space() {
     assert!(fence(&server, 1, 0).starts_with("Promised"));
     free.store(2000, Ordering::Relaxed);
     // The free space is checked once per second.
-    let stored =
-        (0..10_000_000).any(|_| append(&server, 1, 1, 1, 1, 1) == "Stored { tail: Lsn(2) }");
+    let stored = (0..10_000_000).any(|_| append(&server, 1, 1, 1, 1, 1) == "Stored { tail: Lsn(2) }");
     assert!(stored);
     assert!(!server.status().is_full);
 }
@@ -442,9 +402,7 @@ fn damaged_files_are_reported_at_startup() {
     let files = |folder: &str, end: &str| {
         let entries = std::fs::read_dir(directory.path().join(folder)).unwrap();
         let paths = entries.map(|entry| entry.unwrap().path());
-        let found: Vec<_> = paths
-            .filter(|path| path.to_str().unwrap().ends_with(end))
-            .collect();
+        let found: Vec<_> = paths.filter(|path| path.to_str().unwrap().ends_with(end)).collect();
         assert!(!found.is_empty());
         found
     };
@@ -458,10 +416,7 @@ fn damaged_files_are_reported_at_startup() {
     std::fs::write(&table, &intact[..intact.len() / 2]).unwrap();
     let (what, source) = error();
     assert!(what.contains("keep the log directory"), "{what}");
-    assert!(
-        source.contains(table.file_name().unwrap().to_str().unwrap()),
-        "{source}"
-    );
+    assert!(source.contains(table.file_name().unwrap().to_str().unwrap()), "{source}");
     std::fs::write(&table, &intact).unwrap();
     let journal = files("journal", ".journal").remove(0);
     let intact = std::fs::read(&journal).unwrap();

@@ -28,22 +28,14 @@ pub fn options() -> LogServerOptions {
 fn payload(lsn: u64, bytes: u64) -> Vec<u8> {
     let mut state = lsn;
     let payload = (0..bytes / 8).flat_map(|_| {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         state.to_le_bytes()
     });
     payload.collect()
 }
 
 /// Appends a record, and trims the records before `trimmed`.
-pub fn append(
-    server: &LogServer,
-    log: PartitionId,
-    lsn: u64,
-    bytes: u64,
-    trimmed: u64,
-) -> AppendOutcome {
+pub fn append(server: &LogServer, log: PartitionId, lsn: u64, bytes: u64, trimmed: u64) -> AppendOutcome {
     let record = Record::new(log, Epoch(1), Lsn(lsn), payload(lsn, bytes).into());
     let request = AppendRequest {
         partition: log,
@@ -140,9 +132,8 @@ fn the_size_of_records_is_known_before_and_after_a_restart() {
     let directory = tempfile::tempdir().unwrap();
     let server = filled(directory.path());
     append(&server, LOG, 41, 200 * KIB, 0);
-    let hundreds = |server: &LogServer, from, end| {
-        (server.stored_bytes(LOG, Lsn(from)..Lsn(end)) + 50 * KIB) / (100 * KIB)
-    };
+    let hundreds =
+        |server: &LogServer, from, end| (server.stored_bytes(LOG, Lsn(from)..Lsn(end)) + 50 * KIB) / (100 * KIB);
     assert_eq!(hundreds(&server, 41, 42), 2);
     drop(server);
     let server = LogServer::open(directory.path(), options()).unwrap();
@@ -156,10 +147,7 @@ fn the_size_of_records_is_known_before_and_after_a_restart() {
 fn a_full_disk_does_not_prevent_trimming() {
     let directory = tempfile::tempdir().unwrap();
     drop(filled(directory.path()));
-    let options = LogServerOptions {
-        free_bytes_min: u64::MAX,
-        ..options()
-    };
+    let options = LogServerOptions { free_bytes_min: u64::MAX, ..options() };
     let server = LogServer::open(directory.path(), options).unwrap();
     let outcome = append(&server, LOG, 41, 8, 40);
     assert!(matches!(outcome, AppendOutcome::Refused(_)), "{outcome:?}");

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_log::{
-    AppendReply, BoxFuture, ChainStore, ChainStoreError, FenceRequest, LocalLog, LogChain,
-    LogClient, LogReader, LogTransport, Mailbox, Promotion, ReadError, ReadRequest, Record,
-    Sequencer, SequencerLimits, TakeOverError, TakeOverRequest, Taken, promote_voters, take_over,
+    AppendReply, BoxFuture, ChainStore, ChainStoreError, FenceRequest, LocalLog, LogChain, LogClient, LogReader,
+    LogTransport, Mailbox, Promotion, ReadError, ReadRequest, Record, Sequencer, SequencerLimits, TakeOverError,
+    TakeOverRequest, Taken, promote_voters, take_over,
 };
 use abide_log_server::{LogServer, LogServerOptions, LogService, Scrubber};
 use abide_rpc::{CallError, SendError};
@@ -34,9 +34,7 @@ impl Port {
     /// Returns the service of `to` if both nodes are running.
     fn service(&self, to: NodeId) -> Option<Arc<LogService>> {
         let services = self.net.0.lock();
-        services
-            .contains_key(&self.node)
-            .then(|| services.get(&to).cloned())?
+        services.contains_key(&self.node).then(|| services.get(&to).cloned())?
     }
 }
 
@@ -47,12 +45,7 @@ impl LogTransport for Port {
         Ok(())
     }
 
-    fn call(
-        &self,
-        to: NodeId,
-        payload: Bytes,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+    fn call(&self, to: NodeId, payload: Bytes, deadline: Duration) -> BoxFuture<'_, Result<Bytes, CallError>> {
         let service = self.service(to);
         Box::pin(async move {
             let service = service.ok_or(CallError::Unreachable)?;
@@ -140,10 +133,7 @@ impl Cluster {
             ..Default::default()
         };
         let server = LogServer::open(&self.path(node), options).unwrap();
-        let port = Arc::new(Port {
-            net: self.net.clone(),
-            node: NodeId(node),
-        });
+        let port = Arc::new(Port { net: self.net.clone(), node: NodeId(node) });
         let local: Arc<dyn LocalLog> = server.clone();
         let client = LogClient::new(NodeId(node), port.clone(), Some(local));
         let service = LogService::new(client.clone(), Some(server.clone()), port);
@@ -173,11 +163,7 @@ impl Cluster {
     pub fn scrubber(&self, node: u32) -> Scrubber {
         let chains = self.chains.subscribe(LOG);
         let chain_of = Box::new(move |_| Some(LogChain::clone(&chains.borrow())));
-        Scrubber::new(
-            self.server(node).clone(),
-            self.client(node).clone(),
-            chain_of,
-        )
+        Scrubber::new(self.server(node).clone(), self.client(node).clone(), chain_of)
     }
 
     /// Lets node 1 take over, and stores a record for each payload on all nodes.
@@ -193,10 +179,7 @@ impl Cluster {
         let nodes = (1..=3).map(NodeId).collect();
         let mut request = TakeOverRequest::new(LOG, Epoch(epoch), nodes, 2);
         request.deadline = Duration::from_secs(5);
-        request.limits = SequencerLimits {
-            window_bytes_max: 2000,
-            ..SequencerLimits::default()
-        };
+        request.limits = SequencerLimits { window_bytes_max: 2000, ..SequencerLimits::default() };
         let client = self.client(node).clone();
         let taken = take_over(&client, &self.chains, request).await?;
         Ok(Leader::new(client, taken))
@@ -257,9 +240,7 @@ impl Leader {
             let replicas = self.chain.last().unwrap().nodes().collect();
             match LogReader::read_own(&self.client, request, replicas).await {
                 Ok(records) => self.sequencer.on_read(read.node, records),
-                Err(ReadError::Trimmed { first, .. }) => {
-                    self.sequencer.on_read_trimmed(read.node, first)
-                }
+                Err(ReadError::Trimmed { first, .. }) => self.sequencer.on_read_trimmed(read.node, first),
                 Err(_) => self.sequencer.on_read_failed(read.node),
             }
         }
@@ -301,10 +282,7 @@ async fn read_all(reader: &mut LogReader, end: u64) -> Vec<(String, u64)> {
     let mut stretches: Vec<(String, u64)> = Vec::new();
     while next < Lsn(end) {
         let read = reader.read(next, 3000);
-        let found = tokio::time::timeout(Duration::from_secs(10), read)
-            .await
-            .unwrap()
-            .unwrap();
+        let found = tokio::time::timeout(Duration::from_secs(10), read).await.unwrap().unwrap();
         for record in found.records {
             assert_eq!(record.lsn(), next);
             next = next.next();
@@ -323,10 +301,7 @@ async fn read_all(reader: &mut LogReader, end: u64) -> Vec<(String, u64)> {
 
 fn tail(cluster: &Cluster, node: u32) -> Vec<(u64, u64)> {
     let tail = cluster.nodes[&node].1.tail(LOG);
-    tail.segments
-        .iter()
-        .map(|segment| (segment.epoch.0, segment.tail.0))
-        .collect()
+    tail.segments.iter().map(|segment| (segment.epoch.0, segment.tail.0)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -365,10 +340,7 @@ async fn a_restarted_replica_catches_up_from_memory_and_disk() {
     cluster.kill(2).await;
     leader.append(5);
     leader.commit().await;
-    assert_eq!(
-        read_all(&mut cluster.reader(3), 427).await,
-        [("e1".to_owned(), 426)]
-    );
+    assert_eq!(read_all(&mut cluster.reader(3), 427).await, [("e1".to_owned(), 426)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -384,10 +356,7 @@ async fn a_deposed_leader_learns_about_its_successor() {
     // The first leader does not know about the second until it writes.
     first.append(1);
     while first.turn().await {}
-    assert!(matches!(
-        cluster.try_lead(1, 2).await,
-        Err(TakeOverError::Refused(_))
-    ));
+    assert!(matches!(cluster.try_lead(1, 2).await, Err(TakeOverError::Refused(_))));
     drop(second);
     cluster.kill(2).await;
     let mut third = cluster.lead(3, 3).await;
@@ -399,10 +368,7 @@ async fn a_deposed_leader_learns_about_its_successor() {
     for node in 1..=3 {
         let read = read_all(&mut cluster.reader(node), 21).await;
         let written = [("e1", 10), ("e2", 5), ("e3", 5)];
-        assert_eq!(
-            read,
-            written.map(|(writer, count)| (writer.to_owned(), count))
-        );
+        assert_eq!(read, written.map(|(writer, count)| (writer.to_owned(), count)));
     }
 }
 
@@ -573,11 +539,7 @@ async fn trimmed_records_are_distinguished_from_missing_ones() {
     leader.commit().await;
     let wait = Duration::from_secs(1);
     for node in 1..=2 {
-        let point = cluster
-            .client(1)
-            .trim(NodeId(node), LOG, Lsn(80), wait)
-            .await
-            .unwrap();
+        let point = cluster.client(1).trim(NodeId(node), LOG, Lsn(80), wait).await.unwrap();
         assert_eq!(point, Lsn(80));
     }
     let refused = cluster.reader(1).read(Lsn(79), 1000).await.unwrap_err();
@@ -635,23 +597,12 @@ async fn an_invalid_request_does_not_block_a_log_forever() {
         service.check_epochs(Arc::new(|_| Epoch(1)));
     }
     let (client, wait) = (cluster.client(1), Duration::from_secs(10));
-    let fence = FenceRequest {
-        partition: LOG,
-        epoch: Epoch(u64::MAX),
-        segment: Epoch(1),
-        recovery: None,
-    };
+    let fence = FenceRequest { partition: LOG, epoch: Epoch(u64::MAX), segment: Epoch(1), recovery: None };
     let fenced = client.fence(NodeId(2), fence, wait).await.unwrap_err();
-    assert!(
-        format!("{fenced:?}").contains("invalid epoch"),
-        "{fenced:?}"
-    );
+    assert!(format!("{fenced:?}").contains("invalid epoch"), "{fenced:?}");
     let trimmed = client.trim(NodeId(2), LOG, Lsn(u64::MAX), wait).await;
     let trimmed = trimmed.unwrap_err();
-    assert!(
-        format!("{trimmed:?}").contains("cannot trim"),
-        "{trimmed:?}"
-    );
+    assert!(format!("{trimmed:?}").contains("cannot trim"), "{trimmed:?}");
 
     let mut next = cluster.lead(2, 2).await;
     next.append(1);

@@ -3,32 +3,20 @@
 use super::{Replica, Sequencer};
 
 impl Sequencer {
-    /// Checks how all positions are ordered, and that a write quorum has what is committed. Tests and the simulation call it
-    /// after every step.
+    /// Checks how all positions are ordered, and that a write quorum has what is committed. Tests and the simulation
+    /// call it after every step.
     ///
     /// # Panics
     /// If an invariant does not hold.
     pub fn check_invariants(&self) {
         let (base, committed, next) = (self.base, self.committed, self.next());
-        assert!(
-            [base, self.window_first, committed, next].is_sorted(),
-            "uncommitted records are in memory: {self:?}"
-        );
-        assert!(
-            self.trimmed <= committed,
-            "only committed records are trimmed: {self:?}"
-        );
-        assert!(
-            self.published || committed == base,
-            "nothing is committed before the segment is published: {self:?}"
-        );
+        assert!([base, self.window_first, committed, next].is_sorted(), "uncommitted records are in memory: {self:?}");
+        assert!(self.trimmed <= committed, "only committed records are trimmed: {self:?}");
+        assert!(self.published || committed == base, "nothing is committed before the segment is published: {self:?}");
         // An acknowledgement is forgotten with its disk, but the record stays committed.
-        let has_stored = |replica: &&Replica| {
-            replica.has_lost_disk || replica.votes() && committed <= replica.acked
-        };
+        let has_stored = |replica: &&Replica| replica.has_lost_disk || replica.votes() && committed <= replica.acked;
         assert!(
-            committed == base
-                || self.write_quorum <= self.replicas.iter().filter(has_stored).count(),
+            committed == base || self.write_quorum <= self.replicas.iter().filter(has_stored).count(),
             "a write quorum of voters has acknowledged the committed records: {self:?}"
         );
         assert!(
@@ -50,14 +38,8 @@ impl Sequencer {
                 [base, replica.acked, next].is_sorted() && [base, replica.sent, next].is_sorted(),
                 "a stream is within the segment [{base}, {next}): {replica:?}"
             );
-            assert!(
-                replica.sent_commit <= committed,
-                "no replica learns of a commit beyond {committed}: {replica:?}"
-            );
-            let read = replica
-                .caught_up
-                .as_ref()
-                .and_then(|records| records.first());
+            assert!(replica.sent_commit <= committed, "no replica learns of a commit beyond {committed}: {replica:?}");
+            let read = replica.caught_up.as_ref().and_then(|records| records.first());
             assert!(
                 read.is_none_or(|first| first.lsn() == replica.sent),
                 "records that were read for a replica continue its stream: {replica:?}"

@@ -22,10 +22,7 @@ struct TestCluster {
 
 impl Default for TestCluster {
     fn default() -> Self {
-        let cluster = Cluster {
-            has_learners: true,
-            ..Cluster::default()
-        };
+        let cluster = Cluster { has_learners: true, ..Cluster::default() };
         Self { cluster }
     }
 }
@@ -91,20 +88,13 @@ impl TestCluster {
         let mut text = String::new();
         for (partition, placement) in plan(&self.cluster) {
             let replicas: Vec<String> = placement.replicas.iter().map(NodeId::to_string).collect();
-            let leader = placement
-                .leader
-                .map_or("-".to_owned(), |leader| leader.to_string());
+            let leader = placement.leader.map_or("-".to_owned(), |leader| leader.to_string());
             let next: Vec<String> = placement.next.iter().map(NodeId::to_string).collect();
             let next = match next.as_slice() {
                 [] => String::new(),
                 next => format!(", then {}", next.join(" ")),
             };
-            let _ = writeln!(
-                text,
-                "{partition} {} {leader} of {}{next}",
-                placement.epoch,
-                replicas.join(" ")
-            );
+            let _ = writeln!(text, "{partition} {} {leader} of {}{next}", placement.epoch, replicas.join(" "));
             self.cluster.table.insert(partition, placement);
         }
         text
@@ -115,10 +105,7 @@ impl TestCluster {
     }
 
     fn rule(&mut self, partition: u16) -> &mut Rule {
-        self.cluster
-            .rules
-            .entry(PartitionId(partition))
-            .or_default()
+        self.cluster.rules.entry(PartitionId(partition)).or_default()
     }
 
     /// The leader of `partition` exceeds the timeout for taking over.
@@ -146,8 +133,7 @@ impl TestCluster {
     }
 
     fn led(&self) -> BTreeMap<NodeId, usize> {
-        let mut led: BTreeMap<NodeId, usize> =
-            self.cluster.nodes.keys().map(|node| (*node, 0)).collect();
+        let mut led: BTreeMap<NodeId, usize> = self.cluster.nodes.keys().map(|node| (*node, 0)).collect();
         for placement in self.cluster.table.values() {
             if let Some(leader) = placement.leader {
                 *led.entry(leader.node).or_default() += 1;
@@ -463,9 +449,7 @@ fn a_cluster_shrinks_from_five_nodes_to_three() {
     test.check(expect![""]);
     let left = |node: u32| {
         let table = &test.cluster.table;
-        table
-            .values()
-            .any(|placement| placement.replicas.contains(&id(node)))
+        table.values().any(|placement| placement.replicas.contains(&id(node)))
     };
     assert!(!left(4) && !left(5));
 }
@@ -592,10 +576,7 @@ fn a_replica_moves_with_its_leader_if_no_other_can_move() {
     for (partition, leader, other) in placements {
         let placement = test.cluster.table.get_mut(&PartitionId(partition)).unwrap();
         placement.replicas = vec![id(leader), id(other)];
-        placement.leader = Some(NodeIncarnation {
-            node: id(leader),
-            generation: Generation(1),
-        });
+        placement.leader = Some(NodeIncarnation { node: id(leader), generation: Generation(1) });
     }
     test.rule(0).leadership_frozen = true;
     test.cluster.balances = true;
@@ -622,8 +603,5 @@ fn unfit_nodes_lead_only_if_no_fitter_replica_can() {
     assert_eq!(led_with(&[(1, Unfit::WrongClock)]), [0, 3, 3]);
     let partial = [(2, Unfit::PartlyReachable), (3, Unfit::CutOff)];
     assert_eq!(led_with(&partial), [6, 0, 0]);
-    assert_eq!(
-        led_with(&[1, 2, 3].map(|it| (it, Unfit::WrongClock))),
-        [6, 0, 0]
-    );
+    assert_eq!(led_with(&[1, 2, 3].map(|it| (it, Unfit::WrongClock))), [6, 0, 0]);
 }

@@ -1,5 +1,5 @@
-//! Moves replicas from the nodes with the most to those with the fewest, as many at a time as the nodes can copy. Start at
-//! [`Replicas::balance`].
+//! Moves replicas from the nodes with the most to those with the fewest, as many at a time as the nodes can copy. Start
+//! at [`Replicas::balance`].
 
 use std::collections::BTreeSet;
 
@@ -42,17 +42,14 @@ impl Replicas<'_> {
         let mut nodes: Vec<_> = loads.filter(|it| cluster.health(it.1).answers()).collect();
         nodes.sort_unstable();
         let takes = |(_, node): &&(usize, NodeId)| {
-            cluster.takes_replicas(*node)
-                && cluster.health(*node) == Health::Stable
-                && moving.copies.can_receive(*node)
+            cluster.takes_replicas(*node) && cluster.health(*node) == Health::Stable && moving.copies.can_receive(*node)
         };
         let takers: Vec<(usize, NodeId)> = nodes.iter().filter(takes).copied().collect();
         nodes.iter().rev().find_map(|&(most, from)| {
             let takers = takers.iter().take_while(|(least, _)| least + 2 <= most);
             // While other moves wait for room, the best one that is possible may have to be undone later.
-            let mut takers = takers
-                .filter(|(_, to)| moving.partitions.is_empty() || self.is_lasting(from, *to))
-                .peekable();
+            let mut takers =
+                takers.filter(|(_, to)| moving.partitions.is_empty() || self.is_lasting(from, *to)).peekable();
             takers.peek()?;
             let offered = self.offered_by(from, moving);
             takers.find_map(|&(_, to)| Some((self.best_for(&offered, from, to)?, from, to)))
@@ -62,9 +59,10 @@ impl Replicas<'_> {
     /// Whether `from` has more replicas than the mean of the nodes at the two locations, and `to` has fewer.
     fn is_lasting(&self, from: NodeId, to: NodeId) -> bool {
         let locations = [self.location(from), self.location(to)];
-        let compared = self.load.iter().filter(|(node, _)| {
-            locations.contains(&self.location(**node)) && self.cluster.health(**node).answers()
-        });
+        let compared = self
+            .load
+            .iter()
+            .filter(|(node, _)| locations.contains(&self.location(**node)) && self.cluster.health(**node).answers());
         let (count, sum) = compared.fold((0, 0), |(count, sum), it| (count + 1, sum + it.1));
         self.load[&to] * count < sum && sum < self.load[&from] * count
     }
@@ -77,9 +75,8 @@ impl Replicas<'_> {
             let is_held = rule.placement_frozen
                 || rule.pinned == Some(from)
                 || rule.leadership_frozen && self.leader(partition) == Some(from);
-            let is_healthy = |node: &NodeId| {
-                cluster.health(*node).answers() && !cluster.behind.contains(&(partition, *node))
-            };
+            let is_healthy =
+                |node: &NodeId| cluster.health(*node).answers() && !cluster.behind.contains(&(partition, *node));
             !is_held
                 && !moving.partitions.contains(&partition)
                 && moving.copies.can_send(partition, 1)
@@ -95,13 +92,9 @@ impl Replicas<'_> {
             let set = &self.sets[partition];
             !set.contains(&to) && self.keeps_spread(set, from, to)
         };
-        offered
-            .iter()
-            .copied()
-            .filter(fits)
-            .min_by_key(|partition| {
-                let leads = self.leader(*partition) == Some(from);
-                (leads, self.shared_with(&self.sets[partition], to))
-            })
+        offered.iter().copied().filter(fits).min_by_key(|partition| {
+            let leads = self.leader(*partition) == Some(from);
+            (leads, self.shared_with(&self.sets[partition], to))
+        })
     }
 }

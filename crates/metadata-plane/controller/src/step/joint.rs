@@ -1,7 +1,9 @@
-//! Moves replicas in two epochs. In the first, the old and the new replicas all vote. In the second, only the new ones do.
+//! Moves replicas in two epochs. In the first, the old and the new replicas all vote. In the second, only the new ones
+//! do.
 //!
-//! A partition depends on its new replicas during such a move, although they are incomplete. The controller therefore uses it
-//! only while the program of some node does not know learners, and for a partition that has stopped. Start at [`Steps::joint`].
+//! A partition depends on its new replicas during such a move, although they are incomplete. The controller therefore
+//! uses it only while the program of some node does not know learners, and for a partition that has stopped. Start at
+//! [`Steps::joint`].
 
 use std::collections::BTreeSet;
 
@@ -11,16 +13,10 @@ use super::{Step, Steps};
 use crate::cluster::{Health, Placement};
 
 impl Steps<'_> {
-    pub(super) fn joint(
-        &mut self,
-        partition: PartitionId,
-        current: &Placement,
-        goal: Vec<NodeId>,
-    ) -> Step {
+    pub(super) fn joint(&mut self, partition: PartitionId, current: &Placement, goal: Vec<NodeId>) -> Step {
         // Do not wait for lost replicas, which may never return, unless there are no others.
-        let mut voters: BTreeSet<NodeId> = (current.replicas.iter().copied())
-            .filter(|node| self.cluster.health(*node) != Health::Lost)
-            .collect();
+        let mut voters: BTreeSet<NodeId> =
+            (current.replicas.iter().copied()).filter(|node| self.cluster.health(*node) != Health::Lost).collect();
         if voters.is_empty() {
             voters.extend(&current.replicas);
         }
@@ -28,9 +24,7 @@ impl Steps<'_> {
         if voters.iter().all(stays) || self.can_leave_joint(partition, current, &goal) {
             return self.last_step(goal);
         }
-        let new: Vec<NodeId> = (goal.iter().copied())
-            .filter(|node| !current.holds(*node))
-            .collect();
+        let new: Vec<NodeId> = (goal.iter().copied()).filter(|node| !current.holds(*node)).collect();
         let (replicas, next) = match self.try_start(partition, &new) {
             true => {
                 voters.extend(&goal);
@@ -39,38 +33,27 @@ impl Steps<'_> {
             false => (current.replicas.clone(), current.next.clone()),
         };
         let kept = if next.is_empty() { &replicas } else { &next };
-        Step {
-            write_quorum: self.joint_quorum(&replicas, kept),
-            replicas,
-            next,
-        }
+        Step { write_quorum: self.joint_quorum(&replicas, kept), replicas, next }
     }
 
     /// Whether the replicas in `goal` can do without the others. A dead one cannot replace one that lives: it may
     /// never have received its copy.
-    fn can_leave_joint(
-        &self,
-        partition: PartitionId,
-        current: &Placement,
-        goal: &[NodeId],
-    ) -> bool {
+    fn can_leave_joint(&self, partition: PartitionId, current: &Placement, goal: &[NodeId]) -> bool {
         let cluster = self.cluster;
         let is_dead = |node: &NodeId| cluster.health(*node).is_dead();
         let mut departing = current.replicas.iter().filter(|node| !goal.contains(node));
         let loses_only_dead = departing.all(is_dead);
-        // After the loss of a zone, the others can take the log over, but are too few for the quorum of the change. They
-        // cannot report that they have caught up until it ends.
+        // After the loss of a zone, the others can take the log over, but are too few for the quorum of the change.
+        // They cannot report that they have caught up until it ends.
         let dead = current.replicas.iter().filter(|node| is_dead(node)).count();
         let is_blocked = dead.max(current.replicas.len() - dead) < current.write_quorum;
         let settled = |node: &NodeId| match loses_only_dead && is_blocked {
             true => current.replicas.contains(node) && !is_dead(node),
             false => cluster.is_settled(partition, *node),
         };
-        let is_excused =
-            |node: &NodeId| loses_only_dead && is_dead(node) && current.replicas.contains(node);
+        let is_excused = |node: &NodeId| loses_only_dead && is_dead(node) && current.replicas.contains(node);
         let ready = goal.iter().filter(|node| settled(node)).count();
-        goal.iter().all(|node| settled(node) || is_excused(node))
-            && cluster.quorum_of(goal.len()) <= ready
+        goal.iter().all(|node| settled(node) || is_excused(node)) && cluster.quorum_of(goal.len()) <= ready
     }
 
     /// The write quorum of a partition with `replicas`, of which `kept` remain after the move.

@@ -1,8 +1,8 @@
-//! Moves replicas with learners. The old replicas remain the only voters until the new ones have caught up. One epoch then
-//! replaces the old voters by the new ones.
+//! Moves replicas with learners. The old replicas remain the only voters until the new ones have caught up. One epoch
+//! then replaces the old voters by the new ones.
 //!
-//! A learner is in [`Placement::next`], but not in [`Placement::replicas`]. It is in no segment of the log, so the partition
-//! does not notice when it fails. Start at [`Steps::with_learners`].
+//! A learner is in [`Placement::next`], but not in [`Placement::replicas`]. It is in no segment of the log, so the
+//! partition does not notice when it fails. Start at [`Steps::with_learners`].
 
 use std::cmp::Ordering;
 
@@ -13,12 +13,7 @@ use super::{Step, Steps};
 use crate::cluster::{Health, Placement};
 
 impl Steps<'_> {
-    pub(super) fn with_learners(
-        &mut self,
-        partition: PartitionId,
-        current: &Placement,
-        goal: Vec<NodeId>,
-    ) -> Step {
+    pub(super) fn with_learners(&mut self, partition: PartitionId, current: &Placement, goal: Vec<NodeId>) -> Step {
         let voters = self.replace_lost(partition, current, &goal);
         let keeps_all = voters.iter().all(|node| goal.contains(node));
         if keeps_all && voters.len() == goal.len() {
@@ -31,9 +26,8 @@ impl Steps<'_> {
         if !waits_for_node && self.can_switch(partition, &voters, &goal) {
             return self.last_step(goal);
         }
-        let new: Vec<NodeId> = (goal.iter().copied())
-            .filter(|node| !voters.contains(node) && !current.holds(*node))
-            .collect();
+        let new: Vec<NodeId> =
+            (goal.iter().copied()).filter(|node| !voters.contains(node) && !current.holds(*node)).collect();
         let next = if waits_for_node {
             Vec::new()
         } else if keeps_all || self.try_start(partition, &new) {
@@ -42,21 +36,12 @@ impl Steps<'_> {
         } else {
             current.next.clone()
         };
-        Step {
-            replicas: voters,
-            next,
-            write_quorum,
-        }
+        Step { replicas: voters, next, write_quorum }
     }
 
-    /// The voters without the lost nodes that leave. A new replica takes the place of each of them at once: a lost node casts
-    /// no vote, so even an incomplete successor can only add to what the partition survives.
-    fn replace_lost(
-        &self,
-        partition: PartitionId,
-        current: &Placement,
-        goal: &[NodeId],
-    ) -> Vec<NodeId> {
+    /// The voters without the lost nodes that leave. A new replica takes the place of each of them at once: a lost node
+    /// casts no vote, so even an incomplete successor can only add to what the partition survives.
+    fn replace_lost(&self, partition: PartitionId, current: &Placement, goal: &[NodeId]) -> Vec<NodeId> {
         let cluster = self.cluster;
         let mut voters = current.replicas.clone();
         voters.retain(|node| cluster.health(*node) != Health::Lost || goal.contains(node));
@@ -83,20 +68,18 @@ impl Steps<'_> {
         }
     }
 
-    /// Whether the nodes of `goal` can become the voters. All learners must have caught up. If a live replica leaves, the
-    /// replicas that stay must have caught up as well.
+    /// Whether the nodes of `goal` can become the voters. All learners must have caught up. If a live replica leaves,
+    /// the replicas that stay must have caught up as well.
     fn can_switch(&self, partition: PartitionId, voters: &[NodeId], goal: &[NodeId]) -> bool {
         let cluster = self.cluster;
         let is_ready = |node: &NodeId| {
-            cluster.is_settled(partition, *node)
-                && (voters.contains(node) || !cluster.is_leaving(*node))
+            cluster.is_settled(partition, *node) && (voters.contains(node) || !cluster.is_leaving(*node))
         };
         let mut departing = voters.iter().filter(|node| !goal.contains(node));
         let loses_only_dead = departing.all(|node| cluster.health(*node).is_dead());
         let is_excused = |node: &NodeId| loses_only_dead && voters.contains(node);
         let ready = goal.iter().filter(|node| is_ready(node)).count();
-        goal.iter().all(|node| is_ready(node) || is_excused(node))
-            && cluster.quorum_of(goal.len()) <= ready
+        goal.iter().all(|node| is_ready(node) || is_excused(node)) && cluster.quorum_of(goal.len()) <= ready
     }
 
     /// Whether `goal` would survive the failure of fewer nodes than `voters` do, or no longer that of a zone.
@@ -119,9 +102,8 @@ impl Steps<'_> {
     fn lacks_absent_node(&self, goal: &[NodeId]) -> bool {
         let cluster = self.cluster;
         let is_absent = |node: NodeId| !cluster.takes_replicas(node) && !goal.contains(&node);
-        let mut absent = (cluster.nodes.iter())
-            .filter(|(node, member)| member.eligible && is_absent(**node))
-            .map(|(node, _)| *node);
+        let mut absent =
+            (cluster.nodes.iter()).filter(|(node, member)| member.eligible && is_absent(**node)).map(|(node, _)| *node);
         absent.any(|node| {
             goal.len() < cluster.replicas_configured()
                 || cluster.in_zone_of(node, goal) + 1 < cluster.most_in_a_zone(goal)

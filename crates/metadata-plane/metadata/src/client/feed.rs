@@ -87,9 +87,7 @@ async fn check_superseded(route: &Route, address: &str) {
 async fn follow(route: &Route, address: &str) -> Result<(), String> {
     let timeout = route.options.attempt_timeout;
     let mut client = route.channels.metadata(address).await?;
-    let message = pb::WatchRequest {
-        from_version: route.view.borrow().version,
-    };
+    let message = pb::WatchRequest { from_version: route.view.borrow().version };
     let mut request = request(message, route.fingerprint, timeout);
     // The stream has no deadline. Keep-alive detects a failed server.
     request.metadata_mut().remove("grpc-timeout");
@@ -108,10 +106,7 @@ async fn follow(route: &Route, address: &str) -> Result<(), String> {
     let mut silence_max = SILENCE_MAX_WITHOUT_HEARTBEATS;
     loop {
         let Ok(message) = abide_clock::timeout(silence_max, changes.message()).await else {
-            tracing::info!(
-                address,
-                "the metadata server is silent; watching another one"
-            );
+            tracing::info!(address, "the metadata server is silent; watching another one");
             return Ok(());
         };
         match message {
@@ -140,10 +135,7 @@ fn apply(route: &Route, reply: pb::WatchReply) {
             .documents
             .into_iter()
             .map(|document| {
-                let stored = Versioned {
-                    version: document.version,
-                    value: document.value,
-                };
+                let stored = Versioned { version: document.version, value: document.value };
                 (document.key, stored)
             })
             .collect(),

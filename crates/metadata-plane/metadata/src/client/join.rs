@@ -20,10 +20,7 @@ use crate::transport::host_and_port;
 const WAITING_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The request to register the start of `node`.
-pub(super) fn join_request(
-    node: &NodeDescription,
-    identity: Option<&pb::IdentityRecord>,
-) -> pb::JoinRequest {
+pub(super) fn join_request(node: &NodeDescription, identity: Option<&pb::IdentityRecord>) -> pb::JoinRequest {
     pb::JoinRequest {
         cluster_name: node.cluster_name.clone(),
         name: node.name.clone(),
@@ -40,10 +37,7 @@ pub(super) fn join_request(
 }
 
 /// Registers a start. Retries until a server accepts or rejects it.
-pub(super) async fn join_with_retries(
-    route: &Route,
-    join: pb::JoinRequest,
-) -> Result<(Joined, u64), JoinError> {
+pub(super) async fn join_with_retries(route: &Route, join: pb::JoinRequest) -> Result<(Joined, u64), JoinError> {
     let name = join.name.clone();
     let join = Join(join);
     loop {
@@ -64,9 +58,7 @@ pub(super) async fn join_with_retries(
 fn refused(refusal: pb::JoinRefusal, name: String) -> JoinError {
     let node = NodeId(refusal.node);
     match refusal.reason() {
-        Reason::OtherCluster => JoinError::OtherCluster {
-            detail: refusal.detail,
-        },
+        Reason::OtherCluster => JoinError::OtherCluster { detail: refusal.detail },
         Reason::NameTaken => JoinError::NameTaken { name, node },
         Reason::Removed => JoinError::Removed { node },
         Reason::Invalid | Reason::Unknown => JoinError::Invalid(refusal.detail),
@@ -90,12 +82,7 @@ pub(crate) async fn join_until_stopped(core: &Arc<Core>) -> Result<(Joined, u64)
         }
         let identity = identities.borrow_and_update().clone();
         let local = (identity.node != 0).then(|| Arc::clone(core));
-        let route = Route::new(
-            core.options.clone(),
-            Arc::clone(&core.channels),
-            identity.fingerprint,
-            local,
-        );
+        let route = Route::new(core.options.clone(), Arc::clone(&core.channels), identity.fingerprint, local);
         let request = pb::JoinRequest {
             former_directory: core.options.former_directory.unwrap_or(0),
             ..join_request(&core.description, Some(&identity))
@@ -116,19 +103,8 @@ pub(crate) async fn join_until_stopped(core: &Arc<Core>) -> Result<(Joined, u64)
 
 /// Whether the other servers have a leader and a majority. `core` must refuse all requests.
 pub(crate) async fn has_majority_without(core: &Core) -> bool {
-    let options = crate::MetadataOptions {
-        addresses: core.other_addresses(),
-        ..core.options.clone()
-    };
-    let route = Route::new(
-        options,
-        Arc::clone(&core.channels),
-        core.fingerprint(),
-        None,
-    );
+    let options = crate::MetadataOptions { addresses: core.other_addresses(), ..core.options.clone() };
+    let route = Route::new(options, Arc::clone(&core.channels), core.fingerprint(), None);
     let read = Read::new(keys::CLUSTER, &[]);
-    route
-        .call(&read, core.options.attempt_timeout)
-        .await
-        .is_ok()
+    route.call(&read, core.options.attempt_timeout).await.is_ok()
 }

@@ -45,10 +45,7 @@ impl Metadata {
     /// Registers a node without a metadata server and starts its client. Tries `options.addresses`
     /// in turn and waits until the cluster is provisioned. The first view contains the registration
     /// unless that exceeds the request timeout.
-    pub async fn join(
-        options: MetadataOptions,
-        node: NodeDescription,
-    ) -> Result<(Self, Joined), JoinError> {
+    pub async fn join(options: MetadataOptions, node: NodeDescription) -> Result<(Self, Joined), JoinError> {
         options.validate().map_err(JoinError::Invalid)?;
         let channels = Arc::new(Channels::new(&options));
         let route = Route::new(options.clone(), Arc::clone(&channels), 0, None);
@@ -77,11 +74,7 @@ impl Metadata {
                 Err(error) => detail = error,
             }
         }
-        if provisioned {
-            Err(MetadataError::Unavailable { detail })
-        } else {
-            Err(MetadataError::NotProvisioned)
-        }
+        if provisioned { Err(MetadataError::Unavailable { detail }) } else { Err(MetadataError::NotProvisioned) }
     }
 
     /// Creates the client of a node with a metadata server.
@@ -93,13 +86,8 @@ impl Metadata {
             Some(Arc::clone(&core)),
         ));
         feed::advance(&route, &core);
-        let feed = tokio::spawn(guard(
-            "metadata cache",
-            feed::from_local(core, Arc::clone(&route)),
-        ));
-        Self {
-            inner: Arc::new(Inner { route, feed }),
-        }
+        let feed = tokio::spawn(guard("metadata cache", feed::from_local(core, Arc::clone(&route))));
+        Self { inner: Arc::new(Inner { route, feed }) }
     }
 
     /// Waits until the view contains the registration of this node.
@@ -111,13 +99,8 @@ impl Metadata {
     }
 
     fn remote(route: Arc<Route>) -> Self {
-        let feed = tokio::spawn(guard(
-            "metadata cache",
-            feed::from_remote(Arc::clone(&route)),
-        ));
-        Self {
-            inner: Arc::new(Inner { route, feed }),
-        }
+        let feed = tokio::spawn(guard("metadata cache", feed::from_remote(Arc::clone(&route))));
+        Self { inner: Arc::new(Inner { route, feed }) }
     }
 
     /// Requests the server at `address` to create a cluster. Returns the cluster's fingerprint. An
@@ -144,10 +127,7 @@ impl Metadata {
                 documents: Vec::new(),
             }),
         };
-        let mut client = channels
-            .metadata(host_and_port(address))
-            .await
-            .map_err(unavailable)?;
+        let mut client = channels.metadata(host_and_port(address)).await.map_err(unavailable)?;
         let timeout = options.request_timeout;
         let asked = client.provision(request(message, 0, timeout));
         let reply = abide_clock::timeout(timeout, asked)
@@ -156,9 +136,7 @@ impl Metadata {
             .map_err(|status| unavailable(format!("{address}: {}", status.message())))?;
         match reply.into_inner().outcome {
             Some(Outcome::Provisioned(fingerprint)) => Ok(fingerprint),
-            Some(Outcome::AlreadyProvisioned(fingerprint)) => {
-                Err(ProvisionError::AlreadyProvisioned { fingerprint })
-            }
+            Some(Outcome::AlreadyProvisioned(fingerprint)) => Err(ProvisionError::AlreadyProvisioned { fingerprint }),
             Some(Outcome::Invalid(detail)) => Err(ProvisionError::Invalid(detail)),
             Some(Outcome::Waiting(detail)) => Err(ProvisionError::Waiting(detail)),
             None => Err(unavailable(format!("{address} sent an invalid response"))),
@@ -182,20 +160,13 @@ impl Metadata {
 
     /// Waits until the cache includes all changes up to `version`. With the version returned by a
     /// commit, the view contains that transaction.
-    pub async fn view_at_least(
-        &self,
-        version: u64,
-        timeout: Duration,
-    ) -> Result<Arc<View>, MetadataError> {
+    pub async fn view_at_least(&self, version: u64, timeout: Duration) -> Result<Arc<View>, MetadataError> {
         let mut views = self.watch();
         let reached = views.wait_for(|view| view.version >= version);
         match abide_clock::timeout(timeout, reached).await {
             Ok(Ok(view)) => Ok(Arc::clone(&view)),
             Ok(Err(_)) | Err(_) => Err(MetadataError::Unavailable {
-                detail: format!(
-                    "the cache is at version {}, not yet at {version}",
-                    self.view().version
-                ),
+                detail: format!("the cache is at version {}, not yet at {version}", self.view().version),
             }),
         }
     }
@@ -207,41 +178,25 @@ impl Metadata {
     }
 
     /// Reads keys linearizably, with one request. Those that do not exist are left out.
-    pub async fn read_all(
-        &self,
-        keys: &[String],
-    ) -> Result<BTreeMap<String, Versioned>, MetadataError> {
+    pub async fn read_all(&self, keys: &[String]) -> Result<BTreeMap<String, Versioned>, MetadataError> {
         let Some((first, further)) = keys.split_first() else {
             return Ok(BTreeMap::new());
         };
         let mut found = self.find(&Read::new(first, further)).await?;
         if !found.has_further {
             let reads: Vec<Read> = further.iter().map(|key| Read::new(key, &[])).collect();
-            let each =
-                futures::future::try_join_all(reads.iter().map(|read| self.find(read))).await?;
+            let each = futures::future::try_join_all(reads.iter().map(|read| self.find(read))).await?;
             found.further = each.into_iter().filter_map(|it| it.document).collect();
         }
-        Ok(found
-            .document
-            .into_iter()
-            .chain(found.further)
-            .map(versioned)
-            .collect())
+        Ok(found.document.into_iter().chain(found.further).map(versioned).collect())
     }
 
     async fn find(&self, read: &Read) -> Result<pb::read_reply::Found, MetadataError> {
         let route = &self.inner.route;
-        route
-            .call(read, route.options.request_timeout)
-            .await
-            .map_err(|error| match error {
-                CallError::NotDone(detail) | CallError::Unknown(detail) => {
-                    MetadataError::Unavailable { detail }
-                }
-                CallError::Refused { address, detail } => {
-                    MetadataError::Refused { address, detail }
-                }
-            })
+        route.call(read, route.options.request_timeout).await.map_err(|error| match error {
+            CallError::NotDone(detail) | CallError::Unknown(detail) => MetadataError::Unavailable { detail },
+            CallError::Refused { address, detail } => MetadataError::Refused { address, detail },
+        })
     }
 
     /// Commits a transaction and returns the new version of the written keys. Retries do not apply
@@ -251,35 +206,26 @@ impl Metadata {
         let commit = Commit(transaction(txn));
         match route.call(&commit, route.options.request_timeout).await {
             Ok(Committed::At(version)) => Ok(version),
-            Ok(Committed::Conflict(conflict)) => Err(CommitError::Conflict {
-                key: conflict.key,
-                expected: conflict.expected,
-                actual: conflict.actual,
-            }),
+            Ok(Committed::Conflict(conflict)) => {
+                Err(CommitError::Conflict { key: conflict.key, expected: conflict.expected, actual: conflict.actual })
+            }
             Ok(Committed::Invalid(detail)) => Err(CommitError::Refused { detail }),
             Err(CallError::NotDone(detail)) => Err(CommitError::Unavailable { detail }),
             Err(CallError::Unknown(detail)) => Err(CommitError::Unknown { detail }),
-            Err(CallError::Refused { address, detail }) => Err(CommitError::Refused {
-                detail: format!("{address}: {detail}"),
-            }),
+            Err(CallError::Refused { address, detail }) => {
+                Err(CommitError::Refused { detail: format!("{address}: {detail}") })
+            }
         }
     }
 
     /// Removes a node's vote in the metadata plane, then marks the node as removed.
     pub async fn remove_node(&self, node: NodeId) -> Result<(), RemoveError> {
         let route = &self.inner.route;
-        match route
-            .call(&Remove(node), route.options.request_timeout)
-            .await
-        {
+        match route.call(&Remove(node), route.options.request_timeout).await {
             Ok(Ok(_version)) => Ok(()),
             Ok(Err(detail)) => Err(RemoveError::Refused(detail)),
-            Err(CallError::NotDone(detail) | CallError::Unknown(detail)) => {
-                Err(RemoveError::Unavailable { detail })
-            }
-            Err(CallError::Refused { address, detail }) => {
-                Err(RemoveError::Refused(format!("{address}: {detail}")))
-            }
+            Err(CallError::NotDone(detail) | CallError::Unknown(detail)) => Err(RemoveError::Unavailable { detail }),
+            Err(CallError::Refused { address, detail }) => Err(RemoveError::Refused(format!("{address}: {detail}"))),
         }
     }
 
@@ -298,31 +244,22 @@ impl Metadata {
         let timeout = route.options.attempt_timeout;
         let unavailable = |detail: String| MetadataError::Unavailable { detail };
         let asked = async {
-            let mut client = route
-                .channels
-                .metadata(host_and_port(address))
-                .await
-                .map_err(unavailable)?;
+            let mut client = route.channels.metadata(host_and_port(address)).await.map_err(unavailable)?;
             let message = pb::StatusRequest {};
-            let reply = client
-                .status(request(message, route.fingerprint, timeout))
-                .await
-                .map_err(|status| match status.code() {
-                    tonic::Code::FailedPrecondition => MetadataError::Refused {
-                        address: address.to_owned(),
-                        detail: status.message().to_owned(),
-                    },
-                    _ => unavailable(format!("{address}: {}", status.message())),
+            let reply =
+                client.status(request(message, route.fingerprint, timeout)).await.map_err(|status| {
+                    match status.code() {
+                        tonic::Code::FailedPrecondition => {
+                            MetadataError::Refused { address: address.to_owned(), detail: status.message().to_owned() }
+                        }
+                        _ => unavailable(format!("{address}: {}", status.message())),
+                    }
                 })?;
             Ok(status_from(reply.get_ref()))
         };
         abide_clock::timeout(timeout, asked)
             .await
-            .unwrap_or_else(|_| {
-                Err(unavailable(format!(
-                    "{address} did not respond within {timeout:?}"
-                )))
-            })
+            .unwrap_or_else(|_| Err(unavailable(format!("{address} did not respond within {timeout:?}"))))
     }
 
     /// Set to a reason for restarting the node when the cluster was recovered without this client
@@ -339,10 +276,6 @@ impl Metadata {
 }
 
 fn versioned(document: pb::Document) -> (String, Versioned) {
-    let pb::Document {
-        key,
-        version,
-        value,
-    } = document;
+    let pb::Document { key, version, value } = document;
     (key, Versioned { version, value })
 }

@@ -39,9 +39,7 @@ impl Operation for Commit {
         fingerprint: u64,
         timeout: Duration,
     ) -> Result<Response<pb::CommitReply>, Status> {
-        let message = pb::CommitRequest {
-            transaction: Some(self.0.clone()),
-        };
+        let message = pb::CommitRequest { transaction: Some(self.0.clone()) };
         client.commit(request(message, fingerprint, timeout)).await
     }
 
@@ -62,10 +60,7 @@ pub(crate) struct Read(pub(crate) pb::ReadRequest);
 
 impl Read {
     pub(crate) fn new(key: &str, further: &[String]) -> Self {
-        Self(pb::ReadRequest {
-            key: key.to_owned(),
-            further_keys: further.to_vec(),
-        })
+        Self(pb::ReadRequest { key: key.to_owned(), further_keys: further.to_vec() })
     }
 }
 
@@ -83,9 +78,7 @@ impl Operation for Read {
         fingerprint: u64,
         timeout: Duration,
     ) -> Result<Response<pb::ReadReply>, Status> {
-        client
-            .read(request(self.0.clone(), fingerprint, timeout))
-            .await
+        client.read(request(self.0.clone(), fingerprint, timeout)).await
     }
 
     fn outcome(&self, reply: pb::ReadReply) -> Outcome<Self::Done> {
@@ -129,9 +122,7 @@ impl Operation for Join {
         fingerprint: u64,
         timeout: Duration,
     ) -> Result<Response<pb::JoinReply>, Status> {
-        client
-            .join(request(self.0.clone(), fingerprint, timeout))
-            .await
+        client.join(request(self.0.clone(), fingerprint, timeout)).await
     }
 
     fn outcome(&self, reply: pb::JoinReply) -> Outcome<Self::Done> {
@@ -147,9 +138,7 @@ impl Operation for Join {
             }
             Some(Reply::Refused(refusal)) => Outcome::Done(Err(refusal)),
             Some(Reply::NotLeader(not_leader)) => Outcome::NotLeader(not_leader),
-            Some(Reply::NotProvisioned(_)) => {
-                Outcome::NotYet("the cluster has not been provisioned")
-            }
+            Some(Reply::NotProvisioned(_)) => Outcome::NotYet("the cluster has not been provisioned"),
             None => Outcome::NotYet(INVALID_RESPONSE),
         }
     }

@@ -194,14 +194,8 @@ impl Route {
     pub(crate) fn addresses(&self) -> Vec<String> {
         let view = self.view.borrow().clone();
         let mut addresses = Vec::new();
-        let known = view
-            .nodes
-            .with_role(Role::MetadataServer)
-            .map(|(_, entry)| entry.address.as_str());
-        let own = self
-            .local
-            .as_ref()
-            .map(|core| host_and_port(&core.description.address).to_owned());
+        let known = view.nodes.with_role(Role::MetadataServer).map(|(_, entry)| entry.address.as_str());
+        let own = self.local.as_ref().map(|core| host_and_port(&core.description.address).to_owned());
         let configured = self.options.addresses.iter().map(String::as_str);
         for address in known.chain(configured).map(host_and_port) {
             let is_own = own.as_deref() == Some(address);
@@ -236,11 +230,7 @@ impl Route {
     ///
     /// If a server does not answer within `hedge_after`, the next one is asked as well: the machine of
     /// the leader may have failed, and then nothing refuses the connection.
-    pub(crate) async fn call<O: Operation>(
-        &self,
-        operation: &O,
-        timeout: Duration,
-    ) -> Result<O::Done, CallError> {
+    pub(crate) async fn call<O: Operation>(&self, operation: &O, timeout: Duration) -> Result<O::Done, CallError> {
         let deadline = abide_clock::now() + timeout;
         let mut search = Search::new(self.round());
         let mut attempts = FuturesUnordered::new();
@@ -321,11 +311,7 @@ impl Route {
         if not_leader.address.is_empty() || search.hints >= HINTS_MAX {
             return;
         }
-        let own = self
-            .local
-            .as_ref()
-            .and_then(|core| core.node())
-            .map(|node| node.0);
+        let own = self.local.as_ref().and_then(|core| core.node()).map(|node| node.0);
         let hint = if own == Some(not_leader.leader) {
             Target::Local
         } else {
@@ -353,12 +339,7 @@ impl Route {
         }
     }
 
-    async fn attempt<O: Operation>(
-        &self,
-        operation: &O,
-        target: &Target,
-        timeout: Duration,
-    ) -> Attempt<O::Done> {
+    async fn attempt<O: Operation>(&self, operation: &O, target: &Target, timeout: Duration) -> Attempt<O::Done> {
         let reply = match target {
             Target::Local => match &self.local {
                 Some(core) => abide_clock::timeout(timeout, operation.local(core))
@@ -372,9 +353,7 @@ impl Route {
             Ok(Outcome::Done(done)) => Attempt::Done(done),
             Ok(Outcome::NotLeader(not_leader)) => Attempt::Elsewhere(not_leader),
             Ok(Outcome::NotYet(detail)) => Attempt::NotYet(detail.into()),
-            Ok(Outcome::Undecided) => {
-                Attempt::Unknown("the server does not know the outcome".into())
-            }
+            Ok(Outcome::Undecided) => Attempt::Unknown("the server does not know the outcome".into()),
             Err(attempt) => attempt,
         }
     }
@@ -390,9 +369,7 @@ impl Route {
             Ok(Ok(client)) => client,
             Ok(Err(detail)) => return Err(Attempt::NotSent(detail)),
             Err(_) => {
-                return Err(Attempt::NotSent(format!(
-                    "connecting timed out after {timeout:?}"
-                )));
+                return Err(Attempt::NotSent(format!("connecting timed out after {timeout:?}")));
             }
         };
         let left = deadline.saturating_duration_since(abide_clock::now());
@@ -453,12 +430,7 @@ mod tests {
 
         async fn local(&self, _: &Core) {}
 
-        async fn remote(
-            &self,
-            _: MetadataClient<Channel>,
-            _: u64,
-            _: Duration,
-        ) -> Result<Response<()>, Status> {
+        async fn remote(&self, _: MetadataClient<Channel>, _: u64, _: Duration) -> Result<Response<()>, Status> {
             if self.asked.fetch_add(1, Ordering::Relaxed) == 0 {
                 std::future::pending::<()>().await;
             }

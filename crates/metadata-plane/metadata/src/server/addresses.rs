@@ -18,19 +18,12 @@ pub(crate) struct AddressBook {
 impl AddressBook {
     /// The address of a server.
     pub(crate) fn get(&self, node: NodeId) -> Option<String> {
-        self.known
-            .read()
-            .get(&node)
-            .map(|(_, address)| address.clone())
+        self.known.read().get(&node).map(|(_, address)| address.clone())
     }
 
     /// All known servers.
     pub(crate) fn all(&self) -> Vec<(NodeId, Generation, String)> {
-        self.known
-            .read()
-            .iter()
-            .map(|(node, (generation, address))| (*node, *generation, address.clone()))
-            .collect()
+        self.known.read().iter().map(|(node, (generation, address))| (*node, *generation, address.clone())).collect()
     }
 
     /// Records an address unless a later one is known. A server's own report is accepted even if
@@ -58,9 +51,7 @@ impl AddressBook {
                 self.learn(node, entry.generation, &entry.address);
             }
         }
-        self.known
-            .write()
-            .retain(|node, _| !nodes.nodes.contains_key(node) || nodes.get(*node).is_some());
+        self.known.write().retain(|node, _| !nodes.nodes.contains_key(node) || nodes.get(*node).is_some());
     }
 }
 

@@ -21,9 +21,9 @@ use crate::transport::host_and_port;
 /// A server that needs longer to answer is asked again in the next round.
 const ROUND_MAX: Duration = Duration::from_secs(1);
 
-/// Announces this server, and learns what has happened without it. Servers that a recovery has replaced may have returned
-/// together and elected a leader. And a removed server receives no more entries, possibly not even the one that removes it.
-/// Ends with the server.
+/// Announces this server, and learns what has happened without it. Servers that a recovery has replaced may have
+/// returned together and elected a leader. And a removed server receives no more entries, possibly not even the one
+/// that removes it. Ends with the server.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut leader = core.leader.subscribe();
     let mut registered = core.registered.subscribe();
@@ -62,19 +62,14 @@ impl Core {
     /// Records a caller whose cluster has a member with the name and the address of this server.
     pub(super) fn note_expectation(&self, caller: u32, expected: &pb::ExpectedMember) {
         if expected.name == self.description.name {
-            self.note_server(
-                host_and_port(&expected.caller),
-                expected.fingerprint,
-                caller,
-            );
+            self.note_server(host_and_port(&expected.caller), expected.fingerprint, caller);
         }
     }
 
     /// Records the server at `address` if it belongs to another cluster.
     fn note_server(&self, address: &str, fingerprint: u64, node: u32) {
         let identity = self.identity();
-        let is_known = [0, identity.fingerprint].contains(&fingerprint)
-            || identity.former.contains(&fingerprint);
+        let is_known = [0, identity.fingerprint].contains(&fingerprint) || identity.former.contains(&fingerprint);
         let mut foreign = self.foreign.lock();
         if is_known || identity.fingerprint == 0 {
             foreign.remove(address);
@@ -151,11 +146,7 @@ pub(crate) async fn identify(
     address: &str,
     from: Option<pb::ServerAddress>,
 ) -> Result<pb::IdentifyReply, String> {
-    let fingerprint = if from.is_some() {
-        core.fingerprint()
-    } else {
-        0
-    };
+    let fingerprint = if from.is_some() { core.fingerprint() } else { 0 };
     let message = pb::IdentifyRequest {
         marks: from.is_some().then(|| core.marks(Memory::Unchecked)),
         from,

@@ -114,14 +114,8 @@ impl Core {
     }
 
     /// Durably records the identity of this directory.
-    pub(crate) async fn become_member(
-        &self,
-        identity: pb::IdentityRecord,
-    ) -> Result<(), StartError> {
-        self.database
-            .save_identity(&identity)
-            .await
-            .map_err(|error| self.database.start_error(&error))?;
+    pub(crate) async fn become_member(&self, identity: pb::IdentityRecord) -> Result<(), StartError> {
+        self.database.save_identity(&identity).await.map_err(|error| self.database.start_error(&error))?;
         self.identity.send_replace(identity);
         Ok(())
     }
@@ -199,10 +193,7 @@ impl Core {
         // recently would not vote.
         let transfer = TransferLeaderRequest::new(metrics.vote, own, None);
         let accepted = raft.handle_transfer_leader(transfer).await;
-        tracing::info!(
-            accepted = accepted.is_ok(),
-            "the leader has failed; starting an election"
-        );
+        tracing::info!(accepted = accepted.is_ok(), "the leader has failed; starting an election");
         if !matches!(accepted, Ok(Ok(()))) {
             // Without a known leader, use a normal election.
             if let Err(error) = raft.trigger().elect(true).await {
@@ -235,10 +226,7 @@ impl Core {
         self.leader.send_replace(None);
         self.channels.clear();
         let database = Arc::clone(&self.database);
-        if tokio::task::spawn_blocking(move || database.close())
-            .await
-            .is_err()
-        {
+        if tokio::task::spawn_blocking(move || database.close()).await.is_err() {
             tracing::error!("closing the metadata store panicked");
         }
     }
@@ -249,11 +237,7 @@ impl Core {
         }
         let own = raft.server_metrics().borrow_watched().id;
         let replication = raft.data_metrics().borrow_watched().replication.clone();
-        let voters = raft
-            .server_metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
+        let voters = raft.server_metrics().borrow_watched().membership_config.clone();
         let next = replication
             .unwrap_or_default()
             .into_iter()
@@ -266,8 +250,7 @@ impl Core {
             return;
         }
         let mut leader = self.leader.subscribe();
-        let handed_over =
-            leader.wait_for(|leader| leader.is_some_and(|leader| u64::from(leader.0) != own));
+        let handed_over = leader.wait_for(|leader| leader.is_some_and(|leader| u64::from(leader.0) != own));
         let in_time = abide_clock::timeout(self.handover_timeout(), handed_over).await;
         tracing::info!(
             to = %to_node(next),
@@ -282,12 +265,7 @@ impl Core {
         let (progress, foreign) = (self.progress.borrow(), self.foreign.lock());
         Conflicts {
             outdated_by: progress.outdated_by().map(NodeId),
-            diverged_from: progress
-                .diverged_from()
-                .iter()
-                .copied()
-                .map(NodeId)
-                .collect(),
+            diverged_from: progress.diverged_from().iter().copied().map(NodeId).collect(),
             foreign_addresses: foreign.addresses(now),
             is_outnumbered: own_servers < foreign.count(now),
         }
@@ -331,8 +309,8 @@ impl Core {
         status.purged = metrics.purged.map_or(0, |id| id.index);
         status.voters = membership.voter_ids().map(to_node).collect();
         status.learners = membership.learner_ids().map(to_node).collect();
-        status.changing = membership.get_joint_config().len() > 1
-            || metrics.membership_config != metrics.committed_membership_config;
+        status.changing =
+            membership.get_joint_config().len() > 1 || metrics.membership_config != metrics.committed_membership_config;
         status.voters.sort();
         status.voters.dedup();
         status

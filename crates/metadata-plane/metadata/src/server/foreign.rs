@@ -1,8 +1,8 @@
 //! Remembers the servers of other clusters that get in the way of this one. Start at [`ForeignServers`].
 //!
-//! A server is foreign if it answers at a configured address, or if it calls this server and expects a member of its own
-//! cluster with the same name. The second case finds a node that has lost its disk and has created a new cluster, although
-//! its configuration lists no other address.
+//! A server is foreign if it answers at a configured address, or if it calls this server and expects a member of its
+//! own cluster with the same name. The second case finds a node that has lost its disk and has created a new cluster,
+//! although its configuration lists no other address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -61,10 +61,7 @@ mod tests {
     #[tokio::test]
     async fn a_server_counts_once_and_only_while_it_sends_messages() {
         let (mut foreign, start) = (ForeignServers::default(), abide_clock::now());
-        let server = |node| ForeignServer {
-            fingerprint: 7,
-            node,
-        };
+        let server = |node| ForeignServer { fingerprint: 7, node };
         foreign.insert("n2:5122", server(2), start);
         foreign.insert("n2.example:5122", server(2), start);
         foreign.insert("n3:5122", server(3), start + FORGET_AFTER / 2);

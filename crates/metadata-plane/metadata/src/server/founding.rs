@@ -1,11 +1,11 @@
 //! Decides whether this server may create a cluster. Start at [`Core::wait_for_turn`].
 //!
-//! An empty directory does not show whether a cluster is new or a disk was lost. A server therefore asks every configured
-//! address before it creates a cluster. [`Silence`] says whether it may proceed without an answer.
+//! An empty directory does not show whether a cluster is new or a disk was lost. A server therefore asks every
+//! configured address before it creates a cluster. [`Silence`] says whether it may proceed without an answer.
 //!
-//! Several empty servers can get these answers at the same time. So a server first raises a flag, which it shows to every
-//! caller, and then asks again. It proceeds only if no other server shows a flag. Of two servers with a flag, the one with
-//! the lower name keeps it, and the other one lowers it and later joins the new cluster.
+//! Several empty servers can get these answers at the same time. So a server first raises a flag, which it shows to
+//! every caller, and then asks again. It proceeds only if no other server shows a flag. Of two servers with a flag, the
+//! one with the lower name keeps it, and the other one lowers it and later joins the new cluster.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -20,8 +20,8 @@ use crate::errors::ProvisionError;
 pub(super) enum Silence {
     /// Its node may have the data of a cluster, so none is created.
     Blocks,
-    /// The cluster is created without it. An operator restores a backup, usually because machines are lost, or the automatic
-    /// provisioning has waited long enough.
+    /// The cluster is created without it. An operator restores a backup, usually because machines are lost, or the
+    /// automatic provisioning has waited long enough.
     Expected,
 }
 
@@ -58,10 +58,7 @@ impl Core {
     }
 
     /// The replies of all other servers. Fails if one of them has a cluster, or may have one.
-    async fn ask_all_addresses(
-        &self,
-        silence: Silence,
-    ) -> Result<Vec<pb::IdentifyReply>, ProvisionError> {
+    async fn ask_all_addresses(&self, silence: Silence) -> Result<Vec<pb::IdentifyReply>, ProvisionError> {
         let asked = self.other_addresses().into_iter();
         let asked = asked.map(|address| async move { identify(self, &address, None).await });
         let (mut replies, mut errors) = (Vec::new(), Vec::new());

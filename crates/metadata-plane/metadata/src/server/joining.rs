@@ -53,12 +53,8 @@ pub(crate) fn register(
         }
     };
     let before = nodes.nodes.get(&node);
-    let generation = Generation(
-        before
-            .map_or(0, |entry| entry.generation.0)
-            .saturating_add(1)
-            .max(request.generation_min),
-    );
+    let generation =
+        Generation(before.map_or(0, |entry| entry.generation.0).saturating_add(1).max(request.generation_min));
     let has_forgotten = before.is_some_and(|entry| replaces(entry, request));
     let entry = NodeEntry {
         name: request.name.clone(),
@@ -76,12 +72,7 @@ pub(crate) fn register(
         supports: Supports::default(),
     };
     nodes.nodes.insert(node, entry);
-    Ok(Registration {
-        nodes,
-        node,
-        generation,
-        has_forgotten,
-    })
+    Ok(Registration { nodes, node, generation, has_forgotten })
 }
 
 fn replaces(entry: &NodeEntry, request: &pb::JoinRequest) -> bool {
@@ -97,10 +88,7 @@ fn check_description(request: &pb::JoinRequest) -> Result<Vec<Role>, pb::JoinRef
         )));
     }
     if request.address.is_empty() {
-        return Err(invalid(format!(
-            "node '{}' has no advertised address",
-            request.name
-        )));
+        return Err(invalid(format!("node '{}' has no advertised address", request.name)));
     }
     request
         .roles
@@ -111,11 +99,7 @@ fn check_description(request: &pb::JoinRequest) -> Result<Vec<Role>, pb::JoinRef
 }
 
 /// The node whose ID is stored in the data directory.
-fn by_id(
-    nodes: &Nodes,
-    node: NodeId,
-    request: &pb::JoinRequest,
-) -> Result<NodeId, pb::JoinRefusal> {
+fn by_id(nodes: &Nodes, node: NodeId, request: &pb::JoinRequest) -> Result<NodeId, pb::JoinRefusal> {
     let entry = nodes.nodes.get(&node).ok_or_else(|| {
         let detail = format!("{node} does not exist in this cluster");
         refusal(Reason::Invalid, Some(node), detail)
@@ -149,19 +133,12 @@ fn by_name(nodes: &Nodes, request: &pb::JoinRequest) -> Result<Option<NodeId>, p
 }
 
 fn name_taken(node: NodeId, request: &pb::JoinRequest) -> pb::JoinRefusal {
-    let detail = format!(
-        "the name '{}' belongs to {node}, which has another data directory",
-        request.name
-    );
+    let detail = format!("the name '{}' belongs to {node}, which has another data directory", request.name);
     refusal(Reason::NameTaken, Some(node), detail)
 }
 
 fn refusal(reason: Reason, node: Option<NodeId>, detail: String) -> pb::JoinRefusal {
-    pb::JoinRefusal {
-        reason: reason.into(),
-        detail,
-        node: node.map_or(0, |node| node.0),
-    }
+    pb::JoinRefusal { reason: reason.into(), detail, node: node.map_or(0, |node| node.0) }
 }
 
 fn non_empty(text: &str) -> Option<String> {
@@ -174,10 +151,7 @@ mod tests {
     use super::*;
 
     fn cluster() -> ClusterDocument {
-        ClusterDocument {
-            name: "test".into(),
-            ..ClusterDocument::default()
-        }
+        ClusterDocument { name: "test".into(), ..ClusterDocument::default() }
     }
 
     fn request(name: &str, node: u32, directory: u64) -> pb::JoinRequest {
@@ -218,10 +192,7 @@ mod tests {
         let mut nodes = Nodes::default();
         assert_eq!(join(&mut nodes, &request("a", 0, 7)), Ok((1, 1)));
         assert_eq!(join(&mut nodes, &request("a", 0, 7)), Ok((1, 2)));
-        assert_eq!(
-            join(&mut nodes, &request("a", 0, 8)),
-            Err(Reason::NameTaken)
-        );
+        assert_eq!(join(&mut nodes, &request("a", 0, 8)), Err(Reason::NameTaken));
         nodes.nodes.get_mut(&NodeId(1)).unwrap().state = NodeState::Removed;
         assert_eq!(join(&mut nodes, &request("a", 0, 8)), Ok((2, 1)));
         assert_eq!(join(&mut nodes, &request("a", 1, 7)), Err(Reason::Removed));

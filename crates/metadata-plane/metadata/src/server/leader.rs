@@ -39,10 +39,7 @@ pub(crate) enum Proposed {
 
 /// A random ID, with which a repeated transaction is recognized.
 pub(crate) fn new_transaction_id() -> Bytes {
-    let id = [
-        abide_clock::random::bits().to_le_bytes(),
-        abide_clock::random::bits().to_le_bytes(),
-    ];
+    let id = [abide_clock::random::bits().to_le_bytes(), abide_clock::random::bits().to_le_bytes()];
     id.concat().into()
 }
 
@@ -50,16 +47,8 @@ pub(crate) fn new_transaction_id() -> Bytes {
 pub(crate) fn transaction(txn: Txn) -> pb::Transaction {
     pb::Transaction {
         id: new_transaction_id(),
-        preconditions: txn
-            .preconditions
-            .into_iter()
-            .map(|(key, version)| pb::Precondition { key, version })
-            .collect(),
-        puts: txn
-            .puts
-            .into_iter()
-            .map(|(key, value)| pb::Put { key, value })
-            .collect(),
+        preconditions: txn.preconditions.into_iter().map(|(key, version)| pb::Precondition { key, version }).collect(),
+        puts: txn.puts.into_iter().map(|(key, value)| pb::Put { key, value }).collect(),
         deletes: txn.deletes,
     }
 }
@@ -69,9 +58,7 @@ impl Core {
         let leader = leader.map(to_node);
         pb::NotLeader {
             leader: leader.map_or(0, |node| node.0),
-            address: leader
-                .and_then(|node| self.addresses.get(node))
-                .unwrap_or_default(),
+            address: leader.and_then(|node| self.addresses.get(node)).unwrap_or_default(),
         }
     }
 
@@ -85,15 +72,9 @@ impl Core {
             Err(_) => Proposed::Undecided,
             Ok(Ok(written)) => match written.data {
                 Outcome::Committed(version) => Proposed::Committed(version),
-                Outcome::Conflict {
-                    key,
-                    expected,
-                    actual,
-                } => Proposed::Conflict(pb::Conflict {
-                    key,
-                    expected,
-                    actual,
-                }),
+                Outcome::Conflict { key, expected, actual } => {
+                    Proposed::Conflict(pb::Conflict { key, expected, actual })
+                }
                 // Only entries without a transaction have this result.
                 Outcome::Nothing => Proposed::Undecided,
             },
@@ -116,22 +97,14 @@ impl Core {
             .chain(&transaction.deletes);
         for key in keys {
             if key.is_empty() || key.len() > KEY_BYTES_MAX {
-                return Err(format!(
-                    "invalid key: it must have 1 to {KEY_BYTES_MAX} bytes, not {}",
-                    key.len()
-                ));
+                return Err(format!("invalid key: it must have 1 to {KEY_BYTES_MAX} bytes, not {}", key.len()));
             }
         }
         if transaction.id.len() > 16 {
             return Err("a transaction ID must not exceed 16 bytes".into());
         }
         let mut written = BTreeSet::new();
-        for key in transaction
-            .puts
-            .iter()
-            .map(|put| &put.key)
-            .chain(&transaction.deletes)
-        {
+        for key in transaction.puts.iter().map(|put| &put.key).chain(&transaction.deletes) {
             if !written.insert(key) {
                 return Err(format!("the transaction writes the key '{key}' twice"));
             }
@@ -139,9 +112,7 @@ impl Core {
         let size = prost::Message::encoded_len(transaction);
         let size_max = self.options.message_bytes_max / TRANSACTION_PART_OF_MESSAGE;
         if size > size_max {
-            return Err(format!(
-                "the transaction has {size} bytes; the maximum is {size_max}"
-            ));
+            return Err(format!("the transaction has {size} bytes; the maximum is {size_max}"));
         }
         Ok(())
     }
@@ -158,9 +129,7 @@ impl Core {
                 Proposed::Undecided => Outcome::Undecided(Undecided {}),
             },
         };
-        pb::CommitReply {
-            outcome: Some(outcome),
-        }
+        pb::CommitReply { outcome: Some(outcome) }
     }
 
     /// Waits until this server is confirmed as leader and has applied all previously committed
@@ -199,9 +168,7 @@ impl Core {
                 }),
             },
         };
-        pb::ReadReply {
-            outcome: Some(outcome),
-        }
+        pb::ReadReply { outcome: Some(outcome) }
     }
 
     /// Registers the start of a node.
@@ -212,9 +179,7 @@ impl Core {
         } else {
             Outcome::NotProvisioned(NotProvisioned {})
         };
-        pb::JoinReply {
-            outcome: Some(outcome),
-        }
+        pb::JoinReply { outcome: Some(outcome) }
     }
 
     async fn register_as_leader(&self, request: &pb::JoinRequest) -> pb::join_reply::Outcome {
@@ -267,9 +232,7 @@ impl Core {
 
     /// Removes a node's vote, then marks the node as removed.
     pub(crate) async fn remove(&self, node: NodeId) -> pb::RemoveReply {
-        pb::RemoveReply {
-            outcome: Some(self.remove_as_leader(node).await),
-        }
+        pb::RemoveReply { outcome: Some(self.remove_as_leader(node).await) }
     }
 
     async fn remove_as_leader(&self, node: NodeId) -> pb::remove_reply::Outcome {
@@ -308,9 +271,7 @@ impl Core {
                 }
             }
         };
-        abide_clock::timeout(self.options.attempt_timeout, left)
-            .await
-            .unwrap_or(false)
+        abide_clock::timeout(self.options.attempt_timeout, left).await.unwrap_or(false)
     }
 
     async fn set_state(&self, node: NodeId, state: NodeState) -> pb::remove_reply::Outcome {
@@ -336,9 +297,7 @@ impl Core {
 
     /// A document in the state of this server.
     pub(crate) fn document<D: Document>(&self) -> Option<D> {
-        let stored = self
-            .shared
-            .read(|state| state.documents.get(D::KEY).cloned())?;
+        let stored = self.shared.read(|state| state.documents.get(D::KEY).cloned())?;
         D::from_versioned(&stored)
             .inspect_err(|error| {
                 tracing::error!(key = D::KEY, error = %error.source, "cannot parse a metadata document");

@@ -1,7 +1,7 @@
 //! Stores and exchanges the marks of [`super::progress`], and acts if a directory has gone back in time.
 //!
-//! An outdated server waits until a majority exists without it, and then fails, so that its node starts with empty stores.
-//! Until then its data may be the best that is left. Start at [`Core::compare_marks`].
+//! An outdated server waits until a majority exists without it, and then fails, so that its node starts with empty
+//! stores. Until then its data may be the best that is left. Start at [`Core::compare_marks`].
 
 use std::io;
 use std::sync::Arc;
@@ -125,10 +125,7 @@ impl Core {
         self.progress.send_modify(|progress| {
             record = progress.advance(Timestamp::from_system(time).0, is_trusted);
         });
-        (self
-            .database
-            .put_durably(Key::Progress, record.encode_to_vec()))
-        .await?;
+        (self.database.put_durably(Key::Progress, record.encode_to_vec())).await?;
         (self.progress).send_modify(|progress| progress.stored(&record));
         Ok(())
     }

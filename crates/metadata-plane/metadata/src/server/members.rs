@@ -64,10 +64,7 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
     };
     let (active, draining) = (in_state(NodeState::Active), in_state(NodeState::Draining));
 
-    if let Some(new) = active
-        .iter()
-        .find(|node| !voters.contains(node) && !members.learners.contains(node))
-    {
+    if let Some(new) = active.iter().find(|node| !voters.contains(node) && !members.learners.contains(node)) {
         return Some(Change::AddLearner(*new));
     }
 
@@ -100,8 +97,7 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
 
 /// Whether more than half of `voters` are among `answering`.
 fn has_majority(voters: &BTreeSet<u64>, answering: &BTreeSet<u64>) -> bool {
-    voters.len() / 2 < voters.intersection(answering).count()
-        || flaw::is_planted(Flaw::VotersWithoutMajority)
+    voters.len() / 2 < voters.intersection(answering).count() || flaw::is_planted(Flaw::VotersWithoutMajority)
 }
 
 /// Updates the membership while this server is the leader. Ends with raft.
@@ -153,8 +149,7 @@ pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
         return false;
     };
     let others = Change::SetVoters(voters - &BTreeSet::from([node]));
-    (!voters.contains(&node) || make(core, &raft, others).await)
-        && make(core, &raft, Change::RemoveLearner(node)).await
+    (!voters.contains(&node) || make(core, &raft, others).await) && make(core, &raft, Change::RemoveLearner(node)).await
 }
 
 /// The membership known to the leader.
@@ -188,18 +183,11 @@ fn members(core: &Core, raft: &Raft) -> Members {
 /// Parses the partition table only during a drain, because it is large and changes often.
 fn draining_with_replicas(core: &Core) -> BTreeSet<u64> {
     let nodes = core.nodes();
-    let draining = nodes
-        .members()
-        .filter(|(_, it)| it.state == NodeState::Draining);
+    let draining = nodes.members().filter(|(_, it)| it.state == NodeState::Draining);
     let mut draining: Vec<NodeId> = draining.map(|(node, _)| node).collect();
     if !draining.is_empty() {
         let table: PartitionTable = core.document().unwrap_or_default();
-        draining.retain(|node| {
-            table
-                .partitions
-                .values()
-                .any(|it| it.replicas.contains(node))
-        });
+        draining.retain(|node| table.partitions.values().any(|it| it.replicas.contains(node)));
     }
     draining.into_iter().map(|node| node.0.into()).collect()
 }
@@ -241,14 +229,10 @@ async fn make(core: &Core, raft: &Raft, change: Change) -> bool {
     let made = abide_clock::timeout(timeout, async {
         match change.clone() {
             Change::AddLearner(node) => raft.add_learner(node, EmptyNode {}, false).await,
-            Change::SetVoters(voters) => {
-                raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), true)
-                    .await
-            }
+            Change::SetVoters(voters) => raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), true).await,
             Change::RemoveLearner(node) => {
                 let nodes = BTreeSet::from([node]);
-                raft.change_membership(ChangeMembers::RemoveNodes(nodes), false)
-                    .await
+                raft.change_membership(ChangeMembers::RemoveNodes(nodes), false).await
             }
         }
     })
@@ -289,11 +273,7 @@ mod tests {
                 address: String::new(),
                 ingress_address: None,
                 admin_address: None,
-                roles: if letter == '-' {
-                    vec![Role::Worker]
-                } else {
-                    vec![Role::MetadataServer]
-                },
+                roles: if letter == '-' { vec![Role::Worker] } else { vec![Role::MetadataServer] },
                 location: String::new(),
                 state: match letter {
                     'd' => NodeState::Draining,
@@ -337,7 +317,8 @@ mod tests {
         next_change(&nodes(states), &members, 5)
     }
 
-    /// The sorted locations of the voters after nodes at `locations` have joined one after the other. The first one leads.
+    /// The sorted locations of the voters after nodes at `locations` have joined one after the other. The first one
+    /// leads.
     fn voters_at(locations: &str) -> String {
         let locations: Vec<&str> = locations.split(' ').collect();
         let mut voters = BTreeSet::from([1]);
@@ -357,18 +338,13 @@ mod tests {
                     ..Members::default()
                 };
                 match next_change(&nodes, &members, 5) {
-                    Some(Change::SetVoters(next)) if next.contains(&1) && round < 5 => {
-                        voters = next
-                    }
+                    Some(Change::SetVoters(next)) if next.contains(&1) && round < 5 => voters = next,
                     None => break,
                     other => panic!("{other:?} after {voters:?}"),
                 }
             }
         }
-        let mut found: Vec<&str> = voters
-            .iter()
-            .map(|it| locations[*it as usize - 1])
-            .collect();
+        let mut found: Vec<&str> = voters.iter().map(|it| locations[*it as usize - 1]).collect();
         found.sort_unstable();
         found.join(" ")
     }
@@ -389,10 +365,7 @@ mod tests {
         assert_eq!(change("aaa", &[1], &[2, 3], &[2]), None);
         assert_eq!(change("aaa", &[1], &[2, 3], &[2, 3]), voters(&[1, 2, 3]));
         assert_eq!(change("aaaa", &[1, 2, 3], &[4], &[4]), None);
-        assert_eq!(
-            change("aaaaaaa", &[1, 2, 3], &[4, 5, 6, 7], &[4, 5, 6, 7]),
-            voters(&[1, 2, 3, 4, 5])
-        );
+        assert_eq!(change("aaaaaaa", &[1, 2, 3], &[4, 5, 6, 7], &[4, 5, 6, 7]), voters(&[1, 2, 3, 4, 5]));
     }
 
     #[test]
@@ -435,16 +408,10 @@ mod tests {
     #[test]
     fn a_removed_server_loses_its_vote_then_its_membership() {
         assert_eq!(change("raa", &[1, 2, 3], &[], &[]), voters(&[2, 3]));
-        assert_eq!(
-            change("raa", &[2, 3], &[1], &[]),
-            Some(Change::RemoveLearner(1))
-        );
+        assert_eq!(change("raa", &[2, 3], &[1], &[]), Some(Change::RemoveLearner(1)));
         assert_eq!(change("r", &[1], &[], &[]), None);
         // A server without the role is removed, too.
-        assert_eq!(
-            change("-aa", &[2, 3], &[1], &[1]),
-            Some(Change::RemoveLearner(1))
-        );
+        assert_eq!(change("-aa", &[2, 3], &[1], &[1]), Some(Change::RemoveLearner(1)));
     }
 
     #[test]
@@ -492,9 +459,6 @@ mod tests {
             answering: BTreeSet::from([1, 2, 3]),
             ..Members::default()
         };
-        assert_eq!(
-            next_change(&Nodes::default(), &members, 5),
-            voters(&[1, 2, 3])
-        );
+        assert_eq!(next_change(&Nodes::default(), &members, 5), voters(&[1, 2, 3]));
     }
 }

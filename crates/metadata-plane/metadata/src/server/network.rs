@@ -11,16 +11,14 @@ use bytes::Bytes;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tonic::Status;
 
 use super::addresses::AddressBook;
-use super::codec::{
-    Malformed, entry_to, log_id_to, optional_log_id_from, stored_membership_to, vote_from, vote_to,
-};
+use super::codec::{Malformed, entry_to, log_id_to, optional_log_id_from, stored_membership_to, vote_from, vote_to};
 use super::core::Core;
 use super::types::{RaftTypes, Snapshot, Vote};
 use crate::transport::{Channels, meant_for, request};
@@ -69,12 +67,7 @@ impl PeerClient {
     }
 
     /// Calls the server. Drops the connection after an error, unless the server itself returned it.
-    async fn call<Q, R, F, Fut>(
-        &self,
-        message: Q,
-        timeout: Duration,
-        call: F,
-    ) -> Result<R, RpcError>
+    async fn call<Q, R, F, Fut>(&self, message: Q, timeout: Duration, call: F) -> Result<R, RpcError>
     where
         F: FnOnce(pb::raft_client::RaftClient<crate::connector::Channel>, tonic::Request<Q>) -> Fut,
         Fut: Future<Output = Result<tonic::Response<R>, Status>>,
@@ -82,29 +75,15 @@ impl PeerClient {
         let address = self.address()?;
         let core = self.network.core.upgrade();
         if !core.is_some_and(|core| core.admits(self.target.0.into())) {
-            return Err(unreachable_peer(
-                "the server has not verified that its data directory is current",
-            ));
+            return Err(unreachable_peer("the server has not verified that its data directory is current"));
         }
         let answer = abide_clock::timeout(timeout, async {
-            let client = self
-                .network
-                .channels
-                .raft(&address)
-                .await
-                .map_err(unreachable_peer)?;
+            let client = self.network.channels.raft(&address).await.map_err(unreachable_peer)?;
             let request = request(message, self.network.fingerprint, timeout);
-            call(client, meant_for(request, self.target))
-                .await
-                .map_err(|status| {
-                    self.network.channels.forget_if_broken(&address, &status);
-                    unreachable_peer(format!(
-                        "{} at {address}: {}: {}",
-                        self.target,
-                        status.code(),
-                        status.message()
-                    ))
-                })
+            call(client, meant_for(request, self.target)).await.map_err(|status| {
+                self.network.channels.forget_if_broken(&address, &status);
+                unreachable_peer(format!("{} at {address}: {}: {}", self.target, status.code(), status.message()))
+            })
         })
         .await;
         match answer {
@@ -154,11 +133,8 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         if rpc.entries.is_empty() && core.is_some_and(|core| core.is_silent.load(Relaxed)) {
             return Err(unreachable_peer("the leader has lost its majority"));
         }
-        let timeout = if rpc.entries.is_empty() {
-            option.hard_ttl()
-        } else {
-            option.hard_ttl().max(self.network.append_timeout)
-        };
+        let timeout =
+            if rpc.entries.is_empty() { option.hard_ttl() } else { option.hard_ttl().max(self.network.append_timeout) };
         let message = pb::AppendRequest {
             vote: Some(vote_to(&rpc.vote)),
             previous: rpc.prev_log_id.as_ref().map(log_id_to),
@@ -166,19 +142,14 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
             committed: rpc.leader_commit.as_ref().map(log_id_to),
             outdated: (self.network.core.upgrade()).is_some_and(|core| !core.is_current()),
         };
-        let reply: pb::AppendReply = self
-            .call(message, timeout, |mut client, request| async move {
-                client.append(request).await
-            })
-            .await?;
+        let reply: pb::AppendReply =
+            self.call(message, timeout, |mut client, request| async move { client.append(request).await }).await?;
         Ok(match reply.outcome {
             Some(Outcome::Done(_)) => AppendEntriesResponse::Success,
-            Some(Outcome::Partial(partial)) => AppendEntriesResponse::PartialSuccess(
-                optional_log_id_from(partial.up_to.as_ref()).map_err(malformed)?,
-            ),
-            Some(Outcome::Mismatch(_)) if rpc.prev_log_id.is_some() => {
-                AppendEntriesResponse::Conflict
+            Some(Outcome::Partial(partial)) => {
+                AppendEntriesResponse::PartialSuccess(optional_log_id_from(partial.up_to.as_ref()).map_err(malformed)?)
             }
+            Some(Outcome::Mismatch(_)) if rpc.prev_log_id.is_some() => AppendEntriesResponse::Conflict,
             Some(Outcome::HigherVote(vote)) => {
                 AppendEntriesResponse::HigherVote(vote_from(Some(&vote)).map_err(malformed)?)
             }
@@ -193,12 +164,10 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RpcError> {
-        let reply = self
-            .call(
-                vote_request_to(&rpc),
-                option.hard_ttl(),
-                |mut client, request| async move { client.vote(request).await },
-            )
+        let reply =
+            self.call(vote_request_to(&rpc), option.hard_ttl(), |mut client, request| async move {
+                client.vote(request).await
+            })
             .await?;
         vote_reply_from(&reply)
     }
@@ -209,11 +178,9 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RpcError> {
         let reply = self
-            .call(
-                vote_request_to(&rpc),
-                option.hard_ttl(),
-                |mut client, request| async move { client.pre_vote(request).await },
-            )
+            .call(vote_request_to(&rpc), option.hard_ttl(), |mut client, request| async move {
+                client.pre_vote(request).await
+            })
             .await?;
         vote_reply_from(&reply)
     }
@@ -232,17 +199,13 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
             length: snapshot.snapshot.len() as u64,
         };
         let image = snapshot.snapshot;
-        let parts = (0..image.len().max(1))
-            .step_by(SNAPSHOT_PART_BYTES)
-            .map(move |from| pb::SnapshotPart {
-                header: (from == 0).then(|| header.clone()),
-                data: image.slice(from..image.len().min(from + SNAPSHOT_PART_BYTES)),
-            });
-        let sent = self.call(
-            tokio_stream::iter(parts),
-            option.hard_ttl(),
-            |mut client, request| async move { client.snapshot(request).await },
-        );
+        let parts = (0..image.len().max(1)).step_by(SNAPSHOT_PART_BYTES).map(move |from| pb::SnapshotPart {
+            header: (from == 0).then(|| header.clone()),
+            data: image.slice(from..image.len().min(from + SNAPSHOT_PART_BYTES)),
+        });
+        let sent = self.call(tokio_stream::iter(parts), option.hard_ttl(), |mut client, request| async move {
+            client.snapshot(request).await
+        });
         let reply: pb::SnapshotReply = tokio::select! {
             reply = sent => reply?,
             closed = cancel => return Err(closed.into()),
@@ -262,19 +225,12 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
             last: req.last_log_id().map(log_id_to),
         };
         let reply: pb::TransferReply = self
-            .call(
-                message,
-                option.hard_ttl(),
-                |mut client, request| async move { client.transfer(request).await },
-            )
+            .call(message, option.hard_ttl(), |mut client, request| async move { client.transfer(request).await })
             .await?;
         if reply.refused.is_empty() {
             return Ok(Ok(()));
         }
         // The exact reason makes no difference to the caller. The other server logs it.
-        Ok(Err(TransferLeaderError::LogNotFlushed {
-            expected: req.last_log_id().copied(),
-            actual: None,
-        }))
+        Ok(Err(TransferLeaderError::LogNotFlushed { expected: req.last_log_id().copied(), actual: None }))
     }
 }

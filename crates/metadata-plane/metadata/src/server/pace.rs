@@ -1,7 +1,8 @@
-//! Sets the pace of heartbeats and elections: faster than raft's while servers are healthy, and slower while they stall.
+//! Sets the pace of heartbeats and elections: faster than raft's while servers are healthy, and slower while they
+//! stall.
 //!
-//! Openraft waits for the answer to a heartbeat for only one heartbeat interval. Its interval is therefore as long as a round
-//! trip between continents ([`reply_timeout`]), and [`keep`] keeps the configured one.
+//! Openraft waits for the answer to a heartbeat for only one heartbeat interval. Its interval is therefore as long as a
+//! round trip between continents ([`reply_timeout`]), and [`keep`] keeps the configured one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -24,7 +25,8 @@ pub(super) fn reply_timeout(options: &MetadataOptions) -> Duration {
     (options.election_timeout_min).saturating_sub(options.heartbeat_interval / 2) * 3 / 4
 }
 
-/// Sends the heartbeats of a leader, and lets a follower start elections unless it has reason to be patient. Ends with the server.
+/// Sends the heartbeats of a leader, and lets a follower start elections unless it has reason to be patient. Ends with
+/// the server.
 pub(super) async fn keep(core: Arc<Core>, raft: Raft) {
     if !replay::wait_for_end(&core, &raft).await {
         return;
@@ -64,17 +66,15 @@ struct Unconfirmed {
 impl Unconfirmed {
     fn after_round(before: Option<Self>, confirmed_at: Option<Instant>) -> Self {
         let before = before.filter(|before| before.confirmed_at == confirmed_at);
-        Self {
-            confirmed_at,
-            rounds: before.map_or(1, |before| before.rounds.saturating_add(1)),
-        }
+        Self { confirmed_at, rounds: before.map_or(1, |before| before.rounds.saturating_add(1)) }
     }
 
-    /// Whether the leader pauses its heartbeats. If it can send but not receive, its followers would otherwise refuse to vote
-    /// for another server. Pauses alternate with equally long attempts to reach a majority again.
+    /// Whether the leader pauses its heartbeats. If it can send but not receive, its followers would otherwise refuse
+    /// to vote for another server. Pauses alternate with equally long attempts to reach a majority again.
     ///
-    /// Openraft has such a pause too, but measures it by the clock. A leader that had stalled for a second then fell silent for
-    /// two more, and was always replaced. Counting rounds leaves out the time in which the leader did not run.
+    /// Openraft has such a pause too, but measures it by the clock. A leader that had stalled for a second then fell
+    /// silent for two more, and was always replaced. Counting rounds leaves out the time in which the leader did not
+    /// run.
     fn is_silent(self, options: &MetadataOptions, patience: Duration) -> bool {
         let tried = options.heartbeat_interval.saturating_mul(self.rounds);
         let period = options.election_timeout_max * 2;

@@ -1,7 +1,8 @@
 //! Notices that a data directory has gone back in time, for example because a snapshot of its volume was restored.
 //!
-//! Such a node has forgotten votes and records that it has acknowledged, and nothing in the directory shows it. Therefore each
-//! server counts up on its disk, and the others remember the last *mark* that they have seen. Start at [`Progress::compare`].
+//! Such a node has forgotten votes and records that it has acknowledged, and nothing in the directory shows it.
+//! Therefore each server counts up on its disk, and the others remember the last *mark* that they have seen. Start at
+//! [`Progress::compare`].
 
 use std::collections::BTreeSet;
 
@@ -33,10 +34,7 @@ impl Progress {
     pub(crate) fn begin(directory: u64, mut record: pb::ProgressRecord, id: u64) -> Self {
         let forgotten = (record.starts.len() + 1).saturating_sub(STARTS_MAX);
         record.starts.drain(..forgotten);
-        record.starts.push(pb::StartRecord {
-            id,
-            ..Default::default()
-        });
+        record.starts.push(pb::StartRecord { id, ..Default::default() });
         Self {
             directory,
             record,

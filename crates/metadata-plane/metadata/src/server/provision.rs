@@ -12,9 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use super::core::Core;
 use super::founding::Silence;
 use super::leader::{Proposed, transaction};
-use crate::documents::{
-    ClusterDocument, Document as _, NodeEntry, NodeState, Nodes, Replication, Supports, keys,
-};
+use crate::documents::{ClusterDocument, Document as _, NodeEntry, NodeState, Nodes, Replication, Supports, keys};
 use crate::errors::{JoinError, ProvisionError};
 use crate::options::ProvisionSettings;
 use crate::transport::host_and_port;
@@ -32,7 +30,8 @@ impl Core {
     /// them has a cluster, which the caller then joins.
     ///
     /// A script may start the other nodes only after the first one is ready. After `auto_provision_timeout`, the server
-    /// therefore creates the cluster without the silent nodes. If they had one, both clusters report that when they meet.
+    /// therefore creates the cluster without the silent nodes. If they had one, both clusters report that when they
+    /// meet.
     pub(crate) async fn provision_automatically(
         self: &Arc<Self>,
         settings: ProvisionSettings,
@@ -79,7 +78,8 @@ impl Core {
     }
 
     /// Creates a cluster with this server as its first member, if all configured addresses answer that they have none.
-    /// A restore, which brings `documents`, ignores addresses that do not answer, because it follows the loss of machines.
+    /// A restore, which brings `documents`, ignores addresses that do not answer, because it follows the loss of
+    /// machines.
     pub(crate) async fn provision(
         self: &Arc<Self>,
         settings: ProvisionSettings,
@@ -146,14 +146,8 @@ impl Core {
         };
         let unavailable = |detail: String| ProvisionError::Unavailable { detail };
         let first = BTreeMap::from([(u64::from(FIRST.0), EmptyNode {})]);
-        if !raft
-            .is_initialized()
-            .await
-            .map_err(|error| unavailable(error.to_string()))?
-        {
-            raft.initialize(first)
-                .await
-                .map_err(|error| unavailable(error.to_string()))?;
+        if !raft.is_initialized().await.map_err(|error| unavailable(error.to_string()))? {
+            raft.initialize(first).await.map_err(|error| unavailable(error.to_string()))?;
         }
         let txn = transaction(first_documents(self, &spec));
         let committed = async {
@@ -166,8 +160,7 @@ impl Core {
                     Proposed::NotLeader(_) => {
                         // Raft signals that this server became leader, but not always that its
                         // first entry was committed.
-                        let changed =
-                            abide_clock::timeout(self.options.retry_pause_max, metrics.changed());
+                        let changed = abide_clock::timeout(self.options.retry_pause_max, metrics.changed());
                         if let Ok(Err(_)) = changed.await {
                             return Err(unavailable("raft stopped".into()));
                         }
@@ -182,11 +175,7 @@ impl Core {
         identity = self.identity();
         identity.provisioning = None;
         self.become_member(identity).await?;
-        tracing::info!(
-            cluster = spec.cluster_name,
-            fingerprint = format!("{:016x}", spec.fingerprint),
-            "provisioned"
-        );
+        tracing::info!(cluster = spec.cluster_name, fingerprint = format!("{:016x}", spec.fingerprint), "provisioned");
         Ok(())
     }
 }
@@ -212,10 +201,7 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
         ..ClusterDocument::default()
     };
     let description = &core.description;
-    let mut nodes = Nodes {
-        next_id: FIRST.0 + 1,
-        ..Nodes::default()
-    };
+    let mut nodes = Nodes { next_id: FIRST.0 + 1, ..Nodes::default() };
     nodes.nodes.insert(
         FIRST,
         NodeEntry {
@@ -233,16 +219,12 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
             supports: Supports::default(),
         },
     );
-    let mut first = Txn::new()
-        .expect(ClusterDocument::KEY, 0)
-        .replace(&nodes)
-        .put(ClusterDocument::KEY, cluster.to_bytes());
+    let mut first =
+        Txn::new().expect(ClusterDocument::KEY, 0).replace(&nodes).put(ClusterDocument::KEY, cluster.to_bytes());
     if has_many_keys && spec.documents.is_empty() {
         first = first.put(keys::MANY_SERVICE_KEYS, bytes::Bytes::from_static(b"{}"));
     }
-    (spec.documents.iter()).fold(first, |txn, document| {
-        txn.put(&document.key, document.value.clone())
-    })
+    (spec.documents.iter()).fold(first, |txn, document| txn.put(&document.key, document.value.clone()))
 }
 
 /// The partition keys of plain services. A restore, which brings `documents`, keeps those of its backup.
@@ -262,10 +244,8 @@ mod tests {
 
     #[test]
     fn a_restored_cluster_has_the_partition_keys_of_its_backup() {
-        let documents = ["origin/0", keys::MANY_SERVICE_KEYS].map(|key| pb::FirstDocument {
-            key: key.to_owned(),
-            value: "{}".into(),
-        });
+        let documents = ["origin/0", keys::MANY_SERVICE_KEYS]
+            .map(|key| pb::FirstDocument { key: key.to_owned(), value: "{}".into() });
         assert_eq!(service_keys(240, &documents[..1]), ServiceKeys::Few);
         assert_eq!(service_keys(240, &documents), ServiceKeys::Many);
     }

@@ -60,18 +60,11 @@ pub struct LogPosition {
 
 impl LogPosition {
     fn of(id: LogId) -> Self {
-        Self {
-            term: id.leader_id.term,
-            node: id.leader_id.node_id,
-            index: id.index,
-        }
+        Self { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
     }
 
     fn id(self) -> LogId {
-        let leader = LeaderId {
-            term: self.term,
-            node_id: self.node,
-        };
+        let leader = LeaderId { term: self.term, node_id: self.node };
         LogId::new(leader, self.index)
     }
 }
@@ -118,9 +111,7 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
         (
             state.applied_index(),
             state.membership.membership().clone(),
-            documents
-                .map(|(key, stored)| (key.clone(), stored.version))
-                .collect(),
+            documents.map(|(key, stored)| (key.clone(), stored.version)).collect(),
         )
     });
     // A membership applies as soon as it is in the log.
@@ -141,17 +132,10 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
         committed,
         applied,
         quorum: sets.iter().map(|set| set.len() / 2 + 1).max().unwrap_or(0),
-        voter_sets: (sets.iter())
-            .map(|set| set.iter().copied().map(to_node).collect())
-            .collect(),
+        voter_sets: (sets.iter()).map(|set| set.iter().copied().map(to_node).collect()).collect(),
         voters: voters.into_iter().collect(),
         documents,
-        servers: core
-            .addresses
-            .all()
-            .into_iter()
-            .map(|(node, _, address)| (node, address))
-            .collect(),
+        servers: core.addresses.all().into_iter().map(|(node, _, address)| (node, address)).collect(),
     })
 }
 
@@ -169,19 +153,11 @@ pub(crate) async fn order(core: &Core, last: LogPosition) -> Result<u64, Recover
     let held = held.map(LogPosition::of).unwrap_or_default();
     let applied = core.shared.read(|state| state.applied);
     if held < last || majority_has_returned(&log, applied, last).map_err(storage)? {
-        return Err(RecoveryError::Moved {
-            expected: last.index,
-            actual: held.index,
-        });
+        return Err(RecoveryError::Moved { expected: last.index, actual: held.index });
     }
     let fingerprint = abide_clock::random::bits().max(1);
-    identity.recovery = Some(pb::RecoveryOrder {
-        last: Some(log_id_to(&last.id())),
-        fingerprint,
-    });
-    core.become_member(identity)
-        .await
-        .map_err(|error| RecoveryError::Storage(error.to_string()))?;
+    identity.recovery = Some(pb::RecoveryOrder { last: Some(log_id_to(&last.id())), fingerprint });
+    core.become_member(identity).await.map_err(|error| RecoveryError::Storage(error.to_string()))?;
     Ok(fingerprint)
 }
 
@@ -193,10 +169,7 @@ pub(crate) async fn execute_order(
     mut identity: pb::IdentityRecord,
     order: pb::RecoveryOrder,
 ) -> io::Result<pb::IdentityRecord> {
-    let ordered = (order.last.as_ref())
-        .map(log_id_from)
-        .transpose()
-        .map_err(|error| database.corrupt(error))?;
+    let ordered = (order.last.as_ref()).map(log_id_from).transpose().map_err(|error| database.corrupt(error))?;
     let ordered = ordered.map(LogPosition::of).unwrap_or_default();
     let last = log.last()?;
     if majority_has_returned(log, state.applied, ordered)? {
@@ -217,14 +190,11 @@ pub(crate) async fn execute_order(
         node_id: own,
     };
     let next = last.map_or(0, |last| last.index + 1);
-    let membership = Membership::new(
-        vec![BTreeSet::from([own])],
-        BTreeMap::from([(own, EmptyNode {})]),
-    )
-    .map_err(|error| database.corrupt(error))?;
+    let membership = Membership::new(vec![BTreeSet::from([own])], BTreeMap::from([(own, EmptyNode {})]))
+        .map_err(|error| database.corrupt(error))?;
     let documents = fully_applied(log, state, next)?;
-    let transaction = changed_documents(&documents, identity.node, order.fingerprint)
-        .map_err(|detail| database.corrupt(detail))?;
+    let transaction =
+        changed_documents(&documents, identity.node, order.fingerprint).map_err(|detail| database.corrupt(detail))?;
     let (joined, end) = (LogId::new(leader, next), LogId::new(leader, next + 1));
     let mut state = documents;
     state.membership = StoredMembership::new(Some(joined), membership);
@@ -239,10 +209,7 @@ pub(crate) async fn execute_order(
     for key in [Key::Purged, Key::Committed] {
         batch.put(key.bytes(), format.log_id(&end)?);
     }
-    let vote = Vote {
-        leader_id: leader,
-        committed: true,
-    };
+    let vote = Vote { leader_id: leader, committed: true };
     batch.put(Key::Vote.bytes(), format.vote(&vote)?);
     identity.former.push(identity.fingerprint);
     identity.fingerprint = order.fingerprint;
@@ -260,11 +227,7 @@ pub(crate) async fn execute_order(
 /// Whether a majority has committed an entry after the `confirmed` one. Its decisions remain valid.
 ///
 /// A longer log proves nothing: a leader appends entries until it notices that its followers are lost.
-fn majority_has_returned(
-    log: &LogStore,
-    applied: Option<LogId>,
-    confirmed: LogPosition,
-) -> io::Result<bool> {
+fn majority_has_returned(log: &LogStore, applied: Option<LogId>, confirmed: LogPosition) -> io::Result<bool> {
     let committed = log.committed()?.max(applied).map(LogPosition::of);
     // A later leader can replace the confirmed entry and commit at a lower index.
     Ok(committed.is_some_and(|entry| confirmed.index < entry.index || confirmed < entry))
@@ -283,11 +246,7 @@ fn fully_applied(log: &LogStore, state: &State, next: u64) -> io::Result<State> 
 
 /// Updates the documents: sets the new fingerprint, starts a new range of epochs, and allows replaced
 /// servers to return with new directories. Preserves unknown fields.
-fn changed_documents(
-    state: &State,
-    survivor: u32,
-    fingerprint: u64,
-) -> Result<pb::Transaction, String> {
+fn changed_documents(state: &State, survivor: u32, fingerprint: u64) -> Result<pb::Transaction, String> {
     let read = |key: &str| -> Result<serde_json::Value, String> {
         let stored = state.documents.get(key);
         let stored = stored.ok_or_else(|| format!("document '{key}' does not exist"))?;
@@ -310,9 +269,7 @@ fn changed_documents(
     let role = Role::MetadataServer.to_string();
     let entries = nodes["nodes"].as_object_mut().into_iter().flatten();
     for (id, entry) in entries {
-        let serves = entry["roles"]
-            .as_array()
-            .is_some_and(|roles| roles.iter().any(|found| *found == role));
+        let serves = entry["roles"].as_array().is_some_and(|roles| roles.iter().any(|found| *found == role));
         if serves && *id != survivor.to_string() {
             entry["directory"] = format!("{:016x}", 0).into();
         }
@@ -324,11 +281,7 @@ fn changed_documents(
     Ok(pb::Transaction {
         id: new_transaction_id(),
         preconditions: Vec::new(),
-        puts: vec![
-            put(ClusterDocument::KEY, cluster),
-            put(Nodes::KEY, nodes),
-            put(PartitionTable::KEY, table),
-        ],
+        puts: vec![put(ClusterDocument::KEY, cluster), put(Nodes::KEY, nodes), put(PartitionTable::KEY, table)],
         deletes: Vec::new(),
     })
 }
@@ -382,13 +335,7 @@ pub(crate) async fn rename_if_superseded(
         .filter(|address| *address != own)
         .collect();
     let asked = asked.into_iter().map(|address| {
-        let identified = identify_at(
-            &channels,
-            address,
-            0,
-            pb::IdentifyRequest::default(),
-            SUPERSEDED_CHECK_TIMEOUT,
-        );
+        let identified = identify_at(&channels, address, 0, pb::IdentifyRequest::default(), SUPERSEDED_CHECK_TIMEOUT);
         abide_clock::timeout(SUPERSEDED_CHECK_TIMEOUT, identified)
     });
     let replies = futures::future::join_all(asked).await;

@@ -1,7 +1,7 @@
 //! Keeps a server with a new directory from starting elections while it replays the log.
 //!
-//! If it has replaced an outdated directory, old entries name it as a voter, and the first ones as the only voter. It would
-//! elect itself and overwrite the history of the cluster. Start at [`Core::is_replaying`].
+//! If it has replaced an outdated directory, old entries name it as a voter, and the first ones as the only voter. It
+//! would elect itself and overwrite the history of the cluster. Start at [`Core::is_replaying`].
 
 use openraft::async_runtime::WatchReceiver;
 
@@ -17,7 +17,8 @@ impl Core {
         stored.map_err(|error| self.database.start_error(&error))
     }
 
-    /// The index of this directory's first registration. 0 if it has created the cluster, or a recovery has replaced the log.
+    /// The index of this directory's first registration. 0 if it has created the cluster, or a recovery has replaced
+    /// the log.
     fn first_index(&self) -> Result<u64, StartError> {
         let value = self.database.value(Key::Joined, |bytes| Ok(bytes.to_vec()));
         let value = value.map_err(|error| self.database.start_error(&error))?;

@@ -10,9 +10,7 @@ use abide_types::{Generation, NodeId, ReplicationSpec};
 use bytes::{Bytes, BytesMut};
 use futures::Stream;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -20,8 +18,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::codec::{
-    Malformed, entry_from, log_id_to, optional_log_id_from, stored_membership_from, vote_from,
-    vote_to,
+    Malformed, entry_from, log_id_to, optional_log_id_from, stored_membership_from, vote_from, vote_to,
 };
 use super::core::{Core, Raft};
 use super::status::status_to;
@@ -76,18 +73,14 @@ impl Service {
     fn raft<T>(&self, request: &Request<T>) -> Result<Raft, Status> {
         self.check(request, Fingerprint::Required)?;
         check_target(request, self.core.node())?;
-        self.core
-            .raft()
-            .ok_or_else(|| Status::unavailable("raft is not running on this server"))
+        self.core.raft().ok_or_else(|| Status::unavailable("raft is not running on this server"))
     }
 
     /// Rejects a message of raft while this directory may be outdated.
     fn check_sender(&self, vote: &Vote) -> Result<(), Status> {
         match self.core.admits(vote.leader_id.node_id) {
             true => Ok(()),
-            false => Err(Status::cancelled(
-                "the server has not verified that its data directory is current",
-            )),
+            false => Err(Status::cancelled("the server has not verified that its data directory is current")),
         }
     }
 
@@ -95,19 +88,13 @@ impl Service {
     fn check_directory(&self) -> Result<(), Status> {
         match self.core.progress.borrow().outdated_by() {
             None => Ok(()),
-            Some(_) => Err(Status::unavailable(
-                "the directory of this server is outdated",
-            )),
+            Some(_) => Err(Status::unavailable("the directory of this server is outdated")),
         }
     }
 
-    /// Fails the server if a leader has written other entries where this server has applied some. A majority has forgotten
-    /// these then.
-    fn check_history(
-        &self,
-        raft: &Raft,
-        append: &AppendEntriesRequest<RaftTypes>,
-    ) -> Result<(), Status> {
+    /// Fails the server if a leader has written other entries where this server has applied some. A majority has
+    /// forgotten these then.
+    fn check_history(&self, raft: &Raft, append: &AppendEntriesRequest<RaftTypes>) -> Result<(), Status> {
         let Some(applied) = self.core.shared.read(|state| state.applied) else {
             return Ok(());
         };
@@ -125,10 +112,7 @@ impl Service {
 }
 
 fn vote_request_from(request: &pb::VoteRequest) -> Result<VoteRequest<RaftTypes>, Malformed> {
-    let mut message = VoteRequest::new(
-        vote_from(request.vote.as_ref())?,
-        optional_log_id_from(request.last.as_ref())?,
-    );
+    let mut message = VoteRequest::new(vote_from(request.vote.as_ref())?, optional_log_id_from(request.last.as_ref())?);
     message.leadership_transfer = request.leadership_transfer;
     Ok(message)
 }
@@ -143,10 +127,7 @@ fn vote_reply_to(reply: &VoteResponse<RaftTypes>) -> pb::VoteReply {
 
 #[tonic::async_trait]
 impl pb::raft_server::Raft for Service {
-    async fn append(
-        &self,
-        request: Request<pb::AppendRequest>,
-    ) -> Result<Response<pb::AppendReply>, Status> {
+    async fn append(&self, request: Request<pb::AppendRequest>) -> Result<Response<pb::AppendReply>, Status> {
         use pb::append_reply::{Done, Mismatch, Outcome, Partial};
         let raft = self.raft(&request)?;
         let request = request.into_inner();
@@ -154,36 +135,26 @@ impl pb::raft_server::Raft for Service {
         let message = AppendEntriesRequest {
             vote: vote_from(request.vote.as_ref()).map_err(malformed)?,
             prev_log_id: optional_log_id_from(request.previous.as_ref()).map_err(malformed)?,
-            entries: request
-                .entries
-                .into_iter()
-                .map(entry_from)
-                .collect::<Result<_, _>>()
-                .map_err(malformed)?,
+            entries: request.entries.into_iter().map(entry_from).collect::<Result<_, _>>().map_err(malformed)?,
             leader_commit: optional_log_id_from(request.committed.as_ref()).map_err(malformed)?,
         };
         self.check_sender(&message.vote)?;
         self.check_history(&raft, &message)?;
         let outcome = match raft.append_entries(message).await.map_err(stopped)? {
             AppendEntriesResponse::Success => Outcome::Done(Done {}),
-            AppendEntriesResponse::PartialSuccess(up_to) => Outcome::Partial(Partial {
-                up_to: up_to.as_ref().map(log_id_to),
-            }),
+            AppendEntriesResponse::PartialSuccess(up_to) => {
+                Outcome::Partial(Partial { up_to: up_to.as_ref().map(log_id_to) })
+            }
             AppendEntriesResponse::Conflict => Outcome::Mismatch(Mismatch {}),
             AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(vote_to(&vote)),
         };
         if !is_outdated && !matches!(outcome, Outcome::HigherVote(_)) {
             self.core.renew_contact();
         }
-        Ok(Response::new(pb::AppendReply {
-            outcome: Some(outcome),
-        }))
+        Ok(Response::new(pb::AppendReply { outcome: Some(outcome) }))
     }
 
-    async fn vote(
-        &self,
-        request: Request<pb::VoteRequest>,
-    ) -> Result<Response<pb::VoteReply>, Status> {
+    async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteReply>, Status> {
         let raft = self.raft(&request)?;
         let message = vote_request_from(request.get_ref()).map_err(malformed)?;
         self.check_sender(&message.vote)?;
@@ -191,10 +162,7 @@ impl pb::raft_server::Raft for Service {
         Ok(Response::new(vote_reply_to(&reply)))
     }
 
-    async fn pre_vote(
-        &self,
-        request: Request<pb::VoteRequest>,
-    ) -> Result<Response<pb::VoteReply>, Status> {
+    async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteReply>, Status> {
         let raft = self.raft(&request)?;
         let message = vote_request_from(request.get_ref()).map_err(malformed)?;
         self.check_sender(&message.vote)?;
@@ -202,10 +170,7 @@ impl pb::raft_server::Raft for Service {
         Ok(Response::new(vote_reply_to(&reply)))
     }
 
-    async fn transfer(
-        &self,
-        request: Request<pb::TransferRequest>,
-    ) -> Result<Response<pb::TransferReply>, Status> {
+    async fn transfer(&self, request: Request<pb::TransferRequest>) -> Result<Response<pb::TransferReply>, Status> {
         let raft = self.raft(&request)?;
         let request = request.into_inner();
         let message = TransferLeaderRequest::new(
@@ -213,14 +178,9 @@ impl pb::raft_server::Raft for Service {
             request.to,
             optional_log_id_from(request.last.as_ref()).map_err(malformed)?,
         );
-        let reply = raft
-            .handle_transfer_leader(message)
-            .await
-            .map_err(stopped)?;
+        let reply = raft.handle_transfer_leader(message).await.map_err(stopped)?;
         Ok(Response::new(pb::TransferReply {
-            refused: reply
-                .err()
-                .map_or_else(String::new, |error| error.to_string()),
+            refused: reply.err().map_or_else(String::new, |error| error.to_string()),
         }))
     }
 
@@ -229,28 +189,20 @@ impl pb::raft_server::Raft for Service {
         request: Request<Streaming<pb::SnapshotPart>>,
     ) -> Result<Response<pb::SnapshotReply>, Status> {
         let raft = self.raft(&request)?;
-        let (header, image) =
-            receive_snapshot(request.into_inner(), self.core.options.message_bytes_max).await?;
-        check_image(&image).map_err(|error| {
-            Status::invalid_argument(format!("cannot decode the snapshot: {error}"))
-        })?;
+        let (header, image) = receive_snapshot(request.into_inner(), self.core.options.message_bytes_max).await?;
+        check_image(&image)
+            .map_err(|error| Status::invalid_argument(format!("cannot decode the snapshot: {error}")))?;
         let snapshot = Snapshot {
             meta: SnapshotMeta {
                 last_log_id: optional_log_id_from(header.last.as_ref()).map_err(malformed)?,
-                last_membership: stored_membership_from(header.membership.as_ref())
-                    .map_err(malformed)?,
+                last_membership: stored_membership_from(header.membership.as_ref()).map_err(malformed)?,
             },
             snapshot: image,
         };
         let vote = vote_from(header.vote.as_ref()).map_err(malformed)?;
         self.check_sender(&vote)?;
-        let reply = raft
-            .install_full_snapshot(vote, snapshot)
-            .await
-            .map_err(stopped)?;
-        Ok(Response::new(pb::SnapshotReply {
-            vote: Some(vote_to(&reply.vote)),
-        }))
+        let reply = raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
+        Ok(Response::new(pb::SnapshotReply { vote: Some(vote_to(&reply.vote)) }))
     }
 }
 
@@ -258,22 +210,11 @@ async fn receive_snapshot(
     mut parts: Streaming<pb::SnapshotPart>,
     bytes_max: usize,
 ) -> Result<(pb::SnapshotHeader, Bytes), Status> {
-    let first = parts
-        .message()
-        .await?
-        .ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
-    let header = first
-        .header
-        .ok_or_else(|| Status::invalid_argument("the snapshot stream has no header"))?;
-    let length = usize::try_from(header.length)
-        .ok()
-        .filter(|length| *length <= bytes_max)
-        .ok_or_else(|| {
-            Status::resource_exhausted(format!(
-                "the snapshot has {} bytes; the maximum is {bytes_max}",
-                header.length
-            ))
-        })?;
+    let first = parts.message().await?.ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
+    let header = first.header.ok_or_else(|| Status::invalid_argument("the snapshot stream has no header"))?;
+    let length = usize::try_from(header.length).ok().filter(|length| *length <= bytes_max).ok_or_else(|| {
+        Status::resource_exhausted(format!("the snapshot has {} bytes; the maximum is {bytes_max}", header.length))
+    })?;
     let mut image = BytesMut::from(first.data.as_ref());
     while let Some(part) = parts.message().await? {
         image.extend_from_slice(&part.data);
@@ -282,31 +223,21 @@ async fn receive_snapshot(
         }
     }
     if image.len() != length {
-        return Err(Status::data_loss(format!(
-            "the snapshot has {} bytes, not {length} as announced",
-            image.len()
-        )));
+        return Err(Status::data_loss(format!("the snapshot has {} bytes, not {length} as announced", image.len())));
     }
     Ok((header, image.freeze()))
 }
 
 #[tonic::async_trait]
 impl pb::metadata_server::Metadata for Service {
-    async fn identify(
-        &self,
-        request: Request<pb::IdentifyRequest>,
-    ) -> Result<Response<pb::IdentifyReply>, Status> {
+    async fn identify(&self, request: Request<pb::IdentifyRequest>) -> Result<Response<pb::IdentifyReply>, Status> {
         self.check(&request, Fingerprint::Optional)?;
         let core = &self.core;
         let mut marks = None;
         if let Some(from) = &request.get_ref().from {
             // The caller's address affects where raft sends messages, so only members may set it.
             self.check(&request, Fingerprint::Required)?;
-            core.addresses.learn(
-                NodeId(from.node),
-                Generation(from.generation),
-                &from.address,
-            );
+            core.addresses.learn(NodeId(from.node), Generation(from.generation), &from.address);
             // A configured address can be another name of the caller.
             if core.node() != Some(NodeId(from.node)) {
                 let theirs = request.get_ref().marks.clone().unwrap_or_default();
@@ -316,7 +247,8 @@ impl pb::metadata_server::Metadata for Service {
         if let Some(expected) = &request.get_ref().expected {
             core.note_expectation(request.get_ref().member, expected);
         }
-        // A founder stores its fingerprint before it lowers the flag. In this order, the caller sees at least one of them.
+        // A founder stores its fingerprint before it lowers the flag. In this order, the caller sees at least one of
+        // them.
         let is_founding = core.is_founding.load(Ordering::SeqCst);
         let identity = core.identity();
         Ok(Response::new(pb::IdentifyReply {
@@ -341,10 +273,7 @@ impl pb::metadata_server::Metadata for Service {
         }))
     }
 
-    async fn provision(
-        &self,
-        request: Request<pb::ProvisionRequest>,
-    ) -> Result<Response<pb::ProvisionReply>, Status> {
+    async fn provision(&self, request: Request<pb::ProvisionRequest>) -> Result<Response<pb::ProvisionReply>, Status> {
         use pb::provision_reply::Outcome;
         self.check(&request, Fingerprint::Optional)?;
         let mut spec = request.into_inner().spec.unwrap_or_default();
@@ -355,46 +284,32 @@ impl pb::metadata_server::Metadata for Service {
             Ok(settings) => {
                 // In a separate task, so that a cancelled request does not interrupt it.
                 let core = Arc::clone(&self.core);
-                let provisioned =
-                    tokio::spawn(async move { core.provision(settings, documents).await });
+                let provisioned = tokio::spawn(async move { core.provision(settings, documents).await });
                 match provisioned.await.map_err(stopped)? {
                     Ok(fingerprint) => Outcome::Provisioned(fingerprint),
-                    Err(ProvisionError::AlreadyProvisioned { fingerprint }) => {
-                        Outcome::AlreadyProvisioned(fingerprint)
-                    }
+                    Err(ProvisionError::AlreadyProvisioned { fingerprint }) => Outcome::AlreadyProvisioned(fingerprint),
                     Err(ProvisionError::Invalid(detail)) => Outcome::Invalid(detail),
                     Err(ProvisionError::Waiting(detail)) => Outcome::Waiting(detail),
                     Err(error) => return Err(Status::unavailable(error.to_string())),
                 }
             }
         };
-        Ok(Response::new(pb::ProvisionReply {
-            outcome: Some(outcome),
-        }))
+        Ok(Response::new(pb::ProvisionReply { outcome: Some(outcome) }))
     }
 
-    async fn join(
-        &self,
-        request: Request<pb::JoinRequest>,
-    ) -> Result<Response<pb::JoinReply>, Status> {
+    async fn join(&self, request: Request<pb::JoinRequest>) -> Result<Response<pb::JoinReply>, Status> {
         self.check(&request, Fingerprint::Optional)?;
         self.check_directory()?;
         Ok(Response::new(self.core.register(request.get_ref()).await))
     }
 
-    async fn read(
-        &self,
-        request: Request<pb::ReadRequest>,
-    ) -> Result<Response<pb::ReadReply>, Status> {
+    async fn read(&self, request: Request<pb::ReadRequest>) -> Result<Response<pb::ReadReply>, Status> {
         self.check(&request, Fingerprint::Required)?;
         self.check_directory()?;
         Ok(Response::new(self.core.read(request.get_ref()).await))
     }
 
-    async fn commit(
-        &self,
-        request: Request<pb::CommitRequest>,
-    ) -> Result<Response<pb::CommitReply>, Status> {
+    async fn commit(&self, request: Request<pb::CommitRequest>) -> Result<Response<pb::CommitReply>, Status> {
         self.check(&request, Fingerprint::Required)?;
         self.check_directory()?;
         let transaction = request
@@ -406,10 +321,7 @@ impl pb::metadata_server::Metadata for Service {
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::WatchReply, Status>> + Send>>;
 
-    async fn watch(
-        &self,
-        request: Request<pb::WatchRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<pb::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         self.raft(&request)?;
         self.check_directory()?;
         let (queue, changes) = mpsc::channel(WATCH_QUEUE);
@@ -422,18 +334,12 @@ impl pb::metadata_server::Metadata for Service {
         Ok(Response::new(Box::pin(stream)))
     }
 
-    async fn status(
-        &self,
-        request: Request<pb::StatusRequest>,
-    ) -> Result<Response<pb::StatusReply>, Status> {
+    async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusReply>, Status> {
         self.check(&request, Fingerprint::Optional)?;
         Ok(Response::new(status_to(&self.core.status())))
     }
 
-    async fn remove(
-        &self,
-        request: Request<pb::RemoveRequest>,
-    ) -> Result<Response<pb::RemoveReply>, Status> {
+    async fn remove(&self, request: Request<pb::RemoveRequest>) -> Result<Response<pb::RemoveReply>, Status> {
         self.check(&request, Fingerprint::Required)?;
         let node = NodeId(request.get_ref().node);
         Ok(Response::new(self.core.remove(node).await))
@@ -450,10 +356,7 @@ async fn feed(core: &Core, from: u64, queue: &mpsc::Sender<Change>) {
     loop {
         applied.borrow_and_update();
         let change = core.shared.read(|state| state.changes_since(version));
-        let unchanged = || Change {
-            version,
-            ..Change::default()
-        };
+        let unchanged = || Change { version, ..Change::default() };
         if let Some(change) = change.or_else(|| heartbeat.then(unchanged)) {
             version = change.version;
             if queue.send(change).await.is_err() {
@@ -476,11 +379,7 @@ fn reply_of(change: Change) -> pb::WatchReply {
         documents: change
             .documents
             .into_iter()
-            .map(|(key, stored)| pb::Document {
-                key,
-                version: stored.version,
-                value: stored.value,
-            })
+            .map(|(key, stored)| pb::Document { key, version: stored.version, value: stored.value })
             .collect(),
         deleted: change.deleted,
         heartbeat_ms: u32::try_from(WATCH_HEARTBEAT.as_millis()).unwrap_or(u32::MAX),
@@ -490,10 +389,7 @@ fn reply_of(change: Change) -> pb::WatchReply {
 /// Checks the initial documents. They must not replace those that provisioning or the cluster
 /// itself writes.
 fn check_documents(documents: &[pb::FirstDocument]) -> Result<(), String> {
-    let own = |key: &str| {
-        [keys::CLUSTER, keys::NODES, keys::PARTITION_TABLE].contains(&key)
-            || key.starts_with("log/")
-    };
+    let own = |key: &str| [keys::CLUSTER, keys::NODES, keys::PARTITION_TABLE].contains(&key) || key.starts_with("log/");
     match documents.iter().find(|document| own(&document.key)) {
         Some(document) => Err(format!("invalid initial document '{}'", document.key)),
         None => Ok(()),
@@ -502,36 +398,21 @@ fn check_documents(documents: &[pb::FirstDocument]) -> Result<(), String> {
 
 /// The settings for provisioning: those of the request, with this server's own as defaults.
 fn settings_from(core: &Core, spec: &pb::ProvisionSpec) -> Result<ProvisionSettings, String> {
-    let own = core
-        .options
-        .auto_provision
-        .unwrap_or(core.options.provision_defaults);
+    let own = core.options.auto_provision.unwrap_or(core.options.provision_defaults);
     let name = &core.description.cluster_name;
     if !spec.cluster_name.is_empty() && spec.cluster_name != *name {
-        return Err(format!(
-            "this node is configured for the cluster '{name}', not '{}'",
-            spec.cluster_name
-        ));
+        return Err(format!("this node is configured for the cluster '{name}', not '{}'", spec.cluster_name));
     }
-    let small = |what: &str, number: u32| {
-        u8::try_from(number).map_err(|_| format!("{what} must not exceed 255: {number}"))
-    };
+    let small =
+        |what: &str, number: u32| u8::try_from(number).map_err(|_| format!("{what} must not exceed 255: {number}"));
     let settings = ProvisionSettings {
         partitions: match spec.partitions {
             0 => own.partitions,
-            partitions => u16::try_from(partitions).map_err(|_| {
-                format!(
-                    "the number of partitions must not exceed {}: {partitions}",
-                    u16::MAX
-                )
-            })?,
+            partitions => u16::try_from(partitions)
+                .map_err(|_| format!("the number of partitions must not exceed {}: {partitions}", u16::MAX))?,
         },
         replication: match spec {
-            pb::ProvisionSpec {
-                replicas: 0,
-                write_quorum: 0,
-                ..
-            } => own.replication,
+            pb::ProvisionSpec { replicas: 0, write_quorum: 0, .. } => own.replication,
             spec => ReplicationSpec {
                 replicas: small("the number of replicas", spec.replicas)?,
                 write_quorum: small("the write quorum", spec.write_quorum)?,

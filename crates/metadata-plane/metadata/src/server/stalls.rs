@@ -1,8 +1,9 @@
 //! Measures how often the process of a server stalls, and derives how much longer it should wait for other servers.
 //!
-//! On overloaded machines, each server misses its timeouts again and again. Replacing the leader does not help then, because its
-//! successor stalls as well, and each election stops all writes. A server that stalls itself is therefore patient with the
-//! others. A healthy one is not, so it replaces a failed leader as fast as ever. Start at [`Stalls::patience`].
+//! On overloaded machines, each server misses its timeouts again and again. Replacing the leader does not help then,
+//! because its successor stalls as well, and each election stops all writes. A server that stalls itself is therefore
+//! patient with the others. A healthy one is not, so it replaces a failed leader as fast as ever. Start at
+//! [`Stalls::patience`].
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -37,9 +38,7 @@ impl Stalls {
         let mut lengths: Vec<Duration> = self.0.iter().map(|(_, length)| *length).collect();
         lengths.sort_unstable();
         let typical = lengths.iter().nth_back(STALLS_MIN - 1);
-        typical.map_or(Duration::ZERO, |length| {
-            (*length * PATIENCE_PER_STALL).min(PATIENCE_MAX)
-        })
+        typical.map_or(Duration::ZERO, |length| (*length * PATIENCE_PER_STALL).min(PATIENCE_MAX))
     }
 }
 
@@ -51,10 +50,7 @@ mod tests {
     fn only_repeated_stalls_make_a_server_patient() {
         let (start, mut stalls) = (abide_clock::now(), Stalls::default());
         let mut patience = |second, late| {
-            stalls.observe(
-                start + Duration::from_secs(second),
-                Duration::from_millis(late),
-            );
+            stalls.observe(start + Duration::from_secs(second), Duration::from_millis(late));
             stalls.patience().as_millis()
         };
         assert_eq!(patience(5, 5000), 0);

@@ -32,20 +32,14 @@ impl Core {
         options: MetadataOptions,
     ) -> Result<Arc<Self>, StartError> {
         options.validate().map_err(StartError::Options)?;
-        let database = Arc::new(Database::open(
-            &*options.disk,
-            directory,
-            options.memory_bytes,
-        )?);
+        let database = Arc::new(Database::open(&*options.disk, directory, options.memory_bytes)?);
         let unreadable = |error: std::io::Error| database.start_error(&error);
         let mut identity = next_identity(&database, &description).await?;
         let log = LogStore::new(Arc::clone(&database));
         log.check().map_err(unreadable)?;
         let mut state = StateMachine::load(&database).map_err(unreadable)?;
         if let Some(order) = identity.recovery.take() {
-            identity = recovery::execute_order(&database, &log, &state, identity, order)
-                .await
-                .map_err(unreadable)?;
+            identity = recovery::execute_order(&database, &log, &state, identity, order).await.map_err(unreadable)?;
             state = StateMachine::load(&database).map_err(unreadable)?;
         }
         let addresses = AddressBook::default();
@@ -56,26 +50,13 @@ impl Core {
             })?;
             addresses.update(&nodes);
         }
-        let superseded = recovery::rename_if_superseded(
-            &database,
-            identity.fingerprint,
-            &addresses,
-            &description,
-            &options,
-        );
+        let superseded =
+            recovery::rename_if_superseded(&database, identity.fingerprint, &addresses, &description, &options);
         if superseded.await? {
             return Box::pin(Self::open(directory, description, options)).await;
         }
         let progress = marks::load(&database, identity.directory).map_err(unreadable)?;
-        let core = Arc::new(Self::new(
-            description,
-            options,
-            database,
-            state,
-            addresses,
-            identity,
-            progress,
-        ));
+        let core = Arc::new(Self::new(description, options, database, state, addresses, identity, progress));
         if core.node().is_some() {
             core.start_raft().await?;
         }
@@ -96,17 +77,9 @@ impl Core {
             return Ok(());
         }
         let node = NodeId(identity.node);
-        let failed = |detail: String| StartError::Raft {
-            directory: self.database.directory().to_owned(),
-            detail,
-        };
-        self.addresses.learn(
-            node,
-            Generation(identity.generation),
-            &self.description.address,
-        );
-        let config = raft_config(&self.description.cluster_name, &self.options)
-            .map_err(StartError::Options)?;
+        let failed = |detail: String| StartError::Raft { directory: self.database.directory().to_owned(), detail };
+        self.addresses.learn(node, Generation(identity.generation), &self.description.address);
+        let config = raft_config(&self.description.cluster_name, &self.options).map_err(StartError::Options)?;
         let network = Network {
             core: Arc::downgrade(self),
             addresses: Arc::clone(&self.addresses),
@@ -134,19 +107,10 @@ impl Core {
 
     fn start_tasks(self: &Arc<Self>, raft: Raft) {
         let core = || Arc::clone(self);
-        self.spawn(guard(
-            "metadata leader",
-            follow_leader(core(), raft.clone()),
-        ));
+        self.spawn(guard("metadata leader", follow_leader(core(), raft.clone())));
         self.spawn(guard("metadata addresses", follow_addresses(core())));
-        self.spawn(guard(
-            "metadata heartbeats",
-            pace::keep(core(), raft.clone()),
-        ));
-        self.spawn(guard(
-            "first metadata election",
-            pace::elect_first(core(), raft.clone()),
-        ));
+        self.spawn(guard("metadata heartbeats", pace::keep(core(), raft.clone())));
+        self.spawn(guard("first metadata election", pace::elect_first(core(), raft.clone())));
         self.spawn(guard("metadata members", members::manage(core(), raft)));
         self.spawn(guard("metadata announcements", announce::run(core())));
         self.spawn(guard("metadata marks", marks::count(core())));
@@ -165,10 +129,7 @@ async fn elect_only_voter(raft: &Raft) -> Result<(), String> {
 }
 
 /// Reads the identity of the directory and increases its generation.
-async fn next_identity(
-    database: &Database,
-    description: &NodeDescription,
-) -> Result<pb::IdentityRecord, StartError> {
+async fn next_identity(database: &Database, description: &NodeDescription) -> Result<pb::IdentityRecord, StartError> {
     let unreadable = |error: std::io::Error| database.start_error(&error);
     let identity = match database.identity().map_err(unreadable)? {
         Some(mut identity) => {
@@ -193,10 +154,7 @@ async fn next_identity(
             recovery: None,
         },
     };
-    database
-        .save_identity(&identity)
-        .await
-        .map_err(unreadable)?;
+    database.save_identity(&identity).await.map_err(unreadable)?;
     Ok(identity)
 }
 
@@ -252,9 +210,7 @@ async fn follow_leader(core: Arc<Core>, raft: Raft) {
     }
     if !*core.stopping().borrow() {
         let state = raft.metrics().borrow_watched().running_state.clone();
-        let detail = state
-            .err()
-            .map_or_else(|| "raft has stopped".to_owned(), |error| error.to_string());
+        let detail = state.err().map_or_else(|| "raft has stopped".to_owned(), |error| error.to_string());
         core.leader.send_replace(None);
         core.fail(ServerFailure::Raft(detail));
     }

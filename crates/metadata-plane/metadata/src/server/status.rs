@@ -56,8 +56,8 @@ pub struct Conflicts {
     pub outdated_by: Option<NodeId>,
     /// The nodes that know a state which it has forgotten before it served again.
     pub diverged_from: Vec<NodeId>,
-    /// The addresses of servers of another cluster. They are among the configured addresses, or expect this node in their
-    /// cluster.
+    /// The addresses of servers of another cluster. They are among the configured addresses, or expect this node in
+    /// their cluster.
     pub foreign_addresses: Vec<String>,
     /// Whether these servers are more than its own cluster has. Its own cluster was then probably created by mistake.
     pub is_outnumbered: bool,

@@ -41,12 +41,7 @@ pub(crate) struct Command(pub(crate) pb::Transaction);
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "transaction of {} puts and {} deletes",
-            self.0.puts.len(),
-            self.0.deletes.len()
-        )
+        write!(f, "transaction of {} puts and {} deletes", self.0.puts.len(), self.0.deletes.len())
     }
 }
 
@@ -60,9 +55,7 @@ impl Serialize for Command {
 
 impl<'de> Deserialize<'de> for Command {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        pb::Transaction::decode(<&[u8]>::deserialize(from)?)
-            .map(Self)
-            .map_err(D::Error::custom)
+        pb::Transaction::decode(<&[u8]>::deserialize(from)?).map(Self).map_err(D::Error::custom)
     }
 }
 
@@ -74,9 +67,5 @@ pub(crate) enum Outcome {
     /// The written keys have this version.
     Committed(u64),
     /// A precondition was not met.
-    Conflict {
-        key: String,
-        expected: u64,
-        actual: u64,
-    },
+    Conflict { key: String, expected: u64, actual: u64 },
 }

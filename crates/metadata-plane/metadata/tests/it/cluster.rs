@@ -5,8 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use abide_metadata::{
-    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings,
-    ServerStatus,
+    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings, ServerStatus,
 };
 use abide_types::Role;
 use tempfile::TempDir;
@@ -116,11 +115,7 @@ impl Node {
                 .await
                 .unwrap();
         });
-        Self {
-            server,
-            address: port.address,
-            serving,
-        }
+        Self { server, address: port.address, serving }
     }
 
     pub async fn join(&self) -> (Metadata, Joined) {
@@ -177,17 +172,8 @@ pub async fn three_with(adjust: impl Fn(&mut MetadataOptions)) -> Three {
     }
     let results = futures::future::join_all(nodes.iter().map(Node::join)).await;
     let (clients, joined) = results.into_iter().unzip();
-    let three = Three {
-        nodes,
-        clients,
-        joined,
-        directories,
-        addresses,
-    };
-    until("three voters", &three.nodes, |status| {
-        status.voters.len() == 3 && !status.changing
-    })
-    .await;
+    let three = Three { nodes, clients, joined, directories, addresses };
+    until("three voters", &three.nodes, |status| status.voters.len() == 3 && !status.changing).await;
     three
 }
 
@@ -196,10 +182,7 @@ pub async fn until(what: &str, nodes: &[Node], holds: impl Fn(&ServerStatus) -> 
     for node in nodes {
         let held = tokio::time::timeout(TEST_TIMEOUT, until_status(&node.server, &holds)).await;
         let status = node.server.status();
-        assert!(
-            held.is_ok(),
-            "{what} did not happen within {TEST_TIMEOUT:?}: {status:?}"
-        );
+        assert!(held.is_ok(), "{what} did not happen within {TEST_TIMEOUT:?}: {status:?}");
     }
 }
 
@@ -223,10 +206,7 @@ pub async fn leader_of(nodes: &[Node]) -> usize {
         let mut ticks = tokio::time::interval(Duration::from_millis(5));
         loop {
             ticks.tick().await;
-            let agreed: Vec<_> = nodes
-                .iter()
-                .map(|node| *node.server.leader().borrow())
-                .collect();
+            let agreed: Vec<_> = nodes.iter().map(|node| *node.server.leader().borrow()).collect();
             if let Some(index) = nodes.iter().position(|node| node.server.is_leader())
                 && agreed.iter().all(|leader| *leader == agreed[0])
                 && agreed[0] == nodes[index].server.status().node

@@ -16,9 +16,7 @@ async fn a_leader_transfers_leadership_before_it_shuts_down() {
     let leaving = three.nodes.remove(leader);
     let began = Instant::now();
     leaving.shutdown().await;
-    let version = soon("commit", client.commit(Txn::new().put("a", "2")))
-        .await
-        .unwrap();
+    let version = soon("commit", client.commit(Txn::new().put("a", "2"))).await.unwrap();
     println!("shutdown: committed after {:?}", began.elapsed());
     for (index, client) in three.clients.iter().enumerate() {
         if index != leader {
@@ -38,9 +36,7 @@ async fn a_failed_leader_is_replaced() {
     let gone = three.nodes.remove(leader);
     let began = Instant::now();
     gone.kill().await;
-    soon("commit", client.commit(Txn::new().put("a", "2")))
-        .await
-        .unwrap();
+    soon("commit", client.commit(Txn::new().put("a", "2"))).await.unwrap();
     println!("kill: committed after {:?}", began.elapsed());
 }
 
@@ -58,17 +54,8 @@ async fn a_triggered_election_does_not_wait_for_the_lease() {
     gone.kill().await;
     let began = Instant::now();
     // Both followers at once, because both lose their connection to the leader.
-    futures::future::join_all(
-        three
-            .nodes
-            .iter()
-            .map(|node| node.server.trigger_election()),
-    )
-    .await;
-    let committed = tokio::time::timeout(
-        Duration::from_secs(15),
-        client.commit(Txn::new().put("a", "2")),
-    );
+    futures::future::join_all(three.nodes.iter().map(|node| node.server.trigger_election())).await;
+    let committed = tokio::time::timeout(Duration::from_secs(15), client.commit(Txn::new().put("a", "2")));
     committed.await.unwrap().unwrap();
     println!("trigger: committed after {:?}", began.elapsed());
 }
@@ -83,30 +70,18 @@ async fn without_a_quorum_a_commit_times_out() {
         node.kill().await;
     }
     let failed = soon("commit", client.commit(Txn::new().put("a", "1"))).await;
-    assert!(
-        matches!(
-            failed,
-            Err(CommitError::Unknown { .. } | CommitError::Unavailable { .. })
-        ),
-        "{failed:?}"
-    );
+    assert!(matches!(failed, Err(CommitError::Unknown { .. } | CommitError::Unavailable { .. })), "{failed:?}");
     // The cache remains readable.
     assert_eq!(client.view().nodes.members().count(), 3);
     keep.kill().await;
     let failed = soon("commit", client.commit(Txn::new().put("a", "1"))).await;
-    assert!(
-        matches!(failed, Err(CommitError::Unavailable { .. })),
-        "{failed:?}"
-    );
+    assert!(matches!(failed, Err(CommitError::Unavailable { .. })), "{failed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn all_servers_can_restart_with_new_addresses() {
     let mut three = three().await;
-    let version = three.clients[0]
-        .commit(Txn::new().put("a", "1"))
-        .await
-        .unwrap();
+    let version = three.clients[0].commit(Txn::new().put("a", "1")).await.unwrap();
     for client in &three.clients {
         client.view_at_least(version, WAIT).await.unwrap();
     }
@@ -152,10 +127,7 @@ async fn a_restarted_node_catches_up() {
     let client = three.clients[leader].clone();
     let mut version = 0;
     for number in 0..50 {
-        version = client
-            .commit(Txn::new().put("a", number.to_string()))
-            .await
-            .unwrap();
+        version = client.commit(Txn::new().put("a", number.to_string())).await.unwrap();
     }
     let mut ports = ports::<1>().await.into_iter();
     let port = ports.next().unwrap();
@@ -165,8 +137,5 @@ async fn a_restarted_node_catches_up() {
     assert_eq!(joined.node, three.joined[away].node);
     let view = client.view_at_least(version, WAIT).await.unwrap();
     assert_eq!(view.raw("a").unwrap().value.as_ref(), b"49");
-    until("following", &[back], |status| {
-        status.state == ServerState::Follower && status.voters.len() == 3
-    })
-    .await;
+    until("following", &[back], |status| status.state == ServerState::Follower && status.voters.len() == 3).await;
 }

@@ -33,12 +33,8 @@ async fn the_disk_format_changes_when_the_cluster_enables_it() {
     let node = start(directory.path()).await;
     let (client, _) = node.join().await;
     let mut cluster = ClusterDocument::clone(client.view().cluster.as_ref().unwrap());
-    cluster
-        .features
-        .extend(Feature::MetadataBincode.name().map(str::to_owned));
-    soon("commit", client.commit(Txn::new().replace(&cluster)))
-        .await
-        .unwrap();
+    cluster.features.extend(Feature::MetadataBincode.name().map(str::to_owned));
+    soon("commit", client.commit(Txn::new().replace(&cluster))).await.unwrap();
     node.shutdown().await;
     assert_eq!(format_in(directory.path()), "abide metadata 2");
 

@@ -20,15 +20,9 @@ async fn a_new_node_receives_a_snapshot_if_the_log_was_purged() {
     let client = three.clients[0].clone();
     let mut version = 0;
     for number in 0..120 {
-        version = client
-            .commit(Txn::new().put(format!("key/{}", number % 10), number.to_string()))
-            .await
-            .unwrap();
+        version = client.commit(Txn::new().put(format!("key/{}", number % 10), number.to_string())).await.unwrap();
     }
-    until("compaction", &three.nodes, |status| {
-        status.snapshot >= 50 && status.purged >= 40
-    })
-    .await;
+    until("compaction", &three.nodes, |status| status.snapshot >= 50 && status.purged >= 40).await;
 
     let directory = TempDir::new().unwrap();
     let mut settings = options(&three.addresses);
@@ -38,32 +32,17 @@ async fn a_new_node_receives_a_snapshot_if_the_log_was_purged() {
     assert_eq!(joined.node, NodeId(4));
     let view = client.view_at_least(version, WAIT).await.unwrap();
     assert_eq!(view.raw("key/9").unwrap().value.as_ref(), b"119");
-    assert_eq!(
-        view.keys().filter(|key| key.starts_with("key/")).count(),
-        10
-    );
+    assert_eq!(view.keys().filter(|key| key.starts_with("key/")).count(), 10);
     three.nodes.push(fresh);
     // Raft publishes its metrics later than the state shows the entries.
-    until("a snapshot at the new node", &three.nodes, |status| {
-        status.snapshot >= 50 && status.purged >= 40
-    })
-    .await;
+    until("a snapshot at the new node", &three.nodes, |status| status.snapshot >= 50 && status.purged >= 40).await;
     // With four servers, the fourth is a learner.
-    until("a learner", &three.nodes, |status| {
-        status.voters.len() == 3 && status.learners == [NodeId(4)]
-    })
-    .await;
+    until("a learner", &three.nodes, |status| status.voters.len() == 3 && status.learners == [NodeId(4)]).await;
 
     // A restart restores the state from snapshot and log.
     let fresh = three.nodes.pop().unwrap();
     fresh.shutdown().await;
-    let back = Node::start(
-        "n4",
-        directory.path(),
-        port().await,
-        options(&three.addresses),
-    )
-    .await;
+    let back = Node::start("n4", directory.path(), port().await, options(&three.addresses)).await;
     let (client, _) = back.join().await;
     let view = client.view_at_least(version, WAIT).await.unwrap();
     assert_eq!(view.raw("key/9").unwrap().value.as_ref(), b"119");
@@ -78,10 +57,7 @@ async fn a_removed_node_loses_its_vote_and_cannot_return() {
     let client = three.clients[(leader + 1) % 3].clone();
     soon("removal", client.remove_node(removed)).await.unwrap();
     let gone = three.nodes.remove(leader);
-    until("two voters", &three.nodes, |status| {
-        status.voters.len() == 2 && status.learners.is_empty()
-    })
-    .await;
+    until("two voters", &three.nodes, |status| status.voters.len() == 2 && status.learners.is_empty()).await;
     // A follower knows a new membership before it has applied the entries before it.
     let mut views = client.watch();
     let shown = views.wait_for(|view| view.nodes.is_removed(removed));
@@ -89,11 +65,7 @@ async fn a_removed_node_loses_its_vote_and_cannot_return() {
     // The removed node receives no more entries, possibly not even its removal, so it asks the
     // others.
     let mut failure = gone.server.failure();
-    let reported = soon(
-        "the failure of the removed node",
-        failure.wait_for(Option::is_some),
-    )
-    .await;
+    let reported = soon("the failure of the removed node", failure.wait_for(Option::is_some)).await;
     let removal = ServerFailure::Removed { node: removed };
     assert_eq!(*reported.unwrap(), Some(removal));
     gone.shutdown().await;
@@ -112,10 +84,7 @@ async fn a_removed_node_loses_its_vote_and_cannot_return() {
     let (_, joined) = fresh.join().await;
     assert_eq!(joined.node, NodeId(4));
     three.nodes.push(fresh);
-    until("three voters", &three.nodes, |status| {
-        status.voters.len() == 3 && status.voters.contains(&NodeId(4))
-    })
-    .await;
+    until("three voters", &three.nodes, |status| status.voters.len() == 3 && status.voters.contains(&NodeId(4))).await;
     let unknown = client.remove_node(NodeId(77)).await;
     assert!(matches!(unknown, Err(RemoveError::Refused(_))));
 }
@@ -132,10 +101,7 @@ async fn a_draining_server_regains_its_vote_when_it_is_active() {
         nodes.nodes.get_mut(&node).unwrap().state = state;
         let version = client.commit(Txn::new().replace(&nodes)).await.unwrap();
         client.view_at_least(version, WAIT).await.unwrap();
-        until("the voters", &three.nodes, |status| {
-            status.voters.len() == voters
-        })
-        .await;
+        until("the voters", &three.nodes, |status| status.voters.len() == voters).await;
     }
 }
 
@@ -159,10 +125,7 @@ async fn a_draining_server_keeps_its_vote_while_the_majority_depends_on_it() {
     let back = Node::start(&name, three.directories[dead].path(), port().await, seeds).await;
     back.join().await;
     three.nodes.push(back);
-    until("the vote leaves", &three.nodes, |status| {
-        status.voters.len() == 2 && status.learners == [draining]
-    })
-    .await;
+    until("the vote leaves", &three.nodes, |status| status.voters.len() == 2 && status.learners == [draining]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -209,10 +172,7 @@ async fn a_founder_with_a_new_directory_does_not_elect_itself_while_it_replays_t
     nodes.push(founder.await);
     let server = nodes[2].server.clone();
     let joining = tokio::spawn(async move { server.join().await.map(drop) });
-    until("the first entries", &nodes[2..], |it| {
-        it.voters == [NodeId(1)]
-    })
-    .await;
+    until("the first entries", &nodes[2..], |it| it.voters == [NodeId(1)]).await;
     let term = nodes[2].server.status().term;
     tokio::time::sleep(4 * timeout).await;
     assert_eq!(nodes[2].server.status().term, term);

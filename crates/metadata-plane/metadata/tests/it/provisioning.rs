@@ -3,8 +3,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use abide_metadata::{
-    JoinError, Metadata, MetadataOptions, MetadataServer, NodeState, ProvisionError,
-    ProvisionSettings, Replication, StartError,
+    JoinError, Metadata, MetadataOptions, MetadataServer, NodeState, ProvisionError, ProvisionSettings, Replication,
+    StartError,
 };
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
@@ -43,10 +43,7 @@ async fn a_large_cluster_has_many_partition_keys_and_needs_programs_that_know_th
     let (seeds, [port]) = (addresses(&ports), ports);
     let (directory, of_tool) = (TempDir::new().unwrap(), options(&seeds));
     let node = Node::start("n1", directory.path(), port, options(&seeds)).await;
-    let settings = ProvisionSettings {
-        partitions: 240,
-        replication: "1".parse().unwrap(),
-    };
+    let settings = ProvisionSettings { partitions: 240, replication: "1".parse().unwrap() };
     let provisioning = Metadata::provision(&seeds[0], "test", settings, &of_tool);
     let ((metadata, _), provisioned) = tokio::join!(node.join(), provisioning);
     provisioned.unwrap();
@@ -65,15 +62,9 @@ async fn nodes_wait_until_the_operator_provisions() {
     }
     let joining = futures::future::join(nodes[0].join(), nodes[1].join());
     let provisioning = async {
-        let settings = ProvisionSettings {
-            partitions: 8,
-            replication: "2".parse().unwrap(),
-        };
+        let settings = ProvisionSettings { partitions: 8, replication: "2".parse().unwrap() };
         let wrong = Metadata::provision(&seeds[1], "other", settings, &options(&seeds)).await;
-        assert!(
-            matches!(wrong, Err(ProvisionError::Invalid(_))),
-            "{wrong:?}"
-        );
+        assert!(matches!(wrong, Err(ProvisionError::Invalid(_))), "{wrong:?}");
         let address = format!("http://{}/", seeds[1]);
         let settings_of_tool = options(&seeds);
         let asked = Metadata::provision(&address, "test", settings, &settings_of_tool);
@@ -86,11 +77,7 @@ async fn nodes_wait_until_the_operator_provisions() {
     assert_eq!(n1.fingerprint, fingerprint);
     let cluster = first.view().cluster.clone().unwrap();
     assert_eq!(cluster.partitions, 8);
-    let replication = Replication {
-        replicas: 3,
-        write_quorum: 2,
-        ..Replication::default()
-    };
+    let replication = Replication { replicas: 3, write_quorum: 2, ..Replication::default() };
     assert_eq!(cluster.replication, replication);
 }
 
@@ -129,8 +116,7 @@ async fn no_cluster_is_created_while_a_configured_address_is_silent() {
     let tool = options(&[]);
     let provision = || Metadata::provision(&addresses[0], "", ProvisionSettings::default(), &tool);
     let refused = provision().await;
-    let names_it =
-        matches!(&refused, Err(ProvisionError::Waiting(it)) if it.contains(&addresses[1]));
+    let names_it = matches!(&refused, Err(ProvisionError::Waiting(it)) if it.contains(&addresses[1]));
     assert!(names_it, "{refused:?}");
     let _second = Node::start("n2", directories[1].path(), second, options(&addresses)).await;
     provision().await.unwrap();
@@ -138,10 +124,7 @@ async fn no_cluster_is_created_while_a_configured_address_is_silent() {
 
 /// Options of a server that creates a cluster if it finds none at `addresses`.
 fn founding(addresses: &[String]) -> MetadataOptions {
-    MetadataOptions {
-        auto_provision: Some(ProvisionSettings::default()),
-        ..options(addresses)
-    }
+    MetadataOptions { auto_provision: Some(ProvisionSettings::default()), ..options(addresses) }
 }
 
 /// Polls until `holds` returns true.
@@ -163,13 +146,7 @@ async fn an_empty_founder_waits_for_a_silent_address_and_joins_its_cluster() {
         let is_reachable = Arc::clone(&is_reachable);
         move |_: &MetadataServer| is_reachable.load(Ordering::SeqCst)
     };
-    let first = Node::start_behind(
-        "n2",
-        directories[0].path(),
-        port().await,
-        founding(&[]),
-        is_open,
-    );
+    let first = Node::start_behind("n2", directories[0].path(), port().await, founding(&[]), is_open);
     let first = first.await;
     let (_, existing) = first.join().await;
 
@@ -177,8 +154,7 @@ async fn an_empty_founder_waits_for_a_silent_address_and_joins_its_cluster() {
     let empty = Node::start("n1", directories[1].path(), port().await, founding(&seeds)).await;
     let answer_later = async {
         let server = &empty.server;
-        let has_asked =
-            || server.provisioning_obstacle().is_some() || server.status().node.is_some();
+        let has_asked = || server.provisioning_obstacle().is_some() || server.status().node.is_some();
         poll("the first question", has_asked).await;
         assert_eq!(server.status().node, None);
         assert!(server.provisioning_obstacle().unwrap().contains(&seeds[0]));
@@ -194,11 +170,7 @@ async fn founders_that_start_together_create_one_cluster() {
     let ports = ports::<3>().await;
     // Each server also reaches itself under a second name.
     let mut seeds = addresses(&ports);
-    seeds.extend(
-        addresses(&ports)
-            .iter()
-            .map(|it| it.replace("127.0.0.1", "localhost")),
-    );
+    seeds.extend(addresses(&ports).iter().map(|it| it.replace("127.0.0.1", "localhost")));
     let directories = [(); 3].map(|()| TempDir::new().unwrap());
     let mut nodes = Vec::new();
     for ((name, port), directory) in ["n1", "n2", "n3"].into_iter().zip(ports).zip(&directories) {
@@ -221,9 +193,7 @@ async fn calls_for_another_cluster_are_rejected() {
             ($client:ident, $method:ident, $message:expr) => {
                 let mut request = tonic::Request::new($message);
                 if let Some(said) = &said {
-                    request
-                        .metadata_mut()
-                        .insert("abide-fingerprint", said.parse().unwrap());
+                    request.metadata_mut().insert("abide-fingerprint", said.parse().unwrap());
                 }
                 let status = $client.$method(request).await.unwrap_err();
                 assert_eq!(status.code(), tonic::Code::FailedPrecondition, "{status}");
@@ -237,15 +207,8 @@ async fn calls_for_another_cluster_are_rejected() {
         refused!(metadata, commit, pb::CommitRequest::default());
         refused!(metadata, watch, pb::WatchRequest::default());
         refused!(metadata, remove, pb::RemoveRequest::default());
-        let from = Some(pb::ServerAddress {
-            node: 2,
-            generation: 99,
-            address: "127.0.0.1:1".into(),
-        });
-        let identify = pb::IdentifyRequest {
-            from,
-            ..Default::default()
-        };
+        let from = Some(pb::ServerAddress { node: 2, generation: 99, address: "127.0.0.1:1".into() });
+        let identify = pb::IdentifyRequest { from, ..Default::default() };
         refused!(metadata, identify, identify);
     }
 }
@@ -265,13 +228,7 @@ async fn two_clusters_do_not_merge() {
     assert_eq!(client.fingerprint(), one.joined[0].fingerprint);
     other.shutdown().await;
     // The same directory, now configured with the addresses of the first cluster.
-    let moved = Node::start(
-        "n9",
-        directory.path(),
-        port().await,
-        options(&one.addresses),
-    )
-    .await;
+    let moved = Node::start("n9", directory.path(), port().await, options(&one.addresses)).await;
     let (view, joined) = moved.join().await;
     assert_ne!(joined.fingerprint, one.joined[0].fingerprint);
     assert_eq!(view.view().nodes.members().count(), 1);

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use abide_metadata::{
-    CommitError, LogPosition, PartitionEntry, PartitionTable, ProvisionSettings, RecoveryError,
-    ServerFailure, Txn,
+    CommitError, LogPosition, PartitionEntry, PartitionTable, ProvisionSettings, RecoveryError, ServerFailure, Txn,
 };
 use abide_types::{Epoch, PartitionId};
 use tempfile::TempDir;
@@ -41,9 +40,7 @@ async fn lose_two(three: &mut Three) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_remaining_server_keeps_its_state_and_accepts_new_servers() {
     let mut three = three().await;
-    let version = soon("commit", three.clients[0].commit(Txn::new().put("a", "1")))
-        .await
-        .unwrap();
+    let version = soon("commit", three.clients[0].commit(Txn::new().put("a", "1"))).await.unwrap();
     three.clients[2].view_at_least(version, WAIT).await.unwrap();
     let before = three.joined[2];
     lose_two(&mut three).await;
@@ -55,17 +52,9 @@ async fn the_remaining_server_keeps_its_state_and_accepts_new_servers() {
     assert_eq!(joined.fingerprint, fingerprint);
     assert_ne!(joined.fingerprint, before.fingerprint);
     let stored = soon("read", client.read("a")).await.unwrap().unwrap();
-    assert_eq!(
-        (stored.value.as_ref(), stored.version),
-        (&b"1"[..], version)
-    );
-    assert_eq!(
-        client.view().cluster.as_ref().unwrap().fingerprint,
-        fingerprint
-    );
-    soon("commit", client.commit(Txn::new().put("a", "2")))
-        .await
-        .unwrap();
+    assert_eq!((stored.value.as_ref(), stored.version), (&b"1"[..], version));
+    assert_eq!(client.view().cluster.as_ref().unwrap().fingerprint, fingerprint);
+    soon("commit", client.commit(Txn::new().put("a", "2"))).await.unwrap();
 
     // The lost servers return with empty directories and keep their names and IDs.
     let addresses = [survivor.address.clone()];
@@ -79,25 +68,16 @@ async fn the_remaining_server_keeps_its_state_and_accepts_new_servers() {
         nodes.push(node);
         three.directories.push(directory);
     }
-    until("three voters", &nodes, |status| {
-        status.voters.len() == 3 && !status.changing
-    })
-    .await;
+    until("three voters", &nodes, |status| status.voters.len() == 3 && !status.changing).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_epoch_is_granted_again_after_a_recovery() {
     let mut three = three().await;
     let mut table = PartitionTable::default();
-    let entry = PartitionEntry {
-        epoch: Epoch(7),
-        ..PartitionEntry::default()
-    };
+    let entry = PartitionEntry { epoch: Epoch(7), ..PartitionEntry::default() };
     table.partitions.insert(PartitionId(1), entry);
-    let version = soon(
-        "commit",
-        three.clients[0].commit(Txn::new().replace(&table)),
-    );
+    let version = soon("commit", three.clients[0].commit(Txn::new().replace(&table)));
     let version = version.await.unwrap();
     three.clients[2].view_at_least(version, WAIT).await.unwrap();
     lose_two(&mut three).await;
@@ -109,10 +89,7 @@ async fn no_epoch_is_granted_again_after_a_recovery() {
     let lost = Epoch(1_000_000);
     let view = client.view();
     let table = &view.partition_table.partitions;
-    assert_eq!(
-        table.len(),
-        usize::from(ProvisionSettings::default().partitions)
-    );
+    assert_eq!(table.len(), usize::from(ProvisionSettings::default().partitions));
     assert!(table.values().all(|entry| lost < entry.epoch), "{table:?}");
 }
 
@@ -132,9 +109,7 @@ async fn replaced_servers_rejoin_and_cannot_elect_a_leader() {
         ]
     };
     let (client, _) = two[0].join().await;
-    soon("commit", client.commit(Txn::new().put("rival", "1")))
-        .await
-        .unwrap();
+    soon("commit", client.commit(Txn::new().put("rival", "1"))).await.unwrap();
 
     let survivor = start_the_third(&three).await;
     let (client, _) = survivor.join().await;
@@ -159,10 +134,7 @@ async fn replaced_servers_rejoin_and_cannot_elect_a_leader() {
         assert!(aside.exists(), "{} is not kept", aside.display());
         std::fs::remove_dir_all(aside).unwrap();
     }
-    until("three voters", &nodes, |status| {
-        status.voters.len() == 3 && !status.changing
-    })
-    .await;
+    until("three voters", &nodes, |status| status.voters.len() == 3 && !status.changing).await;
     assert_eq!(soon("read", client.read("rival")).await.unwrap(), None);
 }
 
@@ -213,21 +185,13 @@ async fn entries_that_no_majority_committed_do_not_cancel_a_recovery() {
     let survivor = start("n1", three.directories[0].path(), &three.addresses).await;
     assert_eq!(survivor.server.holdings().unwrap().fingerprint, fingerprint);
     let (client, _) = survivor.join().await;
-    soon("commit", client.commit(Txn::new().put("a", "1")))
-        .await
-        .unwrap();
+    soon("commit", client.commit(Txn::new().put("a", "1"))).await.unwrap();
 }
 
 async fn append_without_a_majority(leader: &Node, key: &str) {
     let before = leader.server.holdings().unwrap().last;
-    let outcome = leader
-        .server
-        .commit_as_leader(Txn::new().put(key, "1"))
-        .await;
-    assert!(
-        matches!(outcome, Err(CommitError::Unknown { .. })),
-        "{outcome:?}"
-    );
+    let outcome = leader.server.commit_as_leader(Txn::new().put(key, "1")).await;
+    assert!(matches!(outcome, Err(CommitError::Unknown { .. })), "{outcome:?}");
     assert!(before < leader.server.holdings().unwrap().last);
 }
 
@@ -235,30 +199,19 @@ async fn append_without_a_majority(leader: &Node, key: &str) {
 async fn an_outdated_recovery_order_is_ignored() {
     let mut three = three().await;
     let third = three.nodes.pop().unwrap();
-    let wrong = LogPosition {
-        index: 1,
-        ..LogPosition::default()
-    };
+    let wrong = LogPosition { index: 1, ..LogPosition::default() };
     let refused = third.server.order_recovery(wrong).await;
-    assert!(
-        matches!(refused, Err(RecoveryError::Moved { .. })),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(RecoveryError::Moved { .. })), "{refused:?}");
 
     let last = third.server.holdings().unwrap().last;
     third.server.order_recovery(last).await.unwrap();
     // The majority is still available.
-    let version = soon("commit", three.clients[0].commit(Txn::new().put("a", "1")))
-        .await
-        .unwrap();
+    let version = soon("commit", three.clients[0].commit(Txn::new().put("a", "1"))).await.unwrap();
     three.clients[2].view_at_least(version, WAIT).await.unwrap();
     third.kill().await;
     let third = start("n3", three.directories[2].path(), &three.addresses).await;
     let (_, joined) = third.join().await;
     assert_eq!(joined.fingerprint, three.joined[2].fingerprint);
     three.nodes.push(third);
-    until("three voters", &three.nodes, |status| {
-        status.voters.len() == 3
-    })
-    .await;
+    until("three voters", &three.nodes, |status| status.voters.len() == 3).await;
 }

@@ -17,11 +17,7 @@ const SECONDS_MAX: u64 = 400;
 
 fn ramp(steps: &[u8]) -> Ramp {
     Ramp {
-        plan: RampPlan {
-            steps: steps.to_vec(),
-            every: Duration::from_secs(STAGE_SECONDS),
-            invocations_min: 0,
-        },
+        plan: RampPlan { steps: steps.to_vec(), every: Duration::from_secs(STAGE_SECONDS), invocations_min: 0 },
         step: 0,
         started_at: Timestamp(0),
         step_at: Timestamp(0),
@@ -112,12 +108,7 @@ impl Trial {
         for _ in count..100 {
             handlers[random.random_range(popular.clone())].percent += 1;
         }
-        let plans = [
-            &[50, 100][..],
-            &[5, 25, 100],
-            &[1, 10, 50, 100],
-            &[25, 90, 100],
-        ];
+        let plans = [&[50, 100][..], &[5, 25, 100], &[1, 10, 50, 100], &[25, 90, 100]];
         let outage = random.random_range(0..SECONDS_MAX);
         Self {
             ramp: ramp(plans.choose(&mut random).unwrap()),
@@ -164,53 +155,26 @@ impl Trial {
             true => Side::Candidate,
             false => Side::Current,
         };
-        let troubles = [
-            Fails,
-            Fails,
-            Fails,
-            SucceedsAfterRetry,
-            SucceedsAfterRetry,
-            RetriesForever,
-            Hangs,
-            IsCancelled,
-        ];
-        let defect = self
-            .defect
-            .filter(|_| handler == 0 && side == Side::Candidate);
+        let troubles =
+            [Fails, Fails, Fails, SucceedsAfterRetry, SucceedsAfterRetry, RetriesForever, Hangs, IsCancelled];
+        let defect = self.defect.filter(|_| handler == 0 && side == Side::Candidate);
         self.defective_calls += u64::from(defect.is_some());
         let fate = match defect {
             Some(defect) => defect,
             None if self.outage.contains(&at) && random.random() => Fails,
-            None if random.random_bool(self.handlers[handler].trouble) => {
-                *troubles.choose(random).unwrap()
-            }
+            None if random.random_bool(self.handlers[handler].trouble) => *troubles.choose(random).unwrap(),
             None => Succeeds,
         };
         let seconds = random.random_range(0..=self.handlers[handler].seconds_max);
-        self.open.push(Call {
-            handler,
-            stage: self.ramp.step,
-            side,
-            fate,
-            at,
-            seconds,
-        });
+        self.open.push(Call { handler, stage: self.ramp.step, side, fate, at, seconds });
     }
 
     fn evidence(&mut self, now: u64) -> Evidence {
         let mut all = self.ended.clone();
-        let patience: Vec<_> = self
-            .handlers
-            .iter()
-            .map(|it| all.patience(&it.name, &self.ramp))
-            .collect();
+        let patience: Vec<_> = self.handlers.iter().map(|it| all.patience(&it.name, &self.ramp)).collect();
         self.open.retain(|call| {
             let (name, age) = (&self.handlers[call.handler].name, now - call.at);
-            let fate = if age < call.seconds {
-                Fate::Hangs
-            } else {
-                call.fate
-            };
+            let fate = if age < call.seconds { Fate::Hangs } else { call.fate };
             let tally = fate.tally(1, age, patience[call.handler]);
             all.add(name.clone(), call.stage, call.side, tally);
             if tally.unfinished == 0 {
@@ -225,22 +189,13 @@ impl Trial {
 #[test]
 fn a_candidate_with_one_broken_handler_is_never_promoted_after_ten_calls() {
     let (mut exposed, mut named) = (0, 0);
-    for (seed, defect) in (0..300).zip(
-        [Fate::Fails, Fate::RetriesForever, Fate::Hangs]
-            .into_iter()
-            .cycle(),
-    ) {
+    for (seed, defect) in (0..300).zip([Fate::Fails, Fate::RetriesForever, Fate::Hangs].into_iter().cycle()) {
         let mut trial = Trial::new(seed, Some(defect));
         let judgement = trial.run();
         if 10 <= trial.defective_calls || matches!(judgement, Some(Judgement::Worse(_))) {
-            assert!(
-                !matches!(judgement, Some(Judgement::Sound(_))),
-                "seed {seed}: {judgement:?}"
-            );
+            assert!(!matches!(judgement, Some(Judgement::Sound(_))), "seed {seed}: {judgement:?}");
             exposed += 1;
-            named += u32::from(
-                matches!(judgement, Some(Judgement::Worse(it)) if it.starts_with("S/h0 ")),
-            );
+            named += u32::from(matches!(judgement, Some(Judgement::Worse(it)) if it.starts_with("S/h0 ")));
         }
     }
     println!("{named} of {exposed} were rolled back, naming the handler");
@@ -270,12 +225,7 @@ fn each_judgement_states_its_evidence() {
         for (stage, both) in stages.iter().enumerate() {
             ramp.step = stage;
             for ((count, fate), side) in both.iter().zip([Side::Candidate, Side::Current]) {
-                evidence.add(
-                    "S/h".to_owned(),
-                    stage,
-                    side,
-                    fate.tally(*count, seconds, ramp.plan.every),
-                );
+                evidence.add("S/h".to_owned(), stage, side, fate.tally(*count, seconds, ramp.plan.every));
             }
         }
         format!("{:?}", evidence.judge(&ramp))

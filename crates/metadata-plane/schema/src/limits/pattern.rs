@@ -14,8 +14,8 @@ const ANY: &str = "*";
 /// Longer names of services, handlers and keys are errors of the author.
 const SUBJECT_BYTES_MAX: usize = 1024;
 
-/// What a rule applies to: `scope[/level1[/level2]]`, where each part is a name or `*`, or the name of a service, handler,
-/// key, deployment or client.
+/// What a rule applies to: `scope[/level1[/level2]]`, where each part is a name or `*`, or the name of a service,
+/// handler, key, deployment or client.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Pattern(String);
 
@@ -124,9 +124,7 @@ impl FromStr for Pattern {
         }
         if let Some((kind, name)) = text.split_once(':') {
             let is_valid = is_subject(kind, name) && text.len() <= SUBJECT_BYTES_MAX;
-            return is_valid
-                .then(|| Self(text.to_owned()))
-                .ok_or(PatternError::Subject);
+            return is_valid.then(|| Self(text.to_owned())).ok_or(PatternError::Subject);
         }
         let text = text.strip_suffix('/').unwrap_or(text);
         let mut parts = text.split('/');
@@ -189,15 +187,7 @@ mod tests {
         for valid in ["client:shop", "client:*", "client:auth0|5 a/b"] {
             assert_eq!(kind(valid), Some(SubjectKind::Client), "{valid}");
         }
-        for invalid in [
-            "service:",
-            "service:a/b/c",
-            "service:*",
-            "key:Shop",
-            "deployment:1",
-            "client:",
-            "x:y",
-        ] {
+        for invalid in ["service:", "service:a/b/c", "service:*", "key:Shop", "deployment:1", "client:", "x:y"] {
             assert_eq!(kind(invalid), None, "{invalid}");
         }
     }

@@ -49,15 +49,7 @@ fn options(id: u128) -> RegisterOptions<'static> {
 
 /// Service, revision and deployment of all latest revisions.
 fn latest(schema: &Schema) -> String {
-    schema
-        .services()
-        .map(|view| {
-            format!(
-                "{} r{} at {}\n",
-                view.name, view.revision, view.deployment.0
-            )
-        })
-        .collect()
+    schema.services().map(|view| format!("{} r{} at {}\n", view.name, view.revision, view.deployment.0)).collect()
 }
 
 fn check(schema: &Schema, expected: Expect) {
@@ -99,16 +91,10 @@ fn registering_a_known_address_requires_force() {
     let (same, done) = register(&first, one(), &options(2)).unwrap();
     assert_eq!(done, Registered::Unchanged(DeploymentId(1)));
     assert_eq!(same, first);
-    let force = RegisterOptions {
-        force: true,
-        ..options(2)
-    };
+    let force = RegisterOptions { force: true, ..options(2) };
     let (next, done) = register(&first, one(), &force).unwrap();
     assert_eq!(done, Registered::Replaced(DeploymentId(1)));
-    assert_eq!(
-        next.deployment(DeploymentId(1)).unwrap().created_at,
-        Timestamp(2)
-    );
+    assert_eq!(next.deployment(DeploymentId(1)).unwrap().created_at, Timestamp(2));
     check(
         &next,
         expect![[r#"
@@ -124,10 +110,7 @@ fn routing_headers_distinguish_deployments_at_the_same_address() {
         ..endpoint("http://x/", json!([object("a", "SERVICE")]))
     };
     let routing_headers = ["x-tenant".to_owned()];
-    let by_header = |id| RegisterOptions {
-        routing_headers: &routing_headers,
-        ..options(id)
-    };
+    let by_header = |id| RegisterOptions { routing_headers: &routing_headers, ..options(id) };
     let (schema, _) = register(&Schema::default(), with("1"), &by_header(1)).unwrap();
     let (_, done) = register(&schema, with("2"), &by_header(2)).unwrap();
     assert_eq!(done, Registered::Created(DeploymentId(2)));
@@ -137,20 +120,14 @@ fn routing_headers_distinguish_deployments_at_the_same_address() {
 
 #[test]
 fn changing_the_kind_of_a_service_requires_breaking() {
-    let (schema, _) = register(
-        &Schema::default(),
-        endpoint("http://x/", json!([object("a", "VIRTUAL_OBJECT")])),
-        &options(1),
-    )
-    .unwrap();
+    let (schema, _) =
+        register(&Schema::default(), endpoint("http://x/", json!([object("a", "VIRTUAL_OBJECT")])), &options(1))
+            .unwrap();
     let changed = || endpoint("http://y/", json!([object("a", "SERVICE")]));
     let error = register(&schema, changed(), &options(2)).unwrap_err();
     assert_eq!(error, RegisterError::KindChanged("a".to_owned()));
     assert_eq!(error.code().map(ErrorCode::as_str), Some("META0006"));
-    let breaking = RegisterOptions {
-        breaking: true,
-        ..options(2)
-    };
+    let breaking = RegisterOptions { breaking: true, ..options(2) };
     let (schema, _) = register(&schema, changed(), &breaking).unwrap();
     assert_eq!(schema.service("a").unwrap().kind, ServiceKind::Service);
 }
@@ -159,26 +136,15 @@ fn changing_the_kind_of_a_service_requires_breaking() {
 fn invalid_content_types_and_schemas_are_rejected() {
     let with = |handler: Value| {
         let service = json!([{"name": "a", "ty": "SERVICE", "handlers": [handler]}]);
-        register(
-            &Schema::default(),
-            endpoint("http://x/", service),
-            &options(1),
-        )
-        .map(|_| ())
-        .map_err(|error| error.to_string())
+        register(&Schema::default(), endpoint("http://x/", service), &options(1))
+            .map(|_| ())
+            .map_err(|error| error.to_string())
     };
     let refused = with(json!({"name": "h", "input": {"contentType": "*/json"}}));
-    assert!(
-        refused
-            .unwrap_err()
-            .starts_with("a/h: invalid content type '*/json'")
-    );
+    assert!(refused.unwrap_err().starts_with("a/h: invalid content type '*/json'"));
     let external = json!({"properties": {"x": {"$ref": "http://elsewhere/y"}}});
     let refused = with(json!({"name": "h", "output": {"jsonSchema": external}}));
-    assert_eq!(
-        refused.unwrap_err(),
-        "a/h: invalid JSON schema of the output: a $ref must refer to the same schema"
-    );
+    assert_eq!(refused.unwrap_err(), "a/h: invalid JSON schema of the output: a $ref must refer to the same schema");
     assert!(with(json!({"name": "h", "input": {"jsonSchema": {"$ref": "#/x"}}})).is_ok());
     assert!(with(json!({"name": "h", "input": {"jsonSchema": 7}})).is_err());
     for (schema, good) in [
@@ -187,18 +153,9 @@ fn invalid_content_types_and_schemas_are_rejected() {
         (json!({"type": ["string", 1]}), false),
         (json!({"items": {"type": "strange"}}), false),
         (json!({"anyOf": [{"type": "strange"}]}), false),
-        (
-            json!({"properties": {"type": {"type": "string"}, "enum": {"type": "strange"}}}),
-            false,
-        ),
-        (
-            json!({"properties": {"type": {"type": "string"}}, "$defs": {"$ref": {}}}),
-            true,
-        ),
-        (
-            json!({"const": {"type": "strange"}, "examples": [{"$ref": "http://x/"}]}),
-            true,
-        ),
+        (json!({"properties": {"type": {"type": "string"}, "enum": {"type": "strange"}}}), false),
+        (json!({"properties": {"type": {"type": "string"}}, "$defs": {"$ref": {}}}), true),
+        (json!({"const": {"type": "strange"}, "examples": [{"$ref": "http://x/"}]}), true),
     ] {
         let text = schema.to_string();
         let handler = json!({"name": "h", "input": {"jsonSchema": schema}});
@@ -218,18 +175,10 @@ fn handlers_are_resolved_at_the_latest_or_pinned_deployment() {
             {"name": "peek", "ty": "SHARED", "ingressPrivate": true, "retryPolicyMaxAttempts": 3},
         ]}])
     };
-    let (schema, _) = register(
-        &Schema::default(),
-        endpoint("http://x/", with(1000)),
-        &options(1),
-    )
-    .unwrap();
+    let (schema, _) = register(&Schema::default(), endpoint("http://x/", with(1000)), &options(1)).unwrap();
     let (schema, _) = register(&schema, endpoint("http://y/", with(9000)), &options(2)).unwrap();
     let run = schema.resolve("a", "run").unwrap();
-    assert_eq!(
-        (run.deployment, run.revision, run.public),
-        (DeploymentId(2), 2, true)
-    );
+    assert_eq!((run.deployment, run.revision, run.public), (DeploymentId(2), 2, true));
     assert_eq!(run.retention(false).completion, Duration::from_secs(9));
     assert_eq!(run.retention(false).journal, Duration::from_secs(5));
     let old = schema.resolve_at(DeploymentId(1), "a", "run").unwrap();
@@ -237,14 +186,8 @@ fn handlers_are_resolved_at_the_latest_or_pinned_deployment() {
     let peek = schema.resolve("a", "peek").unwrap();
     assert!(!peek.public);
     assert_eq!(peek.settings.retry.max_attempts, Some(3));
-    assert!(matches!(
-        schema.resolve("b", "run"),
-        Err(ResolveError::ServiceNotFound(_))
-    ));
-    assert!(matches!(
-        schema.resolve("a", "no"),
-        Err(ResolveError::HandlerNotFound { .. })
-    ));
+    assert!(matches!(schema.resolve("b", "run"), Err(ResolveError::ServiceNotFound(_))));
+    assert!(matches!(schema.resolve("a", "no"), Err(ResolveError::HandlerNotFound { .. })));
 }
 
 #[test]
@@ -253,12 +196,7 @@ fn changes_by_operators_apply_until_the_next_registration() {
         json!([object("a", "VIRTUAL_OBJECT"), {"name": "w", "ty": "WORKFLOW", "handlers": [
             {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": 1000}]}])
     };
-    let (schema, _) = register(
-        &Schema::default(),
-        endpoint("http://x/", services()),
-        &options(1),
-    )
-    .unwrap();
+    let (schema, _) = register(&Schema::default(), endpoint("http://x/", services()), &options(1)).unwrap();
     let changes = ServiceChanges {
         public: Some(false),
         abort_timeout: Some(Duration::from_secs(7)),
@@ -269,17 +207,12 @@ fn changes_by_operators_apply_until_the_next_registration() {
     assert!(!handler.public);
     assert_eq!(handler.settings.abort_timeout, Duration::from_secs(7));
     assert_eq!(handler.revision, 1);
-    let force = RegisterOptions {
-        force: true,
-        ..options(2)
-    };
+    let force = RegisterOptions { force: true, ..options(2) };
     let (again, _) = register(&changed, endpoint("http://x/", services()), &force).unwrap();
     assert!(again.resolve("a", "go").unwrap().public);
 
-    let longer = ServiceChanges {
-        workflow_completion_retention: Some(Duration::from_secs(60)),
-        ..ServiceChanges::default()
-    };
+    let longer =
+        ServiceChanges { workflow_completion_retention: Some(Duration::from_secs(60)), ..ServiceChanges::default() };
     let error = update_service(&schema, "a", &longer).unwrap_err();
     let text = "modifying retention time for service type VirtualObject is unsupported";
     assert_eq!(error.to_string(), text);
@@ -305,44 +238,23 @@ fn limits_for_state_stay_when_a_service_is_registered_again() {
         ..ServiceChanges::default()
     };
     let limited = update_service(&schema, "a", &changes(Some(Some(day)), Some(Some(100)), 5));
-    let longer = update_service(
-        &limited.unwrap(),
-        "a",
-        &changes(Some(Some(2 * day)), None, 9),
-    );
+    let longer = update_service(&limited.unwrap(), "a", &changes(Some(Some(2 * day)), None, 9));
     let again = register_at(&longer.unwrap(), "http://y/", 2);
     let stored = Schema::from_json(&again.to_json(), Defaults::default()).unwrap();
-    let expected = StateLimits {
-        expiry: Some(StateExpiry {
-            after: 2 * day,
-            since: Timestamp(5),
-        }),
-        size_max: Some(100),
-    };
+    let expected =
+        StateLimits { expiry: Some(StateExpiry { after: 2 * day, since: Timestamp(5) }), size_max: Some(100) };
     assert_eq!(stored.service("a").unwrap().state_limits, expected);
 
     let unlimited = update_service(&again, "a", &changes(Some(None), Some(None), 10)).unwrap();
-    assert_eq!(
-        unlimited.service("a").unwrap().state_limits,
-        StateLimits::default()
-    );
+    assert_eq!(unlimited.service("a").unwrap().state_limits, StateLimits::default());
     assert!(update_service(&schema, "s", &changes(None, Some(Some(1)), 1)).is_err());
 }
 
 #[test]
 fn updating_a_deployment_keeps_its_recorded_services() {
-    let (schema, _) = register(
-        &Schema::default(),
-        endpoint("http://x/", json!([object("a", "SERVICE")])),
-        &options(1),
-    )
-    .unwrap();
-    let moved = || {
-        endpoint(
-            "http://y/",
-            json!([object("a", "SERVICE"), object("b", "SERVICE")]),
-        )
-    };
+    let (schema, _) =
+        register(&Schema::default(), endpoint("http://x/", json!([object("a", "SERVICE")])), &options(1)).unwrap();
+    let moved = || endpoint("http://y/", json!([object("a", "SERVICE"), object("b", "SERVICE")]));
     let id = DeploymentId(1);
     let kept = update_deployment(&schema, id, moved(), false).unwrap();
     assert_eq!(kept.deployment(id).unwrap().uri, "http://y/");
@@ -362,16 +274,8 @@ fn updating_a_deployment_keeps_its_recorded_services() {
     );
     // New requests keep their deployment, even though one service is offered again and another
     // changes its kind.
-    let (newer, _) = register(
-        &replaced,
-        endpoint("http://z/", json!([object("c", "SERVICE")])),
-        &options(2),
-    )
-    .unwrap();
-    let back = endpoint(
-        "http://z/",
-        json!([object("a", "VIRTUAL_OBJECT"), object("c", "SERVICE")]),
-    );
+    let (newer, _) = register(&replaced, endpoint("http://z/", json!([object("c", "SERVICE")])), &options(2)).unwrap();
+    let back = endpoint("http://z/", json!([object("a", "VIRTUAL_OBJECT"), object("c", "SERVICE")]));
     let back = update_deployment(&newer, id, back, true).unwrap();
     check(
         &back,
@@ -402,34 +306,18 @@ fn documents_are_decoded_and_unknown_formats_rejected() {
              "eagerStateKeysWhitelist": ["k"], "preemptable": false, "output": {}},
         ],
     }]);
-    let (schema, _) = register(
-        &Schema::default(),
-        endpoint("http://x/", services),
-        &options(1),
-    )
-    .unwrap();
+    let (schema, _) = register(&Schema::default(), endpoint("http://x/", services), &options(1)).unwrap();
     let json = schema.to_json();
     let read = Schema::from_json(&json, Defaults::default()).unwrap();
     assert_eq!(read, schema);
     let preemptable = |handler| read.resolve("a", handler).unwrap().settings.preemptable;
     assert_eq!((preemptable("go"), preemptable("see")), (true, false));
     assert_eq!(read.to_json(), json);
-    assert_eq!(
-        Schema::from_json(b"", Defaults::default()).unwrap(),
-        Schema::default()
-    );
+    assert_eq!(Schema::from_json(b"", Defaults::default()).unwrap(), Schema::default());
     let newer = Schema::from_json(br#"{"format":5,"else":1}"#, Defaults::default());
     assert!(newer.unwrap_err().to_string().contains("format 5"));
-    for bad in [
-        "{",
-        "{}",
-        r#"{"format":1}"#,
-        r#"{"format":1,"deployments":[{}]}"#,
-    ] {
-        assert!(
-            Schema::from_json(bad.as_bytes(), Defaults::default()).is_err(),
-            "{bad}"
-        );
+    for bad in ["{", "{}", r#"{"format":1}"#, r#"{"format":1,"deployments":[{}]}"#] {
+        assert!(Schema::from_json(bad.as_bytes(), Defaults::default()).is_err(), "{bad}");
     }
 }
 
@@ -439,12 +327,7 @@ fn documents_are_decoded_and_unknown_formats_rejected() {
 fn the_stored_format_is_pinned() {
     let services = json!([{"name": "a", "ty": "WORKFLOW", "retryPolicyMaxAttempts": 3, "handlers": [
         {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": 1000, "output": {}}]}]);
-    let (schema, _) = register(
-        &Schema::default(),
-        endpoint("http://x/", services),
-        &options(1),
-    )
-    .unwrap();
+    let (schema, _) = register(&Schema::default(), endpoint("http://x/", services), &options(1)).unwrap();
     let json = String::from_utf8(schema.to_json()).unwrap();
     expect![[r#"{"format":1,"deployments":[{"id":"dp_101SZwviYzes2mjOamuMJWw","uri":"http://x/","protocol_type":"bidi-stream","http_version":"2","created_at_ms":1,"min_protocol_version":5,"max_protocol_version":7,"sdk_version":"sdk/1","services":[{"name":"a","kind":"workflow","revision":1,"public":true,"retry_max_attempts":3,"handlers":[{"name":"run","kind":"workflow","workflow_completion_retention_ms":1000,"input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false}}]}]}]}"#]].assert_eq(&json);
 }
@@ -459,9 +342,7 @@ fn an_ineffective_inactivity_timeout_is_noted() {
     let deployment = schema.deployments().next().unwrap();
     let service = &deployment.services["a"];
     let text = |notes: Vec<crate::Note>| {
-        let notes = notes
-            .iter()
-            .map(|note| format!("{} {note}", note.code().as_str()));
+        let notes = notes.iter().map(|note| format!("{} {note}", note.code().as_str()));
         notes.collect::<Vec<_>>()
     };
     let defaults = schema.defaults();

@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::*;
 use crate::{
-    Defaults, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges,
-    update_deployment, update_service,
+    Defaults, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges, update_deployment,
+    update_service,
 };
 
 const NOW: Timestamp = Timestamp(1000);
@@ -17,20 +17,18 @@ const V1: DeploymentId = DeploymentId(1);
 const V2: DeploymentId = DeploymentId(2);
 const V3: DeploymentId = DeploymentId(3);
 
-type Register =
-    fn(&Schema, Discovered, &RegisterOptions<'_>) -> Result<(Schema, Registered), RegisterError>;
+type Register = fn(&Schema, Discovered, &RegisterOptions<'_>) -> Result<(Schema, Registered), RegisterError>;
 
 /// An endpoint with handlers such as `S/h`, one for each service. `S/*/h` is that of an object.
 fn discovered(id: DeploymentId, handlers: &[&str]) -> Discovered {
     let services = handlers.iter().map(|path| {
         let (service, handler) = path.split_once('/').unwrap();
-        let (ty, handler) = handler
-            .strip_prefix("*/")
-            .map_or(("SERVICE", handler), |it| ("VIRTUAL_OBJECT", it));
+        let (ty, handler) = handler.strip_prefix("*/").map_or(("SERVICE", handler), |it| ("VIRTUAL_OBJECT", it));
         json!({"name": service, "ty": ty, "handlers": [{"name": handler}]})
     });
     let services: Vec<_> = services.collect();
-    let body = json!({"protocolMode": "BIDI_STREAM", "minProtocolVersion": 5, "maxProtocolVersion": 7, "services": services});
+    let body =
+        json!({"protocolMode": "BIDI_STREAM", "minProtocolVersion": 5, "maxProtocolVersion": 7, "services": services});
     let manifest = manifest::read(manifest::Response {
         content_type: Some("application/vnd.restate.endpointmanifest.v4+json"),
         server: None,
@@ -48,19 +46,8 @@ fn discovered(id: DeploymentId, handlers: &[&str]) -> Discovered {
     }
 }
 
-fn try_add(
-    schema: &Schema,
-    id: DeploymentId,
-    how: Register,
-    handlers: &[&str],
-) -> Result<Schema, RegisterError> {
-    let options = RegisterOptions {
-        id,
-        at: NOW,
-        force: true,
-        breaking: false,
-        routing_headers: &[],
-    };
+fn try_add(schema: &Schema, id: DeploymentId, how: Register, handlers: &[&str]) -> Result<Schema, RegisterError> {
+    let options = RegisterOptions { id, at: NOW, force: true, breaking: false, routing_headers: &[] };
     Ok(stored(&how(schema, discovered(id, handlers), &options)?.0))
 }
 
@@ -81,11 +68,7 @@ fn with_standby() -> Schema {
 }
 
 fn plan(steps: &[u8]) -> RampPlan {
-    RampPlan {
-        steps: steps.to_vec(),
-        every: Duration::from_secs(60),
-        invocations_min: 7,
-    }
+    RampPlan { steps: steps.to_vec(), every: Duration::from_secs(60), invocations_min: 7 }
 }
 
 fn ramping() -> Schema {
@@ -96,8 +79,7 @@ fn ramping() -> Schema {
 fn share(schema: &Schema, deployment: DeploymentId) -> usize {
     let target = schema.resolve("S", "h").unwrap().target(None);
     let ids = (0..1000_u128).map(|number| InvocationId::new(PartitionKey(0), number.to_be_bytes()));
-    ids.filter(|id| schema.deployment_for(id, &target) == Some(deployment))
-        .count()
+    ids.filter(|id| schema.deployment_for(id, &target) == Some(deployment)).count()
 }
 
 #[test]
@@ -122,19 +104,13 @@ fn each_rollback_goes_back_further_and_keeps_new_services() {
     assert_eq!(share(&schema, V1), 1000);
     assert_eq!(schema.service("New").unwrap().deployment, V2);
     assert_eq!(roll_back(&schema, V2, NOW, "").unwrap(), schema);
-    assert_eq!(
-        roll_back(&schema, V1, NOW, ""),
-        Err(TrafficError::NoEarlier(V1))
-    );
+    assert_eq!(roll_back(&schema, V1, NOW, ""), Err(TrafficError::NoEarlier(V1)));
     assert_eq!(share(&add(&schema, V3, register, &["S/h"]), V3), 1000);
 }
 
 #[test]
 fn no_change_of_the_traffic_publishes_a_private_service() {
-    let hide = ServiceChanges {
-        public: Some(false),
-        ..ServiceChanges::default()
-    };
+    let hide = ServiceChanges { public: Some(false), ..ServiceChanges::default() };
     let hidden = |schema: &Schema| update_service(schema, "S", &hide).unwrap();
     let promoted = promote(&hidden(&with_standby()), V2, NOW).unwrap();
     let current = hidden(&promote(&with_standby(), V2, NOW).unwrap());
@@ -172,34 +148,23 @@ fn other_changes_of_its_services_end_a_ramp() {
         assert_eq!((share(&ended, V2), ended.ramp(V2)), (0, None));
     }
     assert_eq!(schema.without_deployment(V1).unwrap().ramp(V2), None);
-    for unrelated in [
-        add(&schema, V3, register, &["Other/h"]),
-        add(&schema, V3, register_standby, &["S/h"]),
-    ] {
+    for unrelated in [add(&schema, V3, register, &["Other/h"]), add(&schema, V3, register_standby, &["S/h"])] {
         assert_eq!(unrelated.ramp(V2), schema.ramp(V2));
     }
 }
 
 #[test]
 fn invalid_changes_are_refused() {
-    let ramp = |schema: &Schema, id, steps: &[u8]| {
-        start_ramp(schema, id, &plan(steps), Timestamp(2000)).unwrap_err()
-    };
+    let ramp = |schema: &Schema, id, steps: &[u8]| start_ramp(schema, id, &plan(steps), Timestamp(2000)).unwrap_err();
     for steps in [&[][..], &[0, 5], &[5, 5], &[25, 5], &[101]] {
         assert_eq!(ramp(&with_standby(), V2, steps), TrafficError::Steps);
     }
     assert_eq!(ramp(&with_standby(), V1, &[5]), TrafficError::NoOther(V1));
     assert_eq!(ramp(&with_standby(), V3, &[5]), TrafficError::NotFound(V3));
     let lacking = add(&with_standby(), V3, register_standby, &["S/other"]);
-    assert_eq!(
-        ramp(&lacking, V3, &[5]),
-        TrafficError::LacksHandler(V3, "S/h".to_owned())
-    );
+    assert_eq!(ramp(&lacking, V3, &[5]), TrafficError::LacksHandler(V3, "S/h".to_owned()));
     let second = add(&ramping(), V3, register_standby, &["S/h"]);
-    assert!(matches!(
-        ramp(&second, V3, &[5]),
-        TrafficError::Ramping { candidate: V2, .. }
-    ));
+    assert!(matches!(ramp(&second, V3, &[5]), TrafficError::Ramping { candidate: V2, .. }));
     for id in [V1, V2] {
         let replaced = try_add(&ramping(), id, register_standby, &["S/h"]);
         assert_eq!(replaced, Err(RegisterError::HasTraffic(id)));
@@ -222,12 +187,7 @@ fn a_dropped_handler_runs_where_it_was_released() {
     schema = add(&schema, V3, register_standby, &["S/new"]);
     // The rollback leaves the history of recent releases.
     for other in (10..70).map(DeploymentId) {
-        schema = promote(
-            &add(&schema, other, register_standby, &["Other/h"]),
-            other,
-            NOW,
-        )
-        .unwrap();
+        schema = promote(&add(&schema, other, register_standby, &["Other/h"]), other, NOW).unwrap();
     }
     assert_eq!(schema.releases().len(), 51);
     assert_eq!([V1, V2].map(|it| callee(&schema, it, "new")), [Some(V2); 2]);
@@ -238,10 +198,7 @@ fn a_dropped_handler_runs_where_it_was_released() {
 fn only_its_own_invocations_reach_an_unreleased_deployment() {
     let schema = add(&Schema::default(), V1, register, &["Other/h"]);
     let schema = add(&schema, V2, register_standby, &["S/h"]);
-    assert_eq!(
-        [V1, V2].map(|it| callee(&schema, it, "h")),
-        [None, Some(V2)]
-    );
+    assert_eq!([V1, V2].map(|it| callee(&schema, it, "h")), [None, Some(V2)]);
     let grown = update_deployment(&schema, V2, discovered(V2, &["S/h", "Other/h"]), true).unwrap();
     assert!(grown.is_current(V1, "Other"));
 }
@@ -250,10 +207,7 @@ fn only_its_own_invocations_reach_an_unreleased_deployment() {
 fn calls_keep_the_type_of_service_that_their_caller_knows() {
     let schema = add(&Schema::default(), V1, register, &["S/*/h"]);
     let schema = add(&schema, V2, register, &["S/h"]);
-    assert_eq!(
-        [V1, V2].map(|it| callee(&schema, it, "h")),
-        [Some(V1), Some(V2)]
-    );
+    assert_eq!([V1, V2].map(|it| callee(&schema, it, "h")), [Some(V1), Some(V2)]);
 }
 
 #[test]
@@ -279,11 +233,7 @@ fn a_pause_of_either_side_or_of_a_handler_holds_a_ramp() {
     let pause = |subject: &str, paused, closed_until| {
         let change = RuleChange {
             pattern: subject.parse().unwrap(),
-            limits: Limits {
-                paused,
-                closed_until,
-                ..Limits::default()
-            },
+            limits: Limits { paused, closed_until, ..Limits::default() },
             description: None,
             disabled: false,
             precondition: Precondition::None,
@@ -292,18 +242,9 @@ fn a_pause_of_either_side_or_of_a_handler_holds_a_ramp() {
         rules.pause_of_ramp(&ramping(), V2, NOW)
     };
     let [current, candidate, other] = [V1, V2, V3].map(|id| format!("deployment:{id}"));
-    for subject in [
-        &current,
-        &candidate,
-        "service:S",
-        "service:S/h",
-        "service:New",
-    ] {
+    for subject in [&current, &candidate, "service:S", "service:S/h", "service:New"] {
         assert!(pause(subject, true, None).is_some(), "{subject}");
-        assert!(
-            pause(subject, false, Some(NOW.0 + 1)).is_some(),
-            "{subject}"
-        );
+        assert!(pause(subject, false, Some(NOW.0 + 1)).is_some(), "{subject}");
         assert_eq!(pause(subject, false, Some(NOW.0)), None, "{subject}");
     }
     for subject in [&other, "service:Other", "tenant-1"] {

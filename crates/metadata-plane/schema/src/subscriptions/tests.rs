@@ -27,30 +27,19 @@ fn with_a_service(defaults: Defaults) -> Schema {
         sdk_version: None,
         manifest: manifest.unwrap(),
     };
-    let options = RegisterOptions {
-        id: DeploymentId(1),
-        at: Timestamp(1),
-        force: false,
-        breaking: false,
-        routing_headers: &[],
-    };
+    let options =
+        RegisterOptions { id: DeploymentId(1), at: Timestamp(1), force: false, breaking: false, routing_headers: &[] };
     let empty = Schema::new([], defaults);
     register(&empty, discovered, &options).unwrap().0
 }
 
 fn cluster(name: &str, properties: &[(&str, &str)]) -> KafkaCluster {
-    KafkaCluster {
-        name: name.to_owned(),
-        properties: owned(properties),
-        created_at: Timestamp(5),
-    }
+    KafkaCluster { name: name.to_owned(), properties: owned(properties), created_at: Timestamp(5) }
 }
 
 fn owned(properties: &[(&str, &str)]) -> KafkaProperties {
     let properties = properties.iter();
-    properties
-        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-        .collect()
+    properties.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
 fn subscription(id: u128, cluster: &str, handler: &str) -> Subscription {
@@ -68,18 +57,9 @@ fn subscription(id: u128, cluster: &str, handler: &str) -> Subscription {
 #[test]
 fn a_subscription_gets_default_options_and_overrides_its_cluster() {
     let schema = with_a_service(Defaults::default())
-        .add_kafka_cluster(cluster(
-            "plain",
-            &[
-                ("bootstrap.servers", "a:1"),
-                ("auto.offset.reset", "latest"),
-            ],
-        ))
+        .add_kafka_cluster(cluster("plain", &[("bootstrap.servers", "a:1"), ("auto.offset.reset", "latest")]))
         .unwrap()
-        .add_kafka_cluster(cluster(
-            "named",
-            &[("metadata.broker.list", "b:1"), ("client.id", "shop")],
-        ))
+        .add_kafka_cluster(cluster("named", &[("metadata.broker.list", "b:1"), ("client.id", "shop")]))
         .unwrap()
         .add_subscription(subscription(1, "plain", "add"))
         .unwrap()
@@ -87,14 +67,7 @@ fn a_subscription_gets_default_options_and_overrides_its_cluster() {
         .unwrap();
     let shown: String = schema
         .subscriptions()
-        .map(|known| {
-            format!(
-                "{} -> {} {:?}\n",
-                known.source(),
-                known.sink(),
-                schema.consumer_properties(known)
-            )
-        })
+        .map(|known| format!("{} -> {} {:?}\n", known.source(), known.sink(), schema.consumer_properties(known)))
         .collect();
     expect![[r#"
         kafka://plain/orders -> service://Cart/add Some({"auto.offset.reset": "earliest", "bootstrap.servers": "a:1", "client.id": "restate", "group.id": "sub_101SZwviYzes2mjOamuMJWw"})
@@ -102,15 +75,8 @@ fn a_subscription_gets_default_options_and_overrides_its_cluster() {
     "#]]
     .assert_eq(&shown);
     let json = schema.to_json();
-    assert_eq!(
-        Schema::from_json(&json, Defaults::default()).unwrap(),
-        schema
-    );
-    assert!(
-        String::from_utf8(json)
-            .unwrap()
-            .starts_with(r#"{"format":2,"#)
-    );
+    assert_eq!(Schema::from_json(&json, Defaults::default()).unwrap(), schema);
+    assert!(String::from_utf8(json).unwrap().starts_with(r#"{"format":2,"#));
 }
 
 #[test]
@@ -130,19 +96,14 @@ fn clusters_of_the_configuration_file_take_precedence_and_cannot_be_changed() {
         kafka_clusters: BTreeMap::from([("fixed".to_owned(), cluster("fixed", &brokers))]),
         ..Defaults::default()
     };
-    let schema = with_a_service(defaults)
-        .add_subscription(subscription(1, "fixed", "add"))
-        .unwrap();
+    let schema = with_a_service(defaults).add_subscription(subscription(1, "fixed", "add")).unwrap();
     let refused = [
         schema.add_kafka_cluster(cluster("fixed", &brokers)),
         schema.update_kafka_cluster("fixed", owned(&brokers)),
         schema.remove_kafka_cluster("fixed", true),
         schema.add_kafka_cluster(cluster("none", &[("client.id", "x")])),
     ];
-    let refused: Vec<_> = refused
-        .into_iter()
-        .map(|refused| refused.unwrap_err())
-        .collect();
+    let refused: Vec<_> = refused.into_iter().map(|refused| refused.unwrap_err()).collect();
     assert_eq!(
         refused,
         [
@@ -169,46 +130,24 @@ fn removing_a_cluster_in_use_requires_force() {
         .unwrap();
     assert_eq!(
         schema.remove_kafka_cluster("k", false),
-        Err(KafkaClusterError::InUse {
-            cluster: "k".to_owned(),
-            subscription: SubscriptionId(1),
-        })
+        Err(KafkaClusterError::InUse { cluster: "k".to_owned(), subscription: SubscriptionId(1) })
     );
     let forced = schema.remove_kafka_cluster("k", true).unwrap();
     assert_eq!(forced.subscriptions().count(), 1);
     assert_eq!(forced.kafka_clusters().count(), 0);
     let gone = schema.remove_subscription(SubscriptionId(1)).unwrap();
     assert!(gone.remove_kafka_cluster("k", false).is_ok());
-    assert_eq!(
-        gone.remove_subscription(SubscriptionId(1)),
-        Err(SubscriptionError::NothingToRemove(SubscriptionId(1)))
-    );
+    assert_eq!(gone.remove_subscription(SubscriptionId(1)), Err(SubscriptionError::NothingToRemove(SubscriptionId(1))));
     let unknown = schema.add_subscription(subscription(2, "k", "nope"));
-    assert_eq!(
-        unknown,
-        Err(SubscriptionError::HandlerNotFound(
-            "service://Cart/nope".to_owned()
-        ))
-    );
+    assert_eq!(unknown, Err(SubscriptionError::HandlerNotFound("service://Cart/nope".to_owned())));
 }
 
 #[test]
 fn secret_properties_are_recognized() {
-    for secret in [
-        "sasl.password",
-        "PASSWORD",
-        "x.secret",
-        "sasl.username",
-        "ssl.key.pem",
-    ] {
+    for secret in ["sasl.password", "PASSWORD", "x.secret", "sasl.username", "ssl.key.pem"] {
         assert!(is_secret_property(secret), "{secret}");
     }
-    for plain in [
-        "sasl.mechanism",
-        "ssl.ca.pem",
-        "client.id",
-        "ssl.certificate.pem",
-    ] {
+    for plain in ["sasl.mechanism", "ssl.ca.pem", "client.id", "ssl.certificate.pem"] {
         assert!(!is_secret_property(plain), "{plain}");
     }
 }
@@ -224,10 +163,7 @@ fn unsupported_and_dangerous_properties_are_rejected_at_registration() {
     for (properties, expected) in [
         (&[("security.protocol", "SASL_SSL")][..], "sasl.mechanism"),
         (
-            &[
-                ("security.protocol", "sasl_plaintext"),
-                ("sasl.mechanisms", "OAUTHBEARER"),
-            ],
+            &[("security.protocol", "sasl_plaintext"), ("sasl.mechanisms", "OAUTHBEARER")],
             "sasl.oauthbearer.token.endpoint.url",
         ),
         (
@@ -253,14 +189,8 @@ fn unsupported_and_dangerous_properties_are_rejected_at_registration() {
         &[][..],
         &[("security.protocol", "plaintext")],
         &[("security.protocol", "SSL")],
-        &[
-            ("security.protocol", "sasl_ssl"),
-            ("sasl.mechanism", "SCRAM-SHA-512"),
-        ],
-        &[
-            ("security.protocol", "sasl_plaintext"),
-            ("sasl.mechanism", "PLAIN"),
-        ],
+        &[("security.protocol", "sasl_ssl"), ("sasl.mechanism", "SCRAM-SHA-512")],
+        &[("security.protocol", "sasl_plaintext"), ("sasl.mechanism", "PLAIN")],
         &[
             ("security.protocol", "sasl_ssl"),
             ("sasl.mechanism", "OAUTHBEARER"),
@@ -274,10 +204,7 @@ fn unsupported_and_dangerous_properties_are_rejected_at_registration() {
         let mut subscription = subscription(1, "c", "add");
         let options = owned(&[("plugin.library.paths", "/tmp/mine.so")]);
         subscription.options.extend(options);
-        assert!(matches!(
-            schema.add_subscription(subscription),
-            Err(SubscriptionError::Unsupported(_))
-        ));
+        assert!(matches!(schema.add_subscription(subscription), Err(SubscriptionError::Unsupported(_))));
     }
 }
 

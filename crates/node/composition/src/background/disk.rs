@@ -20,7 +20,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// rewritten all the time.
 const PAUSE_FACTOR: u32 = 3;
 
-/// Starts the thread that keeps [spare copies](spare_copies). It runs from before the join, which writes to the metadata.
+/// Starts the thread that keeps [spare copies](spare_copies). It runs from before the join, which writes to the
+/// metadata.
 pub(crate) fn keep_spare_copies(node_dir: PathBuf, stop: &CancellationToken) {
     let stop = stop.clone();
     let work = move || spare_copies::follow(&node_dir, &stop);
@@ -44,13 +45,8 @@ pub(crate) fn start(member: &Member, stop: &CancellationToken) {
     };
     let metadata = member.metadata.clone();
     // The status reports a chain that does not parse.
-    let chain_of =
-        move |log| LogChain::from_json(&metadata.view().raw(&keys::log(log))?.value).ok();
-    let scrubber = Scrubber::new(
-        Arc::clone(server),
-        Arc::clone(&member.log),
-        Box::new(chain_of),
-    );
+    let chain_of = move |log| LogChain::from_json(&metadata.view().raw(&keys::log(log))?.value).ok();
+    let scrubber = Scrubber::new(Arc::clone(server), Arc::clone(&member.log), Box::new(chain_of));
     let scrub = stop.clone().run_until_cancelled_owned(scrubber.run());
     abide_supervisor::spawn("log scrubber", stop, scrub.map(drop));
 }
@@ -62,11 +58,7 @@ fn free_space(server: &Weak<LogServer>, stores: &Weak<PartitionStores>, stop: &C
     while !stop.is_cancelled() {
         if let Some(stores) = stores.upgrade() {
             let server = server.upgrade();
-            let room = || {
-                server
-                    .as_ref()
-                    .map_or(u64::MAX, |it| it.room_for_deletions())
-            };
+            let room = || server.as_ref().map_or(u64::MAX, |it| it.room_for_deletions());
             // This also tells an idle log server that its disk has become full, or has space again.
             room();
             let is_full = server.as_ref().is_some_and(|it| it.is_full());
@@ -83,8 +75,7 @@ fn free_space(server: &Weak<LogServer>, stores: &Weak<PartitionStores>, stop: &C
                     );
                     next_compaction = begun + 10 * CHECK_INTERVAL;
                 }
-                next_compaction =
-                    next_compaction.max(Instant::now() + PAUSE_FACTOR * begun.elapsed());
+                next_compaction = next_compaction.max(Instant::now() + PAUSE_FACTOR * begun.elapsed());
             }
         }
         std::thread::sleep(CHECK_INTERVAL);

@@ -1,4 +1,5 @@
-//! Keeps the figures of handlers in a file, so that their charts survive a restart. A crash loses up to a minute of them.
+//! Keeps the figures of handlers in a file, so that their charts survive a restart. A crash loses up to a minute of
+//! them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,8 +22,7 @@ pub(crate) async fn keep(figures: Arc<Figures>, directory: PathBuf, stop: Cancel
         tracing::warn!(path = %path.display(), "ignoring damaged figures");
     }
     while !stop.is_cancelled() {
-        stop.run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL))
-            .await;
+        stop.run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL)).await;
         let current = figures.save();
         if current != saved {
             match replace(&path, &current).await {

@@ -58,13 +58,7 @@ fn led_by(view: &View, own: NodeIncarnation) -> Vec<PartitionId> {
 
 /// Whether the next leader has opened its own segment, so that it no longer needs this node.
 fn is_taken_over(view: &View, partition: PartitionId) -> bool {
-    let granted = view
-        .partition_table
-        .partitions
-        .get(&partition)
-        .map_or(Epoch(0), |entry| entry.epoch);
-    let chain = view
-        .raw(&keys::log(partition))
-        .and_then(|stored| LogChain::from_json(&stored.value).ok());
+    let granted = view.partition_table.partitions.get(&partition).map_or(Epoch(0), |entry| entry.epoch);
+    let chain = view.raw(&keys::log(partition)).and_then(|stored| LogChain::from_json(&stored.value).ok());
     chain.is_some_and(|chain| chain.epoch() >= granted)
 }

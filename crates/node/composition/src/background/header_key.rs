@@ -60,9 +60,7 @@ pub(crate) async fn follow(metadata: Metadata, sealer: Arc<HeaderSealer>, stop: 
 async fn create(metadata: &Metadata) {
     let Some(key) = generate_key() else { return };
     debug_assert_eq!(key.len(), KEY_BYTES);
-    let txn = Txn::new()
-        .expect(keys::HEADER_KEY, 0)
-        .put(keys::HEADER_KEY, key.to_vec());
+    let txn = Txn::new().expect(keys::HEADER_KEY, 0).put(keys::HEADER_KEY, key.to_vec());
     if let Err(error) = metadata.commit(txn).await {
         tracing::debug!(%error, "cannot store the key for headers");
     }

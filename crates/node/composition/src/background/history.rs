@@ -50,11 +50,7 @@ fn record_leaders(history: &ClusterHistory, before: &PartitionTable, after: &Par
     }
 }
 
-fn record_nodes(
-    history: &ClusterHistory,
-    before: &BTreeMap<NodeId, Health>,
-    after: &BTreeMap<NodeId, Health>,
-) {
+fn record_nodes(history: &ClusterHistory, before: &BTreeMap<NodeId, Health>, after: &BTreeMap<NodeId, Health>) {
     for (node, health) in after {
         let had_failed = before.get(node).is_some_and(|health| health.is_dead());
         if health.is_dead() != had_failed {
@@ -72,20 +68,11 @@ mod tests {
 
     fn table(leaders: &[(u32, u32)]) -> PartitionTable {
         let entry = |(partition, (node, generation)): (u16, &(u32, u32))| {
-            let leader = NodeIncarnation {
-                node: NodeId(*node),
-                generation: Generation(*generation),
-            };
-            let entry = PartitionEntry {
-                leader: Some(leader),
-                ..PartitionEntry::default()
-            };
+            let leader = NodeIncarnation { node: NodeId(*node), generation: Generation(*generation) };
+            let entry = PartitionEntry { leader: Some(leader), ..PartitionEntry::default() };
             (PartitionId(partition), entry)
         };
-        PartitionTable {
-            partitions: (0..).zip(leaders).map(entry).collect(),
-            ..PartitionTable::default()
-        }
+        PartitionTable { partitions: (0..).zip(leaders).map(entry).collect(), ..PartitionTable::default() }
     }
 
     #[test]

@@ -25,10 +25,7 @@ struct Location {
 impl RegisteredInstances {
     /// `location` has the format of the configuration: `region` or `region.zone`.
     pub(crate) fn new(partitions: PartitionClient, location: &str) -> Self {
-        Self {
-            directory: InstanceDirectory::new(partitions),
-            location: Location::new(location),
-        }
+        Self { directory: InstanceDirectory::new(partitions), location: Location::new(location) }
     }
 }
 
@@ -51,10 +48,7 @@ impl InstanceSource for RegisteredInstances {
 impl Location {
     fn new(text: &str) -> Self {
         let (region, zone) = text.split_once('.').unwrap_or((text, ""));
-        Self {
-            region: region.to_owned(),
-            zone: zone.to_owned(),
-        }
+        Self { region: region.to_owned(), zone: zone.to_owned() }
     }
 
     /// `None` if the address is invalid, which the ingress does not accept.

@@ -74,18 +74,11 @@ fn check_membership(view: &View, member: &Member) -> Option<NodeError> {
     let required = cluster.state_machine_in_force();
     if STATE_MACHINE_VERSION < required {
         return Some(NodeError::TooOld {
-            required: format!(
-                "state machine version {required} (this one supports {STATE_MACHINE_VERSION})"
-            ),
+            required: format!("state machine version {required} (this one supports {STATE_MACHINE_VERSION})"),
         });
     }
-    let unknown = cluster
-        .features
-        .iter()
-        .find(|feature| Feature::names().all(|name| name != *feature))?;
-    Some(NodeError::TooOld {
-        required: format!("the feature '{unknown}'"),
-    })
+    let unknown = cluster.features.iter().find(|feature| Feature::names().all(|name| name != *feature))?;
+    Some(NodeError::TooOld { required: format!("the feature '{unknown}'") })
 }
 
 /// Starts to write the formats that the cluster has enabled.
@@ -109,9 +102,7 @@ fn use_features(view: &View, member: &Member) {
 /// the document.
 fn is_outdated(view: &View, member: &Member) -> bool {
     let entry = view.nodes.nodes.get(&member.joined.node);
-    entry.is_some_and(|entry| {
-        entry.generation == member.joined.generation && entry.supports != supports()
-    })
+    entry.is_some_and(|entry| entry.generation == member.joined.generation && entry.supports != supports())
 }
 
 fn supports() -> Supports {
@@ -137,7 +128,5 @@ async fn update_entry(member: &Member) -> bool {
         Ok(changes)
     })
     .await;
-    written
-        .inspect_err(|error| tracing::debug!(%error, "cannot update this node's entry, retrying"))
-        .is_ok()
+    written.inspect_err(|error| tracing::debug!(%error, "cannot update this node's entry, retrying")).is_ok()
 }

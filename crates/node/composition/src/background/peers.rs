@@ -26,12 +26,7 @@ pub(crate) async fn follow(metadata: Metadata, fabric: Arc<Fabric>, stop: Cancel
 }
 
 fn peers(nodes: &Nodes) -> BTreeMap<NodeId, Peer> {
-    let peer = |entry: &abide_metadata::NodeEntry| Peer {
-        address: entry.address.clone(),
-        generation: entry.generation,
-    };
-    nodes
-        .members()
-        .map(|(node, entry)| (node, peer(entry)))
-        .collect()
+    let peer =
+        |entry: &abide_metadata::NodeEntry| Peer { address: entry.address.clone(), generation: entry.generation };
+    nodes.members().map(|(node, entry)| (node, peer(entry))).collect()
 }

@@ -44,10 +44,7 @@ pub(crate) fn follow(
 
 /// `None` if the document still has `version` or is invalid. The previous schema stays in use then.
 fn parse_if_changed(view: &View, version: &mut u64, defaults: &Defaults) -> Option<Arc<Schema>> {
-    let Versioned {
-        version: stored,
-        value,
-    } = view.raw(keys::SCHEMA)?;
+    let Versioned { version: stored, value } = view.raw(keys::SCHEMA)?;
     if stored == version {
         return None;
     }

@@ -2,8 +2,8 @@
 //!
 //! Start at [`Listeners::bind`]. Binding comes before everything else, so that a taken port fails the start early.
 //!
-//! The port of the ingress refuses connections until the node serves. A node can wait minutes for its cluster. If it queued
-//! connections, a load balancer would send it calls that hang, instead of trying the next node.
+//! The port of the ingress refuses connections until the node serves. A node can wait minutes for its cluster. If it
+//! queued connections, a load balancer would send it calls that hang, instead of trying the next node.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -55,25 +55,14 @@ impl ClientListeners {
 }
 
 impl ClientListeners<ReservedPort> {
-    const NONE: Self = Self {
-        port: None,
-        socket: None,
-    };
+    const NONE: Self = Self { port: None, socket: None };
 
     /// Lets the port accept connections.
     pub(crate) fn listen(self) -> Result<ClientListeners, BindError> {
-        Ok(ClientListeners {
-            port: self.port.map(ReservedPort::listen).transpose()?,
-            socket: self.socket,
-        })
+        Ok(ClientListeners { port: self.port.map(ReservedPort::listen).transpose()?, socket: self.socket })
     }
 
-    fn bind(
-        mode: ListenMode,
-        port: Port,
-        address: SocketAddr,
-        socket: &Path,
-    ) -> Result<Self, ListenError> {
+    fn bind(mode: ListenMode, port: Port, address: SocketAddr, socket: &Path) -> Result<Self, ListenError> {
         let mut listeners = Self::NONE;
         if mode.has_port() {
             listeners.port = Some(ports::reserve(port, address)?);
@@ -94,10 +83,7 @@ impl ClientListeners<ReservedPort> {
 
 /// Replaces a socket that an earlier run left behind. The lock on the data directory guarantees that it is not in use.
 fn socket_at(path: &Path) -> Result<UnixListener, SocketError> {
-    let failed = |source| SocketError {
-        path: path.to_owned(),
-        source,
-    };
+    let failed = |source| SocketError { path: path.to_owned(), source };
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
         _ => {}
@@ -122,17 +108,9 @@ impl Listeners {
                 config.ingress_bind(),
                 "ingress.sock",
             )?,
-            admin: clients(
-                Role::Admin,
-                config.admin_listen_mode(),
-                Port::Admin,
-                config.admin_bind(),
-                "admin.sock",
-            )?
-            .listen()?,
-            metrics: (config.metrics.bind_address)
-                .map(|address| ports::bind(Port::Metrics, address))
-                .transpose()?,
+            admin: clients(Role::Admin, config.admin_listen_mode(), Port::Admin, config.admin_bind(), "admin.sock")?
+                .listen()?,
+            metrics: (config.metrics.bind_address).map(|address| ports::bind(Port::Metrics, address)).transpose()?,
         })
     }
 
@@ -143,33 +121,19 @@ impl Listeners {
         let local = |listener: Option<&TcpListener>| listener?.local_addr().ok();
         let listed = [
             (Port::Node, local(Some(&self.node)), &advertised_node),
-            (
-                Port::Ingress,
-                self.ingress.port.as_ref().map(ReservedPort::address),
-                &config.ingress.advertised_address,
-            ),
-            (
-                Port::Admin,
-                local(self.admin.port.as_ref()),
-                &config.admin.advertised_address,
-            ),
+            (Port::Ingress, self.ingress.port.as_ref().map(ReservedPort::address), &config.ingress.advertised_address),
+            (Port::Admin, local(self.admin.port.as_ref()), &config.admin.advertised_address),
             (Port::Metrics, local(self.metrics.as_ref()), &None),
         ];
-        let bound = listed
-            .into_iter()
-            .filter_map(|(port, address, advertised)| {
-                let address = address?;
-                let advertised = match advertised {
-                    Some(url) if url.contains("://") => url.clone(),
-                    Some(bare) => format!("http://{bare}"),
-                    None => format!("{}://{host}:{}", scheme(config, port), address.port()),
-                };
-                Some(BoundPort {
-                    port,
-                    address,
-                    advertised,
-                })
-            });
+        let bound = listed.into_iter().filter_map(|(port, address, advertised)| {
+            let address = address?;
+            let advertised = match advertised {
+                Some(url) if url.contains("://") => url.clone(),
+                Some(bare) => format!("http://{bare}"),
+                None => format!("{}://{host}:{}", scheme(config, port), address.port()),
+            };
+            Some(BoundPort { port, address, advertised })
+        });
         bound.collect()
     }
 }
@@ -297,9 +261,6 @@ mod tests {
         assert!(Listeners::bind(&config).unwrap().admin.socket.is_none());
         config.admin.listen_mode = Some(ListenMode::Unix);
         let error = Listeners::bind(&config).err().unwrap();
-        assert!(
-            error.to_string().contains("admin.sock; set `listen-mode"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("admin.sock; set `listen-mode"), "{error}");
     }
 }

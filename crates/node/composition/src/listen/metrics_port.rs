@@ -19,26 +19,12 @@ pub(crate) fn route(metrics: &MetricsText) -> MethodRouter {
 }
 
 /// Serves `/metrics` until `stop` is cancelled.
-pub(crate) async fn serve(
-    listener: TcpListener,
-    metrics: MetricsText,
-    tls: Option<Arc<Tls>>,
-    stop: CancellationToken,
-) {
+pub(crate) async fn serve(listener: TcpListener, metrics: MetricsText, tls: Option<Arc<Tls>>, stop: CancellationToken) {
     // This port never gets a fabric, so connections of other nodes are closed.
     let (_, fabric) = watch::channel(None);
-    let router = Router::new()
-        .route("/metrics", route(&metrics))
-        .fallback(node_port::not_found);
+    let router = Router::new().route("/metrics", route(&metrics)).fallback(node_port::not_found);
     let router = Arc::new(router);
-    let port = NodePort {
-        state: None,
-        open_router: Arc::clone(&router),
-        router,
-        tls,
-        fabric,
-        stop,
-    };
+    let port = NodePort { state: None, open_router: Arc::clone(&router), router, tls, fabric, stop };
     port.serve(listener).await;
 }
 

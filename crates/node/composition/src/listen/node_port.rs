@@ -71,12 +71,7 @@ impl NodePort {
         .await;
     }
 
-    async fn connection(
-        &self,
-        http: &HttpServer,
-        connection: Connection<TcpStream>,
-        slot: &Arc<Slot>,
-    ) {
+    async fn connection(&self, http: &HttpServer, connection: Connection<TcpStream>, slot: &Arc<Slot>) {
         let served = async {
             let stream = connection.secure(self.tls.as_deref()).await?;
             let role = slot.client().role();
@@ -87,9 +82,7 @@ impl NodePort {
                     Ok(())
                 }
                 Sniffed::Fabric(_) => Err("the client has no certificate of a node".into()),
-                Sniffed::Http(stream) if is_open || role.is_some() => {
-                    http.serve(stream, slot, &self.router).await
-                }
+                Sniffed::Http(stream) if is_open || role.is_some() => http.serve(stream, slot, &self.router).await,
                 Sniffed::Http(stream) => http.serve(stream, slot, &self.open_router).await,
             }
         };
@@ -121,11 +114,8 @@ impl NodePort {
 }
 
 /// The response to clients that need a certificate.
-pub(crate) async fn unauthenticated(
-    request: http::Request<Body>,
-) -> Result<http::Response<Body>, Infallible> {
-    const REASON: &str =
-        "a client certificate is required; `abidectl access ca issue NAME` creates one";
+pub(crate) async fn unauthenticated(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
+    const REASON: &str = "a client certificate is required; `abidectl access ca issue NAME` creates one";
     Ok(match is_grpc(&request) {
         true => tonic::Status::unauthenticated(REASON).into_http(),
         false => {
@@ -142,9 +132,7 @@ fn is_grpc(request: &http::Request<Body>) -> bool {
 }
 
 /// The response for unknown paths: `unimplemented` for gRPC, 404 for HTTP.
-pub(crate) async fn not_found(
-    request: http::Request<Body>,
-) -> Result<http::Response<Body>, Infallible> {
+pub(crate) async fn not_found(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
     let response = if is_grpc(&request) {
         tonic::Status::unimplemented("this node does not have this service").into_http()
     } else {

@@ -22,9 +22,7 @@ pub(crate) fn router(
 ) -> Router {
     let fatal = fatal.clone();
     let restart = move |reason: &str| fatal.send(NodeError::RestartRequired(reason.to_owned()));
-    grpc::router(state, snapshots, Arc::new(restart))
-        .merge(http(state, metrics))
-        .fallback(node_port::not_found)
+    grpc::router(state, snapshots, Arc::new(restart)).merge(http(state, metrics)).fallback(node_port::not_found)
 }
 
 /// What the node port serves to clients without a certificate, if certificates are required: health checks and metrics.

@@ -12,16 +12,8 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 /// Configuration keys that contain one of these words hold secrets. The proxy's URL may contain a password.
-const SECRET_WORDS: [&str; 8] = [
-    "password",
-    "secret",
-    "token",
-    "credential",
-    "header",
-    "jaas",
-    "private",
-    "http-proxy",
-];
+const SECRET_WORDS: [&str; 8] =
+    ["password", "secret", "token", "credential", "header", "jaas", "private", "http-proxy"];
 
 /// Maximum number of entries that a query reads from each node and kind.
 const AUDIT_ENTRIES_MAX: u32 = 1000;

@@ -11,21 +11,12 @@ pub(crate) struct SqlService(pub(crate) QueryEngine);
 
 #[async_trait]
 impl Sql for SqlService {
-    async fn query(
-        &self,
-        text: String,
-        format: SqlFormat,
-        visible: Visible,
-    ) -> Result<SqlRows, SqlError> {
+    async fn query(&self, text: String, format: SqlFormat, visible: Visible) -> Result<SqlRows, SqlError> {
         let format = match format {
             SqlFormat::Json => Format::Json,
             SqlFormat::Arrow => Format::Arrow,
         };
-        let answer = self
-            .0
-            .query(text, format, visible)
-            .await
-            .map_err(to_sql_error)?;
+        let answer = self.0.query(text, format, visible).await.map_err(to_sql_error)?;
         Ok(Box::pin(answer.map_err(to_sql_error)))
     }
 }

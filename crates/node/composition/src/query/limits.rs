@@ -64,10 +64,7 @@ impl ConcurrencyLimits for ClusterLimits {
     async fn user_limits(&self) -> Result<Vec<UserLimit>, String> {
         let states = self.queues().await?;
         let count = u16::try_from(states.len()).unwrap_or(u16::MAX);
-        Ok(states
-            .into_iter()
-            .flat_map(|state| limits(state, count))
-            .collect())
+        Ok(states.into_iter().flat_map(|state| limits(state, count)).collect())
     }
 
     async fn queues(&self) -> Result<Vec<ConcurrencyState>, String> {

@@ -40,19 +40,12 @@ struct ClientLimits {
 }
 
 impl ClientServers<'_> {
-    pub(super) fn start(
-        &self,
-        access: AccessControl,
-        ingress: ClientListeners,
-        admin: ClientListeners,
-    ) {
+    pub(super) fn start(&self, access: AccessControl, ingress: ClientListeners, admin: ClientListeners) {
         // The node port answers SQL queries too, with or without an admin API.
         let sql = self.member.sql.get_or_init(|| self.sql());
         // Both servers share it, because it asks all nodes.
-        let observer = Arc::new(AdminObserver::new(
-            Arc::clone(&self.running.state),
-            Arc::clone(&self.engine.schema_refresh),
-        ));
+        let observer =
+            Arc::new(AdminObserver::new(Arc::clone(&self.running.state), Arc::clone(&self.engine.schema_refresh)));
         let memory = self.running.state.config.ingress.memory_limit;
         let audit = self.running.state.audit.clone();
         let access = access.with_audit(audit);
@@ -76,12 +69,7 @@ impl ClientServers<'_> {
         }
     }
 
-    fn start_ingress(
-        &self,
-        listeners: ClientListeners,
-        observer: Arc<AdminObserver>,
-        limits: ClientLimits,
-    ) {
+    fn start_ingress(&self, listeners: ClientListeners, observer: Arc<AdminObserver>, limits: ClientLimits) {
         let mut ports = self.running.state.ports.iter();
         let admin = ports.find(|bound| bound.port == Port::Admin);
         let admin = admin.and_then(|bound| bound.advertised.parse::<http::Uri>().ok());
@@ -94,23 +82,11 @@ impl ClientServers<'_> {
             ..options::ingress(&self.running.state.config)
         };
         if let Some(server) = self.running.state.server.get().cloned() {
-            let (flag, stop) = (
-                Arc::clone(&options.is_in_second_cluster),
-                self.running.clients.clone(),
-            );
-            self.spawn(
-                "second cluster",
-                membership::watch_other_clusters(server, flag, stop),
-            );
+            let (flag, stop) = (Arc::clone(&options.is_in_second_cluster), self.running.clients.clone());
+            self.spawn("second cluster", membership::watch_other_clusters(server, flag, stop));
         }
         let router = self.engine.processors.router();
-        let ingress = Arc::new(Ingress::new(
-            options,
-            router,
-            self.engine.schema.clone(),
-            observer,
-            limits.budget,
-        ));
+        let ingress = Arc::new(Ingress::new(options, router, self.engine.schema.clone(), observer, limits.budget));
         let stop = &self.running.clients;
         if let Some(socket) = listeners.socket {
             let served = Arc::clone(&ingress).serve(socket, None, stop.clone());
@@ -184,10 +160,7 @@ impl ClientServers<'_> {
             partitions: router.clone(),
             schema: self.engine.schema.clone(),
             cluster: Arc::new(ClusterSource(Arc::clone(&self.running.state))),
-            limits: Arc::new(ClusterLimits {
-                metadata: self.member.metadata.clone(),
-                partitions: router,
-            }),
+            limits: Arc::new(ClusterLimits { metadata: self.member.metadata.clone(), partitions: router }),
         };
         Arc::new(SqlService(QueryEngine::new(options, sources)))
     }

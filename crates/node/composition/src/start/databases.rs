@@ -25,10 +25,7 @@ pub(super) struct Databases {
 }
 
 /// Opens the databases. From then on, a failed database stops the node.
-pub(super) async fn open(
-    state: &Arc<NodeState>,
-    fatal: &FatalSender,
-) -> Result<Databases, NodeError> {
+pub(super) async fn open(state: &Arc<NodeState>, fatal: &FatalSender) -> Result<Databases, NodeError> {
     let former = outdated::move_aside(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
     let node_dir = state.config.node_dir();
     blocking(move || {
@@ -74,10 +71,7 @@ async fn open_metadata_server(
     Ok(Some(state.server.get_or_init(|| server).clone()))
 }
 
-async fn open_log_server(
-    state: &NodeState,
-    fatal: &FatalSender,
-) -> Result<Option<Arc<LogServer>>, NodeError> {
+async fn open_log_server(state: &NodeState, fatal: &FatalSender) -> Result<Option<Arc<LogServer>>, NodeError> {
     if !has_role(state, Role::LogServer) {
         return Ok(None);
     }
@@ -92,9 +86,7 @@ async fn open_log_server(
     blocking(move || Ok(Some(LogServer::open(&path, options)?))).await
 }
 
-async fn open_partition_stores(
-    state: &NodeState,
-) -> Result<Option<Arc<PartitionStores>>, NodeError> {
+async fn open_partition_stores(state: &NodeState) -> Result<Option<Arc<PartitionStores>>, NodeError> {
     if !has_role(state, Role::Worker) {
         return Ok(None);
     }

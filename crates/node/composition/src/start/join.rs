@@ -21,7 +21,8 @@ const REPLACE_AFTER: Duration = Duration::from_secs(3);
 
 type Joining<'a> = Pin<Box<dyn Future<Output = Result<(Metadata, Joined), JoinError>> + Send + 'a>>;
 
-/// Registers this start of the node with the cluster. A pod with a new volume waits until it has replaced its former self.
+/// Registers this start of the node with the cluster. A pod with a new volume waits until it has replaced its former
+/// self.
 pub(super) async fn join(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
     let Some(set) = StatefulSet::of(&state.config) else {
         return register(state).await;
@@ -57,10 +58,7 @@ async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
         Some(server) => Box::pin(server.join()),
         None => {
             let description = joining::description(state);
-            Box::pin(Metadata::join(
-                joining::metadata_options(state),
-                description,
-            ))
+            Box::pin(Metadata::join(joining::metadata_options(state), description))
         }
     };
     let log_wait = async {
@@ -111,10 +109,7 @@ pub(super) async fn claim_data(state: &NodeState, metadata: &Metadata) -> Result
 }
 
 /// Restarts the node when its cluster was recovered without it, so that it joins the recovered cluster.
-pub(super) async fn watch_recovery(
-    mut superseded: watch::Receiver<Option<String>>,
-    fatal: FatalSender,
-) {
+pub(super) async fn watch_recovery(mut superseded: watch::Receiver<Option<String>>, fatal: FatalSender) {
     let found = superseded.wait_for(Option::is_some).await;
     if let Ok(Some(reason)) = found.as_deref() {
         fatal.send(NodeError::RestartRequired(reason.clone()));

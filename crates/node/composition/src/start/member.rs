@@ -10,9 +10,7 @@ use abide_metadata::{Joined, Metadata};
 use abide_node_operations::services::peer::PeerService;
 use abide_node_status::document_refresh::DocumentRefresh;
 use abide_node_status::state::Member;
-use abide_processor::{
-    Dependencies, PartitionManager, ProcessorOptions, RunAttempts, SnapshotRepository,
-};
+use abide_processor::{Dependencies, PartitionManager, ProcessorOptions, RunAttempts, SnapshotRepository};
 use abide_rpc::{Fabric, Identity, Service};
 use abide_schema::Schema;
 use abide_sealing::{HeaderSealer, SecretHeaders};
@@ -51,29 +49,15 @@ impl<'a> MemberParts<'a> {
         joined: Joined,
         snapshots: Arc<SnapshotRepository>,
     ) -> Self {
-        let identity = Identity {
-            fingerprint: joined.fingerprint,
-            node: joined.node,
-            generation: joined.generation,
-        };
+        let identity = Identity { fingerprint: joined.fingerprint, node: joined.node, generation: joined.generation };
         let tls = running.state.tls.clone();
         let options = options::fabric(&running.state.config, tls);
-        Self {
-            running,
-            joined,
-            metadata,
-            fabric: Fabric::new(identity, options),
-            snapshots,
-        }
+        Self { running, joined, metadata, fabric: Fabric::new(identity, options), snapshots }
     }
 
     /// Registers the handlers for other nodes and starts the partitions of this node.
     pub(super) async fn start(&self, databases: Databases, invoker: InvokerOptions) -> Engine {
-        let member = self
-            .running
-            .state
-            .member
-            .get_or_init(|| self.member(&databases));
+        let member = self.running.state.member.get_or_init(|| self.member(&databases));
         disk::start(member, &self.running.background);
         let (schema, schema_refresh) = schema_watch::follow(
             &self.metadata,
@@ -83,11 +67,8 @@ impl<'a> MemberParts<'a> {
         let sealer = Arc::new(HeaderSealer::default());
         let names = &self.running.state.config.ingress.secret_headers;
         let secret_headers = SecretHeaders::new(names, Arc::clone(&sealer));
-        let invoker = InvokerOptions {
-            tracer: self.running.tracer.clone(),
-            secret_headers: secret_headers.clone(),
-            ..invoker
-        };
+        let invoker =
+            InvokerOptions { tracer: self.running.tracer.clone(), secret_headers: secret_headers.clone(), ..invoker };
         let invoker = Arc::new(Invoker::new(invoker, schema.clone()));
         member.invoker.get_or_init(|| Arc::clone(&invoker));
         let partitions = self.partition_count().await;
@@ -124,16 +105,8 @@ impl<'a> MemberParts<'a> {
         let (state, stop) = (&self.running.state, &self.running.background);
         // With the clients, because the node waits for their tasks before it exits.
         let clients = &self.running.clients;
-        let kept = figures::keep(
-            Arc::clone(processors.figures()),
-            state.config.node_dir(),
-            clients.clone(),
-        );
-        (self.running.client_tasks).spawn(abide_supervisor::supervise(
-            "figures",
-            clients.clone(),
-            kept,
-        ));
+        let kept = figures::keep(Arc::clone(processors.figures()), state.config.node_dir(), clients.clone());
+        (self.running.client_tasks).spawn(abide_supervisor::supervise("figures", clients.clone(), kept));
         if let Some(server) = state.server.get().cloned() {
             let leads = move || server.is_leader();
             let parts = abide_ramps::Parts {
@@ -146,10 +119,7 @@ impl<'a> MemberParts<'a> {
                 }),
             };
             let ramps = abide_ramps::follow(parts, schema.clone(), leads);
-            tokio::spawn(guard(
-                "ramps",
-                stop.clone().run_until_cancelled_owned(ramps).map(drop),
-            ));
+            tokio::spawn(guard("ramps", stop.clone().run_until_cancelled_owned(ramps).map(drop)));
         }
     }
 
@@ -221,8 +191,6 @@ impl<'a> MemberParts<'a> {
     async fn partition_count(&self) -> u16 {
         let mut views = self.metadata.watch();
         let view = views.wait_for(|view| view.cluster.is_some()).await;
-        view.ok()
-            .and_then(|view| view.cluster.as_ref().map(|cluster| cluster.partitions))
-            .unwrap_or(0)
+        view.ok().and_then(|view| view.cluster.as_ref().map(|cluster| cluster.partitions)).unwrap_or(0)
     }
 }

@@ -10,10 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::error::NodeError;
 
 /// The TLS settings, or `None` if TLS is off. Changed files are read again until `stop`.
-pub(super) async fn load(
-    config: &Config,
-    stop: &CancellationToken,
-) -> Result<Option<Arc<Tls>>, NodeError> {
+pub(super) async fn load(config: &Config, stop: &CancellationToken) -> Result<Option<Arc<Tls>>, NodeError> {
     let mode = match config.tls.mode {
         TlsMode::Off => return Ok(None),
         TlsMode::Accept => abide_tls::TlsMode::Accept,

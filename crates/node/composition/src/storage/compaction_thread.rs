@@ -2,8 +2,8 @@
 
 use std::io;
 
-/// Added to the niceness of the node. A thread then gets a tenth as much CPU as other busy threads. RocksDB's own option
-/// sets 19, with which a saturated node would hardly compact until its writes stall.
+/// Added to the niceness of the node. A thread then gets a tenth as much CPU as other busy threads. RocksDB's own
+/// option sets 19, with which a saturated node would hardly compact until its writes stall.
 const NICENESS: i32 = 10;
 
 /// Starts the compaction threads, which all databases share. Call it before the first one opens and starts its own.

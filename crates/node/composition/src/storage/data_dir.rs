@@ -1,8 +1,8 @@
 //! Prepares the data directory and checks that it belongs to this node.
 //!
 //! A marker file names the cluster and the node, and contains the fingerprint of the cluster: another cluster can have
-//! the same name. [`prepare`] checks the names before the directory is used, [`claim`] the fingerprint when the node has
-//! joined.
+//! the same name. [`prepare`] checks the names before the directory is used, [`claim`] the fingerprint when the node
+//! has joined.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -69,11 +69,7 @@ pub enum DataDirError {
 impl DataDirError {
     fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
-        move |source| Self::Io {
-            action,
-            path,
-            source,
-        }
+        move |source| Self::Io { action, path, source }
     }
 }
 
@@ -82,7 +78,8 @@ impl DataDirError {
 struct Marker {
     cluster_name: String,
     node_name: String,
-    /// The cluster that the node has joined, in hexadecimal. Absent before that, and in directories of earlier versions.
+    /// The cluster that the node has joined, in hexadecimal. Absent before that, and in directories of earlier
+    /// versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprint: Option<String>,
 }
@@ -117,11 +114,7 @@ pub(crate) fn prepare(path: &Path, cluster: &str, node: &str) -> Result<(), Data
     fs::create_dir_all(path).map_err(DataDirError::io("create", path))?;
     restrict(path).map_err(DataDirError::io("change the permissions of", path))?;
     let file = path.join(MARKER);
-    let own = Marker {
-        cluster_name: cluster.to_owned(),
-        node_name: node.to_owned(),
-        fingerprint: None,
-    };
+    let own = Marker { cluster_name: cluster.to_owned(), node_name: node.to_owned(), fingerprint: None };
     match fs::read(&file) {
         Ok(bytes) => check(path, &file, &bytes, &own),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -145,7 +138,8 @@ fn restrict(path: &Path) -> io::Result<()> {
 /// Checks that the data comes from the cluster with this `fingerprint` or, before a recovery, with one of the `former`
 /// ones. Records the fingerprint.
 ///
-/// Logs and partitions of another cluster have other records at the same positions. Using them would damage the cluster.
+/// Logs and partitions of another cluster have other records at the same positions. Using them would damage the
+/// cluster.
 pub(crate) fn claim(path: &Path, fingerprint: u64, former: &[String]) -> Result<(), DataDirError> {
     let file = path.join(MARKER);
     let bytes = fs::read(&file).map_err(DataDirError::io("read", &file))?;
@@ -163,10 +157,7 @@ pub(crate) fn claim(path: &Path, fingerprint: u64, former: &[String]) -> Result<
         }
         _ => {}
     }
-    let marker = Marker {
-        fingerprint: Some(joined),
-        ..marker
-    };
+    let marker = Marker { fingerprint: Some(joined), ..marker };
     write(&file, &marker).map_err(DataDirError::io("write", &file))
 }
 
@@ -179,10 +170,7 @@ pub(crate) fn is_claimed(path: &Path) -> bool {
 }
 
 fn parse(file: &Path, bytes: &[u8]) -> Result<Marker, DataDirError> {
-    serde_json::from_slice(bytes).map_err(|source| DataDirError::Marker {
-        path: file.to_owned(),
-        source,
-    })
+    serde_json::from_slice(bytes).map_err(|source| DataDirError::Marker { path: file.to_owned(), source })
 }
 
 fn check(path: &Path, file: &Path, bytes: &[u8], own: &Marker) -> Result<(), DataDirError> {
@@ -261,10 +249,7 @@ mod tests {
 
         let former = [7, 1].map(|former| format!("{former:016x}"));
         let error = claim(&path, 2, &former[..1]).unwrap_err();
-        assert!(
-            matches!(error, DataDirError::FormerCluster { .. }),
-            "{error}"
-        );
+        assert!(matches!(error, DataDirError::FormerCluster { .. }), "{error}");
         claim(&path, 2, &former).expect("a recovery changed the fingerprint");
         claim(&path, 2, &[]).unwrap();
         assert!(claim(&path, 1, &[]).is_err());

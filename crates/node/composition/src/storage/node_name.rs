@@ -1,7 +1,7 @@
 //! Keeps a node from starting empty beside its own data. Start at [`name_from_data`].
 //!
-//! A node stores its data in `<base-dir>/<node-name>`, and the default name is the host name. A host name can change: a new
-//! container with the same volume has another one. The node would then find no data and create a new cluster.
+//! A node stores its data in `<base-dir>/<node-name>`, and the default name is the host name. A host name can change: a
+//! new container with the same volume has another one. The node would then find no data and create a new cluster.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -41,11 +41,7 @@ pub fn name_from_data(base_dir: &Path, host: &str) -> Result<String, AmbiguousNa
     }
     match names.as_slice() {
         [only] => Ok(only.clone()),
-        _ => Err(AmbiguousName {
-            base_dir: base_dir.to_owned(),
-            names,
-            host: host.to_owned(),
-        }),
+        _ => Err(AmbiguousName { base_dir: base_dir.to_owned(), names, host: host.to_owned() }),
     }
 }
 
@@ -75,9 +71,7 @@ fn stored_names(base_dir: &Path) -> Vec<String> {
     // If the directory is unusable, the start reports that when it creates the directory of the node.
     let entries = fs::read_dir(base_dir).into_iter().flatten().flatten();
     let of_nodes = entries.filter(|entry| data_dir::is_prepared(&entry.path()));
-    let mut names: Vec<String> = of_nodes
-        .filter_map(|entry| entry.file_name().into_string().ok())
-        .collect();
+    let mut names: Vec<String> = of_nodes.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.sort();
     names
 }

@@ -1,7 +1,7 @@
 //! Moves the stores of a node aside that has started from an older copy of its directory.
 //!
-//! A process cannot move stores that it has opened. It leaves a file ([`mark`]), and the next start moves them ([`move_aside`]).
-//! Each step can be repeated after a crash.
+//! A process cannot move stores that it has opened. It leaves a file ([`mark`]), and the next start moves them
+//! ([`move_aside`]). Each step can be repeated after a crash.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

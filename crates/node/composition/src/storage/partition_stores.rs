@@ -11,9 +11,9 @@ const DAMAGED: &str = "damaged-";
 
 /// Opens the stores in `path`.
 ///
-/// If the files that all partitions share are damaged, the directory is moved aside. The state is rebuilt from other replicas,
-/// snapshots or the log. Only an operator deletes such a directory: it may be the last copy, and the stores that took its place
-/// may still be empty when they are damaged in turn.
+/// If the files that all partitions share are damaged, the directory is moved aside. The state is rebuilt from other
+/// replicas, snapshots or the log. Only an operator deletes such a directory: it may be the last copy, and the stores
+/// that took its place may still be empty when they are damaged in turn.
 pub(crate) fn open(path: &Path, options: StoreOptions) -> Result<Arc<PartitionStores>, OpenError> {
     match PartitionStores::open(path, options) {
         Err(damage) if damage.is_damage() => {
@@ -48,9 +48,8 @@ mod tests {
 
     fn names(dir: &Path) -> Vec<String> {
         let entries = std::fs::read_dir(dir).unwrap();
-        let mut names: Vec<_> = entries
-            .map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned())
-            .collect();
+        let mut names: Vec<_> =
+            entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned()).collect();
         names.sort();
         names
     }
@@ -66,10 +65,7 @@ mod tests {
             let names = names(dir.path());
             assert_eq!(names.len(), 1 + copies, "{names:?}");
             assert_eq!(names[0], "partitions");
-            assert!(
-                names[copies].starts_with("partitions.damaged-"),
-                "{names:?}"
-            );
+            assert!(names[copies].starts_with("partitions.damaged-"), "{names:?}");
         }
     }
 }

@@ -1,9 +1,10 @@
-//! Keeps spare copies of the few files without which a database cannot be opened, and repairs these files from their copies.
+//! Keeps spare copies of the few files without which a database cannot be opened, and repairs these files from their
+//! copies.
 //!
-//! RocksDB takes a damaged or short manifest for a complete one, and deletes the table files that it no longer lists. The
-//! metadata server cannot get its vote back from other nodes. These files are small, and RocksDB only appends to them. The
-//! folder `spare` of each database therefore has their bytes once more, in blocks with checksums. Start at [`repair_all`] and
-//! [`follow`].
+//! RocksDB takes a damaged or short manifest for a complete one, and deletes the table files that it no longer lists.
+//! The metadata server cannot get its vote back from other nodes. These files are small, and RocksDB only appends to
+//! them. The folder `spare` of each database therefore has their bytes once more, in blocks with checksums. Start at
+//! [`repair_all`] and [`follow`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -79,15 +80,11 @@ pub(crate) fn follow(node: &Path, stop: &CancellationToken) {
 
 impl Database {
     fn new(dir: PathBuf, is_copied: fn(&str) -> bool) -> Self {
-        Self {
-            dir,
-            is_copied,
-            copies: BTreeMap::new(),
-        }
+        Self { dir, is_copied, copies: BTreeMap::new() }
     }
 
-    /// A failure costs only the protection, and the database reports a full or failing disk itself. A directory is missing on
-    /// a node without its role, and RocksDB can delete a file at any time.
+    /// A failure costs only the protection, and the database reports a full or failing disk itself. A directory is
+    /// missing on a node without its role, and RocksDB can delete a file at any time.
     fn run(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) {
         if let Err(error) = work(self)
             && error.kind() != io::ErrorKind::NotFound
@@ -99,10 +96,7 @@ impl Database {
     fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
         let names = fs::read_dir(dir)?.map(|it| Ok(it?.file_name().to_string_lossy().into_owned()));
         let names: Vec<String> = names.collect::<io::Result<_>>()?;
-        Ok(names
-            .into_iter()
-            .filter(|it| (self.is_copied)(it))
-            .collect())
+        Ok(names.into_iter().filter(|it| (self.is_copied)(it)).collect())
     }
 
     /// Copies the bytes that were added to the files, and deletes the copies of deleted files.
@@ -120,11 +114,7 @@ impl Database {
 
     fn extend(&mut self, name: String) -> io::Result<()> {
         let path = self.dir.join(SPARE).join(&name);
-        let mut copy = File::options()
-            .read(true)
-            .append(true)
-            .create(true)
-            .open(path)?;
+        let mut copy = File::options().read(true).append(true).create(true).open(path)?;
         let (mut file, stored) = (File::open(self.dir.join(&name))?, copy.metadata()?.len());
         // The size differs after a failed write, and if the directory was replaced.
         let known = self.copies.remove(&name).filter(|it| it.stored == stored);
@@ -149,8 +139,8 @@ impl Database {
         }
     }
 
-    /// Overwrites the bytes that differ from their copies. A missing file is created only if the database `is_closed`: RocksDB
-    /// deletes it again when it opens, unless it needs it.
+    /// Overwrites the bytes that differ from their copies. A missing file is created only if the database `is_closed`:
+    /// RocksDB deletes it again when it opens, unless it needs it.
     fn repair(&mut self, is_closed: bool) -> io::Result<()> {
         let spare = self.dir.join(SPARE);
         let has_current = self.dir.join("CURRENT").exists();
@@ -162,12 +152,7 @@ impl Database {
             if !was_there && !creates {
                 continue;
             }
-            let file = File::options()
-                .read(true)
-                .write(true)
-                .create(creates)
-                .truncate(false)
-                .open(&path)?;
+            let file = File::options().read(true).write(true).create(creates).truncate(false).open(&path)?;
             let extent = read_blocks(&copy, |offset, intact| {
                 let mut found = vec![0; intact.len()];
                 if file.read_exact_at(&mut found, offset).is_ok() && found == intact {
@@ -193,11 +178,9 @@ impl Database {
     }
 }
 
-/// Passes each block of a copy and its offset in the file to `visit`, up to the first block that is damaged or incomplete.
-fn read_blocks(
-    copy: &File,
-    mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>,
-) -> io::Result<Extent> {
+/// Passes each block of a copy and its offset in the file to `visit`, up to the first block that is damaged or
+/// incomplete.
+fn read_blocks(copy: &File, mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>) -> io::Result<Extent> {
     let read_block = |at| {
         let mut header = [[0; 4]; 2];
         copy.read_exact_at(header.as_flattened_mut(), at).ok()?;
@@ -236,22 +219,14 @@ mod tests {
     #[test]
     fn a_damaged_manifest_costs_no_rows() {
         let damages: [fn(&Path, u64); 3] = [
-            |path, length| {
-                File::options()
-                    .write(true)
-                    .open(path)
-                    .unwrap()
-                    .set_len(length / 2)
-                    .unwrap()
-            },
+            |path, length| File::options().write(true).open(path).unwrap().set_len(length / 2).unwrap(),
             |path, length| overwrite(path, length / 2),
             |path, _| fs::remove_file(path).unwrap(),
         ];
         for damage in damages {
             let node = tempfile::tempdir().unwrap();
             let [mut copies, ..] = databases(node.path());
-            let open =
-                || PartitionStores::open(node.path().join("partitions"), StoreOptions::default());
+            let open = || PartitionStores::open(node.path().join("partitions"), StoreOptions::default());
             let mut store = open().unwrap().partition(PartitionId(0)).unwrap();
             for number in 1..=5 {
                 store.put(vec![1, number], "row");
@@ -276,9 +251,7 @@ mod tests {
         let [.., mut copies] = databases(node.path());
         fs::create_dir(&copies.dir).unwrap();
         let (file, copy) = (copies.dir.join("7.sst"), copies.dir.join("spare/7.sst"));
-        let content: Vec<u8> = (0..3 * BLOCK_BYTES_MAX)
-            .map(|it| (it % 251) as u8 + 1)
-            .collect();
+        let content: Vec<u8> = (0..3 * BLOCK_BYTES_MAX).map(|it| (it % 251) as u8 + 1).collect();
         for length in [100, content.len()] {
             fs::write(&file, &content[..length]).unwrap();
             copies.update().unwrap();

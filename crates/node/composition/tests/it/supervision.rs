@@ -1,5 +1,5 @@
-//! A node whose task fails stops with the cause. This test needs a process of its own, as cargo-nextest provides, because the
-//! failure also ends the process if it does not exit soon.
+//! A node whose task fails stops with the cause. This test needs a process of its own, as cargo-nextest provides,
+//! because the failure also ends the process if it does not exit soon.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::time::Duration;
@@ -24,12 +24,7 @@ async fn a_panic_in_a_supervised_task_stops_the_node() {
     config.ingress.bind_address = Some(ingress);
     config.admin.bind_address = Some(any);
     let log_filter = LogFilter::new(String::new(), Box::new(|_| Ok(())));
-    let node = tokio::spawn(Node::run(
-        config,
-        Box::new(|| unreachable!()),
-        log_filter,
-        "test",
-    ));
+    let node = tokio::spawn(Node::run(config, Box::new(|| unreachable!()), log_filter, "test"));
 
     let stop = CancellationToken::new();
     abide_supervisor::spawn("example", &stop, async move {

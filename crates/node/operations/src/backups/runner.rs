@@ -1,7 +1,7 @@
 //! Creates the backups that are due, checks them, and deletes old ones.
 //!
-//! The metadata leader claims a run in the schedule's document and renews the claim while it works. A run that cannot renew it
-//! stops. A later run can therefore remove the markers of all earlier ones. Start at [`run`].
+//! The metadata leader claims a run in the schedule's document and renews the claim while it works. A run that cannot
+//! renew it stops. A later run can therefore remove the markers of all earlier ones. Start at [`run`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +11,7 @@ use abide_node_status::backup_schedule::{Claim, Outcome, Schedule, Settings};
 use abide_node_status::state::NodeState;
 use abide_processor::SnapshotRepository;
 use abide_processor::backup::{Order, back_up};
-use abide_snapshots::{
-    Backups, ClusterId, Destination, History, RepositoryError, Retention, new_id,
-};
+use abide_snapshots::{Backups, ClusterId, Destination, History, RepositoryError, Retention, new_id};
 use abide_types::{Timestamp, error_chain};
 use futures::FutureExt as _;
 use tokio::sync::mpsc;
@@ -39,17 +37,9 @@ struct Runner<'a> {
 }
 
 /// Follows the schedule until `stop`. A paused cluster neither creates nor deletes backups by itself.
-pub async fn run(
-    state: Arc<NodeState>,
-    repository: Arc<SnapshotRepository>,
-    stop: CancellationToken,
-) {
+pub async fn run(state: Arc<NodeState>, repository: Arc<SnapshotRepository>, stop: CancellationToken) {
     if let Some(member) = state.member.get() {
-        let runner = Runner {
-            state: &state,
-            metadata: &member.metadata,
-            repository: &repository,
-        };
+        let runner = Runner { state: &state, metadata: &member.metadata, repository: &repository };
         stop.run_until_cancelled(runner.follow().boxed()).await;
     }
 }
@@ -121,25 +111,13 @@ impl Runner<'_> {
         changed.await.is_ok() && has_claim
     }
 
-    async fn work(
-        &self,
-        id: &str,
-        schedule: &Schedule,
-        settings: &Settings,
-        abandoned: Option<Claim>,
-    ) -> Outcome {
+    async fn work(&self, id: &str, schedule: &Schedule, settings: &Settings, abandoned: Option<Claim>) -> Outcome {
         let mut history = None;
         let steps = async {
-            let cluster = self
-                .metadata
-                .view()
-                .cluster
-                .clone()
-                .ok_or("the node is starting")?;
+            let cluster = self.metadata.view().cluster.clone().ok_or("the node is starting")?;
             let cluster = ClusterId::new(&cluster.name, cluster.fingerprint);
             if let Some(claim) = abandoned {
-                self.remove_markers(&claim.url, &cluster, Some(&claim.id))
-                    .await;
+                self.remove_markers(&claim.url, &cluster, Some(&claim.id)).await;
             } else if !schedule.failure.is_empty() {
                 self.remove_markers(&settings.url, &cluster, None).await;
             }
@@ -158,19 +136,10 @@ impl Runner<'_> {
             let history = history.insert(read.map_err(failed("check the backups"))?);
             self.prune(&backups, history, &settings.url).await?;
             // Fails the run if one of its markers has stayed, so that it does not block operators for an hour.
-            backups
-                .abandon(&cluster, None)
-                .await
-                .map_err(failed("remove markers"))?;
+            backups.abandon(&cluster, None).await.map_err(failed("remove markers"))?;
             // Damage to an older backup is a problem of its own, and a retry would not repair it.
-            match history
-                .problems
-                .iter()
-                .find(|(other, error)| *other == id || !error.is_damage())
-            {
-                Some((id, error)) => {
-                    Err(format!("cannot verify backup {id}: {}", error_chain(error)))
-                }
+            match history.problems.iter().find(|(other, error)| *other == id || !error.is_damage()) {
+                Some((id, error)) => Err(format!("cannot verify backup {id}: {}", error_chain(error))),
                 None => Ok(()),
             }
         };
@@ -186,22 +155,14 @@ impl Runner<'_> {
         if let Ok(destination) = self.repository.destination(url)
             && let Err(error) = Backups::at(destination).abandon(cluster, interrupted).await
         {
-            tracing::warn!(
-                error = error_chain(&error),
-                "cannot remove the markers of earlier backups"
-            );
+            tracing::warn!(error = error_chain(&error), "cannot remove the markers of earlier backups");
         }
     }
 
     async fn create(&self, id: &str, destination: Destination) -> Result<(), String> {
         let processors = (self.state.member.get()).and_then(|member| member.processors.get());
         let router = processors.ok_or("the node is starting")?.router();
-        let order = Order {
-            id: id.to_owned(),
-            destination,
-            key: read_key(&self.state.config)?,
-            is_scheduled: true,
-        };
+        let order = Order { id: id.to_owned(), destination, key: read_key(&self.state.config)?, is_scheduled: true };
         let (progress, mut steps) = mpsc::channel(1);
         let made = tokio::select! {
             made = back_up(self.metadata, &router, &order, &progress).boxed() => made,
@@ -214,21 +175,13 @@ impl Runner<'_> {
         Ok(())
     }
 
-    async fn prune(
-        &self,
-        backups: &Backups,
-        history: &mut History,
-        url: &str,
-    ) -> Result<(), String> {
+    async fn prune(&self, backups: &Backups, history: &mut History, url: &str) -> Result<(), String> {
         // An operator may have changed the schedule during the run, in order to keep the old backups.
         let settings = Schedule::of(&self.metadata.view()).and_then(|it| it.settings);
         let Some(Settings { keep, every_ms, .. }) = settings.filter(|it| it.url == url) else {
             return Ok(());
         };
-        let retention = Retention {
-            keep: keep as usize,
-            every_ms,
-        };
+        let retention = Retention { keep: keep as usize, every_ms };
         let pruned = history.prune(backups, retention, now().0).boxed().await;
         pruned.map_err(failed("delete old backups"))
     }

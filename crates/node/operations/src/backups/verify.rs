@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use abide_processor::backup::{self, BackupError, Progress, notify};
 use abide_rpc::proto::snapshots::{Backup, backup_progress::Step};
-use abide_snapshots::{
-    BackupManifest, Backups, Check, Depth, KnownFiles, ListedBackup, RepositoryError,
-};
+use abide_snapshots::{BackupManifest, Backups, Check, Depth, KnownFiles, ListedBackup, RepositoryError};
 use abide_types::error_chain;
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, timeout_at};
@@ -15,10 +13,7 @@ use tokio::time::{Instant, timeout_at};
 const LISTED_WITHIN: Duration = Duration::from_secs(5);
 
 /// All backups, oldest first, with the damage that shows without reading all files.
-pub(crate) async fn list(
-    backups: &Backups,
-    known: &KnownFiles,
-) -> Result<Vec<Backup>, RepositoryError> {
+pub(crate) async fn list(backups: &Backups, known: &KnownFiles) -> Result<Vec<Backup>, RepositoryError> {
     let (check, deadline) = (backups.check(known), Instant::now() + LISTED_WITHIN);
     let listed = backups.list().await?;
     let mut summaries: Vec<_> = listed.iter().map(summary).collect();
@@ -64,15 +59,13 @@ pub(crate) async fn verify(
 ) -> Result<Backup, BackupError> {
     let (check, mut summary) = (backups.check(known), summary(&backup));
     match read(&check, backup, progress).await {
-        Err(BackupError::Repository(error)) if error.is_damage() => {
-            summary.problem = error_chain(&error)
-        }
+        Err(BackupError::Repository(error)) if error.is_damage() => summary.problem = error_chain(&error),
         read => return read.map(|()| summary),
     }
     // The damage is reported even if the other backups cannot be listed.
     let mut others = backups.list().await.unwrap_or_default();
-    // Those of the same cluster first, because another one may be a test. Among them older ones first, because a newer one may
-    // contain the mistake that the restore is to undo.
+    // Those of the same cluster first, because another one may be a test. Among them older ones first, because a newer
+    // one may contain the mistake that the restore is to undo.
     let at = summary.created_at;
     others.sort_by_key(|it| {
         let is_own = |it: &BackupManifest| it.cluster.fingerprint == summary.fingerprint;
@@ -85,8 +78,7 @@ pub(crate) async fn verify(
         let Ok(other) = other.manifest else {
             continue;
         };
-        if other.id == summary.id || !["", &other.cluster.name].contains(&summary.cluster.as_str())
-        {
+        if other.id == summary.id || !["", &other.cluster.name].contains(&summary.cluster.as_str()) {
             continue;
         }
         let step = format!("looking for an intact backup: verifying {}", other.id);
@@ -99,11 +91,7 @@ pub(crate) async fn verify(
     Ok(summary)
 }
 
-async fn read(
-    check: &Check<'_>,
-    backup: ListedBackup,
-    progress: &Progress,
-) -> Result<(), BackupError> {
+async fn read(check: &Check<'_>, backup: ListedBackup, progress: &Progress) -> Result<(), BackupError> {
     let manifest = backup.manifest?;
     let mut partitions = check.partitions(&manifest, Depth::All);
     while let Some(partition) = partitions.try_next().await? {

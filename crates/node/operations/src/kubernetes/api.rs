@@ -28,9 +28,9 @@ pub(super) async fn get<T: DeserializeOwned>(path: &str) -> Result<Option<T>, Ap
     let response = request.send().await.map_err(unavailable)?;
     match response.status() {
         StatusCode::NOT_FOUND => Ok(None),
-        status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Err(ApiError::Denied(
-            format!("the API server answered {status}"),
-        )),
+        status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+            Err(ApiError::Denied(format!("the API server answered {status}")))
+        }
         _ => {
             let response = response.error_for_status().map_err(unavailable)?;
             response.json().await.map(Some).map_err(unavailable)
@@ -41,20 +41,10 @@ pub(super) async fn get<T: DeserializeOwned>(path: &str) -> Result<Option<T>, Ap
 /// Reads the credentials each time, because Kubernetes replaces them.
 fn request(path: &str) -> Result<reqwest::RequestBuilder, Box<dyn std::error::Error>> {
     let variable = |name: &str| std::env::var(name).map_err(|_| format!("{name} is not set"));
-    let (host, port) = (
-        variable("KUBERNETES_SERVICE_HOST")?,
-        variable("KUBERNETES_SERVICE_PORT")?,
-    );
-    let host = if host.contains(':') {
-        format!("[{host}]")
-    } else {
-        host
-    };
+    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+    let host = if host.contains(':') { format!("[{host}]") } else { host };
     let authorities = Certificate::from_pem_bundle(read("ca.crt")?.as_bytes())?;
-    let client = Client::builder()
-        .tls_certs_only(authorities)
-        .no_proxy()
-        .timeout(TIMEOUT);
+    let client = Client::builder().tls_certs_only(authorities).no_proxy().timeout(TIMEOUT);
     let request = client.build()?.get(format!("https://{host}:{port}/{path}"));
     Ok(request.bearer_auth(read("token")?.trim()))
 }
@@ -62,6 +52,5 @@ fn request(path: &str) -> Result<reqwest::RequestBuilder, Box<dyn std::error::Er
 /// Reads a file of the service account.
 pub(super) fn read(name: &str) -> Result<String, String> {
     let path = Path::new(ACCOUNT).join(name);
-    std::fs::read_to_string(&path)
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))
+    std::fs::read_to_string(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }

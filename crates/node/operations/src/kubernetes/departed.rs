@@ -31,11 +31,8 @@ pub async fn follow(state: Arc<NodeState>, set: StatefulSet, stop: CancellationT
         loop {
             if !is_entered {
                 let entered = Pods::enter(&member.metadata, member.joined.node, &set).await;
-                is_entered = entered
-                    .inspect_err(|error| {
-                        tracing::debug!(error, "cannot record the StatefulSet yet")
-                    })
-                    .is_ok();
+                is_entered =
+                    entered.inspect_err(|error| tracing::debug!(error, "cannot record the StatefulSet yet")).is_ok();
             }
             if state.phase() != Phase::Stopping {
                 stopping::end_own_drain(&state, member).await;
@@ -51,12 +48,7 @@ pub async fn follow(state: Arc<NodeState>, set: StatefulSet, stop: CancellationT
 
 /// One at a time, because each removal changes what is safe for the next.
 async fn remove_one(state: &NodeState, member: &Member, set: &StatefulSet) {
-    let has_dead = member
-        .controller
-        .health()
-        .borrow()
-        .values()
-        .any(|it| it.is_dead());
+    let has_dead = member.controller.health().borrow().values().any(|it| it.is_dead());
     if !has_dead {
         return;
     }
@@ -68,9 +60,7 @@ async fn remove_one(state: &NodeState, member: &Member, set: &StatefulSet) {
     };
     let cluster = ClusterSnapshot::take(state, member).await;
     for (node, entry) in cluster.nodes.members() {
-        let ordinal = set
-            .ordinal_of(&entry.name)
-            .filter(|_| pods.is_in(node, set) == Some(true));
+        let ordinal = set.ordinal_of(&entry.name).filter(|_| pods.is_in(node, set) == Some(true));
         if cluster.is_alive(node) || ordinal.is_none_or(|it| ordinals.contains(&it)) {
             continue;
         }

@@ -1,10 +1,11 @@
 //! Finds the region and the zone of this pod, for a node whose `location` is not set. Start at [`of_this_pod`].
 //!
-//! Kubernetes 1.35 copies the topology labels of a machine to its pods, and the StatefulSet passes them on as variables.
-//! With earlier versions, the pod reads the labels of its machine from the API server, if it has the permission.
+//! Kubernetes 1.35 copies the topology labels of a machine to its pods, and the StatefulSet passes them on as
+//! variables. With earlier versions, the pod reads the labels of its machine from the API server, if it has the
+//! permission.
 //!
-//! The variables are not options with the prefix `ABIDE_`. They can be empty, must not override a configured location, and
-//! must not disturb an earlier version of the server that runs with a later chart.
+//! The variables are not options with the prefix `ABIDE_`. They can be empty, must not override a configured location,
+//! and must not disturb an earlier version of the server that runs with a later chart.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,10 +25,7 @@ const LAST_LOCATION: &str = "location";
 /// The location as `region` or `region.zone`. Empty if it is unknown.
 pub async fn of_this_pod(node_dir: &Path) -> String {
     let variable = |name| std::env::var(name).unwrap_or_default();
-    let of_pod = join(
-        &variable("POD_TOPOLOGY_REGION"),
-        &variable("POD_TOPOLOGY_ZONE"),
-    );
+    let of_pod = join(&variable("POD_TOPOLOGY_REGION"), &variable("POD_TOPOLOGY_ZONE"));
     let machine = variable("POD_TOPOLOGY_MACHINE");
     if !of_pod.is_empty() || machine.is_empty() {
         return of_pod;

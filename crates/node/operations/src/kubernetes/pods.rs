@@ -1,4 +1,5 @@
-//! The StatefulSet of each node. A name alone does not tell it, because sets in several namespaces can form one cluster.
+//! The StatefulSet of each node. A name alone does not tell it, because sets in several namespaces can form one
+//! cluster.
 
 use std::collections::BTreeMap;
 
@@ -32,16 +33,11 @@ impl Document for Pods {
 
 impl Pods {
     /// Records that `own` is a pod of `set`, and forgets removed nodes.
-    pub(super) async fn enter(
-        metadata: &Metadata,
-        own: NodeId,
-        set: &StatefulSet,
-    ) -> Result<(), String> {
+    pub(super) async fn enter(metadata: &Metadata, own: NodeId, set: &StatefulSet) -> Result<(), String> {
         let path = set.path()?;
         let view = metadata.view();
         let entered = commit::change(metadata, |pods: &mut Self| {
-            pods.sets
-                .retain(|node, _| !is_removed(&view.nodes, NodeId(*node)));
+            pods.sets.retain(|node, _| !is_removed(&view.nodes, NodeId(*node)));
             Ok(pods.sets.insert(own.0, path.clone()).as_ref() != Some(&path))
         });
         entered.await.map_err(|error| error_chain(&error))

@@ -16,35 +16,20 @@ use super::pods::Pods;
 use crate::commit;
 
 /// Whether the node that has the name of this pod belongs to the same set.
-pub async fn is_former_self(
-    state: &NodeState,
-    set: &StatefulSet,
-    node: NodeId,
-) -> Result<bool, String> {
+pub async fn is_former_self(state: &NodeState, set: &StatefulSet, node: NodeId) -> Result<bool, String> {
     let metadata = Metadata::connect(joining::metadata_options(state));
-    let metadata = metadata
-        .boxed()
-        .await
-        .map_err(|error| error_chain(&error))?;
-    let loaded = tokio::try_join!(
-        commit::load::<Pods>(&metadata),
-        commit::load::<Nodes>(&metadata)
-    );
+    let metadata = metadata.boxed().await.map_err(|error| error_chain(&error))?;
+    let loaded = tokio::try_join!(commit::load::<Pods>(&metadata), commit::load::<Nodes>(&metadata));
     let (pods, nodes) = loaded.map_err(|error| error_chain(&error))?;
     // Pods of version 0.2 have recorded no set.
     let own = joining::description(state).address;
-    let has_own_address = nodes
-        .nodes
-        .get(&node)
-        .is_some_and(|entry| entry.address == own);
+    let has_own_address = nodes.nodes.get(&node).is_some_and(|entry| entry.address == own);
     Ok(pods.is_in(node, set).unwrap_or(has_own_address))
 }
 
 /// Asks the other nodes to remove `former`. The error is the reason why none did.
 pub async fn remove(state: &NodeState, former: NodeId) -> Result<(), String> {
-    let connector = Http2 {
-        tls: state.tls.clone(),
-    };
+    let connector = Http2 { tls: state.tls.clone() };
     let mut reasons = Vec::new();
     for address in state.config.metadata_client.hosts_and_ports() {
         let removal = async {

@@ -26,15 +26,12 @@ impl StatefulSet {
 
     /// The name of the `pod` decides if other parts of the name of the `node` look like one.
     fn new(name: String, node: &str, pod: Option<&str>) -> Self {
-        let affixes = node
-            .rmatch_indices(&format!("{name}-"))
-            .find_map(|(at, found)| {
-                let (before, rest) = node.split_at(at + found.len());
-                let after = rest.trim_start_matches(|c: char| c.is_ascii_digit());
-                let is_pod = after != rest
-                    && pod.is_none_or(|pod| pod == &node[at..node.len() - after.len()]);
-                is_pod.then(|| (before.to_owned(), after.to_owned()))
-            });
+        let affixes = node.rmatch_indices(&format!("{name}-")).find_map(|(at, found)| {
+            let (before, rest) = node.split_at(at + found.len());
+            let after = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+            let is_pod = after != rest && pod.is_none_or(|pod| pod == &node[at..node.len() - after.len()]);
+            is_pod.then(|| (before.to_owned(), after.to_owned()))
+        });
         Self { name, affixes }
     }
 
@@ -47,11 +44,7 @@ impl StatefulSet {
     /// Identifies the set within its Kubernetes.
     pub(super) fn path(&self) -> Result<String, String> {
         let namespace = read("namespace")?;
-        Ok(format!(
-            "namespaces/{}/statefulsets/{}",
-            namespace.trim(),
-            self.name
-        ))
+        Ok(format!("namespaces/{}/statefulsets/{}", namespace.trim(), self.name))
     }
 
     /// The ordinals of the pods that should run. There are none if the set is deleted.

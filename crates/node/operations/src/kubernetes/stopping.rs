@@ -34,13 +34,8 @@ pub async fn wait_until_dispensable(state: &NodeState, member: &Member, set: &St
             ordinals = set.ordinals().await.ok().or(ordinals);
         }
     };
-    if timeout(state.config.kubernetes.drain_timeout, waiting)
-        .await
-        .is_err()
-    {
-        tracing::error!(
-            "stopping although the cluster needs this node; raise `kubernetes.drain-timeout`"
-        );
+    if timeout(state.config.kubernetes.drain_timeout, waiting).await.is_err() {
+        tracing::error!("stopping although the cluster needs this node; raise `kubernetes.drain-timeout`");
     }
 }
 
@@ -70,29 +65,20 @@ async fn is_needed(
     if ordinals.is_some_and(Range::is_empty) {
         return None;
     }
-    let (cluster, own) = (
-        ClusterSnapshot::take(state, member).await,
-        member.joined.node,
-    );
+    let (cluster, own) = (ClusterSnapshot::take(state, member).await, member.joined.node);
     let ordinal = set.ordinal_of(&state.config.node_name);
-    if ordinal
-        .zip(ordinals)
-        .is_none_or(|(ordinal, ordinals)| ordinals.contains(&ordinal))
-    {
-        return is_indispensable(&cluster, own)
-            .then(|| "another node is down or still copies its data".to_owned());
+    if ordinal.zip(ordinals).is_none_or(|(ordinal, ordinals)| ordinals.contains(&ordinal)) {
+        return is_indispensable(&cluster, own).then(|| "another node is down or still copies its data".to_owned());
     }
     let held = Held::of(&cluster, own);
     if held.is_empty() && !cluster.replica_nodes().any(|(node, _)| node == own) {
         return None;
     }
     let marked = std::fs::write(drain_mark(state), []).map_err(|error| error_chain(&error));
-    Some(
-        match marked.and(change(&cluster, member, Change::Drain).await) {
-            Ok(()) => format!("it is draining and has {held}"),
-            Err(error) => format!("it cannot drain: {error}"),
-        },
-    )
+    Some(match marked.and(change(&cluster, member, Change::Drain).await) {
+        Ok(()) => format!("it is draining and has {held}"),
+        Err(error) => format!("it cannot drain: {error}"),
+    })
 }
 
 /// Whether something stops without `own` that would not stop once the other nodes have returned and caught up.
@@ -108,8 +94,7 @@ pub(super) async fn end_own_drain(state: &NodeState, member: &Member) {
     if drain_mark(state).exists() {
         let cluster = ClusterSnapshot::take(state, member).await;
         let ended = change(&cluster, member, Change::Activate).await;
-        let unmark =
-            |()| std::fs::remove_file(drain_mark(state)).map_err(|error| error_chain(&error));
+        let unmark = |()| std::fs::remove_file(drain_mark(state)).map_err(|error| error_chain(&error));
         if let Err(error) = ended.and_then(unmark) {
             tracing::warn!(error, "cannot end the drain of this node");
         }

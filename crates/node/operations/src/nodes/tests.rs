@@ -45,22 +45,12 @@ fn remove(cluster: &ClusterSnapshot, node: u32, force: bool) -> String {
 fn a_name_that_looks_like_an_id_never_selects_another_node() {
     let mut cluster = cluster(3);
     for (node, name) in [(1, "n2"), (2, "N3")] {
-        Arc::make_mut(&mut cluster.nodes)
-            .nodes
-            .get_mut(&NodeId(node))
-            .unwrap()
-            .name = name.to_owned();
+        Arc::make_mut(&mut cluster.nodes).nodes.get_mut(&NodeId(node)).unwrap().name = name.to_owned();
     }
     assert_eq!(cluster.node("n2").unwrap().0, NodeId(1));
-    assert!(matches!(
-        cluster.node("N3"),
-        Err(OperationError::AmbiguousNode { .. })
-    ));
+    assert!(matches!(cluster.node("N3"), Err(OperationError::AmbiguousNode { .. })));
     set_state(&mut cluster, 1, NodeState::Removed);
-    assert!(matches!(
-        cluster.node("n2"),
-        Err(OperationError::Removed { node: NodeId(1) })
-    ));
+    assert!(matches!(cluster.node("n2"), Err(OperationError::Removed { node: NodeId(1) })));
 }
 
 #[test]
@@ -69,23 +59,11 @@ fn a_node_is_named_by_id_or_name() {
     for text in ["N2", "n2", "2", "node2"] {
         assert_eq!(cluster.node(text).unwrap().0, NodeId(2), "{text}");
     }
-    assert!(matches!(
-        cluster.node("N7"),
-        Err(OperationError::UnknownNode(_))
-    ));
-    assert!(matches!(
-        cluster.node("two"),
-        Err(OperationError::UnknownNode(_))
-    ));
+    assert!(matches!(cluster.node("N7"), Err(OperationError::UnknownNode(_))));
+    assert!(matches!(cluster.node("two"), Err(OperationError::UnknownNode(_))));
     set_state(&mut cluster, 2, NodeState::Removed);
-    assert!(matches!(
-        cluster.node("N2"),
-        Err(OperationError::Removed { .. })
-    ));
-    assert!(matches!(
-        cluster.partitions(&[1]),
-        Err(OperationError::UnknownPartition { .. })
-    ));
+    assert!(matches!(cluster.node("N2"), Err(OperationError::Removed { .. })));
+    assert!(matches!(cluster.partitions(&[1]), Err(OperationError::UnknownPartition { .. })));
 }
 
 #[test]
@@ -122,10 +100,7 @@ fn a_drain_of_several_nodes_is_judged_and_written_as_one_change() {
         run(&cluster(3), Change::Drain, &[2, 3], false),
         "error: without N2, N3, only 1 nodes can hold replicas, but a write requires 2\n"
     );
-    assert_eq!(
-        run(&cluster(5), Change::Drain, &[2, 9], false),
-        "error: node '9' does not exist\n"
-    );
+    assert_eq!(run(&cluster(5), Change::Drain, &[2, 9], false), "error: node '9' does not exist\n");
     let planned = plan(&cluster(5), &request(Change::Drain, &[2, 3, 2], false)).unwrap();
     let after = planned.after.unwrap();
     let draining = (after.nodes.members()).filter(|(_, it)| it.state == NodeState::Draining);
@@ -161,14 +136,8 @@ fn a_drain_that_leaves_a_zone_warns() {
 #[test]
 fn a_drain_plan_lists_frozen_partitions() {
     let mut cluster = cluster(4);
-    let rule = PartitionRule {
-        placement_frozen: Some("audit".to_owned()),
-        ..PartitionRule::default()
-    };
-    cluster.rules = Arc::new(PartitionRules {
-        version: 1,
-        partitions: BTreeMap::from([(PartitionId(0), rule)]),
-    });
+    let rule = PartitionRule { placement_frozen: Some("audit".to_owned()), ..PartitionRule::default() };
+    cluster.rules = Arc::new(PartitionRules { version: 1, partitions: BTreeMap::from([(PartitionId(0), rule)]) });
     let text = drain(&cluster, 1, false);
     assert!(
         text.contains(
@@ -181,20 +150,10 @@ fn a_drain_plan_lists_frozen_partitions() {
 #[test]
 fn a_living_node_must_be_drained_before_its_removal() {
     let mut cluster = cluster(4);
-    assert_eq!(
-        remove(&cluster, 1, true),
-        "error: N1 is alive and not drained\n"
-    );
+    assert_eq!(remove(&cluster, 1, true), "error: N1 is alive and not drained\n");
     set_state(&mut cluster, 1, NodeState::Draining);
-    place(
-        &mut cluster,
-        &[2, 3, 4],
-        &[(1, &[1, 2, 3]), (2, &[2, 3, 4])],
-    );
-    assert_eq!(
-        remove(&cluster, 1, true),
-        "error: N1 still has 1 log, a metadata vote\n"
-    );
+    place(&mut cluster, &[2, 3, 4], &[(1, &[1, 2, 3]), (2, &[2, 3, 4])]);
+    assert_eq!(remove(&cluster, 1, true), "error: N1 still has 1 log, a metadata vote\n");
     place(&mut cluster, &[2, 3, 4], &[(2, &[2, 3, 4])]);
     set_voters(&mut cluster, &[2, 3, 4]);
     assert_eq!(
@@ -208,35 +167,27 @@ fn a_living_node_must_be_drained_before_its_removal() {
 fn a_dead_node_is_removed_only_if_other_nodes_have_every_record() {
     let mut cluster = cluster(4);
     kill(&mut cluster, 1);
-    assert_eq!(
-        remove(&cluster, 1, false),
-        "error: N1 still has 1 leader, 1 replica, 1 log, a metadata vote\n"
-    );
+    assert_eq!(remove(&cluster, 1, false), "error: N1 still has 1 leader, 1 replica, 1 log, a metadata vote\n");
     assert!(remove(&cluster, 1, true).contains("Other nodes have every record"));
     kill(&mut cluster, 3);
     assert_eq!(remove(&cluster, 1, true), RECORDS_AT_RISK);
 }
 
-const RECORDS_AT_RISK: &str = "error: removing N1 could lose records of log 0: the other nodes that answer may not have all of them\n";
+const RECORDS_AT_RISK: &str =
+    "error: removing N1 could lose records of log 0: the other nodes that answer may not have all of them\n";
 
 #[test]
 fn a_removal_judges_what_the_live_nodes_store() {
     // N4 has replaced N3, but the log still has a segment that was written to N3.
     let mut cluster = cluster(4);
-    place(
-        &mut cluster,
-        &[2, 1, 4],
-        &[(1, &[1, 2, 3]), (2, &[1, 2, 4])],
-    );
+    place(&mut cluster, &[2, 1, 4], &[(1, &[1, 2, 3]), (2, &[1, 2, 4])]);
     set_voters(&mut cluster, &[1, 2, 4]);
     set_state(&mut cluster, 3, NodeState::Removed);
     kill(&mut cluster, 3);
     kill(&mut cluster, 1);
     set_progress(&mut cluster, 2, 15, 15);
     set_progress(&mut cluster, 4, 15, 15);
-    let is_accepted = |cluster: &ClusterSnapshot| {
-        remove(cluster, 1, true).starts_with("N1 (node1) will be removed")
-    };
+    let is_accepted = |cluster: &ClusterSnapshot| remove(cluster, 1, true).starts_with("N1 (node1) will be removed");
     assert!(is_accepted(&cluster), "N2 stores the old segment");
     status(&mut cluster, 2).logs[0].segments[0].tail = 16;
     assert_eq!(remove(&cluster, 1, true), RECORDS_AT_RISK);
@@ -262,10 +213,7 @@ fn the_last_voter_keeps_its_vote() {
     set_voters(&mut cluster, &[1]);
     let expected = "error: N1 is the only voting metadata server\n";
     assert_eq!(run(&cluster, Change::TakeVote, &[1], false), expected);
-    assert_eq!(
-        run(&cluster, Change::GiveVote, &[1], false),
-        "N1 can already vote.\n"
-    );
+    assert_eq!(run(&cluster, Change::GiveVote, &[1], false), "N1 can already vote.\n");
     set_state(&mut cluster, 1, NodeState::Draining);
     assert_eq!(remove(&cluster, 1, true), expected);
 }
@@ -282,11 +230,7 @@ fn statuses(replicas: &[(u32, &str, u64, u64)]) -> NodeStatuses {
             problem: "no source".to_owned(),
             ..ReplicaStatus::default()
         };
-        let status = NodeStatus {
-            node: *node,
-            replicas: vec![replica],
-            ..NodeStatus::default()
-        };
+        let status = NodeStatus { node: *node, replicas: vec![replica], ..NodeStatus::default() };
         (NodeId(*node), Ok(status))
     });
     said.collect()
@@ -294,81 +238,36 @@ fn statuses(replicas: &[(u32, &str, u64, u64)]) -> NodeStatuses {
 
 /// The obstacles of the drain of N1, one per line.
 fn waits(cluster: &ClusterSnapshot, statuses: &NodeStatuses) -> String {
-    let cluster = ClusterSnapshot {
-        statuses: Arc::new(statuses.clone()),
-        ..cluster.clone()
-    };
+    let cluster = ClusterSnapshot { statuses: Arc::new(statuses.clone()), ..cluster.clone() };
     let held = holdings::describe(&cluster, "N1").unwrap();
-    let lines = held.waits.iter().map(|wait| {
-        format!(
-            "{} N{} {}: {}\n",
-            wait.partition, wait.node, wait.behind, wait.what
-        )
-    });
+    let lines =
+        held.waits.iter().map(|wait| format!("{} N{} {}: {}\n", wait.partition, wait.node, wait.behind, wait.what));
     lines.collect()
 }
 
 #[test]
 fn a_drain_lists_its_obstacles() {
     let mut cluster = cluster(4);
-    let healthy = statuses(&[
-        (2, "active", 999, 999),
-        (3, "active", 999, 999),
-        (4, "active", 100, 0),
-    ]);
+    let healthy = statuses(&[(2, "active", 999, 999), (3, "active", 999, 999), (4, "active", 100, 0)]);
     assert_eq!(waits(&cluster, &healthy), "", "an active node has no drain");
     set_state(&mut cluster, 1, NodeState::Draining);
-    assert_eq!(
-        waits(&cluster, &healthy),
-        "0 N0 0: the controller has not started to move the replica\n"
-    );
+    assert_eq!(waits(&cluster, &healthy), "0 N0 0: the controller has not started to move the replica\n");
 
     place(&mut cluster, &[1, 2, 3, 4], &[(1, &[1, 2, 3])]);
     let table = Arc::make_mut(&mut cluster.table);
     let entry = table.partitions.get_mut(&PartitionId(0)).unwrap();
     entry.next = [2, 3, 4].map(NodeId).to_vec();
-    assert_eq!(
-        waits(&cluster, &healthy),
-        "0 N4 899: N4 is 899 records behind\n"
-    );
-    let rebuilding = statuses(&[
-        (2, "active", 999, 999),
-        (3, "active", 999, 999),
-        (4, "rebuilding", 0, 0),
-    ]);
-    assert_eq!(
-        waits(&cluster, &rebuilding),
-        "0 N4 999: the replica on N4 is rebuilding: no source\n"
-    );
+    assert_eq!(waits(&cluster, &healthy), "0 N4 899: N4 is 899 records behind\n");
+    let rebuilding = statuses(&[(2, "active", 999, 999), (3, "active", 999, 999), (4, "rebuilding", 0, 0)]);
+    assert_eq!(waits(&cluster, &rebuilding), "0 N4 999: the replica on N4 is rebuilding: no source\n");
     let silent = statuses(&[(2, "active", 999, 999), (3, "active", 999, 999)]);
     assert_eq!(waits(&cluster, &silent), "0 N4 0: N4 does not answer\n");
-    let close = statuses(&[
-        (2, "active", 999, 999),
-        (3, "active", 999, 999),
-        (4, "active", 990, 0),
-    ]);
-    assert_eq!(
-        waits(&cluster, &close),
-        "0 N4 0: the log server of N4 does not store the open segment yet\n"
-    );
+    let close = statuses(&[(2, "active", 999, 999), (3, "active", 999, 999), (4, "active", 990, 0)]);
+    assert_eq!(waits(&cluster, &close), "0 N4 0: the log server of N4 does not store the open segment yet\n");
 
     // The replica has moved. The log's old segment stays until all other replicas have its effects on disk.
-    place(
-        &mut cluster,
-        &[2, 3, 4],
-        &[(1, &[1, 2, 3]), (9, &[2, 3, 4])],
-    );
-    assert_eq!(
-        waits(&cluster, &close),
-        "0 N4 89: N4 has flushed records up to 0, but the old segments end at 89\n"
-    );
-    let flushed = statuses(&[
-        (2, "active", 999, 999),
-        (3, "active", 999, 999),
-        (4, "active", 999, 89),
-    ]);
-    assert_eq!(
-        waits(&cluster, &flushed),
-        "0 N0 0: the old segments of the log are about to be trimmed\n"
-    );
+    place(&mut cluster, &[2, 3, 4], &[(1, &[1, 2, 3]), (9, &[2, 3, 4])]);
+    assert_eq!(waits(&cluster, &close), "0 N4 89: N4 has flushed records up to 0, but the old segments end at 89\n");
+    let flushed = statuses(&[(2, "active", 999, 999), (3, "active", 999, 999), (4, "active", 999, 89)]);
+    assert_eq!(waits(&cluster, &flushed), "0 N0 0: the old segments of the log are about to be trimmed\n");
 }

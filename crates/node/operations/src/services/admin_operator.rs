@@ -43,11 +43,7 @@ impl Operator for AdminOperator {
     }
 
     async fn move_leader(&self, partition: u32, to: String) -> Result<(), OperatorError> {
-        let request = Request::new(Reassign {
-            partitions: vec![partition],
-            leader: to,
-            ..Reassign::default()
-        });
+        let request = Request::new(Reassign { partitions: vec![partition], leader: to, ..Reassign::default() });
         let moved = self.0.reassign_partitions(request).await;
         moved.map(drop).map_err(to_error)
     }

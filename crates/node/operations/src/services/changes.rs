@@ -11,11 +11,7 @@ use axum::response::Response;
 use tonic::Status;
 
 /// The services with changes.
-const SERVICES: [&str; 3] = [
-    "abide.operations.Operations",
-    "abide.recovery.Recovery",
-    "abide.snapshots.Snapshots",
-];
+const SERVICES: [&str; 3] = ["abide.operations.Operations", "abide.recovery.Recovery", "abide.snapshots.Snapshots"];
 /// Their methods that only read.
 const READS: [&str; 10] = [
     "Config",
@@ -35,11 +31,7 @@ const READS: [&str; 10] = [
 pub(super) struct Changed(pub(super) String);
 
 /// Passes a request on, and records it if it changes something.
-pub(super) async fn record(
-    State(state): State<Arc<NodeState>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn record(State(state): State<Arc<NodeState>>, request: Request, next: Next) -> Response {
     let Some(method) = change(request.uri().path()).map(str::to_owned) else {
         return next.run(request).await;
     };
@@ -56,9 +48,7 @@ pub(super) async fn record(
     let result = error.map_or_else(|| "ok".to_owned(), |error| error.code().to_string());
     let event = Event {
         sender: sender.unwrap_or("anonymous").to_owned(),
-        client: address
-            .map(|address| address.to_string())
-            .unwrap_or_default(),
+        client: address.map(|address| address.to_string()).unwrap_or_default(),
         action,
         result,
     };

@@ -8,8 +8,7 @@ use abide_node_status::state::NodeState;
 use abide_node_status::{cluster, logs};
 use abide_rpc::proto::cluster::cluster_server::Cluster;
 use abide_rpc::proto::cluster::{
-    ClusterStatus, DescribeCluster, GetDocument, GetDocumentReply, GetLogs, GetLogsReply,
-    StoredDocument,
+    ClusterStatus, DescribeCluster, GetDocument, GetDocumentReply, GetLogs, GetLogsReply, StoredDocument,
 };
 use tonic::{Request, Response, Status};
 
@@ -20,20 +19,14 @@ pub(super) struct ClusterService {
 
 #[tonic::async_trait]
 impl Cluster for ClusterService {
-    async fn describe(
-        &self,
-        request: Request<DescribeCluster>,
-    ) -> Result<Response<ClusterStatus>, Status> {
+    async fn describe(&self, request: Request<DescribeCluster>) -> Result<Response<ClusterStatus>, Status> {
         let member = self.state.joined()?;
         let with_load = request.into_inner().with_load;
         let status = cluster::current(&self.state, member, with_load).await;
         Ok(Response::new(status))
     }
 
-    async fn document(
-        &self,
-        request: Request<GetDocument>,
-    ) -> Result<Response<GetDocumentReply>, Status> {
+    async fn document(&self, request: Request<GetDocument>) -> Result<Response<GetDocumentReply>, Status> {
         let member = self.state.joined()?;
         let GetDocument { key, linearizable } = request.into_inner();
         let view = member.metadata.view();
@@ -44,11 +37,7 @@ impl Cluster for ClusterService {
             view.raw(&key).cloned()
         };
         let stored = stored.filter(|_| key != keys::HEADER_KEY);
-        let document = stored.map(|Versioned { version, value }| StoredDocument {
-            key,
-            version,
-            value,
-        });
+        let document = stored.map(|Versioned { version, value }| StoredDocument { key, version, value });
         let shown = view.keys().filter(|key| *key != keys::HEADER_KEY);
         let keys = shown.map(str::to_owned).collect();
         Ok(Response::new(GetDocumentReply { document, keys }))

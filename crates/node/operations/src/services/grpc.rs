@@ -26,24 +26,15 @@ pub fn router(
     snapshots: &Arc<SnapshotRepository>,
     restart: Arc<dyn Fn(&str) + Send + Sync>,
 ) -> Router {
-    let cluster = ClusterServer::new(ClusterService {
-        state: Arc::clone(state),
-    });
+    let cluster = ClusterServer::new(ClusterService { state: Arc::clone(state) });
     let routes = match state.server.get() {
         Some(server) => server.routes().add_service(cluster),
         None => Routes::new(cluster),
     };
     routes
-        .add_service(OperationsServer::new(OperationsService {
-            state: Arc::clone(state),
-        }))
-        .add_service(RecoveryServer::new(RecoveryService {
-            state: Arc::clone(state),
-            restart,
-        }))
-        .add_service(ObserveServer::new(ObserveService {
-            state: Arc::clone(state),
-        }))
+        .add_service(OperationsServer::new(OperationsService { state: Arc::clone(state) }))
+        .add_service(RecoveryServer::new(RecoveryService { state: Arc::clone(state), restart }))
+        .add_service(ObserveServer::new(ObserveService { state: Arc::clone(state) }))
         .add_service(SnapshotsServer::new(SnapshotsService {
             state: Arc::clone(state),
             repository: Arc::clone(snapshots),

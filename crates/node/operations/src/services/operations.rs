@@ -5,9 +5,9 @@ use std::sync::Arc;
 use abide_node_status::state::{Member, NodeState};
 use abide_rpc::proto::operations::operations_server::Operations;
 use abide_rpc::proto::operations::{
-    ChangeNode, ChangeNodeReply, ChangeRules, ChangeRulesReply, ClusterConfig, GetConfig,
-    GetHoldings, GetRules, Holdings, Plan, PutDocument, PutDocumentReply, Reassign, ReassignReply,
-    RulesReply, SetConfig, SetConfigReply, TrimPartition, TrimReply,
+    ChangeNode, ChangeNodeReply, ChangeRules, ChangeRulesReply, ClusterConfig, GetConfig, GetHoldings, GetRules,
+    Holdings, Plan, PutDocument, PutDocumentReply, Reassign, ReassignReply, RulesReply, SetConfig, SetConfigReply,
+    TrimPartition, TrimReply,
 };
 use tonic::{Request, Response, Status};
 
@@ -30,19 +30,13 @@ impl OperationsService {
     /// The same without asking the other nodes.
     fn documents(&self) -> Result<(&Member, ClusterSnapshot), Status> {
         let member = self.state.joined()?;
-        Ok((
-            member,
-            ClusterSnapshot::without_statuses(&self.state, member),
-        ))
+        Ok((member, ClusterSnapshot::without_statuses(&self.state, member)))
     }
 }
 
 #[tonic::async_trait]
 impl Operations for OperationsService {
-    async fn node(
-        &self,
-        request: Request<ChangeNode>,
-    ) -> Result<Response<ChangeNodeReply>, Status> {
+    async fn node(&self, request: Request<ChangeNode>) -> Result<Response<ChangeNodeReply>, Status> {
         let (member, cluster) = self.cluster().await?;
         let request = request.into_inner();
         let reply = nodes::change(&cluster, &member.metadata, &request).await?;
@@ -54,10 +48,7 @@ impl Operations for OperationsService {
         Ok(Response::new(reply))
     }
 
-    async fn node_holdings(
-        &self,
-        request: Request<GetHoldings>,
-    ) -> Result<Response<Holdings>, Status> {
+    async fn node_holdings(&self, request: Request<GetHoldings>) -> Result<Response<Holdings>, Status> {
         let (_, cluster) = self.cluster().await?;
         let holdings = holdings::describe(&cluster, &request.into_inner().node)?;
         Ok(Response::new(holdings))
@@ -68,10 +59,7 @@ impl Operations for OperationsService {
         Ok(Response::new(partitions::rules(&cluster)))
     }
 
-    async fn set_rules(
-        &self,
-        request: Request<ChangeRules>,
-    ) -> Result<Response<ChangeRulesReply>, Status> {
+    async fn set_rules(&self, request: Request<ChangeRules>) -> Result<Response<ChangeRulesReply>, Status> {
         let (member, cluster) = self.documents()?;
         let request = request.into_inner();
         tracing::info!(?request, "an operator changes partition rules");
@@ -79,10 +67,7 @@ impl Operations for OperationsService {
         Ok(Response::new(reply))
     }
 
-    async fn reassign_partitions(
-        &self,
-        request: Request<Reassign>,
-    ) -> Result<Response<ReassignReply>, Status> {
+    async fn reassign_partitions(&self, request: Request<Reassign>) -> Result<Response<ReassignReply>, Status> {
         let (member, cluster) = self.cluster().await?;
         let request = request.into_inner();
         tracing::info!(?request, "an operator reassigns partitions");
@@ -90,21 +75,12 @@ impl Operations for OperationsService {
         Ok(Response::new(reply))
     }
 
-    async fn plan_reassignment(
-        &self,
-        request: Request<Reassign>,
-    ) -> Result<Response<Plan>, Status> {
+    async fn plan_reassignment(&self, request: Request<Reassign>) -> Result<Response<Plan>, Status> {
         let (_, cluster) = self.cluster().await?;
-        Ok(Response::new(partitions::warnings(
-            &cluster,
-            request.get_ref(),
-        )?))
+        Ok(Response::new(partitions::warnings(&cluster, request.get_ref())?))
     }
 
-    async fn trim_log(
-        &self,
-        request: Request<TrimPartition>,
-    ) -> Result<Response<TrimReply>, Status> {
+    async fn trim_log(&self, request: Request<TrimPartition>) -> Result<Response<TrimReply>, Status> {
         let (member, cluster) = self.documents()?;
         let processors = member.processors.get();
         let processors = processors.ok_or_else(|| Status::unavailable("the node is starting"))?;
@@ -121,10 +97,7 @@ impl Operations for OperationsService {
         Ok(Response::new(config::show(&cluster)))
     }
 
-    async fn change_config(
-        &self,
-        request: Request<SetConfig>,
-    ) -> Result<Response<SetConfigReply>, Status> {
+    async fn change_config(&self, request: Request<SetConfig>) -> Result<Response<SetConfigReply>, Status> {
         let (member, cluster) = self.cluster().await?;
         let request = request.into_inner();
         let reply = config::change(&cluster, &member.metadata, &request).await?;
@@ -134,10 +107,7 @@ impl Operations for OperationsService {
         Ok(Response::new(reply))
     }
 
-    async fn put(
-        &self,
-        request: Request<PutDocument>,
-    ) -> Result<Response<PutDocumentReply>, Status> {
+    async fn put(&self, request: Request<PutDocument>) -> Result<Response<PutDocumentReply>, Status> {
         let member = self.state.joined()?;
         let request = request.into_inner();
         if !request.dry_run {

@@ -8,8 +8,8 @@ use abide_controller::ReplicaReport;
 use abide_node_status::state::NodeState;
 use abide_node_status::{load, node};
 use abide_rpc::proto::cluster::{
-    Answer, AuditEntries, AuditEntry, Behind, Call, DescribeNode, Failed, Leaving, Notice,
-    ReadAudit, answer, call, notice,
+    Answer, AuditEntries, AuditEntry, Behind, Call, DescribeNode, Failed, Leaving, Notice, ReadAudit, answer, call,
+    notice,
 };
 use abide_rpc::{Handler, Reply};
 use abide_types::{Generation, NodeId, NodeIncarnation, PartitionId};
@@ -28,10 +28,7 @@ pub struct PeerService {
 impl PeerService {
     /// Answers for this node.
     pub fn new(state: &Arc<NodeState>) -> Arc<Self> {
-        Arc::new(Self {
-            state: Arc::downgrade(state),
-            compactions: Arc::default(),
-        })
+        Arc::new(Self { state: Arc::downgrade(state), compactions: Arc::default() })
     }
 }
 
@@ -50,20 +47,11 @@ impl Handler for PeerService {
                 return;
             }
         };
-        let node = NodeIncarnation {
-            node: from,
-            generation: Generation(notice.generation),
-        };
+        let node = NodeIncarnation { node: from, generation: Generation(notice.generation) };
         match notice.body {
             Some(notice::Body::Leaving(Leaving {})) => member.controller.leaving(node),
-            Some(notice::Body::Behind(Behind {
-                partitions,
-                caught_up,
-            })) => {
-                let report = ReplicaReport {
-                    behind: partition_ids(partitions),
-                    caught_up: partition_ids(caught_up),
-                };
+            Some(notice::Body::Behind(Behind { partitions, caught_up })) => {
+                let report = ReplicaReport { behind: partition_ids(partitions), caught_up: partition_ids(caught_up) };
                 member.controller.replicas(node, report);
             }
             Some(notice::Body::Failed(Failed { reason })) => {

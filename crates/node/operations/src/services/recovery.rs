@@ -11,8 +11,8 @@ use abide_node_status::peer_calls::describe_members;
 use abide_node_status::state::{Member, NodeState};
 use abide_rpc::proto::recovery::recovery_server::Recovery;
 use abide_rpc::proto::recovery::{
-    LogRecoveryOrdered, LogsSurvey, MetadataHolding, MetadataRecovered, MetadataSurvey, RecoverLog,
-    RecoverMetadata, SurveyLogs, SurveyMetadata,
+    LogRecoveryOrdered, LogsSurvey, MetadataHolding, MetadataRecovered, MetadataSurvey, RecoverLog, RecoverMetadata,
+    SurveyLogs, SurveyMetadata,
 };
 use abide_types::{NodeId, PartitionId, error_chain};
 use tonic::{Request, Response, Status};
@@ -48,16 +48,10 @@ impl RecoveryService {
             ));
         }
         if survey.best != request.node {
-            return Err(Status::aborted(format!(
-                "N{} has more recent metadata",
-                survey.best
-            )));
+            return Err(Status::aborted(format!("N{} has more recent metadata", survey.best)));
         }
         if own.fingerprint != request.fingerprint {
-            return Err(Status::aborted(format!(
-                "N{} belongs to cluster {:016x}",
-                own.node, own.fingerprint
-            )));
+            return Err(Status::aborted(format!("N{} belongs to cluster {:016x}", own.node, own.fingerprint)));
         }
         let Some(server) = self.state.server.get() else {
             return Err(Status::aborted("this node does not run a metadata server"));
@@ -66,9 +60,7 @@ impl RecoveryService {
         let fingerprint = server.order_recovery(last).await;
         let fingerprint = fingerprint.map_err(|error| match error {
             RecoveryError::Storage(_) => Status::internal(error.to_string()),
-            RecoveryError::NoMember | RecoveryError::Moved { .. } => {
-                Status::aborted(error.to_string())
-            }
+            RecoveryError::NoMember | RecoveryError::Moved { .. } => Status::aborted(error.to_string()),
         })?;
         tracing::warn!("an operator recovers the cluster from the metadata of this node");
         let restart = Arc::clone(&self.restart);
@@ -82,10 +74,7 @@ impl RecoveryService {
 
 #[tonic::async_trait]
 impl Recovery for RecoveryService {
-    async fn metadata(
-        &self,
-        request: Request<SurveyMetadata>,
-    ) -> Result<Response<MetadataSurvey>, Status> {
+    async fn metadata(&self, request: Request<SurveyMetadata>) -> Result<Response<MetadataSurvey>, Status> {
         if request.get_ref().local {
             return Ok(Response::new(MetadataSurvey {
                 servers: recover_metadata::own(&self.state).into_iter().collect(),
@@ -103,10 +92,7 @@ impl Recovery for RecoveryService {
         let survey = recover_metadata::survey(&self.state).await;
         let mut servers = survey.servers.iter();
         let Some(chosen) = servers.find(|found| found.node == request.node) else {
-            return Err(Status::aborted(format!(
-                "N{} does not answer",
-                request.node
-            )));
+            return Err(Status::aborted(format!("N{} does not answer", request.node)));
         };
         let own = recover_metadata::own(&self.state).map(|own| own.node);
         if own == Some(request.node) {
@@ -114,8 +100,7 @@ impl Recovery for RecoveryService {
         }
         let address = &chosen.address;
         let client = recover_metadata::client(&self.state, address).await;
-        let mut client =
-            client.map_err(|reason| Status::unavailable(format!("{address}: {reason}")))?;
+        let mut client = client.map_err(|reason| Status::unavailable(format!("{address}: {reason}")))?;
         client.go_on_with_metadata(request).await
     }
 
@@ -126,22 +111,15 @@ impl Recovery for RecoveryService {
         let count = member.partition_count();
         let selected = request.into_inner().partitions;
         if let Some(missing) = selected.iter().find(|number| u32::from(count) <= **number) {
-            return Err(Status::not_found(format!(
-                "partition {missing} does not exist"
-            )));
+            return Err(Status::not_found(format!("partition {missing} does not exist")));
         }
         let logs = (0..count)
             .filter(|partition| selected.is_empty() || selected.contains(&u32::from(*partition)))
             .filter_map(|partition| recover_logs::survey(&view, PartitionId(partition), &statuses));
-        Ok(Response::new(LogsSurvey {
-            logs: logs.collect(),
-        }))
+        Ok(Response::new(LogsSurvey { logs: logs.collect() }))
     }
 
-    async fn go_on_with_log(
-        &self,
-        request: Request<RecoverLog>,
-    ) -> Result<Response<LogRecoveryOrdered>, Status> {
+    async fn go_on_with_log(&self, request: Request<RecoverLog>) -> Result<Response<LogRecoveryOrdered>, Status> {
         let member = self.member()?;
         let statuses = describe_members(member, false).await;
         let health = member.controller.health().borrow().clone();
@@ -152,10 +130,7 @@ impl Recovery for RecoveryService {
         let request = request.get_ref();
         let ordered = recover_logs::order(&member.metadata, request, &statuses, is_alive).await;
         let (epoch, leader) = ordered.map_err(|error| to_status(&error))?;
-        Ok(Response::new(LogRecoveryOrdered {
-            epoch: epoch.0,
-            leader: leader.0,
-        }))
+        Ok(Response::new(LogRecoveryOrdered { epoch: epoch.0, leader: leader.0 }))
     }
 }
 
@@ -164,8 +139,8 @@ fn to_status(error: &RecoverLogError) -> Status {
     match error {
         RecoverLogError::Unknown(_) => Status::not_found(message),
         RecoverLogError::Commit(_) => Status::unavailable(message),
-        RecoverLogError::NotStuck(_)
-        | RecoverLogError::Changed { .. }
-        | RecoverLogError::Obstacle { .. } => Status::aborted(message),
+        RecoverLogError::NotStuck(_) | RecoverLogError::Changed { .. } | RecoverLogError::Obstacle { .. } => {
+            Status::aborted(message)
+        }
     }
 }

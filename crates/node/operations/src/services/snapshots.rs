@@ -1,4 +1,5 @@
-//! The gRPC service for snapshots of partitions and backups of the cluster, and for the salvage of a partition that has neither.
+//! The gRPC service for snapshots of partitions and backups of the cluster, and for the salvage of a partition that has
+//! neither.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,15 +13,12 @@ use abide_processor::{Origin, SnapshotRepository};
 use abide_rpc::proto::partition::TakeSnapshot;
 use abide_rpc::proto::snapshots::snapshots_server::Snapshots;
 use abide_rpc::proto::snapshots::{
-    Backup, BackupProgress, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest, Document,
-    ListBackupsReply, ListBackupsRequest, ListSnapshots, ListSnapshotsReply, PlanRestoreReply,
-    PlanRestoreRequest, ResumeReply, ResumeRequest, SalvageReply, SalvageRequest,
-    SetBackupScheduleReply, SetBackupScheduleRequest, SnapshotOutcome, VerifyBackupRequest,
-    backup_progress::Step, snapshot_outcome::Outcome,
+    Backup, BackupProgress, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest, Document, ListBackupsReply,
+    ListBackupsRequest, ListSnapshots, ListSnapshotsReply, PlanRestoreReply, PlanRestoreRequest, ResumeReply,
+    ResumeRequest, SalvageReply, SalvageRequest, SetBackupScheduleReply, SetBackupScheduleRequest, SnapshotOutcome,
+    VerifyBackupRequest, backup_progress::Step, snapshot_outcome::Outcome,
 };
-use abide_snapshots::{
-    BackupManifest, Backups, ClusterId, Destination, ListedBackup, RepositoryError, new_id,
-};
+use abide_snapshots::{BackupManifest, Backups, ClusterId, Destination, ListedBackup, RepositoryError, new_id};
 use abide_types::{PartitionId, Timestamp, error_chain};
 use futures::{Stream, StreamExt as _};
 use tokio::sync::mpsc;
@@ -51,20 +49,14 @@ impl Snapshots for SnapshotsService {
     type DeleteBackupStream = Answers<BackupProgress>;
     type SalvageStream = Answers<SalvageReply>;
 
-    async fn create(
-        &self,
-        request: Request<CreateSnapshots>,
-    ) -> Result<Response<Self::CreateStream>, Status> {
+    async fn create(&self, request: Request<CreateSnapshots>) -> Result<Response<Self::CreateStream>, Status> {
         let request = request.into_inner();
         let partitions = self.partitions(&request.partitions)?;
         let router = self.router()?;
         let (sender, receiver) = mpsc::channel(MAX_BUFFERED_STEPS);
         for partition in partitions {
             let (router, sender) = (router.clone(), sender.clone());
-            let take = TakeSnapshot {
-                min_lsn: request.min_lsn,
-                trim: request.trim,
-            };
+            let take = TakeSnapshot { min_lsn: request.min_lsn, trim: request.trim };
             tokio::spawn(async move {
                 let snapshot = snapshots::take(&router, partition, take).await;
                 let outcome = SnapshotOutcome {
@@ -81,22 +73,13 @@ impl Snapshots for SnapshotsService {
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
-    async fn list(
-        &self,
-        request: Request<ListSnapshots>,
-    ) -> Result<Response<ListSnapshotsReply>, Status> {
+    async fn list(&self, request: Request<ListSnapshots>) -> Result<Response<ListSnapshotsReply>, Status> {
         let partitions = self.partitions(&request.into_inner().partitions)?;
         let router = self.router()?;
-        let lists = partitions
-            .into_iter()
-            .map(|partition| snapshots::list(&router, partition));
-        let (destinations, partitions): (Vec<_>, Vec<_>) =
-            futures::future::join_all(lists).await.into_iter().unzip();
+        let lists = partitions.into_iter().map(|partition| snapshots::list(&router, partition));
+        let (destinations, partitions): (Vec<_>, Vec<_>) = futures::future::join_all(lists).await.into_iter().unzip();
         let destination = destinations.into_iter().find(|url| !url.is_empty());
-        Ok(Response::new(ListSnapshotsReply {
-            destination: destination.unwrap_or_default(),
-            partitions,
-        }))
+        Ok(Response::new(ListSnapshotsReply { destination: destination.unwrap_or_default(), partitions }))
     }
 
     async fn create_backup(
@@ -125,10 +108,7 @@ impl Snapshots for SnapshotsService {
         }))
     }
 
-    async fn list_backups(
-        &self,
-        request: Request<ListBackupsRequest>,
-    ) -> Result<Response<ListBackupsReply>, Status> {
+    async fn list_backups(&self, request: Request<ListBackupsRequest>) -> Result<Response<ListBackupsReply>, Status> {
         let request = request.into_inner();
         let backups = self.backups(&request.url)?;
         let listed = match request.manifests_only {
@@ -167,9 +147,7 @@ impl Snapshots for SnapshotsService {
     ) -> Result<Response<Self::DeleteBackupStream>, Status> {
         let DeleteBackupRequest { url, id, dry_run } = request.into_inner();
         if id.is_empty() {
-            return Err(Status::invalid_argument(
-                "the request lacks the id of the backup",
-            ));
+            return Err(Status::invalid_argument("the request lacks the id of the backup"));
         }
         let (found, backups) = (self.find(&url, &id).await?, self.backups(&url)?);
         let (state, summary) = (Arc::clone(&self.state), verify::summary(&found));
@@ -196,20 +174,14 @@ impl Snapshots for SnapshotsService {
         }))
     }
 
-    async fn plan_restore(
-        &self,
-        request: Request<PlanRestoreRequest>,
-    ) -> Result<Response<PlanRestoreReply>, Status> {
+    async fn plan_restore(&self, request: Request<PlanRestoreRequest>) -> Result<Response<PlanRestoreReply>, Status> {
         let PlanRestoreRequest { url, id, paused } = request.into_inner();
         let manifest = self.find(&url, &id).await?.manifest;
         let manifest = manifest.map_err(|error| to_status(&error))?;
         let key = read_key(&self.state.config).map_err(Status::unknown)?;
         let plan = backup::plan_restore(&url, manifest, key.as_ref());
         let mut plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
-        plan.documents.extend(paused.then(|| Document {
-            key: keys::PAUSED.to_owned(),
-            value: "{}".into(),
-        }));
+        plan.documents.extend(paused.then(|| Document { key: keys::PAUSED.to_owned(), value: "{}".into() }));
         Ok(Response::new(plan))
     }
 
@@ -222,17 +194,12 @@ impl Snapshots for SnapshotsService {
         Ok(Response::new(ResumeReply { was_paused }))
     }
 
-    async fn salvage(
-        &self,
-        request: Request<SalvageRequest>,
-    ) -> Result<Response<Self::SalvageStream>, Status> {
+    async fn salvage(&self, request: Request<SalvageRequest>) -> Result<Response<Self::SalvageStream>, Status> {
         let SalvageRequest { partition, dry_run } = request.into_inner();
         let (partition, state) = (self.partitions(&[partition])?[0], Arc::clone(&self.state));
         let salvaged = async move {
             let salvaged = salvage::salvage(state.joined()?, partition, dry_run).await;
-            salvaged.map_err(|reason| {
-                Status::aborted(format!("cannot salvage partition {partition}: {reason}"))
-            })
+            salvaged.map_err(|reason| Status::aborted(format!("cannot salvage partition {partition}: {reason}")))
         };
         Ok(Response::new(Box::pin(futures::stream::once(salvaged))))
     }
@@ -241,19 +208,12 @@ impl Snapshots for SnapshotsService {
         &self,
         request: Request<SetBackupScheduleRequest>,
     ) -> Result<Response<SetBackupScheduleReply>, Status> {
-        let SetBackupScheduleRequest {
-            url,
-            every_ms,
-            keep,
-            is_keep_omitted,
-        } = request.into_inner();
+        let SetBackupScheduleRequest { url, every_ms, keep, is_keep_omitted } = request.into_inner();
         let metadata = &self.state.joined()?.metadata;
         let mut existing = 0;
         if !url.is_empty() {
             if every_ms < 1000 || keep == 0 {
-                return Err(Status::invalid_argument(
-                    "use an interval of 1s or more, and keep at least one backup",
-                ));
+                return Err(Status::invalid_argument("use an interval of 1s or more, and keep at least one backup"));
             }
             // A mistake in the URL shows now, and not only in the status.
             existing = self.count_scheduled(&url).await?;
@@ -266,19 +226,12 @@ impl Snapshots for SnapshotsService {
                 false => keep,
             };
             surplus = existing.saturating_sub(keep);
-            let settings = (!url.is_empty()).then(|| Settings {
-                url: url.clone(),
-                every_ms,
-                keep,
-            });
+            let settings = (!url.is_empty()).then(|| Settings { url: url.clone(), every_ms, keep });
             schedule.set(settings, now);
             Ok(true)
         };
         commit::change(metadata, change).await?;
-        Ok(Response::new(SetBackupScheduleReply {
-            existing: existing.into(),
-            surplus: surplus.into(),
-        }))
+        Ok(Response::new(SetBackupScheduleReply { existing: existing.into(), surplus: surplus.into() }))
     }
 }
 
@@ -298,11 +251,9 @@ impl SnapshotsService {
         let check = |number: &u32| {
             let partition = u16::try_from(*number).ok();
             let partition = partition.filter(|partition| *partition < count);
-            partition.map(PartitionId).ok_or_else(|| {
-                Status::not_found(format!(
-                    "partition {number} does not exist; the cluster has {count}"
-                ))
-            })
+            partition
+                .map(PartitionId)
+                .ok_or_else(|| Status::not_found(format!("partition {number} does not exist; the cluster has {count}")))
         };
         numbers.iter().map(check).collect()
     }
@@ -356,16 +307,10 @@ async fn note(state: &NodeState, url: &str, id: &str, event: Event) {
     let change = |schedule: &mut Schedule| Ok(schedule.note(url, id, event));
     // The view comes first, so that most commands do not wait for metadata servers without a quorum.
     if let Some(member) = state.member.get()
-        && Schedule::of(&member.metadata.view())
-            .unwrap_or_default()
-            .note(url, id, event)
+        && Schedule::of(&member.metadata.view()).unwrap_or_default().note(url, id, event)
         && let Err(error) = commit::change(&member.metadata, change).await
     {
-        tracing::warn!(
-            id,
-            error = error_chain(&error),
-            "cannot update the status of backups"
-        );
+        tracing::warn!(id, error = error_chain(&error), "cannot update the status of backups");
     }
 }
 
@@ -403,9 +348,7 @@ fn run_with_progress(run: impl FnOnce(Progress) -> Running) -> Response<Answers<
 fn to_status(error: &RepositoryError) -> Status {
     let message = error_chain(error);
     match error {
-        RepositoryError::Url { .. } | RepositoryError::Id { .. } => {
-            Status::invalid_argument(message)
-        }
+        RepositoryError::Url { .. } | RepositoryError::Id { .. } => Status::invalid_argument(message),
         RepositoryError::Busy { .. } => Status::aborted(message),
         RepositoryError::Missing { .. } => Status::not_found(message),
         RepositoryError::Store { .. } | RepositoryError::Io { .. } => Status::unknown(message),

@@ -47,10 +47,7 @@ pub struct Family {
 
 /// Registers all descriptions with the recorder.
 pub(crate) fn describe() {
-    for Family {
-        name, kind, help, ..
-    } in FAMILIES.iter().copied()
-    {
+    for Family { name, kind, help, .. } in FAMILIES.iter().copied() {
         match kind {
             Kind::Counter => describe_counter!(name, help),
             Kind::Gauge => describe_gauge!(name, help),
@@ -59,47 +56,20 @@ pub(crate) fn describe() {
     }
 }
 
-const fn counter(
-    name: &'static str,
-    labels: &'static [&'static str],
-    help: &'static str,
-) -> Family {
-    Family {
-        name,
-        kind: Kind::Counter,
-        labels,
-        help,
-        when: "",
-    }
+const fn counter(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Family {
+    Family { name, kind: Kind::Counter, labels, help, when: "" }
 }
 
 const fn gauge(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Family {
-    Family {
-        kind: Kind::Gauge,
-        ..counter(name, labels, help)
-    }
+    Family { kind: Kind::Gauge, ..counter(name, labels, help) }
 }
 
-const fn summary(
-    name: &'static str,
-    labels: &'static [&'static str],
-    help: &'static str,
-) -> Family {
-    Family {
-        kind: Kind::Summary,
-        ..counter(name, labels, help)
-    }
+const fn summary(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Family {
+    Family { kind: Kind::Summary, ..counter(name, labels, help) }
 }
 
-const fn histogram(
-    name: &'static str,
-    labels: &'static [&'static str],
-    help: &'static str,
-) -> Family {
-    Family {
-        kind: Kind::Histogram,
-        ..counter(name, labels, help)
-    }
+const fn histogram(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Family {
+    Family { kind: Kind::Histogram, ..counter(name, labels, help) }
 }
 
 impl Family {
@@ -300,51 +270,33 @@ mod tests {
             assert!(family.help.ends_with('.'), "{}", family.name);
             let counts = family.kind == Kind::Counter;
             // These names come from the ecosystem's dashboards.
-            let is_given = family
-                .name
-                .starts_with("restate_invoker_concurrency_slots_")
+            let is_given = family.name.starts_with("restate_invoker_concurrency_slots_")
                 || family.name == "restate_failure_detector_nodes_total";
-            assert!(
-                is_given || counts == family.name.ends_with("_total"),
-                "{}",
-                family.name
-            );
+            assert!(is_given || counts == family.name.ends_with("_total"), "{}", family.name);
         }
     }
 
-    const BEGIN: &str = "<!-- The table is made from crates/node/status/src/metrics/catalogue.rs: UPDATE_EXPECT=1 updates it. -->\n";
+    const BEGIN: &str =
+        "<!-- The table is made from crates/node/status/src/metrics/catalogue.rs: UPDATE_EXPECT=1 updates it. -->\n";
     const END: &str = "<!-- The end of the table. -->\n";
 
     fn table() -> String {
-        let mut table =
-            "| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
-        for Family {
-            name,
-            kind,
-            labels,
-            help,
-            when,
-        } in FAMILIES
-        {
+        let mut table = "| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
+        for Family { name, kind, labels, help, when } in FAMILIES {
             let labels: Vec<_> = labels.iter().map(|label| format!("`{label}`")).collect();
             let only = match when.is_empty() {
                 true => String::new(),
                 false => format!(" *Only: {when}.*"),
             };
             let (labels, kind) = (labels.join(", "), kind.name());
-            table.push_str(&format!(
-                "| `{name}` | {kind} | {labels} | {help}{only} |\n"
-            ));
+            table.push_str(&format!("| `{name}` | {kind} | {labels} | {help}{only} |\n"));
         }
         table
     }
 
     #[test]
     fn the_documentation_lists_every_metric() {
-        let path = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../../../docs/observability.md"
-        );
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/observability.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (before, rest) = page.split_once(BEGIN).unwrap();
         let (found, after) = rest.split_once(END).unwrap();
@@ -353,10 +305,6 @@ mod tests {
             std::fs::write(path, page).unwrap();
             return;
         }
-        assert_eq!(
-            found.trim(),
-            table().trim(),
-            "run this test with UPDATE_EXPECT=1"
-        );
+        assert_eq!(found.trim(), table().trim(), "run this test with UPDATE_EXPECT=1");
     }
 }

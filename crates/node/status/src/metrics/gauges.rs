@@ -46,8 +46,7 @@ impl Gauges {
 
 fn cluster(member: &Member, status: &NodeStatus) {
     let partitions = member.partition_count();
-    let led = (status.replicas.iter())
-        .filter(|replica| replica.role == "leader" && replica.state == "active");
+    let led = (status.replicas.iter()).filter(|replica| replica.role == "leader" && replica.state == "active");
     gauge!("restate_num_partitions").set(f64::from(partitions));
     gauge!("restate_num_active_partitions").set(count(status.replicas.len()));
     gauge!("restate_num_active_partition_leaders").set(count(led.count()));
@@ -104,16 +103,8 @@ fn queues(member: &Member) {
     let load = invoker.load();
     gauge!("abide_invoker_connections").set(count(load.connections));
     gauge!("abide_invoker_streams").set(count(load.streams));
-    storage::pool(
-        "invoker",
-        load.memory_bytes_used as u64,
-        load.memory_bytes as u64,
-    );
-    storage::queue_bytes(
-        "invoker-memory",
-        count(load.memory_bytes_used),
-        load.memory_bytes,
-    );
+    storage::pool("invoker", load.memory_bytes_used as u64, load.memory_bytes as u64);
+    storage::queue_bytes("invoker-memory", count(load.memory_bytes_used), load.memory_bytes);
 }
 
 fn process(state: &NodeState) {
@@ -139,12 +130,8 @@ fn runtime() {
     gauge!("abide_tokio_workers").set(count(workers));
     gauge!("abide_tokio_tasks").set(count(runtime.num_alive_tasks()));
     gauge!("abide_tokio_queue_length").set(count(runtime.global_queue_depth()));
-    let busy: Duration = (0..workers)
-        .map(|worker| runtime.worker_total_busy_duration(worker))
-        .sum();
-    let parks = (0..workers)
-        .map(|worker| runtime.worker_park_count(worker))
-        .sum();
+    let busy: Duration = (0..workers).map(|worker| runtime.worker_total_busy_duration(worker)).sum();
+    let parks = (0..workers).map(|worker| runtime.worker_park_count(worker)).sum();
     let busy = u64::try_from(busy.as_millis()).unwrap_or(u64::MAX);
     counter!("abide_tokio_busy_milliseconds_total").absolute(busy);
     counter!("abide_tokio_parks_total").absolute(parks);

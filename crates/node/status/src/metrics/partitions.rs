@@ -32,10 +32,7 @@ impl PartitionGauges {
             set_lags(replica.partition, lag, not_durable);
         }
         let mut reported = (self.reported.lock()).unwrap_or_else(PoisonError::into_inner);
-        for gone in reported
-            .iter()
-            .filter(|known| !statuses.contains_key(known))
-        {
+        for gone in reported.iter().filter(|known| !statuses.contains_key(known)) {
             set_lags(gone.0.into(), 0, 0);
             set_status_age(*gone, Duration::ZERO);
         }
@@ -75,36 +72,16 @@ fn queues(statuses: &BTreeMap<PartitionId, PartitionStatus>) {
         count(lengths.max().unwrap_or(0))
     };
     let lengths = [
-        (
-            "partition-events",
-            longest(|load| load.events),
-            PartitionLoad::EVENTS_MAX,
-        ),
-        (
-            "partition-effects",
-            longest(|load| load.effects),
-            PartitionLoad::EFFECTS_MAX,
-        ),
-        (
-            "partition-proposals",
-            longest(|load| load.proposals),
-            PartitionLoad::PROPOSALS_MAX,
-        ),
-        (
-            "partition-records",
-            longest(|load| load.records),
-            PartitionLoad::RECORDS_MAX,
-        ),
+        ("partition-events", longest(|load| load.events), PartitionLoad::EVENTS_MAX),
+        ("partition-effects", longest(|load| load.effects), PartitionLoad::EFFECTS_MAX),
+        ("partition-proposals", longest(|load| load.proposals), PartitionLoad::PROPOSALS_MAX),
+        ("partition-records", longest(|load| load.records), PartitionLoad::RECORDS_MAX),
     ];
     for (queue, length, capacity) in lengths {
         gauge!("abide_queue_length", "queue" => queue).set(length);
         gauge!("abide_queue_capacity", "queue" => queue).set(count(capacity));
     }
-    queue_bytes(
-        "partition-proposals",
-        longest(|load| load.proposals_bytes),
-        PartitionLoad::PROPOSALS_BYTES_MAX,
-    );
+    queue_bytes("partition-proposals", longest(|load| load.proposals_bytes), PartitionLoad::PROPOSALS_BYTES_MAX);
 }
 
 fn set_lags(partition: u32, lag: u64, not_durable: u64) {

@@ -55,8 +55,7 @@ pub fn text(state: &Arc<NodeState>, prometheus: &PrometheusHandle) -> MetricsTex
 
 fn of_services(state: &NodeState) -> Option<String> {
     let processors = state.member.get()?.processors.get()?;
-    let [cluster, node] = [&state.config.cluster_name, &state.config.node_name]
-        .map(|name| sanitize_label_value(name));
+    let [cluster, node] = [&state.config.cluster_name, &state.config.node_name].map(|name| sanitize_label_value(name));
     let labels = format!("cluster_name=\"{cluster}\",node_name=\"{node}\"");
     let backlogs = backlogs::write(processors.statuses().values(), &labels);
     Some(processors.figures().to_prometheus(&labels) + &backlogs)

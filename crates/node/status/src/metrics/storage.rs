@@ -9,45 +9,18 @@ const BLOCK_CACHE: &str = "rocksdb.block-cache-usage";
 
 /// Metrics and the RocksDB properties that they show.
 const PROPERTIES: [(&str, &str); 12] = [
-    (
-        "abide_rocksdb_live_data_bytes",
-        "rocksdb.estimate-live-data-size",
-    ),
-    (
-        "abide_rocksdb_sst_files_bytes",
-        "rocksdb.total-sst-files-size",
-    ),
-    (
-        "abide_rocksdb_blob_files_bytes",
-        "rocksdb.total-blob-file-size",
-    ),
-    (
-        "abide_rocksdb_memtables_bytes",
-        "rocksdb.size-all-mem-tables",
-    ),
+    ("abide_rocksdb_live_data_bytes", "rocksdb.estimate-live-data-size"),
+    ("abide_rocksdb_sst_files_bytes", "rocksdb.total-sst-files-size"),
+    ("abide_rocksdb_blob_files_bytes", "rocksdb.total-blob-file-size"),
+    ("abide_rocksdb_memtables_bytes", "rocksdb.size-all-mem-tables"),
     ("abide_rocksdb_block_cache_bytes", BLOCK_CACHE),
     ("abide_rocksdb_keys", "rocksdb.estimate-num-keys"),
-    (
-        "abide_rocksdb_pending_compaction_bytes",
-        "rocksdb.estimate-pending-compaction-bytes",
-    ),
-    (
-        "abide_rocksdb_running_compactions",
-        "rocksdb.num-running-compactions",
-    ),
-    (
-        "abide_rocksdb_running_flushes",
-        "rocksdb.num-running-flushes",
-    ),
+    ("abide_rocksdb_pending_compaction_bytes", "rocksdb.estimate-pending-compaction-bytes"),
+    ("abide_rocksdb_running_compactions", "rocksdb.num-running-compactions"),
+    ("abide_rocksdb_running_flushes", "rocksdb.num-running-flushes"),
     ("abide_rocksdb_write_stopped", "rocksdb.is-write-stopped"),
-    (
-        "abide_rocksdb_delayed_write_rate_bytes",
-        "rocksdb.actual-delayed-write-rate",
-    ),
-    (
-        "abide_rocksdb_background_errors",
-        "rocksdb.background-errors",
-    ),
+    ("abide_rocksdb_delayed_write_rate_bytes", "rocksdb.actual-delayed-write-rate"),
+    ("abide_rocksdb_background_errors", "rocksdb.background-errors"),
 ];
 
 pub(super) fn update(member: &Member) {
@@ -70,11 +43,7 @@ pub(super) fn update(member: &Member) {
         _ => Some(stores.property(name).unwrap_or(0)),
     });
     let shared = |name| stores.database_property(name).unwrap_or(0);
-    pool(
-        "partition-store-cache",
-        shared(BLOCK_CACHE),
-        shared("rocksdb.block-cache-capacity"),
-    );
+    pool("partition-store-cache", shared(BLOCK_CACHE), shared("rocksdb.block-cache-capacity"));
 }
 
 /// Updates the metrics of one RocksDB database.

@@ -1,9 +1,6 @@
 //! Converts values to the floating-point numbers that gauges take.
 
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "gauges are floats; log positions stay below 2^53"
-)]
+#[expect(clippy::cast_precision_loss, reason = "gauges are floats; log positions stay below 2^53")]
 pub(super) fn number(value: u64) -> f64 {
     value as f64
 }

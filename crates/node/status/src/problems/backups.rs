@@ -10,19 +10,11 @@ const SLACK_MS: u64 = 10 * 60 * 1000;
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     let mut add = |severity, code: &str, message, advice: &str, cause: &str| {
-        report
-            .add(severity, code, vec!["cluster".to_owned()], message, advice)
-            .with("cause", cause);
+        report.add(severity, code, vec!["cluster".to_owned()], message, advice).with("cause", cause);
     };
     if cluster.paused {
         let message = "the cluster was restored with `--paused`, and calls no service".to_owned();
-        add(
-            Severity::Warning,
-            "cluster-paused",
-            message,
-            "run `abidectl backup resume`",
-            "",
-        );
+        add(Severity::Warning, "cluster-paused", message, "run `abidectl backup resume`", "");
     }
     if let Some(restored) = cluster.restored.as_ref().filter(|it| it.lacks_schedule) {
         let message = "no backups are scheduled since the cluster was restored".to_owned();
@@ -34,9 +26,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     }
     // The schedule does not run while the cluster is paused.
     if let Some(backups) = cluster.backups.as_ref().filter(|_| !cluster.paused) {
-        check_schedule(backups, |code, message, advice, cause| {
-            add(Severity::Warning, code, message, advice, cause)
-        });
+        check_schedule(backups, |code, message, advice, cause| add(Severity::Warning, code, message, advice, cause));
     }
 }
 
@@ -58,22 +48,12 @@ fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &
         _ => format!("the last good backup is {} old", duration(backups.age_ms)),
     };
     if !backups.failure.is_empty() {
-        let message = format!(
-            "a run of the backup schedule has failed, and {last}: {}",
-            backups.failure
-        );
-        let advice = format!(
-            "check that all nodes reach {} and that it has room; the cluster tries again",
-            backups.url
-        );
+        let message = format!("a run of the backup schedule has failed, and {last}: {}", backups.failure);
+        let advice =
+            format!("check that all nodes reach {} and that it has room; the cluster tries again", backups.url);
         warn("backup-failed", message, &advice, &backups.failure);
     } else if backups.every_ms.saturating_mul(2).saturating_add(SLACK_MS) < backups.age_ms {
         let advice = "check that the metadata leader runs the current version, and read its log";
-        warn(
-            "backup-overdue",
-            format!("a scheduled backup is overdue: {last}"),
-            advice,
-            "",
-        );
+        warn("backup-overdue", format!("a scheduled backup is overdue: {last}"), advice, "");
     }
 }

@@ -13,9 +13,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         let Some(disk) = disk else {
             continue;
         };
-        let free = disk
-            .free_bytes
-            .map_or_else(|| "?".to_owned(), |free| (free >> 20).to_string());
+        let free = disk.free_bytes.map_or_else(|| "?".to_owned(), |free| (free >> 20).to_string());
         let required = disk.free_bytes_min >> 20;
         let nearly_full = disk.free_bytes_min.saturating_mul(NEARLY_FULL_FACTOR);
         if disk.is_full {

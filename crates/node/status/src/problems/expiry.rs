@@ -2,9 +2,7 @@
 
 use abide_rpc::proto::cluster::ClusterStatus;
 
-use super::report::{
-    Report, Severity, duration, list_partitions, reachable_leader, replica, subjects,
-};
+use super::report::{Report, Severity, duration, list_partitions, reachable_leader, replica, subjects};
 
 /// The alert `AbideExpiryLags` has the same limit.
 const LAG_MAX_MS: u64 = 10 * 60 * 1000;

@@ -10,9 +10,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         let status = node.status.as_ref();
         status.is_some_and(|status| !status.open_addresses.is_empty())
     });
-    let (subjects, names): (Vec<String>, Vec<String>) = open
-        .map(|node| (node_subject(node.node), node_name(node)))
-        .unzip();
+    let (subjects, names): (Vec<String>, Vec<String>) =
+        open.map(|node| (node_subject(node.node), node_name(node))).unzip();
     if !names.is_empty() {
         report.add(
             Severity::Notice,

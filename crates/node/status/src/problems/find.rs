@@ -4,17 +4,13 @@ use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
 use super::{
-    backups, disks, expiry, exposure, locations, log_copies, metadata, moves, nodes, partitions,
-    replicas, snapshots, spread, surroundings,
+    backups, disks, expiry, exposure, locations, log_copies, metadata, moves, nodes, partitions, replicas, snapshots,
+    spread, surroundings,
 };
 use crate::survival::{Layout, Survival};
 
 /// All problems, the most severe first.
-pub(crate) fn problems(
-    cluster: &ClusterStatus,
-    layout: &Layout,
-    survival: &Survival,
-) -> Vec<Problem> {
+pub(crate) fn problems(cluster: &ClusterStatus, layout: &Layout, survival: &Survival) -> Vec<Problem> {
     let mut report = Report::default();
     metadata::check(cluster, layout, survival, &mut report);
     metadata::check_conflicts(cluster, &mut report);

@@ -1,4 +1,5 @@
-//! Checks that the nodes have locations, and that replicas are in as many zones and regions as the replication requires.
+//! Checks that the nodes have locations, and that replicas are in as many zones and regions as the replication
+//! requires.
 
 use std::net::IpAddr;
 
@@ -45,16 +46,14 @@ fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
 }
 
 fn check_known(cluster: &ClusterStatus, report: &mut Report) {
-    let stores_data = |node: &&NodeEntry| {
-        can_hold_replicas(node) || node.roles.iter().any(|role| role == "metadata-server")
-    };
+    let stores_data =
+        |node: &&NodeEntry| can_hold_replicas(node) || node.roles.iter().any(|role| role == "metadata-server");
     let nodes: Vec<&NodeEntry> = cluster.nodes.iter().filter(stores_data).collect();
     let unknown = nodes.iter().copied().filter(|it| it.location.is_empty());
     let unknown: Vec<&NodeEntry> = unknown.collect();
     // Up to three nodes on one machine are a trial. Each of them has all data, so locations would change nothing.
-    let is_trial = nodes.len() <= 3
-        && unknown.len() == nodes.len()
-        && nodes.iter().all(|node| is_loopback(&node.address));
+    let is_trial =
+        nodes.len() <= 3 && unknown.len() == nodes.len() && nodes.iter().all(|node| is_loopback(&node.address));
     if unknown.is_empty() || nodes.len() == 1 || is_trial {
         return;
     }

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, NodeEntry};
 
 use super::report::{
-    Report, Severity, duration, is_reachable, list_partitions, name_of, node_name, node_subject,
-    subjects,
+    Report, Severity, duration, is_reachable, list_partitions, name_of, node_name, node_subject, subjects,
 };
 
 /// How long a copy may lack a committed record. A node needs some time to catch up after a restart.
@@ -68,10 +67,7 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
         return;
     };
     let (name, plural) = (node_name(node), if count == 1 { "" } else { "s" });
-    let records = format!(
-        "{count} damaged record{plural} of {}",
-        list_partitions(&partitions)
-    );
+    let records = format!("{count} damaged record{plural} of {}", list_partitions(&partitions));
     let (severity, code, message, advice) = match is_damaged {
         true => (
             Severity::Warning,
@@ -87,9 +83,7 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
         ),
     };
     let subjects = vec![node_subject(node.node)];
-    (report.add(severity, code, subjects, message, advice))
-        .partitions(&partitions)
-        .with("records", &count.to_string());
+    (report.add(severity, code, subjects, message, advice)).partitions(&partitions).with("records", &count.to_string());
 }
 
 /// Reports leaders that reach a quorum and still cannot commit.
@@ -100,10 +94,7 @@ pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
     let (mut partitions, mut slow) = (BTreeSet::new(), BTreeSet::new());
     for leader in stalled {
         partitions.insert(leader.partition);
-        let lacking = leader
-            .log_copies
-            .iter()
-            .filter(|copy| copy.end < leader.tail);
+        let lacking = leader.log_copies.iter().filter(|copy| copy.end < leader.tail);
         slow.extend(lacking.map(|copy| name_of(cluster, copy.node)));
     }
     if partitions.is_empty() {
@@ -140,16 +131,10 @@ mod tests {
         let node = NodeEntry {
             node: 2,
             name: "node2".to_owned(),
-            status: Some(NodeStatus {
-                logs: (0..).zip(logs).map(log).collect(),
-                ..NodeStatus::default()
-            }),
+            status: Some(NodeStatus { logs: (0..).zip(logs).map(log).collect(), ..NodeStatus::default() }),
             ..NodeEntry::default()
         };
-        let cluster = ClusterStatus {
-            nodes: vec![node],
-            ..ClusterStatus::default()
-        };
+        let cluster = ClusterStatus { nodes: vec![node], ..ClusterStatus::default() };
         let mut report = Report::default();
         check(&cluster, &mut report);
         let problems = report.into_problems().into_iter();
@@ -161,15 +146,11 @@ mod tests {
         assert_eq!(problems(&[(0, 0)]), [""; 0]);
         assert_eq!(
             problems(&[(3, 0), (0, 9), (4, 1)]),
-            [
-                "warning log-copies-damaged: the log server of N2 (node2) has 7 damaged records of partitions 0, 2"
-            ]
+            ["warning log-copies-damaged: the log server of N2 (node2) has 7 damaged records of partitions 0, 2"]
         );
         assert_eq!(
             problems(&[(0, 0), (0, 1)]),
-            [
-                "notice log-copies-restored: the log server of N2 (node2) has restored 1 damaged record of partition 1"
-            ]
+            ["notice log-copies-restored: the log server of N2 (node2) has restored 1 damaged record of partition 1"]
         );
     }
 }

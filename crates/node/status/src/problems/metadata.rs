@@ -5,21 +5,15 @@ use abide_rpc::proto::cluster::ClusterStatus;
 use super::report::{Report, Severity, name_of, node_name, node_subject};
 use crate::survival::{Layout, Quorum, Survival};
 
-pub(super) fn check(
-    cluster: &ClusterStatus,
-    layout: &Layout,
-    survival: &Survival,
-    report: &mut Report,
-) {
+pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
     let missing = |set: &Quorum| {
         let missing = set.nodes.iter().filter(|node| !layout.answers(**node));
         Vec::from_iter(missing.map(|node| node_subject(node.0)))
     };
     // During a change of the voters, the messages describe the set that is closer to losing its majority.
     let sets = layout.voter_sets().iter();
-    let weakest = sets.max_by_key(|set| {
-        (missing(set).len() + set.needed).cast_signed() - set.nodes.len().cast_signed()
-    });
+    let weakest =
+        sets.max_by_key(|set| (missing(set).len() + set.needed).cast_signed() - set.nodes.len().cast_signed());
     let weakest = weakest.cloned().unwrap_or_default();
     let missing = missing(&weakest);
     let (total, majority) = (weakest.nodes.len(), weakest.needed);

@@ -3,9 +3,7 @@
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry, ReplicaStatus};
 use abide_types::PartitionId;
 
-use super::report::{
-    Report, Severity, duration, is_reachable, list_partitions, node_name, node_subject, replica,
-};
+use super::report::{Report, Severity, duration, is_reachable, list_partitions, node_name, node_subject, replica};
 use crate::survival::Survival;
 
 /// How long all copies of a node may be without progress.
@@ -22,47 +20,30 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         Severity::Notice,
         "drain-blocked",
         cluster.moves.as_ref().map_or(&[][..], |it| &it.stranded),
-        |partitions| {
-            format!(
-                "frozen, or no other node can take the replica of a draining node: {partitions}"
-            )
-        },
+        |partitions| format!("frozen, or no other node can take the replica of a draining node: {partitions}"),
         "run `abidectl partitions placement show`; unfreeze the partitions, or start more nodes",
     );
 }
 
 /// Whether a partition that moves has enough replicas without those that are still copying.
-pub(super) fn has_spare_replica(
-    cluster: &ClusterStatus,
-    survival: &Survival,
-    partition: u32,
-) -> bool {
+pub(super) fn has_spare_replica(cluster: &ClusterStatus, survival: &Survival, partition: u32) -> bool {
     let judged = survival.partitions.get(&PartitionId(partition as u16));
     let copies = judged.map_or(0, |it| it.verdict.copies);
-    (cluster.partitions.iter())
-        .any(|entry| entry.partition == partition && (1..=copies).contains(&entry.next.len()))
+    (cluster.partitions.iter()).any(|entry| entry.partition == partition && (1..=copies).contains(&entry.next.len()))
 }
 
 /// Whether the takeover by `leader` has just begun, while the cluster balances itself and no node has failed.
-pub(super) fn is_handover(
-    cluster: &ClusterStatus,
-    entry: &PartitionEntry,
-    leader: &NodeEntry,
-) -> bool {
-    let is_balancing = (cluster.moves.as_ref())
-        .is_some_and(|it| 0 < it.replicas_copying + it.replicas_waiting + it.leaders_waiting);
-    let has_other_table = (leader.status.as_ref())
-        .is_some_and(|status| status.metadata_version != cluster.metadata_version);
+pub(super) fn is_handover(cluster: &ClusterStatus, entry: &PartitionEntry, leader: &NodeEntry) -> bool {
+    let is_balancing =
+        (cluster.moves.as_ref()).is_some_and(|it| 0 < it.replicas_copying + it.replicas_waiting + it.leaders_waiting);
+    let has_other_table =
+        (leader.status.as_ref()).is_some_and(|status| status.metadata_version != cluster.metadata_version);
     let is_recent = |replica: &ReplicaStatus| match replica.state.as_str() {
-        "taking-over" => replica
-            .epoch_age_ms
-            .is_some_and(|age| age <= HANDOVER_MS_MAX),
+        "taking-over" => replica.epoch_age_ms.is_some_and(|age| age <= HANDOVER_MS_MAX),
         "active" => replica.epoch != entry.epoch && has_other_table,
         _ => false,
     };
-    is_balancing
-        && cluster.nodes.iter().all(is_reachable)
-        && replica(leader, entry.partition).is_some_and(is_recent)
+    is_balancing && cluster.nodes.iter().all(is_reachable) && replica(leader, entry.partition).is_some_and(is_recent)
 }
 
 /// The copies of a node share its bandwidth, so one that waits for the others is not stuck.

@@ -15,11 +15,8 @@ const FAILURE_REPORTED_MS: u64 = 3_600_000;
 
 pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut Report) {
     // A partition that was never placed has no records to lose.
-    let mut placed = (cluster.partitions.iter()).filter_map(|entry| {
-        survival
-            .partitions
-            .get(&PartitionId(entry.partition as u16))
-    });
+    let mut placed =
+        (cluster.partitions.iter()).filter_map(|entry| survival.partitions.get(&PartitionId(entry.partition as u16)));
     let allows_removal = survival.metadata.serves && placed.all(|it| it.has_all_records);
     for node in &cluster.nodes {
         check_reachability(node, allows_removal, report);
@@ -76,10 +73,7 @@ fn check_reachability(node: &NodeEntry, allows_removal: bool, report: &mut Repor
 /// The advice for a node that does not answer. It names a removal only if that would be accepted.
 fn restart_or_remove(node: &NodeEntry, allows_removal: bool) -> String {
     match node.liveness == "dead" && allows_removal {
-        true => format!(
-            "start it again, or run `abidectl nodes remove N{} --force` if it is lost for good",
-            node.node
-        ),
+        true => format!("start it again, or run `abidectl nodes remove N{} --force` if it is lost for good", node.node),
         false => "start it again".to_owned(),
     }
 }
@@ -114,30 +108,14 @@ fn report_drain(
 ) {
     let (name, id) = (node_name(node), node.node);
     let (message, advice) = match status.map(|status| status.replicas.len()) {
-        Some(0) if !allows_removal => (
-            format!("{name} is drained"),
-            "keep it running until the critical problems have ended".to_owned(),
-        ),
-        Some(0) => (
-            format!("{name} is drained"),
-            wait_and_remove(cluster, id, status),
-        ),
-        Some(left) => (
-            format!("{name} is draining: {left} replicas left"),
-            "wait until no replica is left".to_owned(),
-        ),
-        None => (
-            format!("{name} is draining but does not answer"),
-            restart_or_remove(node, allows_removal),
-        ),
+        Some(0) if !allows_removal => {
+            (format!("{name} is drained"), "keep it running until the critical problems have ended".to_owned())
+        }
+        Some(0) => (format!("{name} is drained"), wait_and_remove(cluster, id, status)),
+        Some(left) => (format!("{name} is draining: {left} replicas left"), "wait until no replica is left".to_owned()),
+        None => (format!("{name} is draining but does not answer"), restart_or_remove(node, allows_removal)),
     };
-    report.add(
-        Severity::Notice,
-        "node-draining",
-        vec![node_subject(id)],
-        message,
-        advice,
-    );
+    report.add(Severity::Notice, "node-draining", vec![node_subject(id)], message, advice);
 }
 
 /// Reports a node that has failed and runs again, because a service manager may hide it.
@@ -145,27 +123,27 @@ fn check_failure(node: &NodeEntry, report: &mut Report) {
     let failure = node.failure.as_ref();
     let recent = failure.filter(|failure| failure.age_ms <= FAILURE_REPORTED_MS);
     if let Some(failure) = recent.filter(|_| is_reachable(node)) {
-        report.add(
-            Severity::Warning,
-            "node-failed",
-            vec![node_subject(node.node)],
-            format!(
-                "{} failed {} ago and runs again: {}",
-                node_name(node),
-                duration(failure.age_ms),
-                failure.reason
-            ),
-            "check the disk if the message names a directory; otherwise report this as a bug with the node's log",
-        )
-        .with("cause", &failure.reason);
+        report
+            .add(
+                Severity::Warning,
+                "node-failed",
+                vec![node_subject(node.node)],
+                format!(
+                    "{} failed {} ago and runs again: {}",
+                    node_name(node),
+                    duration(failure.age_ms),
+                    failure.reason
+                ),
+                "check the disk if the message names a directory; otherwise report this as a bug with the node's log",
+            )
+            .with("cause", &failure.reason);
     }
 }
 
 fn check_panics(node: &NodeEntry, report: &mut Report) {
     let status = node.status.as_ref();
     let panics = status.and_then(|status| status.panics.as_ref());
-    let recent =
-        panics.filter(|panics| 0 < panics.count && panics.last_age_ms <= PANIC_REPORTED_MS);
+    let recent = panics.filter(|panics| 0 < panics.count && panics.last_age_ms <= PANIC_REPORTED_MS);
     let Some(panics) = recent else {
         return;
     };

@@ -14,8 +14,8 @@ const DEFAULT_REPLICAS: usize = 3;
 
 /// Corrects the state `active` where a replica cannot know better.
 ///
-/// A leader notices a lost quorum only when it tries to commit a record, so an idle one reports itself as active. A follower
-/// counts the records that it lacks, and a few large ones can be most of the partition.
+/// A leader notices a lost quorum only when it tries to commit a record, so an idle one reports itself as active. A
+/// follower counts the records that it lacks, and a few large ones can be most of the partition.
 pub(crate) fn correct_states(cluster: &mut ClusterStatus, layout: &Layout, survival: &Survival) {
     for entry in &cluster.partitions {
         let id = PartitionId(entry.partition as u16);
@@ -23,8 +23,7 @@ pub(crate) fn correct_states(cluster: &mut ClusterStatus, layout: &Layout, survi
         let borrowers = layout.borrowers(id);
         for node in &mut cluster.nodes {
             let mut replicas = node.status.iter_mut().flat_map(|it| &mut it.replicas);
-            let active =
-                replicas.find(|it| it.partition == entry.partition && it.state == "active");
+            let active = replicas.find(|it| it.partition == entry.partition && it.state == "active");
             let Some(replica) = active else {
                 continue;
             };
@@ -41,12 +40,7 @@ pub(crate) fn correct_states(cluster: &mut ClusterStatus, layout: &Layout, survi
     }
 }
 
-pub(super) fn check(
-    cluster: &ClusterStatus,
-    layout: &Layout,
-    survival: &Survival,
-    report: &mut Report,
-) {
+pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
     let target = ReplicaTarget::of(cluster);
     let partitions = Partitions::group(cluster, layout, survival, target.possible);
     partitions.report_unavailable(report);
@@ -56,10 +50,7 @@ pub(super) fn check(
             Severity::Warning,
             "too-few-nodes",
             vec!["cluster".to_owned()],
-            format!(
-                "{} replicas are configured, but only {} nodes can hold one",
-                target.configured, target.possible
-            ),
+            format!("{} replicas are configured, but only {} nodes can hold one", target.configured, target.possible),
             "add nodes with the roles worker and log-server, or configure fewer replicas",
         );
     }
@@ -190,10 +181,7 @@ impl ReplicaTarget {
             0 => DEFAULT_REPLICAS.min(nodes.max(1)),
             replicas => replicas,
         };
-        Self {
-            configured,
-            possible: configured.min(nodes),
-        }
+        Self { configured, possible: configured.min(nodes) }
     }
 }
 
@@ -209,9 +197,7 @@ fn leadership(cluster: &ClusterStatus, entry: &PartitionEntry) -> Leadership {
         return Leadership::None;
     };
     match replica(leader, entry.partition) {
-        Some(replica) if replica.role == "leader" && replica.state == "active" => {
-            Leadership::Active
-        }
+        Some(replica) if replica.role == "leader" && replica.state == "active" => Leadership::Active,
         _ if is_handover(cluster, entry, leader) => Leadership::HandingOver,
         _ => Leadership::FailingOver,
     }

@@ -4,9 +4,7 @@ use abide_input::text::shell_word;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, ReplicaStatus};
 
 use super::moves::has_spare_replica;
-use super::report::{
-    Report, Severity, is_reachable, list_partitions, node_name, node_subject, replica,
-};
+use super::report::{Report, Severity, is_reachable, list_partitions, node_name, node_subject, replica};
 use crate::survival::Survival;
 
 pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut Report) {
@@ -18,8 +16,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
                 _ if !replica.damage.is_empty() => report_damage(cluster, node, replica, report),
                 "stopped" => report_stop(node, replica, report),
                 "rebuilding" if !replica.restore_failure.is_empty() => failing.push(replica),
-                "rebuilding" | "catching-up"
-                    if has_spare_replica(cluster, survival, replica.partition) => {}
+                "rebuilding" | "catching-up" if has_spare_replica(cluster, survival, replica.partition) => {}
                 "rebuilding" => rebuilding.push(replica.partition),
                 "catching-up" => behind.push(replica.partition),
                 _ => {}
@@ -52,16 +49,9 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
 }
 
 /// A damaged store is repaired from any intact replica. Without one, it is the last copy and needs an operator.
-fn report_damage(
-    cluster: &ClusterStatus,
-    node: &NodeEntry,
-    damaged: &ReplicaStatus,
-    report: &mut Report,
-) {
+fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaStatus, report: &mut Report) {
     let (partition, cause) = (damaged.partition, &damaged.damage);
-    let is_intact = |it: &ReplicaStatus| {
-        it.damage.is_empty() && !matches!(&*it.state, "rebuilding" | "stopped")
-    };
+    let is_intact = |it: &ReplicaStatus| it.damage.is_empty() && !matches!(&*it.state, "rebuilding" | "stopped");
     let mut reachable = cluster.nodes.iter().filter(|node| is_reachable(node));
     let has_source = reachable.any(|node| replica(node, partition).is_some_and(is_intact));
     let (severity, code, advice) = match has_source {
@@ -78,15 +68,9 @@ fn report_damage(
             ),
         ),
     };
-    let message = format!(
-        "the store of partition {partition} on {} is damaged: {cause}",
-        node_name(node)
-    );
+    let message = format!("the store of partition {partition} on {} is damaged: {cause}", node_name(node));
     let subjects = vec![node_subject(node.node), format!("partition {partition}")];
-    report
-        .add(severity, code, subjects, message, advice)
-        .partitions(&[partition])
-        .with("cause", cause);
+    report.add(severity, code, subjects, message, advice).partitions(&[partition]).with("cause", cause);
 }
 
 fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
@@ -102,23 +86,15 @@ fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
     .with("cause", cause);
 }
 
-fn report_failed_restores(
-    cluster: &ClusterStatus,
-    node: &NodeEntry,
-    failing: &[&ReplicaStatus],
-    report: &mut Report,
-) {
+fn report_failed_restores(cluster: &ClusterStatus, node: &NodeEntry, failing: &[&ReplicaStatus], report: &mut Report) {
     let Some(first) = failing.first() else {
         return;
     };
     let partitions: Vec<_> = failing.iter().map(|replica| replica.partition).collect();
-    let message = format!(
-        "{} cannot restore {}: {}",
-        node_name(node),
-        list_partitions(&partitions),
-        first.restore_failure
-    );
-    let mut advice = "start the other replicas, or make an intact copy of the file readable for the node; it tries again".to_owned();
+    let message =
+        format!("{} cannot restore {}: {}", node_name(node), list_partitions(&partitions), first.restore_failure);
+    let mut advice =
+        "start the other replicas, or make an intact copy of the file readable for the node; it tries again".to_owned();
     if let Some(restored) = &cluster.restored {
         advice += &format!(
             ". If the cluster has not served yet, `abidectl backup verify {} --at {}` names an intact backup; restore that to empty data directories",
@@ -127,12 +103,6 @@ fn report_failed_restores(
         );
     }
     report
-        .add(
-            Severity::Critical,
-            "restore-failed",
-            vec![node_subject(node.node)],
-            message,
-            advice,
-        )
+        .add(Severity::Critical, "restore-failed", vec![node_subject(node.node)], message, advice)
         .with("cause", &first.restore_failure);
 }

@@ -66,16 +66,14 @@ impl Report {
     ) {
         if !partitions.is_empty() {
             let message = message(&list_partitions(partitions));
-            self.add(severity, code, subjects(partitions), message, advice)
-                .partitions(partitions);
+            self.add(severity, code, subjects(partitions), message, advice).partitions(partitions);
         }
     }
 
     /// The most severe first. Of the same severity, a missing node comes first, because other problems follow from it.
     pub(super) fn into_problems(mut self) -> Vec<Problem> {
         let is_cause = |code: &str| matches!(code, "node-dead" | "node-unreachable");
-        self.0
-            .sort_by_key(|(severity, problem)| (*severity, !is_cause(&problem.code)));
+        self.0.sort_by_key(|(severity, problem)| (*severity, !is_cause(&problem.code)));
         self.0.into_iter().map(|(_, problem)| problem).collect()
     }
 }
@@ -117,9 +115,7 @@ pub(super) fn node_subject(node: u32) -> String {
 /// `partition 3` for each.
 pub(super) fn subjects(partitions: &[u32]) -> Vec<String> {
     let subjects = partitions.iter();
-    subjects
-        .map(|partition| format!("partition {partition}"))
-        .collect()
+    subjects.map(|partition| format!("partition {partition}")).collect()
 }
 
 /// `partition 3`, `partitions 1, 2`, `40 partitions`.
@@ -159,10 +155,7 @@ pub(crate) fn can_hold_replicas(node: &NodeEntry) -> bool {
 }
 
 /// The leader of a partition, if it is reachable.
-pub(super) fn reachable_leader<'a>(
-    cluster: &'a ClusterStatus,
-    entry: &PartitionEntry,
-) -> Option<&'a NodeEntry> {
+pub(super) fn reachable_leader<'a>(cluster: &'a ClusterStatus, entry: &PartitionEntry) -> Option<&'a NodeEntry> {
     let mut nodes = cluster.nodes.iter();
     nodes.find(|node| node.node == entry.leader && is_reachable(node))
 }

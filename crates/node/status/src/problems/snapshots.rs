@@ -6,9 +6,7 @@ use std::collections::BTreeSet;
 
 use abide_rpc::proto::cluster::ClusterStatus;
 
-use super::report::{
-    Report, Severity, duration, list_partitions, reachable_leader, replica, subjects,
-};
+use super::report::{Report, Severity, duration, list_partitions, reachable_leader, replica, subjects};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     let (mut late, mut reasons) = (Vec::new(), BTreeSet::new());

@@ -1,4 +1,5 @@
-//! Checks that load can spread: over the nodes, which needs enough partitions, and over the partitions, which needs enough keys.
+//! Checks that load can spread: over the nodes, which needs enough partitions, and over the partitions, which needs
+//! enough keys.
 //!
 //! These are notices, because neither a restart nor waiting solves them, and upgrades wait for a healthy cluster.
 
@@ -96,13 +97,7 @@ fn check_hot_spots(cluster: &ClusterStatus, report: &mut Report) {
             spot.per_second
         );
         report
-            .add(
-                Severity::Notice,
-                code,
-                subjects(&[partition]),
-                message,
-                advice,
-            )
+            .add(Severity::Notice, code, subjects(&[partition]), message, advice)
             .partitions(&[partition])
             .with("service", service)
             .with(kind, &name)

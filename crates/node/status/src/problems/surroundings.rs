@@ -80,35 +80,19 @@ fn report_clock(node: &NodeEntry, clock: &ClockStatus, report: &mut Report) {
         Fault::Disputed => (
             Severity::Warning,
             "clock-disputed",
-            format!(
-                "the clock of {name} is {offset} {side} another node, and no majority decides; nothing expires"
-            ),
+            format!("the clock of {name} is {offset} {side} another node, and no majority decides; nothing expires"),
         ),
         Fault::Jumped => (Severity::Warning, "clock-jumped", jumped("")),
         // A node that was stopped for a weekend looks the same.
-        Fault::JumpedWhileStopped if is_ahead => (
-            Severity::Notice,
-            "clock-jumped",
-            jumped(" since the node last ran"),
-        ),
-        Fault::JumpedWhileStopped => (
-            Severity::Warning,
-            "clock-jumped",
-            jumped(" since the node last ran"),
-        ),
+        Fault::JumpedWhileStopped if is_ahead => (Severity::Notice, "clock-jumped", jumped(" since the node last ran")),
+        Fault::JumpedWhileStopped => (Severity::Warning, "clock-jumped", jumped(" since the node last ran")),
     };
     let advice = match code {
         "clock-jumped" => "correct the clock if it is wrong; otherwise wait",
         _ => "synchronize the clocks of all machines with NTP",
     };
     report
-        .add(
-            severity,
-            code,
-            vec![node_subject(node.node)],
-            message,
-            advice,
-        )
+        .add(severity, code, vec![node_subject(node.node)], message, advice)
         .with("offset_ms", &clock.offset_ms.to_string());
 }
 
@@ -132,23 +116,17 @@ fn check_outages(cluster: &ClusterStatus, report: &mut Report) {
         let (code, message, advice) = match kind {
             Kind::Deployment => (
                 "deployment-unreachable",
-                format!(
-                    "deployment {id} at {name} has been unreachable from {names} for {age}: {reason}"
-                ),
+                format!("deployment {id} at {name} has been unreachable from {names} for {age}: {reason}"),
                 "start the service, or check the network between these nodes and its address",
             ),
             Kind::Subscription => (
                 "subscription-failing",
-                format!(
-                    "subscription {id} to {name} has made no progress on {names} for {age}: {reason}"
-                ),
+                format!("subscription {id} to {name} has made no progress on {names} for {age}: {reason}"),
                 "check the brokers, the topic, the credentials and the handler of the subscription",
             ),
         };
         let nodes = nodes.iter().map(|node| node_subject(node.node));
         let subjects = nodes.chain([id.to_owned()]).collect();
-        report
-            .add(Severity::Warning, code, subjects, message, advice)
-            .with("cause", reason);
+        report.add(Severity::Warning, code, subjects, message, advice).with("cause", reason);
     }
 }

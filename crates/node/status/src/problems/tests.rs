@@ -5,9 +5,8 @@ mod scaling;
 mod survival;
 
 use abide_rpc::proto::cluster::{
-    BrokenLink, ClockStatus, ClusterStatus, DiskStatus, LogCopy, MetadataServerStatus, NodeEntry,
-    NodeFailure, NodeStatus, Outage, PanicStatus, PartitionEntry, Problem, ReplicaStatus,
-    SnapshotState,
+    BrokenLink, ClockStatus, ClusterStatus, DiskStatus, LogCopy, MetadataServerStatus, NodeEntry, NodeFailure,
+    NodeStatus, Outage, PanicStatus, PartitionEntry, Problem, ReplicaStatus, SnapshotState,
 };
 
 use super::find;
@@ -50,9 +49,7 @@ fn node(id: u32) -> NodeEntry {
         node: id,
         name: format!("n{id}"),
         location: format!("eu.z{id}"),
-        roles: ["worker", "log-server", "metadata-server"]
-            .map(str::to_owned)
-            .to_vec(),
+        roles: ["worker", "log-server", "metadata-server"].map(str::to_owned).to_vec(),
         state: "active".to_owned(),
         liveness: "alive".to_owned(),
         status: Some(NodeStatus {
@@ -65,11 +62,7 @@ fn node(id: u32) -> NodeEntry {
                 voters: vec![1, 2, 3],
                 ..MetadataServerStatus::default()
             }),
-            disk: Some(DiskStatus {
-                is_full: false,
-                free_bytes: Some(10 * GIB),
-                free_bytes_min: GIB,
-            }),
+            disk: Some(DiskStatus { is_full: false, free_bytes: Some(10 * GIB), free_bytes_min: GIB }),
             unready: Some(String::new()),
             ..NodeStatus::default()
         }),
@@ -109,14 +102,7 @@ fn found(cluster: &ClusterStatus) -> Vec<String> {
     }
     problems
         .iter()
-        .map(|problem| {
-            format!(
-                "{} {}: {}",
-                problem.severity,
-                problem.code,
-                problem.subjects.join(", ")
-            )
-        })
+        .map(|problem| format!("{} {}: {}", problem.severity, problem.code, problem.subjects.join(", ")))
         .collect()
 }
 
@@ -172,31 +158,18 @@ fn a_leader_without_a_quorum_is_not_active() {
     mark_without_quorum(&mut cluster);
     // N1 leads the first partition and follows the second.
     assert_eq!(states(&cluster), ["no-quorum", "active"]);
-    assert!(
-        found(&cluster)
-            .contains(&"critical partitions-without-quorum: partition 0, partition 1".to_owned())
-    );
+    assert!(found(&cluster).contains(&"critical partitions-without-quorum: partition 0, partition 1".to_owned()));
 }
 
 #[test]
 fn a_dead_leader_is_reported_until_the_failover_ends() {
     let mut cluster = healthy();
     kill(&mut cluster, 2);
-    assert_eq!(
-        found(&cluster)[0],
-        "critical partitions-without-leader: partition 1"
-    );
+    assert_eq!(found(&cluster)[0], "critical partitions-without-leader: partition 1");
     cluster.partitions[1].leader = 3;
-    assert_eq!(
-        found(&cluster)[2],
-        "warning partitions-taking-over: partition 1"
-    );
+    assert_eq!(found(&cluster)[2], "warning partitions-taking-over: partition 1");
     status(&mut cluster, 3).replicas[1].role = "leader".to_owned();
-    assert!(
-        found(&cluster)
-            .iter()
-            .all(|problem| !problem.contains("partition 1:"))
-    );
+    assert!(found(&cluster).iter().all(|problem| !problem.contains("partition 1:")));
 }
 
 #[test]
@@ -206,10 +179,7 @@ fn two_dead_nodes_of_three_lose_both_quorums() {
     kill(&mut cluster, 3);
     assert_eq!(
         found(&cluster)[..2],
-        [
-            "critical metadata-quorum-lost: N2, N3",
-            "critical partitions-without-quorum: partition 0, partition 1",
-        ]
+        ["critical metadata-quorum-lost: N2, N3", "critical partitions-without-quorum: partition 0, partition 1",]
     );
 }
 
@@ -224,10 +194,7 @@ fn a_loss_with_spare_replicas_is_not_a_risk() {
     kill(&mut cluster, 5);
     assert_eq!(
         found(&cluster),
-        [
-            "warning node-dead: N5",
-            "warning partitions-under-replicated: partition 0, partition 1",
-        ]
+        ["warning node-dead: N5", "warning partitions-under-replicated: partition 0, partition 1",]
     );
 }
 
@@ -235,49 +202,29 @@ fn a_loss_with_spare_replicas_is_not_a_risk() {
 fn metadata_servers_without_a_leader() {
     let mut cluster = healthy();
     cluster.metadata_leader = 0;
-    assert_eq!(
-        found(&cluster),
-        ["critical metadata-without-leader: metadata"]
-    );
+    assert_eq!(found(&cluster), ["critical metadata-without-leader: metadata"]);
 }
 
 #[test]
 fn stopped_and_lagging_replicas_are_reported_for_their_node() {
     let mut cluster = healthy();
     let replica = &mut status(&mut cluster, 2).replicas[0];
-    (replica.state, replica.problem) = (
-        "stopped".to_owned(),
-        "a record cannot be applied".to_owned(),
-    );
+    (replica.state, replica.problem) = ("stopped".to_owned(), "a record cannot be applied".to_owned());
     status(&mut cluster, 3).replicas[0].state = "catching-up".to_owned();
     status(&mut cluster, 3).replicas[1].state = "rebuilding".to_owned();
     assert_eq!(
         found(&cluster),
-        [
-            "critical replica-stopped: N2, partition 0",
-            "warning replicas-rebuilding: N3",
-            "warning replicas-behind: N3",
-        ]
+        ["critical replica-stopped: N2, partition 0", "warning replicas-rebuilding: N3", "warning replicas-behind: N3",]
     );
 }
 
 #[test]
 fn a_disk_is_reported_before_it_is_full() {
     let mut cluster = healthy();
-    status(&mut cluster, 1).disk = Some(DiskStatus {
-        is_full: true,
-        free_bytes: Some(GIB / 2),
-        free_bytes_min: GIB,
-    });
-    status(&mut cluster, 2).disk = Some(DiskStatus {
-        is_full: false,
-        free_bytes: Some(GIB * 3 / 2),
-        free_bytes_min: GIB,
-    });
-    assert_eq!(
-        found(&cluster),
-        ["critical disk-full: N1", "warning disk-nearly-full: N2"]
-    );
+    status(&mut cluster, 1).disk = Some(DiskStatus { is_full: true, free_bytes: Some(GIB / 2), free_bytes_min: GIB });
+    status(&mut cluster, 2).disk =
+        Some(DiskStatus { is_full: false, free_bytes: Some(GIB * 3 / 2), free_bytes_min: GIB });
+    assert_eq!(found(&cluster), ["critical disk-full: N1", "warning disk-nearly-full: N2"]);
 }
 
 #[test]
@@ -304,20 +251,11 @@ fn planned_work_is_a_notice() {
     cluster.nodes.push(node(4));
     cluster.nodes[2].state = "draining".to_owned();
     status(&mut cluster, 2).version = "1.0.1".to_owned();
-    (
-        status(&mut cluster, 1).state,
-        status(&mut cluster, 1).unready,
-    ) = (
-        "stopping".to_owned(),
-        Some("the node is stopping".to_owned()),
-    );
+    (status(&mut cluster, 1).state, status(&mut cluster, 1).unready) =
+        ("stopping".to_owned(), Some("the node is stopping".to_owned()));
     assert_eq!(
         found(&cluster),
-        [
-            "notice node-not-ready: N1",
-            "notice node-draining: N3",
-            "notice versions-mixed: cluster",
-        ]
+        ["notice node-not-ready: N1", "notice node-draining: N3", "notice versions-mixed: cluster",]
     );
 }
 
@@ -332,10 +270,7 @@ fn more_replicas_than_nodes_that_can_hold_one() {
 fn partitions_that_were_never_placed() {
     let mut cluster = healthy();
     cluster.partitions.pop();
-    assert_eq!(
-        found(&cluster),
-        ["critical partitions-not-placed: partition 1"]
-    );
+    assert_eq!(found(&cluster), ["critical partitions-not-placed: partition 1"]);
 }
 
 #[test]
@@ -347,10 +282,7 @@ fn a_lag_of_the_expiry_is_reported_by_leaders() {
     assert_eq!(found(&cluster), [""; 0]);
     status(&mut cluster, 2).replicas[1].expiry_lag_ms = 660_000;
     assert_eq!(found(&cluster), ["warning expiry-lags: partition 1"]);
-    assert_eq!(
-        find::all(&cluster)[0].message,
-        "the deletion of expired invocations lags by 11 minutes in partition 1"
-    );
+    assert_eq!(find::all(&cluster)[0].message, "the deletion of expired invocations lags by 11 minutes in partition 1");
 }
 
 #[test]
@@ -363,20 +295,12 @@ fn overdue_snapshots_are_reported_with_the_reason() {
         problem: problem.to_owned(),
     };
     status(&mut cluster, 1).replicas[0].snapshots = Some(state(600_000, Some(900_000), ""));
-    assert_eq!(
-        found(&cluster),
-        [""; 0],
-        "a snapshot may take some time after it is due"
-    );
-    status(&mut cluster, 1).replicas[0].snapshots =
-        Some(state(660_000, Some(3_000_000), "access denied"));
+    assert_eq!(found(&cluster), [""; 0], "a snapshot may take some time after it is due");
+    status(&mut cluster, 1).replicas[0].snapshots = Some(state(660_000, Some(3_000_000), "access denied"));
     status(&mut cluster, 2).replicas[1].snapshots = Some(state(700_000, None, "access denied"));
     // N2 reports this state from when it led the partition.
     status(&mut cluster, 2).replicas[0].snapshots = Some(state(u64::MAX, None, ""));
-    assert_eq!(
-        found(&cluster),
-        ["warning snapshots-overdue: partition 0, partition 1"]
-    );
+    assert_eq!(found(&cluster), ["warning snapshots-overdue: partition 0, partition 1"]);
     assert_eq!(
         find::all(&cluster)[0].message,
         "the snapshot of partitions 0, 1 is overdue by 11 minutes; the latest one is 50 minutes old: access denied"
@@ -394,47 +318,30 @@ fn a_log_server_with_a_new_disk_is_reported_at_once() {
 
 #[test]
 fn a_log_server_that_lacks_committed_records_is_reported() {
-    let copy = |node, behind_ms| LogCopy {
-        node,
-        behind_ms,
-        ..LogCopy::default()
-    };
+    let copy = |node, behind_ms| LogCopy { node, behind_ms, ..LogCopy::default() };
     let mut cluster = healthy();
     status(&mut cluster, 1).replicas[0].log_copies = vec![copy(1, 0), copy(2, 90), copy(3, 90_000)];
     status(&mut cluster, 2).replicas[1].log_copies = vec![copy(3, 6_000)];
     assert_eq!(found(&cluster), ["warning log-copies-behind: N3"]);
     let message = &find::all(&cluster)[0].message;
-    assert!(
-        message.ends_with("records of partitions 0, 1 for 90 seconds"),
-        "{message}"
-    );
+    assert!(message.ends_with("records of partitions 0, 1 for 90 seconds"), "{message}");
     kill(&mut cluster, 3);
     let codes = found(&cluster).join(" ");
-    assert!(
-        !codes.contains("log-copies"),
-        "the dead node explains it: {codes}"
-    );
+    assert!(!codes.contains("log-copies"), "the dead node explains it: {codes}");
 }
 
 #[test]
 fn the_reason_of_a_failure_is_reported_before_and_after_the_restart() {
-    let failure = |minutes: u64| NodeFailure {
-        reason: "task 'log-writer' panicked".to_owned(),
-        age_ms: minutes * 60_000,
-    };
+    let failure =
+        |minutes: u64| NodeFailure { reason: "task 'log-writer' panicked".to_owned(), age_ms: minutes * 60_000 };
     let mut cluster = healthy();
     cluster.nodes[2].failure = Some(failure(3));
     assert_eq!(found(&cluster), ["warning node-failed: N3"]);
     let message = "N3 (n3) failed 3 minutes ago and runs again: task 'log-writer' panicked";
     assert_eq!(find::all(&cluster)[0].message, message);
     kill(&mut cluster, 3);
-    let dead = find::all(&cluster)
-        .into_iter()
-        .find(|problem| problem.code == "node-dead");
-    assert_eq!(
-        dead.unwrap().message,
-        "N3 (n3) is dead: task 'log-writer' panicked"
-    );
+    let dead = find::all(&cluster).into_iter().find(|problem| problem.code == "node-dead");
+    assert_eq!(dead.unwrap().message, "N3 (n3) is dead: task 'log-writer' panicked");
     let mut cluster = healthy();
     cluster.nodes[2].failure = Some(failure(61));
     assert_eq!(found(&cluster), [""; 0]);
@@ -448,10 +355,7 @@ fn nodes_that_anyone_can_control_are_reported_once() {
     }
     assert_eq!(found(&cluster), ["notice ports-unprotected: N1, N3"]);
     let message = &find::all(&cluster)[0].message;
-    assert_eq!(
-        message,
-        "anyone who can reach N1 (n1), N3 (n3) can control the cluster"
-    );
+    assert_eq!(message, "anyone who can reach N1 (n1), N3 (n3) can control the cluster");
 }
 
 fn messages(cluster: &ClusterStatus) -> Vec<String> {
@@ -462,10 +366,7 @@ fn messages(cluster: &ClusterStatus) -> Vec<String> {
 fn a_wrong_clock_and_a_broken_link_name_their_nodes() {
     let mut cluster = healthy();
     cluster.broken_links.push(BrokenLink { one: 1, other: 3 });
-    status(&mut cluster, 2).clock = Some(ClockStatus {
-        offset_ms: -(365 * 86_400_000 - 3),
-        ..ClockStatus::default()
-    });
+    status(&mut cluster, 2).clock = Some(ClockStatus { offset_ms: -(365 * 86_400_000 - 3), ..ClockStatus::default() });
     let expected = ["warning link-broken: N1, N3", "warning clock-wrong: N2"];
     assert_eq!(found(&cluster), expected);
     assert!(messages(&cluster)[1].starts_with("the clock of N2 (n2) is 365 days behind"));
@@ -475,16 +376,9 @@ fn a_wrong_clock_and_a_broken_link_name_their_nodes() {
 fn an_outage_is_reported_once_when_it_has_lasted() {
     let mut cluster = healthy();
     for (node, age_ms) in [(1, 9000), (2, 100), (3, 6000)] {
-        status(&mut cluster, node).outages.push(Outage {
-            id: "dp_1".to_owned(),
-            age_ms,
-            ..Outage::default()
-        });
+        status(&mut cluster, node).outages.push(Outage { id: "dp_1".to_owned(), age_ms, ..Outage::default() });
     }
-    assert_eq!(
-        found(&cluster),
-        ["warning deployment-unreachable: N1, N3, dp_1"]
-    );
+    assert_eq!(found(&cluster), ["warning deployment-unreachable: N1, N3, dp_1"]);
 }
 
 #[test]
@@ -492,16 +386,9 @@ fn records_that_wait_for_disks_name_the_slow_nodes() {
     let mut cluster = healthy();
     let leader = &mut status(&mut cluster, 1).replicas[0];
     (leader.tail, leader.uncommitted_ms) = (9, 6000);
-    let copy = |(node, end)| LogCopy {
-        node,
-        end,
-        ..LogCopy::default()
-    };
+    let copy = |(node, end)| LogCopy { node, end, ..LogCopy::default() };
     leader.log_copies = [(1, 9), (2, 8), (3, 8)].map(copy).to_vec();
-    assert_eq!(
-        found(&cluster),
-        ["critical partitions-not-committing: partition 0"]
-    );
+    assert_eq!(found(&cluster), ["critical partitions-not-committing: partition 0"]);
     assert!(messages(&cluster)[0].starts_with("the log servers of N2 (n2), N3 (n3) do not"));
 }
 
@@ -511,9 +398,6 @@ fn diverged_data_is_critical_until_its_witness_is_removed() {
     let server = status(&mut cluster, 1).metadata_server.as_mut().unwrap();
     server.diverged_from = vec![2, 7];
     server.foreign_addresses = vec!["n9:5122".to_owned()];
-    let expected = [
-        "critical data-diverged: N1, N2",
-        "critical two-clusters: n9:5122",
-    ];
+    let expected = ["critical data-diverged: N1, N2", "critical two-clusters: n9:5122"];
     assert_eq!(found(&cluster), expected);
 }

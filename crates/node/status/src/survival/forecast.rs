@@ -1,7 +1,7 @@
 //! Predicts where the cluster ends up if no further node fails or returns. Start at [`Forecast::of`].
 //!
-//! The real planner of the controller and the real selection of metadata voters run until they change nothing. Each step is
-//! judged, because a step can stop a partition although the final placement would serve.
+//! The real planner of the controller and the real selection of metadata voters run until they change nothing. Each
+//! step is judged, because a step can stop a partition although the final placement would serve.
 
 use std::collections::{BTreeMap, BTreeSet};
 

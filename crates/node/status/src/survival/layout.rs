@@ -1,8 +1,8 @@
 //! Which node votes on what and stores what, and the pure function that judges it. Start at [`Layout::survival`].
 //!
 //! Everything that the cluster needs has the same form, a [`Quorum`]: so many of these nodes. A partition needs a write
-//! quorum of its voters, a fence quorum of its open segment for the next takeover, and one complete copy to lead. The metadata
-//! plane needs a majority of each set of voters. The tolerance is the smallest reserve of all these quorums.
+//! quorum of its voters, a fence quorum of its open segment for the next takeover, and one complete copy to lead. The
+//! metadata plane needs a majority of each set of voters. The tolerance is the smallest reserve of all these quorums.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -116,9 +116,7 @@ impl Layout {
     /// The layout if `node` had another liveness.
     #[must_use]
     pub fn with(mut self, node: NodeId, liveness: Liveness) -> Self {
-        self.nodes
-            .entry(node)
-            .and_modify(|it| it.liveness = liveness);
+        self.nodes.entry(node).and_modify(|it| it.liveness = liveness);
         self
     }
 
@@ -157,8 +155,7 @@ impl Layout {
         let Some(partition) = self.partitions.get(&partition) else {
             return false;
         };
-        let has_removed =
-            |nodes: &BTreeSet<NodeId>| (nodes.iter()).any(|node| !self.nodes.contains_key(node));
+        let has_removed = |nodes: &BTreeSet<NodeId>| (nodes.iter()).any(|node| !self.nodes.contains_key(node));
         let is_needed = |segment: &ClosedSegment| {
             let mut voters = partition.write.nodes.iter().filter(|it| self.answers(**it));
             voters.any(|node| {
@@ -167,8 +164,7 @@ impl Layout {
             })
         };
         let mut closed = partition.closed.iter();
-        has_removed(&partition.fence.nodes)
-            || closed.any(|segment| has_removed(&segment.members) && is_needed(segment))
+        has_removed(&partition.fence.nodes) || closed.any(|segment| has_removed(&segment.members) && is_needed(segment))
     }
 
     /// The number of zones and regions that `nodes` are in. Nodes without a location are in none.
@@ -177,10 +173,7 @@ impl Layout {
         let mut zones: BTreeSet<&str> = located.map(|node| node.location.as_str()).collect();
         zones.remove("");
         let regions: BTreeSet<_> = zones.iter().map(|zone| zone.split('.').next()).collect();
-        Spread {
-            zones: zones.len(),
-            regions: regions.len(),
-        }
+        Spread { zones: zones.len(), regions: regions.len() }
     }
 
     /// Whether `node` is a member that is not down.
@@ -209,8 +202,7 @@ impl Layout {
         let mut write = partition.write.clone();
         (write.nodes).retain(|node| self.nodes.get(node).is_some_and(|node| !node.is_full));
         let can_lead = |(_, store): (&NodeId, &Store)| {
-            store.condition != Condition::Stopped
-                && partition.is_readable_after(store.applied, answers)
+            store.condition != Condition::Stopped && partition.is_readable_after(store.applied, answers)
         };
         let serves = has_quorum && write.is_met(answers) && (has_leader || stores().any(can_lead));
 
@@ -223,10 +215,7 @@ impl Layout {
             });
             complete.map(|(node, _)| *node).collect()
         };
-        let one_copy = Quorum {
-            nodes: copies(|store| store.applied),
-            needed: 1,
-        };
+        let one_copy = Quorum { nodes: copies(|store| store.applied), needed: 1 };
         let count = one_copy.nodes.len();
         write.nodes.retain(|node| !partition.stalled.contains(node));
         let mut quorums = vec![write, partition.fence.clone(), one_copy];
@@ -236,14 +225,9 @@ impl Layout {
         let best = intact.map(|(_, store)| store.durable).max();
         let start = best.or((!partition.is_trimmed).then_some(Lsn::ZERO));
         PartitionVerdict {
-            verdict: Verdict {
-                serves,
-                copies: count,
-                tolerance: self.tolerance(serves, &quorums),
-            },
+            verdict: Verdict { serves, copies: count, tolerance: self.tolerance(serves, &quorums) },
             has_quorum,
-            has_all_records: can_fence
-                && start.is_some_and(|start| partition.is_readable_after(start, answers)),
+            has_all_records: can_fence && start.is_some_and(|start| partition.is_readable_after(start, answers)),
             flushed_copies: copies(|store| store.durable).len(),
         }
     }
@@ -252,10 +236,7 @@ impl Layout {
     fn tolerance(&self, serves: bool, quorums: &[Quorum]) -> Tolerance {
         let reserves = quorums.iter().map(|quorum| self.reserve(quorum));
         let reserve = reserves.reduce(Tolerance::and);
-        reserve.filter(|_| serves).unwrap_or(Tolerance {
-            nodes: 0,
-            zones: reserve.and_then(|it| it.zones).map(|_| 0),
-        })
+        reserve.filter(|_| serves).unwrap_or(Tolerance { nodes: 0, zones: reserve.and_then(|it| it.zones).map(|_| 0) })
     }
 
     /// The failures that leave `quorum` met, if they hit the zones with the most of its nodes.
@@ -281,10 +262,7 @@ impl Layout {
             Some(())
         });
         let is_located = members().all(|(_, node)| !node.location.is_empty());
-        Tolerance {
-            nodes,
-            zones: is_located.then(|| zones.count()),
-        }
+        Tolerance { nodes, zones: is_located.then(|| zones.count()) }
     }
 }
 
@@ -292,10 +270,7 @@ impl Quorum {
     /// More than half of `nodes`.
     pub fn majority(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let nodes: BTreeSet<NodeId> = nodes.into_iter().collect();
-        Self {
-            needed: nodes.len() / 2 + 1,
-            nodes,
-        }
+        Self { needed: nodes.len() / 2 + 1, nodes }
     }
 
     /// Whether there are `quorums`, and enough nodes of each one work.
@@ -311,10 +286,7 @@ impl Quorum {
 impl Partition {
     /// Grants a new epoch to `voters`. Its leader has yet to fence the open segment.
     pub(super) fn begin_epoch(&mut self, voters: &[NodeId], write_quorum: usize) {
-        let quorum = |needed| Quorum {
-            nodes: voters.iter().copied().collect(),
-            needed,
-        };
+        let quorum = |needed| Quorum { nodes: voters.iter().copied().collect(), needed };
         self.leader = None;
         self.write = quorum(write_quorum.max(1));
         self.next_fence = Some(quorum(fence_quorum(voters.len(), write_quorum.max(1))));
@@ -325,11 +297,7 @@ impl Partition {
         if let Some(fence) = self.next_fence.take() {
             self.fence = fence;
         }
-        let complete = Store {
-            applied: Lsn::ZERO,
-            durable: Lsn::ZERO,
-            condition: Condition::Current,
-        };
+        let complete = Store { applied: Lsn::ZERO, durable: Lsn::ZERO, condition: Condition::Current };
         self.stores = self.write.nodes.iter().map(|it| (*it, complete)).collect();
         self.closed.clear();
         self.stalled.clear();

@@ -1,4 +1,5 @@
-//! What the cluster survives: whether each partition and the metadata plane serve, and how many more failures they tolerate.
+//! What the cluster survives: whether each partition and the metadata plane serve, and how many more failures they
+//! tolerate.
 //!
 //! [`Layout::survival`] is the only place that counts quorums and copies. The status calls it for the cluster as it is
 //! ([`Layout::of`]). Commands call it for the cluster as it would be after their change ([`Forecast::of`]).

@@ -1,15 +1,13 @@
 //! Builds the [`Layout`] from the metadata and from what the nodes report. Start at [`Layout::of`].
 //!
-//! The metadata says where data should be, and only the reports say where it is. A copy therefore counts only if its node
-//! has reported it.
+//! The metadata says where data should be, and only the reports say where it is. A copy therefore counts only if its
+//! node has reported it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use abide_log::{LogChain, Segment, StorageId, fence_quorum};
 use abide_metadata::{View, keys};
-use abide_rpc::proto::cluster::{
-    ClusterStatus, LogStatus, NodeEntry, NodeStatus, PartitionEntry, ReplicaStatus,
-};
+use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, NodeEntry, NodeStatus, PartitionEntry, ReplicaStatus};
 use abide_types::{Lsn, NodeId, PartitionId};
 
 use super::layout::{ClosedSegment, Condition, Layout, Liveness, Node, Partition, Quorum, Store};
@@ -42,9 +40,7 @@ pub fn voter_sets<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Vec
         None => Vec::new(),
         // Older versions report only the union of the sets.
         Some(server) if server.voter_sets.is_empty() => vec![majority(&server.voters)],
-        Some(server) => (server.voter_sets.iter())
-            .map(|set| majority(&set.voters))
-            .collect(),
+        Some(server) => (server.voter_sets.iter()).map(|set| majority(&set.voters)).collect(),
     }
 }
 
@@ -65,18 +61,12 @@ impl Layout {
         }
         for entry in &cluster.partitions {
             let id = PartitionId(entry.partition as u16);
-            let observed = Observed {
-                entry,
-                chain: chains.get(&id),
-                reports: &reports,
-            };
+            let observed = Observed { entry, chain: chains.get(&id), reports: &reports };
             partitions.insert(id, observed.partition(write_quorum(cluster, entry)));
         }
         Self {
             nodes: nodes.map(|it| (NodeId(it.node), node(it))).collect(),
-            broken_links: (cluster.broken_links.iter())
-                .map(|link| (NodeId(link.one), NodeId(link.other)))
-                .collect(),
+            broken_links: (cluster.broken_links.iter()).map(|link| (NodeId(link.one), NodeId(link.other))).collect(),
             voter_sets: voter_sets(reports.values().copied()),
             partitions,
         }
@@ -134,15 +124,12 @@ impl Observed<'_> {
         if let Some((chain, open)) = self.chain.zip(open) {
             partition.fence = self.fence(open);
             // The acknowledgements of a new disk count only after the chain has recorded it.
-            (partition.write.nodes)
-                .retain(|node| !self.has_other_disk(*node, chain.known_storage(*node)));
+            (partition.write.nodes).retain(|node| !self.has_other_disk(*node, chain.known_storage(*node)));
             let segments = chain.segments().iter();
             partition.closed = segments.filter_map(|it| self.closed(it)).collect();
         }
         partition.is_trimmed = voters.iter().any(|node| Lsn::FIRST < self.first_lsn(*node));
-        let stores = voters
-            .iter()
-            .filter_map(|node| Some((*node, self.store(*node)?)));
+        let stores = voters.iter().filter_map(|node| Some((*node, self.store(*node)?)));
         partition.stores = stores.collect();
         partition
     }
@@ -152,10 +139,7 @@ impl Observed<'_> {
             let recorded = open.storage(*node);
             recorded.is_some() && !self.has_other_disk(*node, recorded)
         };
-        Quorum {
-            nodes: open.nodes().filter(votes).collect(),
-            needed: fence_quorum(open.voters(), open.write_quorum()),
-        }
+        Quorum { nodes: open.nodes().filter(votes).collect(), needed: fence_quorum(open.voters(), open.write_quorum()) }
     }
 
     fn closed(&self, segment: &Segment) -> Option<ClosedSegment> {
@@ -164,16 +148,11 @@ impl Observed<'_> {
             self.log(*node).is_some_and(|log| {
                 let mut stored = log.segments.iter();
                 log.damaged_records == 0
-                    && (end.0 <= log.trimmed
-                        || stored.any(|it| it.epoch == segment.epoch().0 && end.0 <= it.tail))
+                    && (end.0 <= log.trimmed || stored.any(|it| it.epoch == segment.epoch().0 && end.0 <= it.tail))
             })
         };
         let members: BTreeSet<NodeId> = segment.nodes().collect();
-        Some(ClosedSegment {
-            end,
-            holders: members.iter().copied().filter(holds).collect(),
-            members,
-        })
+        Some(ClosedSegment { end, holders: members.iter().copied().filter(holds).collect(), members })
     }
 
     /// The store of `node`, unless it has to be copied from elsewhere.

@@ -7,11 +7,8 @@ use super::{Layout, Liveness, Quorum, Tolerance};
 
 /// One node for each letter of `zones`. All of them vote in the metadata plane, and are voters of one partition.
 fn layout(zones: &str, write_quorum: usize) -> Layout {
-    let node = |zone: char| Node {
-        liveness: Liveness::Up,
-        location: zone.to_string().replace('?', ""),
-        is_full: false,
-    };
+    let node =
+        |zone: char| Node { liveness: Liveness::Up, location: zone.to_string().replace('?', ""), is_full: false };
     let ids: Vec<NodeId> = (1..=zones.len() as u32).map(NodeId).collect();
     let mut partition = Partition::default();
     partition.begin_epoch(&ids, write_quorum);
@@ -37,18 +34,13 @@ fn tolerance_by_trial(layout: &Layout, groups: &[Vec<NodeId>]) -> usize {
         let layout = nodes.fold(layout.clone(), |it, node| it.with(*node, Liveness::Down));
         !layout.survival().outage().is_empty()
     };
-    let smallest = (0..1 << groups.len())
-        .filter(stops)
-        .map(u32::count_ones)
-        .min();
+    let smallest = (0..1 << groups.len()).filter(stops).map(u32::count_ones).min();
     smallest.unwrap().saturating_sub(1) as usize
 }
 
 #[test]
 fn the_tolerance_is_the_largest_number_of_failures_that_stop_nothing() {
-    for zones in [
-        "a", "ab", "abc", "aab", "abca", "abcab", "aaabc", "abcde", "abcabc",
-    ] {
+    for zones in ["a", "ab", "abc", "aab", "abca", "abcab", "aaabc", "abcde", "abcabc"] {
         for (quorum, down) in (1..=zones.len()).flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
             let layout = layout(zones, quorum).with(NodeId(down), Liveness::Down);
             let nodes = Vec::from_iter(layout.nodes.keys().map(|node| vec![*node]));
@@ -82,13 +74,7 @@ fn a_joint_membership_needs_both_majorities() {
     (layout.voter_sets).push(Quorum::majority([1, 2, 4, 5].map(NodeId)));
     assert_eq!(tolerance(&layout), (1, Some(1)));
     let layout = layout.with(NodeId(4), Liveness::Down);
-    assert!(
-        layout
-            .with(NodeId(5), Liveness::Down)
-            .survival()
-            .outage()
-            .metadata
-    );
+    assert!(layout.with(NodeId(5), Liveness::Down).survival().outage().metadata);
 }
 
 #[test]

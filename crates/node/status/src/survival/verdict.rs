@@ -37,7 +37,8 @@ pub struct PartitionVerdict {
     pub flushed_copies: usize,
 }
 
-/// How many more failures can happen at the same time without preventing a write or a takeover, whichever nodes they hit.
+/// How many more failures can happen at the same time without preventing a write or a takeover, whichever nodes they
+/// hit.
 ///
 /// The numbers are alternatives: with `nodes: 1` and `zones: Some(1)`, one node or one zone can fail, but not both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,10 +68,7 @@ impl Survival {
     /// The parts that do not serve.
     pub fn outage(&self) -> Outage {
         let stopped = self.partitions.iter().filter(|(_, it)| !it.verdict.serves);
-        Outage {
-            metadata: !self.metadata.serves,
-            partitions: stopped.map(|(partition, _)| *partition).collect(),
-        }
+        Outage { metadata: !self.metadata.serves, partitions: stopped.map(|(partition, _)| *partition).collect() }
     }
 }
 
@@ -78,10 +76,7 @@ impl Tolerance {
     /// The failures that both tolerate.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
-        Self {
-            nodes: self.nodes.min(other.nodes),
-            zones: self.zones.zip(other.zones).map(|(one, two)| one.min(two)),
-        }
+        Self { nodes: self.nodes.min(other.nodes), zones: self.zones.zip(other.zones).map(|(one, two)| one.min(two)) }
     }
 }
 
@@ -94,10 +89,7 @@ impl Outage {
     /// The parts that are not in `other`.
     #[must_use]
     pub fn beyond(&self, other: &Self) -> Self {
-        Self {
-            metadata: self.metadata && !other.metadata,
-            partitions: &self.partitions - &other.partitions,
-        }
+        Self { metadata: self.metadata && !other.metadata, partitions: &self.partitions - &other.partitions }
     }
 
     pub(super) fn add(&mut self, other: Self) {

@@ -58,9 +58,7 @@ enum Phase {
     Closed,
 }
 
-type Reserving = Pin<
-    Box<dyn Future<Output = Result<mpsc::OwnedPermit<Effects>, mpsc::error::SendError<()>>> + Send>,
->;
+type Reserving = Pin<Box<dyn Future<Output = Result<mpsc::OwnedPermit<Effects>, mpsc::error::SendError<()>>> + Send>>;
 
 /// A running attempt.
 pub(super) struct Driver<'a> {
@@ -131,11 +129,7 @@ impl<'a> Driver<'a> {
         messages: mpsc::Receiver<ToAttempt>,
         aborted: &'a CancellationToken,
     ) -> Self {
-        let Started {
-            exchange,
-            plan,
-            remote,
-        } = started;
+        let Started { exchange, plan, remote } = started;
         let session = Session::new(
             &attempt.target,
             &plan,
@@ -204,11 +198,7 @@ impl<'a> Driver<'a> {
     }
 
     fn timeout_at(&self) -> Instant {
-        let Plan {
-            inactivity_timeout,
-            abort_timeout,
-            ..
-        } = self.plan;
+        let Plan { inactivity_timeout, abort_timeout, .. } = self.plan;
         if self.phase != Phase::Open {
             return self.active_at + self.inactivity_left + abort_timeout;
         }
@@ -224,23 +214,18 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether the handler waits for others that may need its place, or sleeps beyond its inactivity timeout on a crowded node.
+    /// Whether the handler waits for others that may need its place, or sleeps beyond its inactivity timeout on a
+    /// crowded node.
     fn suspends_early(&self) -> bool {
         let now = || abide_types::Timestamp::from_system(time_of_day());
-        let is_long =
-            |until: abide_types::Timestamp| self.plan.inactivity_timeout < until.since(now());
-        let sleeps =
-            || self.session.sleeps_until().is_some_and(is_long) && self.shared.slots.is_crowded();
+        let is_long = |until: abide_types::Timestamp| self.plan.inactivity_timeout < until.since(now());
+        let sleeps = || self.session.sleeps_until().is_some_and(is_long) && self.shared.slots.is_crowded();
         self.plan.preemptable && (self.session.blocks_others() || sleeps())
     }
 
     /// Makes as much progress as possible without waiting. Drains every source, so that frames that
     /// arrive together are delivered together.
-    pub(super) fn poll(
-        &mut self,
-        cx: &mut Context<'_>,
-        mut sleep: Pin<&mut Sleep>,
-    ) -> Poll<StreamEnd> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, mut sleep: Pin<&mut Sleep>) -> Poll<StreamEnd> {
         loop {
             if self.effects.is_empty() {
                 self.poll_read(cx);
@@ -261,8 +246,7 @@ impl<'a> Driver<'a> {
                 }
                 if let Err(reason) = self.poll_write(cx) {
                     self.after_last_effect = StreamEnd::Aborted;
-                    let error =
-                        AttemptError::internal(format!("cannot read the journal: {reason}"));
+                    let error = AttemptError::internal(format!("cannot read the journal: {reason}"));
                     self.fail(error.after(READ_AGAIN_AFTER).not_counted());
                 }
                 if !self.more_messages || self.outgoing.len() >= MESSAGES_AHEAD {
@@ -323,11 +307,7 @@ impl<'a> Driver<'a> {
             }
         }
         loop {
-            while let Some(frame) = self
-                .decoder
-                .next_frame()
-                .map_err(|error| self.frame_error(&error))?
-            {
+            while let Some(frame) = self.decoder.next_frame().map_err(|error| self.frame_error(&error))? {
                 self.active_at = now();
                 self.heard_at = self.active_at;
                 self.effect_bytes += frame.payload.len();
@@ -351,19 +331,14 @@ impl<'a> Driver<'a> {
                     self.end();
                     return Ok(());
                 }
-                if self.effects.len() >= EFFECTS_BATCH_MAX
-                    || self.effect_bytes >= EFFECT_BYTES_BATCH_MAX
-                {
+                if self.effects.len() >= EFFECTS_BATCH_MAX || self.effect_bytes >= EFFECT_BYTES_BATCH_MAX {
                     return Ok(());
                 }
             }
             self.reserve_memory()?;
             match self.exchange.poll_data(cx) {
                 Poll::Ready(Some(Ok(data))) => {
-                    self.shared
-                        .metrics
-                        .received_bytes
-                        .increment(data.len() as u64);
+                    self.shared.metrics.received_bytes.increment(data.len() as u64);
                     self.decoder.push(data);
                 }
                 Poll::Ready(Some(Err(error))) => return Err(self.broken(&error)),
@@ -377,13 +352,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn on_head(
-        &mut self,
-        response: Result<Response<()>, ExchangeError>,
-    ) -> Result<(), AttemptError> {
-        let Shared {
-            metrics, outages, ..
-        } = self.shared;
+    fn on_head(&mut self, response: Result<Response<()>, ExchangeError>) -> Result<(), AttemptError> {
+        let Shared { metrics, outages, .. } = self.shared;
         let (ty, deployment) = (self.plan.request_type(), self.plan.deployment);
         (self.suspect_at, self.demand, self.unanswered) = (None, None, None);
         let response = response.map_err(|error| {
@@ -434,9 +404,7 @@ impl<'a> Driver<'a> {
     /// Notes since when the handler only waits, in case that others need its slot.
     fn note_activity(&self) {
         if let Some(attempt) = &self.long_running {
-            let can_suspend = self.plan.preemptable
-                && self.phase == Phase::Open
-                && !self.session.is_running_step();
+            let can_suspend = self.plan.preemptable && self.phase == Phase::Open && !self.session.is_running_step();
             attempt.set_active_at(can_suspend.then_some(self.active_at));
         }
     }
@@ -473,22 +441,13 @@ impl<'a> Driver<'a> {
             return Ok(());
         }
         let needed = buffered.div_ceil(MEMORY_UNIT);
-        let held = self
-            .memory
-            .as_ref()
-            .map_or(0, OwnedSemaphorePermit::num_permits);
+        let held = self.memory.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let Some(missing) = needed.checked_sub(held).filter(|missing| *missing > 0) else {
             return Ok(());
         };
         let more = u32::try_from(missing)
             .ok()
-            .and_then(|missing| {
-                self.shared
-                    .memory
-                    .clone()
-                    .try_acquire_many_owned(missing)
-                    .ok()
-            })
+            .and_then(|missing| self.shared.memory.clone().try_acquire_many_owned(missing).ok())
             .ok_or_else(|| {
                 self.shared.metrics.memory_refused.increment(1);
                 let message = "the memory budget for incomplete messages is exhausted";
@@ -531,7 +490,8 @@ impl<'a> Driver<'a> {
                 Poll::Ready(Some(message)) if self.phase == Phase::Open => {
                     self.active_at = now();
                     self.session.on_message(message, &mut self.outgoing);
-                    // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather` would stall.
+                    // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather`
+                    // would stall.
                     self.outgoing.seal();
                     self.note_activity();
                 }
@@ -657,11 +617,7 @@ impl<'a> Driver<'a> {
             Some(memory) if !self.terminal => memory.split(units.min(memory.num_permits())),
             memory => memory.take(),
         };
-        Effects {
-            memory,
-            sent: std::mem::take(&mut self.sent),
-            ..self.reporter.effects(effects)
-        }
+        Effects { memory, sent: std::mem::take(&mut self.sent), ..self.reporter.effects(effects) }
     }
 
     /// Ends the request, so that the handler suspends when it needs more input.
@@ -674,9 +630,9 @@ impl<'a> Driver<'a> {
         self.note_activity();
     }
 
-    /// A handler that has read its input may be in the middle of a step. The stream then stays open for the drain timeout, so
-    /// that the step can finish and the SDK suspends. Its messages are ignored. An endpoint that has not read its input has
-    /// not started the handler.
+    /// A handler that has read its input may be in the middle of a step. The stream then stays open for the drain
+    /// timeout, so that the step can finish and the SDK suspends. Its messages are ignored. An endpoint that has not
+    /// read its input has not started the handler.
     fn unfinished(&self) -> StreamEnd {
         match self.phase {
             Phase::Replaying => StreamEnd::Aborted,
@@ -702,10 +658,7 @@ impl<'a> Driver<'a> {
                 self.blame_instance();
                 self.fail(AttemptError::coded(
                     ErrorCode::Rt0001,
-                    format!(
-                        "the endpoint was inactive for {:?}",
-                        self.plan.abort_timeout
-                    ),
+                    format!("the endpoint was inactive for {:?}", self.plan.abort_timeout),
                 ));
             }
         }
@@ -722,13 +675,13 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Handles a stream that has ended too early. If it was idle, a proxy has probably closed it: further attempts suspend
-    /// in time, and this one is sent again. That happens once, so that a handler that crashes uses up its attempts.
+    /// Handles a stream that has ended too early. If it was idle, a proxy has probably closed it: further attempts
+    /// suspend in time, and this one is sent again. That happens once, so that a handler that crashes uses up its
+    /// attempts.
     fn cut(&self, error: AttemptError) -> AttemptError {
         let now = now();
         let silence = now.saturating_duration_since(self.heard_at);
-        let was_open = self.phase == Phase::Open
-            || self.closed_at.is_some_and(|at| now < at + SUSPENSION_TIME);
+        let was_open = self.phase == Phase::Open || self.closed_at.is_some_and(|at| now < at + SUSPENSION_TIME);
         if !was_open || silence < IDLE_MIN || self.session.is_running_step() {
             return error;
         }
@@ -753,8 +706,7 @@ impl<'a> Driver<'a> {
             "attempt failed"
         );
         let failed = self.shared.failed(error, Some(self.plan.deployment));
-        self.effects
-            .extend(self.demand.take().map(Effect::Unreachable));
+        self.effects.extend(self.demand.take().map(Effect::Unreachable));
         if let Some(recorder) = &mut self.recorder {
             recorder.record(&failed);
         }

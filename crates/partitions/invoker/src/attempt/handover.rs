@@ -25,13 +25,7 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn effects(&self, effects: Vec<Effect>) -> Effects {
-        Effects {
-            invocation: self.invocation,
-            attempt: self.attempt,
-            effects,
-            memory: None,
-            sent: Sent::default(),
-        }
+        Effects { invocation: self.invocation, attempt: self.attempt, effects, memory: None, sent: Sent::default() }
     }
 }
 

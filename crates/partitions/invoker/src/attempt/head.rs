@@ -19,16 +19,13 @@ pub(crate) fn check(
     now: SystemTime,
 ) -> Result<(), AttemptError> {
     match status.as_u16() {
-        502 | 504 => Err(AttemptError::coded(
-            ErrorCode::Rt0010,
-            format!("service unavailable: the endpoint answered {status}"),
-        )),
+        502 | 504 => {
+            Err(AttemptError::coded(ErrorCode::Rt0010, format!("service unavailable: the endpoint answered {status}")))
+        }
         429 | 503 => {
-            let error = AttemptError::coded(
-                ErrorCode::Rt0023,
-                format!("the endpoint limits the rate: it answered {status}"),
-            )
-            .not_started();
+            let error =
+                AttemptError::coded(ErrorCode::Rt0023, format!("the endpoint limits the rate: it answered {status}"))
+                    .not_started();
             Err(match retry_after(headers, now) {
                 Some(delay) => error.after(delay),
                 None => error,
@@ -36,9 +33,7 @@ pub(crate) fn check(
         }
         415 => Err(AttemptError::coded(
             ErrorCode::Rt0015,
-            format!(
-                "the endpoint does not support service protocol {version}: it answered {status}"
-            ),
+            format!("the endpoint does not support service protocol {version}: it answered {status}"),
         )
         .with_invocation_code(invocation_code::UNSUPPORTED_MEDIA_TYPE)
         .not_counted()),
@@ -46,9 +41,7 @@ pub(crate) fn check(
             ErrorCode::Rt0019,
             format!("the journal is too large for the endpoint: it answered {status}"),
         )),
-        _ if !status.is_success() => Err(AttemptError::protocol(format!(
-            "unexpected http status code: {status}"
-        ))),
+        _ if !status.is_success() => Err(AttemptError::protocol(format!("unexpected http status code: {status}"))),
         _ => check_content_type(headers, version),
     }
 }
@@ -74,10 +67,7 @@ fn check_content_type(headers: &HeaderMap, version: ProtocolVersion) -> Result<(
         Some(found) if found == expected => Ok(()),
         found => Err(AttemptError::protocol(format!(
             "unexpected content type '{}', expected '{expected}'",
-            found.map_or_else(
-                || "none".into(),
-                |found| String::from_utf8_lossy(found.as_bytes())
-            ),
+            found.map_or_else(|| "none".into(), |found| String::from_utf8_lossy(found.as_bytes())),
         ))),
     }
 }
@@ -87,10 +77,7 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
     let delay = match text.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
-        Err(_) => httpdate::parse_http_date(text)
-            .ok()?
-            .duration_since(now)
-            .ok()?,
+        Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok()?,
     };
     Some(delay.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX))
 }
@@ -103,31 +90,17 @@ mod tests {
     fn check_text(status: u16, headers: &[(&'static str, &str)]) -> String {
         let headers = headers
             .iter()
-            .map(|(name, value)| {
-                (
-                    http::HeaderName::from_static(name),
-                    value.parse::<http::HeaderValue>().unwrap(),
-                )
-            })
+            .map(|(name, value)| (http::HeaderName::from_static(name), value.parse::<http::HeaderValue>().unwrap()))
             .collect();
         let status = StatusCode::from_u16(status).unwrap();
-        match check(
-            status,
-            &headers,
-            ProtocolVersion::V6,
-            SystemTime::UNIX_EPOCH,
-        ) {
+        match check(status, &headers, ProtocolVersion::V6, SystemTime::UNIX_EPOCH) {
             Ok(()) => "ok".into(),
             Err(error) => format!(
                 "{} {} {:?}{}",
                 error.code.unwrap(),
                 error.failure.code,
                 error.retry,
-                if error.bumps_retry_count {
-                    ""
-                } else {
-                    " not counted"
-                }
+                if error.bumps_retry_count { "" } else { " not counted" }
             ),
         }
     }
@@ -138,56 +111,24 @@ mod tests {
         for (status, headers, expected) in [
             (200, &[v6][..], "ok"),
             (200, &[], "RT0012 500 Policy"),
-            (
-                200,
-                &[("content-type", "application/vnd.restate.invocation.v7")],
-                "RT0012 500 Policy",
-            ),
+            (200, &[("content-type", "application/vnd.restate.invocation.v7")], "RT0012 500 Policy"),
             (204, &[], "RT0012 500 Policy"),
             (502, &[], "RT0010 500 Policy"),
             (504, &[], "RT0010 500 Policy"),
             (429, &[], "RT0023 500 NotStarted not counted"),
-            (
-                503,
-                &[("retry-after", "0")],
-                "RT0023 500 After(1s) not counted",
-            ),
-            (
-                503,
-                &[("retry-after", "18446744073709551615")],
-                "RT0023 500 After(86400s) not counted",
-            ),
-            (
-                503,
-                &[("retry-after", "2")],
-                "RT0023 500 After(2s) not counted",
-            ),
-            (
-                429,
-                &[("retry-after", "Thu, 01 Jan 1970 00:00:07 GMT")],
-                "RT0023 500 After(7s) not counted",
-            ),
-            (
-                429,
-                &[("retry-after", "Thu, 01 Jan 1960 00:00:07 GMT")],
-                "RT0023 500 NotStarted not counted",
-            ),
-            (
-                429,
-                &[("retry-after", "soon")],
-                "RT0023 500 NotStarted not counted",
-            ),
+            (503, &[("retry-after", "0")], "RT0023 500 After(1s) not counted"),
+            (503, &[("retry-after", "18446744073709551615")], "RT0023 500 After(86400s) not counted"),
+            (503, &[("retry-after", "2")], "RT0023 500 After(2s) not counted"),
+            (429, &[("retry-after", "Thu, 01 Jan 1970 00:00:07 GMT")], "RT0023 500 After(7s) not counted"),
+            (429, &[("retry-after", "Thu, 01 Jan 1960 00:00:07 GMT")], "RT0023 500 NotStarted not counted"),
+            (429, &[("retry-after", "soon")], "RT0023 500 NotStarted not counted"),
             (415, &[], "RT0015 415 Policy not counted"),
             (413, &[], "RT0019 500 Policy"),
             (404, &[], "RT0012 500 Policy"),
             (401, &[v6], "RT0012 500 Policy"),
             (301, &[], "RT0012 500 Policy"),
         ] {
-            assert_eq!(
-                check_text(status, headers),
-                expected,
-                "{status} {headers:?}"
-            );
+            assert_eq!(check_text(status, headers), expected, "{status} {headers:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! How long the streams to each deployment may be idle.
 //!
-//! Proxies close idle streams without announcing their timeout. It is at least as long as the longest silence before a cut,
-//! so handlers that suspend after half of that time stay within it.
+//! Proxies close idle streams without announcing their timeout. It is at least as long as the longest silence before a
+//! cut, so handlers that suspend after half of that time stay within it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,10 +36,7 @@ impl IdleLimits {
     pub(crate) fn on_cut(&self, deployment: DeploymentId, silence: Duration, now: Instant) {
         let mut all = self.0.write();
         all.retain(|_, cuts| now < cuts.until);
-        let cuts = all.entry(deployment).or_insert(Cuts {
-            longest_silence: silence,
-            until: now + REMEMBERED,
-        });
+        let cuts = all.entry(deployment).or_insert(Cuts { longest_silence: silence, until: now + REMEMBERED });
         cuts.longest_silence = cuts.longest_silence.max(silence);
     }
 }

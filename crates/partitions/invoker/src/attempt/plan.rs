@@ -19,8 +19,8 @@ use crate::transport::pool::Remote;
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 /// With a shorter abort timeout, attempts would fail before the endpoint can answer.
 const ABORT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
-/// Headers with a longer value of a caller are left out, because servers and proxies would reject the request. The handler
-/// receives its key in the body.
+/// Headers with a longer value of a caller are left out, because servers and proxies would reject the request. The
+/// handler receives its key in the body.
 const HEADER_BYTES_MAX: usize = 4096;
 
 /// The deployment, protocol and timeouts of an attempt.
@@ -50,25 +50,20 @@ impl Plan {
 pub(crate) type StartError = (AttemptError, Option<DeploymentId>);
 
 /// Chooses the deployment and the protocol version.
-pub(crate) fn plan<'s>(
-    schema: &'s Schema,
-    attempt: &Attempt,
-) -> Result<(Plan, &'s Deployment), StartError> {
+pub(crate) fn plan<'s>(schema: &'s Schema, attempt: &Attempt) -> Result<(Plan, &'s Deployment), StartError> {
     let target = &attempt.target;
     let deployment = match attempt.pinned {
         Some(pinned) => schema.deployment(pinned.deployment).ok_or_else(|| {
-            let message = format!(
-                "the invocation is bound to deployment {}, which is no longer registered",
-                pinned.deployment
-            );
+            let message =
+                format!("the invocation is bound to deployment {}, which is no longer registered", pinned.deployment);
             (no_deployment(message), Some(pinned.deployment))
         })?,
-        None => (schema.deployment_for(&attempt.invocation, target))
-            .and_then(|id| schema.deployment(id))
-            .ok_or_else(|| {
+        None => (schema.deployment_for(&attempt.invocation, target)).and_then(|id| schema.deployment(id)).ok_or_else(
+            || {
                 let message = format!("no deployment has the service {}", target.service);
                 (no_deployment(message), None)
-            })?,
+            },
+        )?,
     };
     let fail = |error| (error, Some(deployment.id));
     let version = version(deployment, attempt.pinned).map_err(fail)?;
@@ -79,10 +74,10 @@ pub(crate) fn plan<'s>(
     let plan = Plan {
         deployment: deployment.id,
         version,
-        unpinned: attempt.pinned.is_none().then_some(PinnedDeployment {
-            deployment: deployment.id,
-            protocol: version.number(),
-        }),
+        unpinned: attempt
+            .pinned
+            .is_none()
+            .then_some(PinnedDeployment { deployment: deployment.id, protocol: version.number() }),
         // Few HTTP/1.1 servers support bidirectional streams.
         request_response: deployment.protocol_type == ProtocolType::RequestResponse
             || deployment.http_version == HttpVersion::Http11
@@ -99,10 +94,7 @@ fn no_deployment(message: String) -> AttemptError {
     AttemptError::coded(ErrorCode::Rt0011, message).not_counted()
 }
 
-fn version(
-    deployment: &Deployment,
-    pinned: Option<PinnedDeployment>,
-) -> Result<ProtocolVersion, AttemptError> {
+fn version(deployment: &Deployment, pinned: Option<PinnedDeployment>) -> Result<ProtocolVersion, AttemptError> {
     match pinned {
         Some(pinned) => ProtocolVersion::from_number(pinned.protocol).ok_or_else(|| {
             let message = format!(
@@ -111,36 +103,29 @@ fn version(
             );
             AttemptError::coded(ErrorCode::Rt0014, message).not_counted()
         }),
-        None => ProtocolVersion::choose(
-            deployment.min_protocol_version,
-            deployment.max_protocol_version,
-        )
-        .ok_or_else(|| {
-            let message = format!(
-                "deployment {} supports service protocol {} to {}, this server {} to {}",
-                deployment.id,
-                deployment.min_protocol_version,
-                deployment.max_protocol_version,
-                ProtocolVersion::MIN.number(),
-                ProtocolVersion::MAX.number(),
-            );
-            let dropped = deployment.max_protocol_version < ProtocolVersion::MIN.number().into();
-            let code = match dropped {
-                true => ErrorCode::Rt0020,
-                false => ErrorCode::Rt0013,
-            };
-            AttemptError::coded(code, message).not_counted()
-        }),
+        None => {
+            ProtocolVersion::choose(deployment.min_protocol_version, deployment.max_protocol_version).ok_or_else(|| {
+                let message = format!(
+                    "deployment {} supports service protocol {} to {}, this server {} to {}",
+                    deployment.id,
+                    deployment.min_protocol_version,
+                    deployment.max_protocol_version,
+                    ProtocolVersion::MIN.number(),
+                    ProtocolVersion::MAX.number(),
+                );
+                let dropped = deployment.max_protocol_version < ProtocolVersion::MIN.number().into();
+                let code = match dropped {
+                    true => ErrorCode::Rt0020,
+                    false => ErrorCode::Rt0013,
+                };
+                AttemptError::coded(code, message).not_counted()
+            })
+        }
     }
 }
 
 /// Creates the head of the request.
-pub(crate) fn request(
-    shared: &Shared,
-    remote: &Remote,
-    plan: &Plan,
-    attempt: &Attempt,
-) -> Request<()> {
+pub(crate) fn request(shared: &Shared, remote: &Remote, plan: &Plan, attempt: &Attempt) -> Request<()> {
     let target = &attempt.target;
     let mut request = Request::new(());
     *request.method_mut() = Method::POST;
@@ -170,31 +155,20 @@ pub(crate) fn request(
 }
 
 /// The first message of the request.
-pub(crate) fn start_message(
-    attempt: Attempt,
-    known_entries: usize,
-    version: ProtocolVersion,
-) -> proto::Start {
+pub(crate) fn start_message(attempt: Attempt, known_entries: usize, version: ProtocolVersion) -> proto::Start {
     proto::Start {
         id: attempt.awakeable_owner.with_run(attempt.run),
         debug_id: attempt.invocation.to_string(),
         known_entries: u32::try_from(known_entries).unwrap_or(u32::MAX),
-        state_map: attempt
-            .state
-            .into_iter()
-            .map(|(key, value)| proto::start::StateEntry { key, value })
-            .collect(),
+        state_map: attempt.state.into_iter().map(|(key, value)| proto::start::StateEntry { key, value }).collect(),
         partial_state: attempt.partial_state,
         key: attempt.target.key.unwrap_or_default(),
         retry_count_since_last_stored_entry: attempt.retry_count,
-        duration_since_last_stored_entry: u64::try_from(attempt.since_last_entry.as_millis())
-            .unwrap_or(u64::MAX),
+        duration_since_last_stored_entry: u64::try_from(attempt.since_last_entry.as_millis()).unwrap_or(u64::MAX),
         random_seed: attempt.random_seed,
         scope: attempt.scope.filter(|_| version >= ProtocolVersion::V7),
         limit_key: attempt.limit_key.filter(|_| version >= ProtocolVersion::V7),
-        idempotency_key: attempt
-            .idempotency_key
-            .filter(|_| version >= ProtocolVersion::V7),
+        idempotency_key: attempt.idempotency_key.filter(|_| version >= ProtocolVersion::V7),
     }
 }
 

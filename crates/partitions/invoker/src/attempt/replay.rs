@@ -18,7 +18,8 @@ use crate::attempt::shared::Shared;
 use crate::transport::exchange::Exchange;
 use crate::transport::outgoing::Outgoing;
 
-/// Replays a journal against a deployment that has its handler and its protocol version. The error is why that has failed.
+/// Replays a journal against a deployment that has its handler and its protocol version. The error is why that has
+/// failed.
 pub(crate) async fn replay(
     shared: &Shared,
     deployment: DeploymentId,
@@ -28,8 +29,7 @@ pub(crate) async fn replay(
     opened.map_err(|_| "a call in the journal has headers that another cluster has encrypted")?;
     let schema = shared.schema.borrow().clone();
     let attempt = attempt_of(&schema, deployment, &recording)?;
-    let (plan, deployment) =
-        plan(&schema, &attempt).map_err(|(error, _)| error.failure.message.clone())?;
+    let (plan, deployment) = plan(&schema, &attempt).map_err(|(error, _)| error.failure.message.clone())?;
     for probe in recording.probes() {
         let remote = shared.remote(&schema, deployment).await;
         let remote = remote.map_err(|error| error.to_string())?;
@@ -46,11 +46,7 @@ pub(crate) async fn replay(
 }
 
 /// What the head of the request needs.
-fn attempt_of(
-    schema: &Schema,
-    deployment: DeploymentId,
-    recording: &Recording,
-) -> Result<Attempt, String> {
+fn attempt_of(schema: &Schema, deployment: DeploymentId, recording: &Recording) -> Result<Attempt, String> {
     let handler = schema.resolve_at(deployment, &recording.service, &recording.handler);
     let handler = handler.map_err(|error| error.to_string())?;
     if handler.service_kind.is_keyed() != recording.key.is_some() {
@@ -63,10 +59,7 @@ fn attempt_of(
         attempt: AttemptId(0),
         target: handler.target(recording.key.clone()),
         idempotency_key: None,
-        pinned: Some(PinnedDeployment {
-            deployment,
-            protocol: recording.protocol.number(),
-        }),
+        pinned: Some(PinnedDeployment { deployment, protocol: recording.protocol.number() }),
         journal: Vec::new(),
         large_values: BTreeMap::new(),
         state: Vec::new(),
@@ -95,13 +88,8 @@ async fn exchange_probe(
         if !has_head {
             let head = ready!(exchange.poll_head(cx)).map_err(|error| error.to_string())?;
             has_head = true;
-            head::check(
-                head.status(),
-                head.headers(),
-                recording.protocol,
-                time_of_day(),
-            )
-            .map_err(|error| error.failure.message.clone())?;
+            head::check(head.status(), head.headers(), recording.protocol, time_of_day())
+                .map_err(|error| error.failure.message.clone())?;
         }
         // Reads to the end, because servers close a connection on which many streams are reset.
         loop {
@@ -110,9 +98,7 @@ async fn exchange_probe(
             if verdict.is_none() {
                 verdict = probe.read(piece.map_err(|error| error.to_string())?);
             }
-            if let Some(verdict) =
-                verdict.take_if(|it| has_ended || matches!(it, Verdict::Escaped(_)))
-            {
+            if let Some(verdict) = verdict.take_if(|it| has_ended || matches!(it, Verdict::Escaped(_))) {
                 return Poll::Ready(Ok(verdict));
             }
         }

@@ -1,8 +1,8 @@
 //! Keeps requests within the size that the platform of a deployment accepts. Start at [`RequestLimits::fit_state`].
 //!
-//! A handler needs its whole journal, but it can ask for the state that did not come with the start. The state therefore
-//! gets only the room that the journal leaves. The limit of AWS Lambda is known. Other platforms and proxies show theirs by
-//! answering 413, and further requests then have at most half the size of the rejected one.
+//! A handler needs its whole journal, but it can ask for the state that did not come with the start. The state
+//! therefore gets only the room that the journal leaves. The limit of AWS Lambda is known. Other platforms and proxies
+//! show theirs by answering 413, and further requests then have at most half the size of the rejected one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,23 +34,13 @@ struct Limit {
 
 impl RequestLimits {
     /// Removes the entries of the state for which the request has no room.
-    pub(crate) fn fit_state(
-        &self,
-        attempt: &mut Attempt,
-        deployment: DeploymentId,
-        is_function: bool,
-        now: Instant,
-    ) {
-        let learned = (self.0.read().get(&deployment))
-            .and_then(|limit| (now < limit.until).then_some(limit.bytes));
+    pub(crate) fn fit_state(&self, attempt: &mut Attempt, deployment: DeploymentId, is_function: bool, now: Instant) {
+        let learned = (self.0.read().get(&deployment)).and_then(|limit| (now < limit.until).then_some(limit.bytes));
         let known = is_function.then_some(FUNCTION_BYTES_MAX);
         let Some(limit) = learned.into_iter().chain(known).min() else {
             return;
         };
-        let (mut room, entries) = (
-            limit.saturating_sub(required_bytes(attempt)),
-            attempt.state.len(),
-        );
+        let (mut room, entries) = (limit.saturating_sub(required_bytes(attempt)), attempt.state.len());
         attempt.state.retain(|(name, value)| {
             let left = room.checked_sub(entry_bytes(name, value));
             room = left.unwrap_or(room);
@@ -63,10 +53,7 @@ impl RequestLimits {
     pub(crate) fn on_rejected(&self, deployment: DeploymentId, bytes: usize, now: Instant) {
         let mut all = self.0.write();
         all.retain(|_, limit| now < limit.until);
-        let limit = all.entry(deployment).or_insert(Limit {
-            bytes,
-            until: now + REMEMBERED,
-        });
+        let limit = all.entry(deployment).or_insert(Limit { bytes, until: now + REMEMBERED });
         limit.bytes = limit.bytes.min(bytes / 2);
     }
 }

@@ -39,11 +39,7 @@ pub(crate) async fn run(
     token: CancellationToken,
 ) {
     let invocation = attempt.invocation;
-    let reporter = Reporter {
-        invocation,
-        attempt: attempt.attempt,
-        sender: effects,
-    };
+    let reporter = Reporter { invocation, attempt: attempt.attempt, sender: effects };
     let cancelled = token.cancelled();
     let mut cancelled = pin!(cancelled);
     let mut recorder = Recorder::new(&shared.options.tracer, &attempt);
@@ -96,12 +92,7 @@ pub(crate) async fn run(
 }
 
 /// Closes the stream of an attempt that has ended.
-async fn close(
-    shared: &Shared,
-    invocation: InvocationId,
-    mut driver: Driver<'_>,
-    ended: StreamEnd,
-) {
+async fn close(shared: &Shared, invocation: InvocationId, mut driver: Driver<'_>, ended: StreamEnd) {
     let drain_timeout = shared.options.drain_timeout;
     match ended {
         StreamEnd::Drain => {
@@ -158,11 +149,7 @@ async fn start_exchange(
         let request = request(shared, &remote, &plan, attempt);
         let error = match Exchange::start(&remote, plan.http_version, request).await {
             Ok(exchange) => {
-                return Ok(Started {
-                    exchange,
-                    plan,
-                    remote,
-                });
+                return Ok(Started { exchange, plan, remote });
             }
             Err(error) => error,
         };

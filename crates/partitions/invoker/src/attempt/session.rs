@@ -7,19 +7,14 @@ use std::sync::Arc;
 use abide_schema::Schema;
 use abide_sealing::SecretHeaders;
 use abide_service_protocol::{
-    AttachTarget, Await, AwaitError, Command, ErrorCode, Failure, Frame, FrameError, MessageClass,
-    MessageType, Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code,
-    proto,
+    AttachTarget, Await, AwaitError, Command, ErrorCode, Failure, Frame, FrameError, MessageClass, MessageType,
+    Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code, proto,
 };
-use abide_types::{
-    DeploymentId, HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind, Timestamp,
-};
+use abide_types::{DeploymentId, HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind, Timestamp};
 use prost::Message;
 use tokio::sync::watch;
 
-use crate::api::{
-    Effect, LargeValue, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt,
-};
+use crate::api::{Effect, LargeValue, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt};
 use crate::attempt::plan::Plan;
 use crate::attempt::waits::Waits;
 use crate::failure::{AttemptError, Details};
@@ -149,20 +144,13 @@ impl Session {
     /// Whether the handler only waits for something that an invocation may need its place to do.
     pub(crate) fn blocks_others(&self) -> bool {
         // An older endpoint does not say what it waits for, and an awakeable leaves no trace in the journal.
-        let may_await_signal =
-            || !self.version.has_await_trees() && self.may_wait() && self.wakes_up_at.is_none();
-        self.yields_place
-            && self.open_runs == 0
-            && (self.waits.are_for_others() || may_await_signal())
+        let may_await_signal = || !self.version.has_await_trees() && self.may_wait() && self.wakes_up_at.is_none();
+        self.yields_place && self.open_runs == 0 && (self.waits.are_for_others() || may_await_signal())
     }
 
     /// Validates a frame and appends its effects to `effects`. An error or a terminal effect ends
     /// the attempt.
-    pub(crate) fn on_frame(
-        &mut self,
-        frame: Frame,
-        effects: &mut Vec<Effect>,
-    ) -> Result<(), AttemptError> {
+    pub(crate) fn on_frame(&mut self, frame: Frame, effects: &mut Vec<Effect>) -> Result<(), AttemptError> {
         let effect = match MessageType::from_code(frame.ty) {
             Some(MessageType::Suspension) => self.on_suspension(frame)?,
             Some(MessageType::Error) => return Err(self.on_error(frame)),
@@ -181,10 +169,7 @@ impl Session {
             }
             Some(ty) => return Err(AttemptError::protocol(format!("unexpected message {ty}"))),
             None => {
-                return Err(AttemptError::protocol(format!(
-                    "unknown message type {:#06x}",
-                    frame.ty
-                )));
+                return Err(AttemptError::protocol(format!("unknown message type {:#06x}", frame.ty)));
             }
         };
         if let Effect::Command { .. } | Effect::RunProposal { .. } = effect
@@ -202,9 +187,7 @@ impl Session {
             ToAttempt::Notification { index, .. } if index < self.replayed => {}
             ToAttempt::Overflow => {}
             ToAttempt::YieldPlace => self.yields_place = true,
-            ToAttempt::Notification {
-                entry, large_value, ..
-            } => {
+            ToAttempt::Notification { entry, large_value, .. } => {
                 self.waits.add(&entry);
                 self.wakes_up_at = None;
                 if let Some(completion_id) = self.ack_of(&entry, large_value.as_deref()) {
@@ -217,10 +200,7 @@ impl Session {
                 }
             }
             ToAttempt::CommandAck { command_index } => {
-                out.put_message(
-                    MessageType::CommandAck,
-                    &proto::CommandAck { command_index },
-                );
+                out.put_message(MessageType::CommandAck, &proto::CommandAck { command_index });
             }
             ToAttempt::StateValue { completion, value } => {
                 use proto::get_state_ephemeral_notification::Result;
@@ -230,10 +210,7 @@ impl Session {
                 };
                 out.put_message(
                     MessageType::GetStateEphemeralNotification,
-                    &proto::GetStateEphemeralNotification {
-                        ephemeral_completion_id: completion,
-                        result: Some(result),
-                    },
+                    &proto::GetStateEphemeralNotification { ephemeral_completion_id: completion, result: Some(result) },
                 );
             }
         }
@@ -244,20 +221,14 @@ impl Session {
             return None;
         }
         let outline = large_value.map(|value| entry.outline(entry.payload.len(), value.size));
-        match Notification::decode(outline.as_ref().unwrap_or(entry))
-            .ok()?
-            .id
-        {
+        match Notification::decode(outline.as_ref().unwrap_or(entry)).ok()?.id {
             NotificationId::Completion(id) => self.wants_ack.remove(&id).then_some(id),
             NotificationId::Signal(_) | NotificationId::NamedSignal(_) => None,
         }
     }
 
     fn on_command(&mut self, ty: MessageType, frame: Frame) -> Result<Effect, AttemptError> {
-        let mut entry = RawEntry {
-            ty: frame.ty,
-            payload: frame.payload,
-        };
+        let mut entry = RawEntry { ty: frame.ty, payload: frame.payload };
         let related = |name: String| RelatedCommand {
             index: Some(self.commands),
             name: Some(name).filter(|name| !name.is_empty()),
@@ -279,27 +250,14 @@ impl Session {
         self.has_waits |= is_wait(ty);
         self.has_output |= ty == MessageType::Output;
         self.open_runs += usize::from(ty == MessageType::Run);
-        Ok(Effect::Command {
-            entry,
-            callee,
-            ack: frame.requested_ack,
-        })
+        Ok(Effect::Command { entry, callee, ack: frame.requested_ack })
     }
 
     fn check_permission(&self, ty: MessageType) -> Result<(), AttemptError> {
         use MessageType as T;
-        let refuse = |reason: &str| {
-            Err(AttemptError::coded(
-                ErrorCode::Rt0017,
-                format!("{ty}: {reason}"),
-            ))
-        };
+        let refuse = |reason: &str| Err(AttemptError::coded(ErrorCode::Rt0017, format!("{ty}: {reason}")));
         match ty {
-            T::GetLazyState
-            | T::GetLazyStateKeys
-            | T::GetEagerState
-            | T::GetEagerStateKeys
-            | T::GetStateEphemeral
+            T::GetLazyState | T::GetLazyStateKeys | T::GetEagerState | T::GetEagerStateKeys | T::GetStateEphemeral
                 if !self.service_kind.is_keyed() =>
             {
                 refuse("a plain service has no state")
@@ -311,9 +269,7 @@ impl Session {
                     "a plain service has no state"
                 })
             }
-            T::GetPromise | T::PeekPromise | T::CompletePromise
-                if self.service_kind != ServiceKind::Workflow =>
-            {
+            T::GetPromise | T::PeekPromise | T::CompletePromise if self.service_kind != ServiceKind::Workflow => {
                 refuse("only workflows have promises")
             }
             _ => Ok(()),
@@ -322,25 +278,15 @@ impl Session {
 
     fn callee(&self, command: &Command) -> Result<Option<ResolvedTarget>, AttemptError> {
         let (service, handler, key, idempotent, scope) = match command {
-            Command::Call(call) => (
-                &call.service,
-                &call.handler,
-                &call.key,
-                call.idempotency_key.is_some(),
-                &call.scope,
-            ),
-            Command::OneWayCall(call) => (
-                &call.service,
-                &call.handler,
-                &call.key,
-                call.idempotency_key.is_some(),
-                &call.scope,
-            ),
-            Command::AttachInvocation { target, .. }
-            | Command::GetInvocationOutput { target, .. } => {
+            Command::Call(call) => {
+                (&call.service, &call.handler, &call.key, call.idempotency_key.is_some(), &call.scope)
+            }
+            Command::OneWayCall(call) => {
+                (&call.service, &call.handler, &call.key, call.idempotency_key.is_some(), &call.scope)
+            }
+            Command::AttachInvocation { target, .. } | Command::GetInvocationOutput { target, .. } => {
                 self.check_scope(match target {
-                    AttachTarget::Idempotent { scope, .. }
-                    | AttachTarget::Workflow { scope, .. } => scope,
+                    AttachTarget::Idempotent { scope, .. } | AttachTarget::Workflow { scope, .. } => scope,
                     AttachTarget::Invocation(_) => &None,
                 })?;
                 return Ok(None);
@@ -372,10 +318,7 @@ impl Session {
                 format!("cannot call {service} with key '{key}': it is a plain service"),
             ));
         };
-        Ok(Some(ResolvedTarget {
-            target: resolved.target(key),
-            retention: resolved.retention(idempotent),
-        }))
+        Ok(Some(ResolvedTarget { target: resolved.target(key), retention: resolved.retention(idempotent) }))
     }
 
     fn check_scope(&self, scope: &Option<String>) -> Result<(), AttemptError> {
@@ -396,9 +339,7 @@ impl Session {
             Some(Result::Value(value)) => Outcome::Value(value),
             Some(Result::Failure(failure)) => Outcome::Failure(failure.into()),
             None => {
-                return Err(AttemptError::protocol(format!(
-                    "ProposeRunCompletion for {id} lacks its result"
-                )));
+                return Err(AttemptError::protocol(format!("ProposeRunCompletion for {id} lacks its result")));
             }
         };
         if !self.proposed.insert(id) {
@@ -428,11 +369,7 @@ impl Session {
                     .chain(named.map(NotificationId::NamedSignal)),
             )
         };
-        Ok(Effect::Suspended {
-            awaiting: awaiting
-                .map_err(|error| await_error("Suspension", &error))?
-                .into_bytes(),
-        })
+        Ok(Effect::Suspended { awaiting: awaiting.map_err(|error| await_error("Suspension", &error))?.into_bytes() })
     }
 
     fn on_ephemeral_read(&self, frame: Frame) -> Result<Effect, AttemptError> {
@@ -441,21 +378,17 @@ impl Session {
         }
         self.check_permission(MessageType::GetStateEphemeral)?;
         let read: proto::GetStateEphemeral = decode(&frame)?;
-        Ok(Effect::ReadState {
-            completion: read.ephemeral_completion_id,
-            name: read.key,
-        })
+        Ok(Effect::ReadState { completion: read.ephemeral_completion_id, name: read.key })
     }
 
     /// The error for a message that the protocol version of the attempt does not have.
     fn too_new(&self, ty: MessageType) -> AttemptError {
         let version = self.version;
-        AttemptError::protocol(format!(
-            "unexpected message {ty} in service protocol {version}"
-        ))
+        AttemptError::protocol(format!("unexpected message {ty} in service protocol {version}"))
     }
 
-    /// Validates a hint about awaited futures. The leader needs none from a handler that only runs steps and reads state.
+    /// Validates a hint about awaited futures. The leader needs none from a handler that only runs steps and reads
+    /// state.
     fn on_awaiting(&mut self, frame: Frame) -> Result<Option<Effect>, AttemptError> {
         self.has_awaited = true;
         if !self.version.has_await_trees() {
@@ -464,20 +397,15 @@ impl Session {
         let awaiting: proto::AwaitingOn = decode(&frame)?;
         let tree = Await::decode_within(awaiting.awaiting_on, self.limits.await_depth_max)
             .map_err(|error| await_error("AwaitingOn", &error))?;
-        let is_signal = |id: &NotificationId| {
-            !matches!(id, NotificationId::Completion(_)) && *id != NotificationId::CANCEL
-        };
+        let is_signal =
+            |id: &NotificationId| !matches!(id, NotificationId::Completion(_)) && *id != NotificationId::CANCEL;
         self.waits.on_awaiting(&tree);
         let is_needed = self.has_waits || tree.leaves().any(is_signal);
         Ok(is_needed.then_some(Effect::Awaiting(tree)))
     }
 
     fn on_end(&self) -> Result<Effect, AttemptError> {
-        if self.has_output {
-            Ok(Effect::End)
-        } else {
-            Err(AttemptError::protocol("End without an Output"))
-        }
+        if self.has_output { Ok(Effect::End) } else { Err(AttemptError::protocol("End without an Output")) }
     }
 
     fn on_error(&self, frame: Frame) -> AttemptError {
@@ -488,11 +416,7 @@ impl Session {
         let behavior = error.behavior();
         let failure = Failure {
             stacktrace: Some(error.stacktrace).filter(|stacktrace| !stacktrace.is_empty()),
-            ..Failure::from(proto::Failure {
-                code: error.code,
-                message: error.message,
-                metadata: Vec::new(),
-            })
+            ..Failure::from(proto::Failure { code: error.code, message: error.message, metadata: Vec::new() })
         };
         AttemptError::new(Details {
             code: Some(match failure.code {
@@ -503,17 +427,13 @@ impl Session {
             retry: match (behavior, error.next_retry_delay) {
                 (proto::ErrorBehavior::Pause, _) => Retry::Pause,
                 (proto::ErrorBehavior::Fail, _) => Retry::Fail,
-                (proto::ErrorBehavior::Retry, Some(delay)) => {
-                    Retry::After(std::time::Duration::from_millis(delay))
-                }
+                (proto::ErrorBehavior::Retry, Some(delay)) => Retry::After(std::time::Duration::from_millis(delay)),
                 (proto::ErrorBehavior::Retry, None) => Retry::Policy,
             },
             related: RelatedCommand {
                 index: error.related_command_index,
                 name: error.related_command_name.filter(|name| !name.is_empty()),
-                ty: error
-                    .related_command_type
-                    .and_then(|ty| u16::try_from(ty).ok()),
+                ty: error.related_command_type.and_then(|ty| u16::try_from(ty).ok()),
             },
             bumps_retry_count: true,
         })
@@ -532,9 +452,7 @@ fn await_error(what: &str, error: &AwaitError) -> AttemptError {
     let message = format!("{what}: {error}");
     match error {
         AwaitError::TooDeep(_) => AttemptError::coded(ErrorCode::Rt0025, message).pausing(),
-        AwaitError::Malformed(_) | AwaitError::TooLong(_) | AwaitError::Empty => {
-            AttemptError::protocol(message)
-        }
+        AwaitError::Malformed(_) | AwaitError::TooLong(_) | AwaitError::Empty => AttemptError::protocol(message),
     }
 }
 

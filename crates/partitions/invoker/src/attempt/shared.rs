@@ -40,11 +40,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// Where to send an attempt for a deployment.
-    pub(crate) async fn remote(
-        &self,
-        schema: &Schema,
-        deployment: &Deployment,
-    ) -> Result<Arc<Remote>, NoInstance> {
+    pub(crate) async fn remote(&self, schema: &Schema, deployment: &Deployment) -> Result<Arc<Remote>, NoInstance> {
         match RegistryUri::parse(&deployment.uri) {
             None => Ok(self.pool.remote(deployment)?),
             Some(uri) => self.balancers.choose(uri, schema, deployment).await,

@@ -1,8 +1,8 @@
 //! The slots for concurrent attempts, and the memory that their start needs.
 //!
-//! An attempt keeps its slot while its handler waits for other invocations, which may need one themselves. While a leader
-//! waits for a slot, handlers that only wait are therefore asked to suspend. They resume with their journal when a result
-//! arrives. Start at [`Slots::acquire`].
+//! An attempt keeps its slot while its handler waits for other invocations, which may need one themselves. While a
+//! leader waits for a slot, handlers that only wait are therefore asked to suspend. They resume with their journal when
+//! a result arrives. Start at [`Slots::acquire`].
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -22,14 +22,15 @@ use tokio::task::unconstrained;
 use crate::api::Attempt;
 use crate::transport::function::EVENT_BYTES_MAX;
 
-/// A handler that runs no step counts as waiting after this time without a message. Lower values interrupt handlers that
-/// compute, which costs a replay.
+/// A handler that runs no step counts as waiting after this time without a message. Lower values interrupt handlers
+/// that compute, which costs a replay.
 pub(crate) const QUIET_AFTER: Duration = Duration::from_millis(200);
 /// How long a leader waits for a slot before it asks for one. Most attempts end sooner.
 const SUSPEND_AFTER: Duration = Duration::from_millis(20);
 /// The number of handlers that are asked to suspend at a time.
 const SUSPENDED_MAX: usize = 64;
-/// One of this many slots is reserved, so that handlers that hang cannot use all of them. Only from this number of slots on.
+/// One of this many slots is reserved, so that handlers that hang cannot use all of them. Only from this number of
+/// slots on.
 const RESERVED_ONE_OF: usize = 16;
 const RESERVED_FROM: usize = 1024;
 /// The reserved slots have this part of the memory, so that an endpoint that reads no journals cannot use all of it.
@@ -63,11 +64,7 @@ impl Share {
     fn new(slots: usize, memory_max: usize) -> Self {
         // Without any memory, no attempt could start.
         let memory_max = memory_max.max(1);
-        Self {
-            slots: Arc::new(Semaphore::new(slots)),
-            memory: Arc::new(Semaphore::new(memory_max)),
-            memory_max,
-        }
+        Self { slots: Arc::new(Semaphore::new(slots)), memory: Arc::new(Semaphore::new(memory_max)), memory_max }
     }
 
     fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
@@ -98,8 +95,8 @@ struct LongRunning {
 
 #[derive(Default)]
 struct Progress {
-    /// When the handler sent or received the last message, in milliseconds after [`Slots::begun`]; [`BUSY`] if it cannot
-    /// suspend now.
+    /// When the handler sent or received the last message, in milliseconds after [`Slots::begun`]; [`BUSY`] if it
+    /// cannot suspend now.
     active_at: AtomicU64,
     /// Whether the handler is asked to suspend.
     is_asked: AtomicBool,
@@ -113,10 +110,7 @@ impl Slots {
         let slots_max = slots_max.min(Semaphore::MAX_PERMITS);
         let memory_max = memory_units(memory_bytes_max);
         let (reserved, reserved_memory) = if RESERVED_FROM <= slots_max {
-            (
-                slots_max / RESERVED_ONE_OF,
-                memory_max / RESERVED_MEMORY_ONE_OF,
-            )
+            (slots_max / RESERVED_ONE_OF, memory_max / RESERVED_MEMORY_ONE_OF)
         } else {
             (0, 0)
         };
@@ -173,14 +167,11 @@ impl Slots {
         }
     }
 
-    /// Claims the memory that the start of an attempt needs. It counts at once, so that a leader stops reading journals.
+    /// Claims the memory that the start of an attempt needs. It counts at once, so that a leader stops reading
+    /// journals.
     pub(crate) fn claim(&self, slot: OwnedSemaphorePermit, attempt: &Attempt) -> Claim {
-        let journal: usize = (attempt.journal.iter())
-            .map(|entry| entry.payload.len())
-            .sum();
-        let state: usize = (attempt.state.iter())
-            .map(|(key, value)| key.len() + value.len())
-            .sum();
+        let journal: usize = (attempt.journal.iter()).map(|entry| entry.payload.len()).sum();
+        let state: usize = (attempt.state.iter()).map(|(key, value)| key.len() + value.len()).sum();
         let values: usize = attempt.large_values.values().map(|it| it.size).sum();
         // Large values are sent piece by piece, except in the event for a function.
         // The start message is a second copy of the state.
@@ -188,11 +179,7 @@ impl Slots {
     }
 
     fn claim_bytes(&self, slot: OwnedSemaphorePermit, bytes: usize) -> Claim {
-        let share = if Arc::ptr_eq(slot.semaphore(), &self.reserved.slots) {
-            &self.reserved
-        } else {
-            &self.common
-        };
+        let share = if Arc::ptr_eq(slot.semaphore(), &self.reserved.slots) { &self.reserved } else { &self.common };
         let memory = (START_FREE_BYTES < bytes).then(|| {
             // A single attempt can need more than the memory of all.
             let units = bytes.div_ceil(MEMORY_UNIT).min(share.memory_max);
@@ -216,11 +203,7 @@ impl Slots {
         let number = long_running.next;
         long_running.next += 1;
         long_running.attempts.insert(number, progress.clone());
-        LongRunningAttempt {
-            slots: self,
-            number,
-            progress,
-        }
+        LongRunningAttempt { slots: self, number, progress }
     }
 
     /// The number of used slots.
@@ -299,9 +282,7 @@ mod tests {
         let asked = |count, seconds| {
             slots.suspend(count, at(seconds));
             let context = Context::from_waker(Waker::noop());
-            attempts
-                .each_ref()
-                .map(|attempt| attempt.poll_asked(&context))
+            attempts.each_ref().map(|attempt| attempt.poll_asked(&context))
         };
         assert_eq!(asked(1, 9), [false, false, true, false]);
         assert_eq!(asked(9, 9), [false, true, true, false]);
@@ -340,11 +321,7 @@ mod tests {
         let _stuck = slots.claim_bytes(slots.try_acquire().expect("a slot"), 2 << 20);
         assert!(slots.try_acquire().is_none());
         let other = slots.claim_bytes(slots.try_acquire_reserved().expect("a slot").0, 2 << 20);
-        let _held = other
-            .memory
-            .expect("a large start")
-            .now_or_never()
-            .expect("free memory");
+        let _held = other.memory.expect("a large start").now_or_never().expect("free memory");
         assert_eq!(slots.memory_used(), 1 << 20);
         assert!(slots.try_acquire_reserved().is_none());
     }

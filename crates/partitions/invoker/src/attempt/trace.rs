@@ -22,19 +22,10 @@ impl Recorder {
             return None;
         }
         let trace = attempt.trace.as_deref()?;
-        let subject = Subject {
-            id: &attempt.invocation,
-            target: &attempt.target,
-        };
+        let subject = Subject { id: &attempt.invocation, target: &attempt.target };
         trace.context.sampled.then(|| Self {
             tracer: tracer.clone(),
-            span: Some(Span::new(
-                Stage::Attempt,
-                subject,
-                &trace.context,
-                trace.parent,
-                SystemTime::now(),
-            )),
+            span: Some(Span::new(Stage::Attempt, subject, &trace.context, trace.parent, SystemTime::now())),
         })
     }
 
@@ -43,20 +34,14 @@ impl Recorder {
         self.span = self.span.take().map(|span| {
             span.with("restate.deployment.id", deployment)
                 .with("restate.deployment.address", address)
-                .with(
-                    "restate.deployment.service_protocol_version",
-                    protocol.to_string(),
-                )
+                .with("restate.deployment.service_protocol_version", protocol.to_string())
         });
     }
 
     /// Adds an effect to the span.
     pub(crate) fn record(&mut self, effect: &Effect) {
         match effect {
-            Effect::Pinned(_)
-            | Effect::Awaiting(_)
-            | Effect::ReadState { .. }
-            | Effect::Unreachable(_) => {}
+            Effect::Pinned(_) | Effect::Awaiting(_) | Effect::ReadState { .. } | Effect::Unreachable(_) => {}
             Effect::Command { entry, .. } => self.command(entry),
             Effect::RunProposal { entry } => {
                 let id = match Notification::decode(entry).map(|notification| notification.id) {
@@ -77,21 +62,14 @@ impl Recorder {
 
     fn command(&mut self, entry: &RawEntry) {
         let ty = MessageType::from_code(entry.ty).map_or("unknown", MessageType::name);
-        let ty = (
-            "restate.journal.command.type",
-            Value::from(format!("Command/{ty}")),
-        );
+        let ty = ("restate.journal.command.type", Value::from(format!("Command/{ty}")));
         let name = Some(entry.command_name()).filter(|name| !name.is_empty());
         let name = name.map(|name| ("restate.journal.command.name", Value::from(name)));
         let attributes = [Some(ty), name].into_iter().flatten();
         self.event("restate.invocation.lifecycle.new_command", attributes);
     }
 
-    fn event(
-        &mut self,
-        name: &'static str,
-        attributes: impl IntoIterator<Item = (&'static str, Value)>,
-    ) {
+    fn event(&mut self, name: &'static str, attributes: impl IntoIterator<Item = (&'static str, Value)>) {
         if let Some(span) = &mut self.span {
             span.add_event(SystemTime::now(), name, attributes);
         }

@@ -1,7 +1,8 @@
 //! Decides whether a response with the status 503 counts as a failed attempt. Start at [`Unavailable::settle`].
 //!
-//! A proxy answers 503 while the service is down, and the handler has not run then. Some platforms also answer 503 if a handler
-//! has crashed, possibly after it has sent a mail. A probe tells these cases apart: only a service that is down fails it too.
+//! A proxy answers 503 while the service is down, and the handler has not run then. Some platforms also answer 503 if a
+//! handler has crashed, possibly after it has sent a mail. A probe tells these cases apart: only a service that is down
+//! fails it too.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -60,7 +61,8 @@ impl Unavailable {
     /// Probes the deployment, and reports the failure of the attempt.
     pub(super) async fn settle(mut self, shared: &Shared) {
         if is_up(&self.remote, self.http_version).await {
-            let message = "the endpoint answered 503 Service Unavailable, but it is reachable, so the handler may have run";
+            let message =
+                "the endpoint answered 503 Service Unavailable, but it is reachable, so the handler may have run";
             self.error = AttemptError::coded(ErrorCode::Rt0023, message);
         }
         let failed = shared.failed(self.error, Some(self.deployment));
@@ -73,8 +75,8 @@ impl Unavailable {
     }
 }
 
-/// The result of a probe that begins now or later, because an earlier one says nothing about a deployment that has just gone
-/// down. One probe runs at a time, and all attempts that have waited for it share its result.
+/// The result of a probe that begins now or later, because an earlier one says nothing about a deployment that has just
+/// gone down. One probe runs at a time, and all attempts that have waited for it share its result.
 async fn is_up(remote: &Arc<Remote>, http_version: HttpVersion) -> bool {
     let asked_at = now();
     let mut last = remote.last_probe.lock().await;

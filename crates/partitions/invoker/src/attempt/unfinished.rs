@@ -1,7 +1,7 @@
 //! Handlers that may still run although their attempt has ended.
 //!
-//! After a timeout or a pause, the stream stays open for a while, so that the running step can finish. If the next attempt
-//! starts before that, it resets the stream first: two attempts of an invocation should not run at once.
+//! After a timeout or a pause, the stream stays open for a while, so that the running step can finish. If the next
+//! attempt starts before that, it resets the stream first: two attempts of an invocation should not run at once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,12 +30,7 @@ impl Unfinished {
         if let Some(former) = former {
             former.reset.cancel();
         }
-        OpenStream {
-            all: self,
-            invocation,
-            _closed: stream.closed.clone().drop_guard(),
-            stream,
-        }
+        OpenStream { all: self, invocation, _closed: stream.closed.clone().drop_guard(), stream }
     }
 
     /// Resets the stream of the former attempt, if it is open.

@@ -1,4 +1,5 @@
-//! Tells whether a handler waits for others, such as a callee or an approver, or only for time. Start at [`Waits::are_for_others`].
+//! Tells whether a handler waits for others, such as a callee or an approver, or only for time. Start at
+//! [`Waits::are_for_others`].
 
 use abide_service_protocol::{Await, Command, MessageType, NotificationId, RawEntry};
 
@@ -11,7 +12,8 @@ pub(crate) struct Waits {
     promises: usize,
     /// The completions of all sleeps, in ascending order.
     sleeps: Vec<u32>,
-    /// Whether the endpoint has said since its last command that it awaits more than sleeps. It can have abandoned the others.
+    /// Whether the endpoint has said since its last command that it awaits more than sleeps. It can have abandoned the
+    /// others.
     said: Option<bool>,
 }
 

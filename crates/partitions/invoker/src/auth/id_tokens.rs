@@ -90,22 +90,17 @@ impl Default for IdTokens {
 
 impl IdTokens {
     /// Adds a valid token to the headers of a request.
-    pub(crate) async fn authorize(
-        &self,
-        key: &TokenKey,
-        headers: &mut HeaderMap,
-    ) -> Result<(), IdTokenError> {
+    pub(crate) async fn authorize(&self, key: &TokenKey, headers: &mut HeaderMap) -> Result<(), IdTokenError> {
         let slot = self.tokens.lock().entry(key.clone()).or_default().clone();
         let mut slot = slot.lock().await;
-        let is_valid =
-            |token: &&IdToken| token.expires_at > abide_clock::time_of_day() + RENEW_BEFORE;
+        let is_valid = |token: &&IdToken| token.expires_at > abide_clock::time_of_day() + RENEW_BEFORE;
         let header = match slot.as_ref().filter(is_valid) {
             Some(token) => token.header.clone(),
             None => {
-                let token = self.request(key).await.map_err(|reason| IdTokenError {
-                    audience: key.audience.clone(),
-                    reason,
-                })?;
+                let token = self
+                    .request(key)
+                    .await
+                    .map_err(|reason| IdTokenError { audience: key.audience.clone(), reason })?;
                 slot.insert(token).header.clone()
             }
         };
@@ -118,13 +113,10 @@ impl IdTokens {
             None => self.of_node(&key.audience).await?,
             Some(account) => self.of_account(account, &key.audience).await?,
         };
-        let mut header = HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| "the response is not a token".to_owned())?;
+        let mut header =
+            HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| "the response is not a token".to_owned())?;
         header.set_sensitive(true);
-        Ok(IdToken {
-            header,
-            expires_at: expiry(&token).ok_or("the response is not an ID token")?,
-        })
+        Ok(IdToken { header, expires_at: expiry(&token).ok_or("the response is not an ID token")? })
     }
 
     async fn of_node(&self, audience: &str) -> Result<String, String> {
@@ -138,8 +130,7 @@ impl IdTokens {
             let issued = text(request).await?;
             return Ok(parse::<Issued>(&issued)?.id_token);
         }
-        let audience =
-            percent_encoding::utf8_percent_encode(audience, percent_encoding::NON_ALPHANUMERIC);
+        let audience = percent_encoding::utf8_percent_encode(audience, percent_encoding::NON_ALPHANUMERIC);
         let path = format!("identity?audience={audience}&format=full");
         self.metadata(&path).await
     }
@@ -161,10 +152,7 @@ impl IdTokens {
             None => self.metadata("token").await?,
         };
         let Access { access_token } = parse(&access)?;
-        let url = format!(
-            "{}v1/projects/-/serviceAccounts/{account}:generateIdToken",
-            self.iam_url
-        );
+        let url = format!("{}v1/projects/-/serviceAccounts/{account}:generateIdToken", self.iam_url);
         let request = self.http()?.post(url).bearer_auth(access_token);
         let body = json!({ "audience": audience, "includeEmail": true });
         let generated = text(request.json(&body)).await?;
@@ -173,10 +161,7 @@ impl IdTokens {
 
     /// Asks the metadata server about the account of the node.
     async fn metadata(&self, path: &str) -> Result<String, String> {
-        let url = format!(
-            "{}/computeMetadata/v1/instance/service-accounts/default/{path}",
-            self.metadata_url
-        );
+        let url = format!("{}/computeMetadata/v1/instance/service-accounts/default/{path}", self.metadata_url);
         text(self.http()?.get(url).header("metadata-flavor", "Google")).await
     }
 

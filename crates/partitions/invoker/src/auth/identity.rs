@@ -86,13 +86,7 @@ impl Identity {
     pub fn load(path: &Path, window: Duration) -> Result<Self, IdentityError> {
         let key = Key::parse(path, read(path)?)?;
         tracing::info!(public_key = key.public_key, "signing requests to services");
-        Ok(Self {
-            shared: Arc::new(Shared {
-                path: path.to_owned(),
-                window,
-                key: RwLock::new(Arc::new(key)),
-            }),
-        })
+        Ok(Self { shared: Arc::new(Shared { path: path.to_owned(), window, key: RwLock::new(Arc::new(key)) }) })
     }
 
     /// The public key in the format that endpoints are configured with.
@@ -126,10 +120,7 @@ impl Identity {
 
     fn replace(&self, pem: Vec<u8>) -> Result<(), IdentityError> {
         let key = Key::parse(&self.shared.path, pem)?;
-        tracing::info!(
-            public_key = key.public_key,
-            "replaced the request identity key"
-        );
+        tracing::info!(public_key = key.public_key, "replaced the request identity key");
         *self.shared.key.write() = Arc::new(key);
         Ok(())
     }
@@ -142,8 +133,7 @@ impl Identity {
         headers.insert("x-restate-signature-scheme", HeaderValue::from_static("v1"));
         headers.insert(
             "x-restate-jwt-v1",
-            HeaderValue::from_maybe_shared(bytes::Bytes::from(token))
-                .expect("base64 and dots are visible ASCII"),
+            HeaderValue::from_maybe_shared(bytes::Bytes::from(token)).expect("base64 and dots are visible ASCII"),
         );
     }
 }
@@ -155,44 +145,27 @@ impl std::fmt::Debug for Identity {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    std::fs::read(path).map_err(|source| IdentityError::Read {
-        path: path.to_owned(),
-        source,
-    })
+    std::fs::read(path).map_err(|source| IdentityError::Read { path: path.to_owned(), source })
 }
 
 impl Key {
     fn parse(path: &Path, pem: Vec<u8>) -> Result<Self, IdentityError> {
-        let bad_pem = |reason: &dyn std::fmt::Display| IdentityError::Pem {
-            path: path.to_owned(),
-            reason: reason.to_string(),
-        };
+        let bad_pem =
+            |reason: &dyn std::fmt::Display| IdentityError::Pem { path: path.to_owned(), reason: reason.to_string() };
         let text = abide_input::text::in_utf8(&pem).into_owned();
         let mut keys = PrivatePkcs8KeyDer::pem_slice_iter(&text);
-        let der = keys
-            .next()
-            .ok_or_else(|| bad_pem(&"no private key found"))?
-            .map_err(|error| bad_pem(&error))?;
+        let der = keys.next().ok_or_else(|| bad_pem(&"no private key found"))?.map_err(|error| bad_pem(&error))?;
         if keys.next().is_some() {
             return Err(bad_pem(&"more than one private key found"));
         }
-        let signer =
-            SigningKey::ed25519(der.secret_pkcs8_der()).map_err(|error| IdentityError::Key {
-                path: path.to_owned(),
-                reason: error.to_string(),
-            })?;
+        let signer = SigningKey::ed25519(der.secret_pkcs8_der())
+            .map_err(|error| IdentityError::Key { path: path.to_owned(), reason: error.to_string() })?;
         let public_key = format!("publickeyv1_{}", base58(signer.public_key()));
-        Ok(Self {
-            signer: signer.with_id(public_key.clone()),
-            public_key,
-            pem,
-        })
+        Ok(Self { signer: signer.with_id(public_key.clone()), public_key, pem })
     }
 
     fn token(&self, path: &[&str], key: Option<&str>, now: SystemTime, window: Duration) -> String {
-        let now = now
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| since.as_secs());
+        let now = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         let window = window.as_secs();
         let claims = Claims {
             aud: path.iter().flat_map(|segment| ["/", segment]).collect(),
@@ -225,10 +198,7 @@ fn base58(bytes: &[u8]) -> String {
         }
     }
     let leading = std::iter::repeat_n('1', zeros);
-    let rest = digits
-        .iter()
-        .rev()
-        .map(|digit| char::from(ALPHABET[*digit as usize]));
+    let rest = digits.iter().rev().map(|digit| char::from(ALPHABET[*digit as usize]));
     leading.chain(rest).collect()
 }
 
@@ -242,10 +212,8 @@ mod tests {
 
     /// A key of 32 equal bytes, in the format of `openssl genpkey -algorithm ed25519`.
     pub(crate) fn pem(number: u8) -> String {
-        let mut der = vec![
-            0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22,
-            0x04, 0x20,
-        ];
+        let mut der =
+            vec![0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
         der.extend([number; 32]);
         let body = base64::prelude::BASE64_STANDARD.encode(der);
         format!("-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----\n")
@@ -258,9 +226,8 @@ mod tests {
     #[test]
     fn public_keys_have_the_documented_format() {
         let raw = [
-            0x8b, 0xe6, 0x0e, 0xa8, 0x3d, 0x34, 0xd8, 0x69, 0x2a, 0x0a, 0x30, 0x1a, 0xd1, 0x64,
-            0x70, 0x1b, 0x6e, 0x6c, 0x0e, 0x5c, 0x4d, 0xc1, 0x91, 0x02, 0xea, 0x99, 0x31, 0x2c,
-            0x6e, 0xb6, 0x69, 0x48,
+            0x8b, 0xe6, 0x0e, 0xa8, 0x3d, 0x34, 0xd8, 0x69, 0x2a, 0x0a, 0x30, 0x1a, 0xd1, 0x64, 0x70, 0x1b, 0x6e, 0x6c,
+            0x0e, 0x5c, 0x4d, 0xc1, 0x91, 0x02, 0xea, 0x99, 0x31, 0x2c, 0x6e, 0xb6, 0x69, 0x48,
         ];
         assert_eq!(base58(&raw), "AR78m5EtzBSY7rnm7iQbtamvxDnFmMY4Q9N5RfBSkz6T");
         assert_eq!(base58(&[0, 0, 1]), "112");
@@ -271,32 +238,17 @@ mod tests {
     fn tokens_contain_their_audience_and_verify() {
         let key = key(7);
         let now = UNIX_EPOCH + Duration::from_secs(1_000_000);
-        let token = key.token(
-            &["invoke", "Counter", "add"],
-            Some("k\"1"),
-            now,
-            Duration::from_secs(60),
-        );
+        let token = key.token(&["invoke", "Counter", "add"], Some("k\"1"), now, Duration::from_secs(60));
         let parts: Vec<_> = token.split('.').collect();
-        let text =
-            |part: &str| String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(part).unwrap()).unwrap();
-        assert_eq!(
-            text(parts[0]),
-            format!(
-                r#"{{"typ":"JWT","alg":"EdDSA","kid":"{}"}}"#,
-                key.public_key
-            )
-        );
+        let text = |part: &str| String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(part).unwrap()).unwrap();
+        assert_eq!(text(parts[0]), format!(r#"{{"typ":"JWT","alg":"EdDSA","kid":"{}"}}"#, key.public_key));
         assert_eq!(
             text(parts[1]),
             r#"{"aud":"/invoke/Counter/add","exp":1000060,"iat":1000000,"nbf":999940,"sub":"k\"1"}"#
         );
         let signed = token.rsplit_once('.').unwrap().0;
         UnparsedPublicKey::new(&ED25519, key.signer.public_key())
-            .verify(
-                signed.as_bytes(),
-                &BASE64_URL_SAFE_NO_PAD.decode(parts[2]).unwrap(),
-            )
+            .verify(signed.as_bytes(), &BASE64_URL_SAFE_NO_PAD.decode(parts[2]).unwrap())
             .unwrap();
     }
 
@@ -310,20 +262,13 @@ mod tests {
 
     #[test]
     fn invalid_key_files_are_rejected() {
-        let parse = |pem: &str| {
-            Key::parse(Path::new("k"), pem.as_bytes().to_vec())
-                .err()
-                .unwrap()
-        };
+        let parse = |pem: &str| Key::parse(Path::new("k"), pem.as_bytes().to_vec()).err().unwrap();
         assert!(matches!(parse("nothing"), IdentityError::Pem { .. }));
         let two = pem(1) + &pem(2);
         assert!(matches!(parse(&two), IdentityError::Pem { .. }));
         let short = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
         assert!(matches!(parse(short), IdentityError::Key { .. }));
-        assert!(matches!(
-            Identity::load(Path::new("/no/such/file"), Duration::ZERO),
-            Err(IdentityError::Read { .. })
-        ));
+        assert!(matches!(Identity::load(Path::new("/no/such/file"), Duration::ZERO), Err(IdentityError::Read { .. })));
     }
 
     #[tokio::test]

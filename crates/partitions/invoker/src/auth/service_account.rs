@@ -32,17 +32,12 @@ impl ServiceAccount {
             private_key: String,
             token_uri: String,
         }
-        let invalid = |reason: &dyn std::fmt::Display| {
-            format!("invalid key file {}: {reason}", path.display())
-        };
-        let json = std::fs::read(path)
-            .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        let invalid = |reason: &dyn std::fmt::Display| format!("invalid key file {}: {reason}", path.display());
+        let json = std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
         let file: File = serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
         let pem = file.private_key.lines();
         let pem: String = pem.filter(|line| !line.starts_with("-----")).collect();
-        let key = STANDARD
-            .decode(pem.trim())
-            .map_err(|error| invalid(&error))?;
+        let key = STANDARD.decode(pem.trim()).map_err(|error| invalid(&error))?;
         Ok(Self {
             email: file.client_email,
             token_url: file.token_uri,
@@ -52,12 +47,7 @@ impl ServiceAccount {
 
     /// The request that exchanges a signed claim for a token: `target_audience` for an ID token, `scope` for an access
     /// token.
-    pub(crate) fn exchange(
-        &self,
-        http: &Client,
-        claim: &str,
-        value: &str,
-    ) -> Result<RequestBuilder, String> {
+    pub(crate) fn exchange(&self, http: &Client, claim: &str, value: &str) -> Result<RequestBuilder, String> {
         let now = abide_clock::time_of_day()
             .duration_since(SystemTime::UNIX_EPOCH)
             .map_err(|error| error.to_string())?
@@ -73,12 +63,8 @@ impl ServiceAccount {
             .key
             .sign(&claims)
             .map_err(|error| format!("cannot sign with the key of the service account: {error}"))?;
-        let body = format!(
-            "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion={assertion}"
-        );
+        let body = format!("grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion={assertion}");
         let request = http.post(&self.token_url);
-        Ok(request
-            .header("content-type", "application/x-www-form-urlencoded")
-            .body(body))
+        Ok(request.header("content-type", "application/x-www-form-urlencoded").body(body))
     }
 }

@@ -75,10 +75,7 @@ impl Address {
         let path = parts.path_and_query;
         let base_path = path.as_ref().map_or("", PathAndQuery::path);
         let mut map = HeaderMap::with_capacity(additional.len() + headers.len());
-        for (name, value) in additional
-            .iter()
-            .chain(headers.iter().map(|(name, value)| (name, value)))
-        {
+        for (name, value) in additional.iter().chain(headers.iter().map(|(name, value)| (name, value))) {
             let bad = || AddressError::Header(name.clone());
             let header: HeaderName = name.parse().map_err(|_| bad())?;
             let value = HeaderValue::from_str(value).map_err(|_| bad())?;
@@ -140,25 +137,17 @@ impl Address {
 
     pub(crate) fn host(&self) -> &str {
         // Only URIs have brackets around IPv6 addresses.
-        self.authority
-            .host()
-            .trim_start_matches('[')
-            .trim_end_matches(']')
+        self.authority.host().trim_start_matches('[').trim_end_matches(']')
     }
 
     pub(crate) fn port(&self) -> u16 {
-        self.authority
-            .port_u16()
-            .unwrap_or(if self.is_tls() { 443 } else { 80 })
+        self.authority.port_u16().unwrap_or(if self.is_tls() { 443 } else { 80 })
     }
 
     /// Appends `segments`, which must not need escaping, to the address.
     pub(crate) fn uri(&self, segments: &[&str]) -> Uri {
         let query_length = self.query.as_ref().map_or(0, |query| query.len() + 1);
-        let length = segments
-            .iter()
-            .map(|segment| segment.len() + 1)
-            .sum::<usize>();
+        let length = segments.iter().map(|segment| segment.len() + 1).sum::<usize>();
         let mut path = String::with_capacity(self.base_path.len() + length + query_length);
         path.push_str(&self.base_path);
         for segment in segments {
@@ -174,25 +163,19 @@ impl Address {
         parts.authority = Some(self.authority.clone());
         // Names are validated at registration. If one is invalid nevertheless, the endpoint returns
         // 404 for the path `/`.
-        parts.path_and_query =
-            Some(PathAndQuery::from_maybe_shared(path).unwrap_or(PathAndQuery::from_static("/")));
+        parts.path_and_query = Some(PathAndQuery::from_maybe_shared(path).unwrap_or(PathAndQuery::from_static("/")));
         Uri::from_parts(parts).unwrap_or_default()
     }
 }
 
 /// Bytes that are percent-encoded in headers and paths: all except the unreserved characters of RFC
 /// 3986.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Percent-encodes a key for a header.
 pub(crate) fn percent_encoded(key: &str) -> HeaderValue {
     let text = utf8_percent_encode(key, RESERVED).to_string();
-    HeaderValue::from_maybe_shared(bytes::Bytes::from(text))
-        .expect("percent-encoded text is visible ASCII")
+    HeaderValue::from_maybe_shared(bytes::Bytes::from(text)).expect("percent-encoded text is visible ASCII")
 }
 
 #[cfg(test)]
@@ -201,20 +184,14 @@ mod tests {
     use super::*;
 
     fn joined(uri: &str) -> String {
-        Address::new(uri, &BTreeMap::new(), &[])
-            .unwrap()
-            .uri(&["invoke", "S", "h"])
-            .to_string()
+        Address::new(uri, &BTreeMap::new(), &[]).unwrap().uri(&["invoke", "S", "h"]).to_string()
     }
 
     #[test]
     fn paths_are_appended_to_the_base_path() {
         assert_eq!(joined("http://h:9080"), "http://h:9080/invoke/S/h");
         assert_eq!(joined("http://h:9080/"), "http://h:9080/invoke/S/h");
-        assert_eq!(
-            joined("http://h/some/prefix"),
-            "http://h/some/prefix/invoke/S/h"
-        );
+        assert_eq!(joined("http://h/some/prefix"), "http://h/some/prefix/invoke/S/h");
         assert_eq!(joined("https://h/p/?a=b"), "https://h/p/invoke/S/h?a=b");
     }
 
@@ -232,15 +209,9 @@ mod tests {
         assert!(matches!(error("not a uri"), AddressError::Uri(_)));
         assert!(matches!(error("/path"), AddressError::Uri(_)));
         assert!(matches!(error("ftp://h"), AddressError::Scheme(_)));
-        assert!(matches!(
-            error("arn:aws:s3:::b"),
-            AddressError::Function(..)
-        ));
+        assert!(matches!(error("arn:aws:s3:::b"), AddressError::Function(..)));
         let headers = BTreeMap::from([("a b".to_owned(), "c".to_owned())]);
-        assert!(matches!(
-            Address::new("http://h", &headers, &[]),
-            Err(AddressError::Header(_))
-        ));
+        assert!(matches!(Address::new("http://h", &headers, &[]), Err(AddressError::Header(_))));
     }
 
     #[test]

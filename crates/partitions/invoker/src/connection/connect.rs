@@ -39,15 +39,10 @@ pub(crate) enum Transport {
 }
 
 /// Opens a connection. With TLS, negotiates one of `versions`.
-pub(crate) async fn connect(
-    address: &Address,
-    versions: &[HttpVersion],
-) -> Result<Transport, ConnectError> {
+pub(crate) async fn connect(address: &Address, versions: &[HttpVersion]) -> Result<Transport, ConnectError> {
     let stream = open_socket(address).await?;
     if address.is_tls() {
-        let stream = tls::wrap(address, stream, versions)
-            .await
-            .map_err(ConnectError::Tls)?;
+        let stream = tls::wrap(address, stream, versions).await.map_err(ConnectError::Tls)?;
         Ok(Transport::Tls(Box::new(stream)))
     } else {
         Ok(Transport::Plain(stream))
@@ -56,10 +51,7 @@ pub(crate) async fn connect(
 
 /// Opens a TCP connection or a tunnel.
 pub(crate) async fn open_socket(address: &Address) -> Result<QuickAckStream, ConnectError> {
-    let failed = |reason: String| ConnectError::Connect {
-        authority: address.shown(),
-        reason,
-    };
+    let failed = |reason: String| ConnectError::Connect { authority: address.shown(), reason };
     let (host, port) = (address.host(), address.port());
     let stream = match &address.proxy {
         None => (connect_tcp(host, port, address.next_turn()).await).map_err(|it| it.to_string()),
@@ -82,8 +74,7 @@ async fn connect_tcp(host: &str, port: u16, turn: usize) -> io::Result<TcpStream
 /// The order in which to try addresses: the families alternate, starting with the one that the resolver prefers.
 fn in_turn(addresses: Vec<SocketAddr>, turn: usize) -> Vec<SocketAddr> {
     let prefers_v4 = addresses.first().is_some_and(SocketAddr::is_ipv4);
-    let families: (Vec<_>, Vec<_>) =
-        (addresses.into_iter()).partition(|address| address.is_ipv4() == prefers_v4);
+    let families: (Vec<_>, Vec<_>) = (addresses.into_iter()).partition(|address| address.is_ipv4() == prefers_v4);
     let mut ordered = Vec::new();
     for mut family in [families.0, families.1] {
         // Name servers shuffle their answers.
@@ -122,17 +113,15 @@ fn is_link_local(address: IpAddr) -> bool {
 }
 
 /// Starts HTTP/2 with prior knowledge.
-pub(crate) async fn handshake<T>(
-    stream: T,
-) -> Result<(SendRequest<Bytes>, h2::client::Connection<T, Bytes>), h2::Error>
+pub(crate) async fn handshake<T>(stream: T) -> Result<(SendRequest<Bytes>, h2::client::Connection<T, Bytes>), h2::Error>
 where
     T: AsyncRead + AsyncWrite + Unpin,
 {
     builder().handshake(stream).await
 }
 
-/// Starts HTTP/2 and waits for the settings of the endpoint. Earlier streams could exceed its limit, and if the connection
-/// broke, it would be unknown whether their handlers ran.
+/// Starts HTTP/2 and waits for the settings of the endpoint. Earlier streams could exceed its limit, and if the
+/// connection broke, it would be unknown whether their handlers ran.
 pub(crate) async fn handshake_with_settings<T>(
     stream: T,
 ) -> Result<(SendRequest<Bytes>, h2::client::Connection<T, Bytes>), h2::Error>

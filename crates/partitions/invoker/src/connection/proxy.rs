@@ -1,7 +1,7 @@
 //! Connects to deployments through an HTTP proxy.
 //!
-//! Always uses a tunnel (`CONNECT`), because proxies forward neither HTTP/2 without TLS nor
-//! bidirectional streams. The tunnel of `hyper-util` hides the proxy's status, and its matcher does not apply `*` to addresses.
+//! Always uses a tunnel (`CONNECT`), because proxies forward neither HTTP/2 without TLS nor bidirectional streams. The
+//! tunnel of `hyper-util` hides the proxy's status, and its matcher does not apply `*` to addresses.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -62,10 +62,7 @@ impl Proxy {
             hosts.push(host);
         }
         Ok(Self {
-            host: (authority.host())
-                .trim_start_matches('[')
-                .trim_end_matches(']')
-                .to_owned(),
+            host: (authority.host()).trim_start_matches('[').trim_end_matches(']').to_owned(),
             port: authority.port_u16().unwrap_or(80),
             credentials: credentials.map(|(user, _)| BASE64_STANDARD.encode(user)),
             exceptions: hosts,
@@ -77,9 +74,7 @@ impl Proxy {
         let host = host.to_ascii_lowercase();
         !self.exceptions.iter().any(|name| {
             name == "*"
-                || host
-                    .strip_suffix(name.as_str())
-                    .is_some_and(|front| front.is_empty() || front.ends_with('.'))
+                || host.strip_suffix(name.as_str()).is_some_and(|front| front.is_empty() || front.ends_with('.'))
         })
     }
 
@@ -88,9 +83,7 @@ impl Proxy {
         let Self { host, port, .. } = self;
         let failed = |what: &str| format!("the proxy {host}:{port} {what}");
         let broken = |error: std::io::Error| failed(&format!("is unreachable: {error}"));
-        let mut stream = TcpStream::connect((host.as_str(), *port))
-            .await
-            .map_err(broken)?;
+        let mut stream = TcpStream::connect((host.as_str(), *port)).await.map_err(broken)?;
         let target = match to.contains(':') {
             true => format!("[{to}]:{to_port}"),
             false => format!("{to}:{to_port}"),
@@ -131,10 +124,7 @@ mod tests {
 
     #[test]
     fn exceptions_match_hosts_and_their_subdomains() {
-        let proxy = Proxy::new(
-            "http://p:1",
-            &owned(&["localhost", ".Corp.example", "10.0.0.1"]),
-        );
+        let proxy = Proxy::new("http://p:1", &owned(&["localhost", ".Corp.example", "10.0.0.1"]));
         let proxy = proxy.unwrap();
         for (host, through) in [
             ("localhost", false),
@@ -153,13 +143,7 @@ mod tests {
 
     #[test]
     fn invalid_proxies_are_rejected() {
-        for uri in [
-            "proxy",
-            "https://p:1",
-            "http://p:1/path",
-            "socks5://p:1",
-            "",
-        ] {
+        for uri in ["proxy", "https://p:1", "http://p:1/path", "socks5://p:1", ""] {
             assert_eq!(Proxy::new(uri, &[]), Err(ProxyError::Uri), "{uri}");
         }
         let error = Proxy::new("http://p:1", &owned(&["10.0.0.0/8"])).unwrap_err();
@@ -185,10 +169,7 @@ mod tests {
         let tunnel = async {
             let mut socket = proxy_of.tunnel("service.example", 9080).await?;
             let mut rest = String::new();
-            socket
-                .read_to_string(&mut rest)
-                .await
-                .map_err(|error| error.to_string())?;
+            socket.read_to_string(&mut rest).await.map_err(|error| error.to_string())?;
             Ok(rest)
         };
         let outcome = tunnel.await;
@@ -210,9 +191,7 @@ mod tests {
         let (_, refused) = through("", "HTTP/1.1 407 Proxy Authentication Required\r\n\r\n").await;
         let reason = refused.unwrap_err();
         assert!(
-            reason.ends_with(
-                "rejected a tunnel to service.example:9080: HTTP/1.1 407 Proxy Authentication Required"
-            ),
+            reason.ends_with("rejected a tunnel to service.example:9080: HTTP/1.1 407 Proxy Authentication Required"),
             "{reason}"
         );
     }

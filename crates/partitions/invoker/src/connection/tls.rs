@@ -21,10 +21,7 @@ pub(crate) async fn wrap(
     let name = ServerName::try_from(address.host().to_owned())
         .map_err(|error| format!("invalid TLS server name '{}': {error}", address.host()))?;
     let mut config = config()?;
-    config.alpn_protocols = versions
-        .iter()
-        .map(|version| alpn(*version).to_vec())
-        .collect();
+    config.alpn_protocols = versions.iter().map(|version| alpn(*version).to_vec()).collect();
     TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await

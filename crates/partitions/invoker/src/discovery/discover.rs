@@ -88,9 +88,7 @@ pub enum DiscoverError {
         reason: String,
     },
     /// The endpoint does not support HTTP/2.
-    #[error(
-        "the endpoint {uri} does not support HTTP/2: to use HTTP/1.1, register it with use_http_11 ({reason})"
-    )]
+    #[error("the endpoint {uri} does not support HTTP/2: to use HTTP/1.1, register it with use_http_11 ({reason})")]
     Http11Only {
         /// The address of the endpoint.
         uri: String,
@@ -139,10 +137,9 @@ impl DiscoverError {
     /// The documented error code, if there is one.
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Unreachable { .. }
-            | Self::NoInstance(_)
-            | Self::Status { .. }
-            | Self::Redirected { .. } => Some(ErrorCode::Meta0003),
+            Self::Unreachable { .. } | Self::NoInstance(_) | Self::Status { .. } | Self::Redirected { .. } => {
+                Some(ErrorCode::Meta0003)
+            }
             Self::Http11Only { .. } => Some(ErrorCode::Meta0014),
             Self::TooLong { .. } => Some(ErrorCode::Meta0013),
             Self::Manifest(error) => error.code(),
@@ -183,10 +180,7 @@ impl Invoker {
         Box::pin(self.fetch_manifest(request))
     }
 
-    async fn fetch_manifest(
-        &self,
-        request: &DiscoverRequest,
-    ) -> Result<DiscoveredEndpoint, DiscoverError> {
+    async fn fetch_manifest(&self, request: &DiscoverRequest) -> Result<DiscoveredEndpoint, DiscoverError> {
         let options = self.options();
         let uri = self.any_uri(&request.uri).await?;
         let address = Address::new(&uri, &request.additional_headers, &options.headers)?
@@ -251,10 +245,7 @@ impl EndpointRequest<'_> {
         if let Some(location) = text("location").filter(|_| response.status.is_redirection()) {
             return Err(DiscoverError::Redirected {
                 uri: self.uri.to_owned(),
-                location: location
-                    .strip_suffix("/discover")
-                    .unwrap_or(location)
-                    .to_owned(),
+                location: location.strip_suffix("/discover").unwrap_or(location).to_owned(),
             });
         }
         if !response.status.is_success() {
@@ -271,11 +262,7 @@ impl EndpointRequest<'_> {
             server,
             body: &response.body,
         })?;
-        Ok(DiscoveredEndpoint {
-            sdk_version: server.map(Into::into),
-            http_version: response.http_version,
-            manifest,
-        })
+        Ok(DiscoveredEndpoint { sdk_version: server.map(Into::into), http_version: response.http_version, manifest })
     }
 
     /// Sends the request once, with the timeout and size limit of discovery.
@@ -295,10 +282,7 @@ impl EndpointRequest<'_> {
             true => &[HttpVersion::Http11],
             false => &[HttpVersion::Http2, HttpVersion::Http11],
         };
-        let connecting = timeout(
-            self.options.connect_timeout,
-            connect(&self.address, versions),
-        );
+        let connecting = timeout(self.options.connect_timeout, connect(&self.address, versions));
         let transport = connecting
             .await
             .unwrap_or(Err(ConnectError::TimedOut(self.options.connect_timeout)))
@@ -316,15 +300,8 @@ impl EndpointRequest<'_> {
     async fn call(&self, function: &Function) -> Result<Response, DiscoverError> {
         let request = self.head().map(|()| self.body.clone());
         let called = self.options.lambda.call(function, &request).await;
-        let (head, body) = called
-            .map_err(|error| self.unreachable(&error))?
-            .into_parts();
-        Ok(Response {
-            status: head.status,
-            headers: head.headers,
-            body,
-            http_version: HttpVersion::Http11,
-        })
+        let (head, body) = called.map_err(|error| self.unreachable(&error))?.into_parts();
+        Ok(Response { status: head.status, headers: head.headers, body, http_version: HttpVersion::Http11 })
     }
 
     fn head(&self) -> Request<()> {
@@ -379,12 +356,7 @@ impl EndpointRequest<'_> {
             }
         };
         let (head, body) = response.ok_or_else(|| self.too_long())?;
-        Ok(Response {
-            status: head.status,
-            headers: head.headers,
-            body,
-            http_version: HttpVersion::Http2,
-        })
+        Ok(Response { status: head.status, headers: head.headers, body, http_version: HttpVersion::Http2 })
     }
 
     async fn http1<T>(&self, stream: T) -> Result<Response, DiscoverError>
@@ -392,9 +364,8 @@ impl EndpointRequest<'_> {
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let broken = |error: hyper::Error| self.unreachable(&error);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(broken)?;
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
         let (mut parts, ()) = self.head().into_parts();
         origin_form(&mut parts);
@@ -419,17 +390,11 @@ impl EndpointRequest<'_> {
     }
 
     fn too_long(&self) -> DiscoverError {
-        DiscoverError::TooLong {
-            uri: self.uri.to_owned(),
-            max: self.options.discovery_bytes_max,
-        }
+        DiscoverError::TooLong { uri: self.uri.to_owned(), max: self.options.discovery_bytes_max }
     }
 
     fn unreachable(&self, reason: &dyn std::fmt::Display) -> DiscoverError {
-        DiscoverError::Unreachable {
-            uri: self.uri.to_owned(),
-            reason: reason.to_string(),
-        }
+        DiscoverError::Unreachable { uri: self.uri.to_owned(), reason: reason.to_string() }
     }
 
     /// Detects HTTP/1.1 servers: the text of their response, parsed as an HTTP/2 frame, exceeds the
@@ -437,10 +402,7 @@ impl EndpointRequest<'_> {
     fn broken_http2(&self, error: &h2::Error) -> DiscoverError {
         match error.reason() {
             Some(h2::Reason::FRAME_SIZE_ERROR | h2::Reason::HTTP_1_1_REQUIRED) => {
-                DiscoverError::Http11Only {
-                    uri: self.uri.to_owned(),
-                    reason: error.to_string(),
-                }
+                DiscoverError::Http11Only { uri: self.uri.to_owned(), reason: error.to_string() }
             }
             _ => self.unreachable(error),
         }

@@ -71,10 +71,7 @@ pub enum SerdesError {
 
 impl Invoker {
     /// Lets an endpoint decode or encode a payload. Does not retry.
-    pub fn serdes<'a>(
-        &'a self,
-        request: SerdesRequest<'a>,
-    ) -> BoxFuture<'a, Result<Bytes, SerdesError>> {
+    pub fn serdes<'a>(&'a self, request: SerdesRequest<'a>) -> BoxFuture<'a, Result<Bytes, SerdesError>> {
         Box::pin(self.convert(request))
     }
 
@@ -92,11 +89,7 @@ impl Invoker {
             SerdesOperation::Decode => ("application/json", "application/octet-stream"),
             SerdesOperation::Encode => ("*/*", "application/json"),
         };
-        let headers = [
-            (header::ACCEPT, accept),
-            (header::CONTENT_TYPE, content_type),
-            (PROTOCOL, "v1"),
-        ];
+        let headers = [(header::ACCEPT, accept), (header::CONTENT_TYPE, content_type), (PROTOCOL, "v1")];
         let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
         // Do not encode slashes, as in `greet/input`: some proxies reject `%2F`.
         let segments = request.serde.split('/').map(percent_encoded);
@@ -119,9 +112,6 @@ impl Invoker {
             return Ok(response.body);
         }
         let shown = &response.body[..response.body.len().min(BODY_SHOWN_MAX)];
-        Err(SerdesError::Status {
-            status: response.status,
-            body: String::from_utf8_lossy(shown).into_owned(),
-        })
+        Err(SerdesError::Status { status: response.status, body: String::from_utf8_lossy(shown).into_owned() })
     }
 }

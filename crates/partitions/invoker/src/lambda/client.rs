@@ -40,10 +40,7 @@ pub struct Lambda {
 
 impl From<Environment> for Lambda {
     fn from(environment: Environment) -> Self {
-        Self {
-            environment: environment.into(),
-            ..Self::default()
-        }
+        Self { environment: environment.into(), ..Self::default() }
     }
 }
 
@@ -68,10 +65,7 @@ impl Lambda {
         let http = (http.as_ref()).map_err(|reason| LambdaError::Unreachable(reason.clone()))?;
         let region = function.arn.region();
         let role = function.role.as_deref();
-        let credential = self
-            .credentials
-            .get(environment, http, region, role)
-            .await?;
+        let credential = self.credentials.get(environment, http, region, role).await?;
         let url = format!(
             "{}/2015-03-31/functions/{}/invocations",
             environment.url(Service::Lambda, region),
@@ -88,9 +82,7 @@ impl Lambda {
         let (head, body) = response.into_parts();
         let body = body.bytes().await.map_err(unreachable)?;
         match head.status {
-            StatusCode::OK if head.headers.contains_key(FUNCTION_ERROR) => {
-                Err(event::failure(&body))
-            }
+            StatusCode::OK if head.headers.contains_key(FUNCTION_ERROR) => Err(event::failure(&body)),
             StatusCode::OK => event::decode(&body),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::PAYLOAD_TOO_LARGE => {
                 Ok(Response::from_parts(head, Bytes::new()))
@@ -101,10 +93,7 @@ impl Lambda {
             status => {
                 let explanation = serde_json::from_slice::<Explanation>(&body).unwrap_or_default();
                 let message = explanation.message;
-                Err(LambdaError::Rejected {
-                    status,
-                    message: message.unwrap_or_else(|| "no explanation".to_owned()),
-                })
+                Err(LambdaError::Rejected { status, message: message.unwrap_or_else(|| "no explanation".to_owned()) })
             }
         }
     }
@@ -112,10 +101,7 @@ impl Lambda {
 
 fn connect() -> Result<HttpClient, String> {
     // A function can run for 15 minutes. The invoker has its own timeouts.
-    let options = ClientOptions::new()
-        .with_allow_http(true)
-        .with_timeout_disabled()
-        .with_read_timeout_disabled();
+    let options = ClientOptions::new().with_allow_http(true).with_timeout_disabled().with_read_timeout_disabled();
     let client = ReqwestConnector::default().connect(&options);
     client.map_err(|error| error.to_string())
 }

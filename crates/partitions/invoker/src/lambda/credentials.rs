@@ -39,12 +39,7 @@ impl Credentials {
         let Some(role) = role else {
             return of_node(environment).await;
         };
-        let assumed = self
-            .roles
-            .lock()
-            .entry(role.to_owned())
-            .or_default()
-            .clone();
+        let assumed = self.roles.lock().entry(role.to_owned()).or_default().clone();
         // Other calls with this role wait for the same request.
         let mut assumed = assumed.lock().await;
         if let Some((at, credential)) = &*assumed
@@ -74,10 +69,7 @@ async fn assume(
     role: &str,
 ) -> Result<AwsCredential, LambdaError> {
     let node = of_node(environment).await?;
-    let failed = |reason: String| LambdaError::Role {
-        role: role.to_owned(),
-        reason,
-    };
+    let failed = |reason: String| LambdaError::Role { role: role.to_owned(), reason };
     let form = format!(
         "Action=AssumeRole&Version=2011-06-15&RoleSessionName=abide&RoleArn={}",
         utf8_percent_encode(role, NON_ALPHANUMERIC)
@@ -101,11 +93,7 @@ async fn assume(
         let message = field("Message").unwrap_or("no explanation");
         return Err(failed(format!("AWS answered {status}: {message}")));
     }
-    match (
-        field("AccessKeyId"),
-        field("SecretAccessKey"),
-        field("SessionToken"),
-    ) {
+    match (field("AccessKeyId"), field("SecretAccessKey"), field("SessionToken")) {
         (Some(key_id), Some(secret_key), Some(token)) => Ok(AwsCredential {
             key_id: key_id.to_owned(),
             secret_key: secret_key.to_owned(),

@@ -20,9 +20,7 @@ impl Environment {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let common = || variable("AWS_ENDPOINT_URL");
         // The store is only used for its credentials, which do not depend on the bucket.
-        let store = AmazonS3Builder::from_env()
-            .with_bucket_name("unused")
-            .build();
+        let store = AmazonS3Builder::from_env().with_bucket_name("unused").build();
         Self {
             credentials: match store {
                 Ok(store) => Ok(store.credentials().clone()),
@@ -35,15 +33,9 @@ impl Environment {
 
     /// Uses a fixed access key, and `url` instead of the addresses of AWS.
     pub fn fixed(url: &str, key_id: &str, secret_key: &str) -> Self {
-        let credential = AwsCredential {
-            key_id: key_id.to_owned(),
-            secret_key: secret_key.to_owned(),
-            token: None,
-        };
+        let credential = AwsCredential { key_id: key_id.to_owned(), secret_key: secret_key.to_owned(), token: None };
         Self {
-            credentials: Ok(std::sync::Arc::new(StaticCredentialProvider::new(
-                credential,
-            ))),
+            credentials: Ok(std::sync::Arc::new(StaticCredentialProvider::new(credential))),
             lambda_url: Some(url.to_owned()),
             sts_url: Some(url.to_owned()),
         }

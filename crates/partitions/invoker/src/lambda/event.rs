@@ -46,9 +46,7 @@ pub(crate) fn encode(request: &Request<Bytes>) -> Vec<u8> {
     let event = Event {
         path: request.uri().path(),
         http_method: request.method().as_str(),
-        headers: headers
-            .map(|(name, value)| (name.as_str(), String::from_utf8_lossy(value.as_bytes())))
-            .collect(),
+        headers: headers.map(|(name, value)| (name.as_str(), String::from_utf8_lossy(value.as_bytes()))).collect(),
         body: STANDARD.encode(request.body()),
         is_base64_encoded: true,
     };
@@ -57,13 +55,10 @@ pub(crate) fn encode(request: &Request<Bytes>) -> Vec<u8> {
 
 pub(crate) fn decode(result: &[u8]) -> Result<Response<Bytes>, LambdaError> {
     let invalid = |reason: String| LambdaError::Response(reason);
-    let result: FunctionResult =
-        serde_json::from_slice(result).map_err(|error| invalid(error.to_string()))?;
+    let result: FunctionResult = serde_json::from_slice(result).map_err(|error| invalid(error.to_string()))?;
     let body = result.body.unwrap_or_default();
     let body = match result.is_base64_encoded {
-        true => STANDARD
-            .decode(body)
-            .map_err(|error| invalid(format!("its body is not valid Base64: {error}")))?,
+        true => STANDARD.decode(body).map_err(|error| invalid(format!("its body is not valid Base64: {error}")))?,
         false => body.into_bytes(),
     };
     let mut response = Response::new(Bytes::from(body));
@@ -85,10 +80,7 @@ fn headers(headers: &BTreeMap<String, String>) -> Result<HeaderMap, String> {
 /// Describes the failure of a function.
 pub(crate) fn failure(result: &[u8]) -> LambdaError {
     let text = match serde_json::from_slice::<FunctionFailure>(result) {
-        Ok(FunctionFailure {
-            error_message: Some(message),
-            error_type,
-        }) => match error_type {
+        Ok(FunctionFailure { error_message: Some(message), error_type }) => match error_type {
             Some(ty) => format!("{ty}: {message}"),
             None => message,
         },
@@ -118,12 +110,7 @@ mod tests {
     #[test]
     fn a_result_becomes_a_response() {
         let show = |text: &str| match decode(text.as_bytes()) {
-            Ok(response) => format!(
-                "{} {:?} {:?}",
-                response.status(),
-                response.headers(),
-                response.body()
-            ),
+            Ok(response) => format!("{} {:?} {:?}", response.status(), response.headers(), response.body()),
             Err(error) => error.to_string(),
         };
         for (result, expected) in [
@@ -131,22 +118,10 @@ mod tests {
                 r#"{"statusCode":200,"headers":{"A":"b"},"isBase64Encoded":true,"body":"AAE="}"#,
                 r#"200 OK {"a": "b"} b"\0\x01""#,
             ),
-            (
-                r#"{"statusCode":404,"body":"no"}"#,
-                r#"404 Not Found {} b"no""#,
-            ),
-            (
-                r#"{"statusCode":415}"#,
-                r#"415 Unsupported Media Type {} b"""#,
-            ),
-            (
-                r#"{"statusCode":7}"#,
-                "the function returned an invalid response: invalid status 7",
-            ),
-            (
-                "{}",
-                "the function returned an invalid response: missing field `statusCode` at line 1 column 2",
-            ),
+            (r#"{"statusCode":404,"body":"no"}"#, r#"404 Not Found {} b"no""#),
+            (r#"{"statusCode":415}"#, r#"415 Unsupported Media Type {} b"""#),
+            (r#"{"statusCode":7}"#, "the function returned an invalid response: invalid status 7"),
+            ("{}", "the function returned an invalid response: missing field `statusCode` at line 1 column 2"),
         ] {
             assert_eq!(show(result), expected);
         }

@@ -1,6 +1,7 @@
 //! Distributes the attempts of a deployment among the instances of its service. Start at [`Balancers::choose`].
 //!
-//! An instance that is no longer registered gets no new attempts. Its connections close when its last attempt has ended.
+//! An instance that is no longer registered gets no new attempts. Its connections close when its last attempt has
+//! ended.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -63,18 +64,8 @@ struct Target {
 }
 
 impl Balancers {
-    pub(crate) fn new(
-        options: Arc<InvokerOptions>,
-        metrics: Arc<Metrics>,
-        sockets: Arc<Sockets>,
-    ) -> Self {
-        Self {
-            options,
-            metrics,
-            sockets,
-            source: OnceLock::new(),
-            services: Mutex::default(),
-        }
+    pub(crate) fn new(options: Arc<InvokerOptions>, metrics: Arc<Metrics>, sockets: Arc<Sockets>) -> Self {
+        Self { options, metrics, sockets, source: OnceLock::new(), services: Mutex::default() }
     }
 
     /// Sets the source of instances, once.
@@ -117,12 +108,7 @@ impl Balancers {
         Ok(self.remote(uri, target, deployment)?)
     }
 
-    fn balancer(
-        &self,
-        uri: RegistryUri,
-        schema: &Schema,
-        id: DeploymentId,
-    ) -> Result<Arc<Balancer>, NoInstance> {
+    fn balancer(&self, uri: RegistryUri, schema: &Schema, id: DeploymentId) -> Result<Arc<Balancer>, NoInstance> {
         let mut services = self.services.lock();
         if let Some(known) = services.get(&id).filter(|known| known.uri == uri) {
             return Ok(Arc::clone(known));
@@ -135,12 +121,7 @@ impl Balancers {
         Ok(started)
     }
 
-    fn remote(
-        &self,
-        uri: &RegistryUri,
-        target: &Target,
-        deployment: &Deployment,
-    ) -> Result<Arc<Remote>, AddressError> {
+    fn remote(&self, uri: &RegistryUri, target: &Target, deployment: &Deployment) -> Result<Arc<Remote>, AddressError> {
         let uri = uri.at(&target.instance);
         let mut known = target.remote.lock();
         if let Some(known) = &*known
@@ -149,14 +130,7 @@ impl Balancers {
             return Ok(Arc::clone(known));
         }
         let health = Some(Arc::clone(&target.health));
-        let remote = Remote::new(
-            uri,
-            deployment,
-            &self.options,
-            &self.metrics,
-            &self.sockets,
-            health,
-        )?;
+        let remote = Remote::new(uri, deployment, &self.options, &self.metrics, &self.sockets, health)?;
         *known = Some(Arc::clone(&remote));
         Ok(remote)
     }
@@ -174,11 +148,7 @@ impl Balancer {
                 });
             }
         };
-        Self {
-            uri,
-            targets,
-            _follow: AbortOnDropHandle::new(tokio::spawn(following)),
-        }
+        Self { uri, targets, _follow: AbortOnDropHandle::new(tokio::spawn(following)) }
     }
 }
 
@@ -198,11 +168,7 @@ fn update(known: &[Arc<Target>], instances: Vec<Instance>) -> Vec<Arc<Target>> {
         let same = known.get(&instance.id);
         match same.filter(|target| target.instance == instance) {
             Some(target) => Arc::clone(target),
-            None => Arc::new(Target {
-                instance,
-                health: Arc::default(),
-                remote: Mutex::default(),
-            }),
+            None => Arc::new(Target { instance, health: Arc::default(), remote: Mutex::default() }),
         }
     });
     let mut targets: Vec<_> = targets.collect();
@@ -217,11 +183,7 @@ fn choose(targets: &[Arc<Target>], now: Instant) -> Option<&Arc<Target>> {
         // The less loaded one of two: nearly as even as comparing all, and independent of their number.
         let one = random(group, now)?;
         let other = random(group, now)?;
-        Some(if other.load() < one.load() {
-            other
-        } else {
-            one
-        })
+        Some(if other.load() < one.load() { other } else { one })
     });
     healthy.next().or_else(|| match targets.len() {
         0 => None,
@@ -248,11 +210,7 @@ mod tests {
     use crate::connection::error::ConnectError;
 
     fn instance(id: &str, distance: u8) -> Instance {
-        Instance {
-            id: id.to_owned(),
-            address: "127.0.0.1:1".parse().unwrap(),
-            distance,
-        }
+        Instance { id: id.to_owned(), address: "127.0.0.1:1".parse().unwrap(), distance }
     }
 
     /// The instances that get attempts.

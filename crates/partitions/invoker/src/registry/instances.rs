@@ -38,10 +38,7 @@ impl RegistryUri {
         }
         let uri: Uri = uri.parse().ok()?;
         let path = uri.path_and_query().map_or("", |path| path.as_str());
-        Some(Self {
-            service: uri.host()?.to_owned(),
-            path: path.trim_end_matches('/').to_owned(),
-        })
+        Some(Self { service: uri.host()?.to_owned(), path: path.trim_end_matches('/').to_owned() })
     }
 
     /// The address of the deployment at one instance.
@@ -58,22 +55,12 @@ mod tests {
     #[test]
     fn a_deployment_has_the_same_path_at_all_instances() {
         let at = |uri: &str, address: &str| {
-            let instance = Instance {
-                id: "a".to_owned(),
-                address: address.parse().unwrap(),
-                distance: 0,
-            };
+            let instance = Instance { id: "a".to_owned(), address: address.parse().unwrap(), distance: 0 };
             RegistryUri::parse(uri).map(|uri| (uri.service.clone(), uri.at(&instance)))
         };
         let found = |service: &str, uri: &str| Some((service.to_owned(), uri.to_owned()));
-        assert_eq!(
-            at("registry://payments/", "10.0.0.7:80"),
-            found("payments", "http://10.0.0.7:80/")
-        );
-        assert_eq!(
-            at("registry://Pay.ments/v1", "[::1]:80"),
-            found("Pay.ments", "http://[::1]:80/v1/")
-        );
+        assert_eq!(at("registry://payments/", "10.0.0.7:80"), found("payments", "http://10.0.0.7:80/"));
+        assert_eq!(at("registry://Pay.ments/v1", "[::1]:80"), found("Pay.ments", "http://[::1]:80/v1/"));
         assert_eq!(at("http://payments/", "[::1]:80"), None);
     }
 }

@@ -68,10 +68,7 @@ impl Exchange {
     }
 
     /// The head of the response. Pending after it was returned once.
-    pub(crate) fn poll_head(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<Response<()>, ExchangeError>> {
+    pub(crate) fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<()>, ExchangeError>> {
         match self {
             Self::Http2(exchange) => {
                 let Some(response) = &mut exchange.response else {
@@ -89,10 +86,7 @@ impl Exchange {
     }
 
     /// The next piece of the response's body. Pending before its head was returned.
-    pub(crate) fn poll_data(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Bytes, ExchangeError>>> {
+    pub(crate) fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ExchangeError>>> {
         match self {
             Self::Http2(exchange) => exchange.poll_data(cx),
             Self::Http1(exchange) => exchange.poll_data(cx),
@@ -123,12 +117,8 @@ impl Exchange {
 }
 
 impl Http2 {
-    async fn start(
-        remote: &std::sync::Arc<Remote>,
-        request: Request<()>,
-    ) -> Result<Self, ExchangeError> {
-        let is_large =
-            size(&remote.address.headers) + SHARED_HEADER_BYTES_MAX < size(request.headers());
+    async fn start(remote: &std::sync::Arc<Remote>, request: Request<()>) -> Result<Self, ExchangeError> {
+        let is_large = size(&remote.address.headers) + SHARED_HEADER_BYTES_MAX < size(request.headers());
         let own_connection = match is_large {
             true => remote.own_connection().await,
             false => None,
@@ -221,8 +211,8 @@ impl Http2 {
     }
 }
 
-/// Recognizes streams that the endpoint has not processed (RFC 9113, section 8.7). The library reports a GOAWAY only to the
-/// streams after the last one that it names.
+/// Recognizes streams that the endpoint has not processed (RFC 9113, section 8.7). The library reports a GOAWAY only to
+/// the streams after the last one that it names.
 fn before_response(error: h2::Error) -> ExchangeError {
     let is_refused = error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM);
     match error.is_remote() && is_refused {
@@ -233,9 +223,7 @@ fn before_response(error: h2::Error) -> ExchangeError {
 
 fn size(headers: &HeaderMap) -> usize {
     let sizes = headers.iter();
-    sizes
-        .map(|(name, value)| name.as_str().len() + value.len())
-        .sum()
+    sizes.map(|(name, value)| name.as_str().len() + value.len()).sum()
 }
 
 fn clone_head(request: &Request<()>) -> Request<()> {

@@ -42,18 +42,10 @@ impl FunctionExchange {
             }
             lambda.call(&function, &request.map(|()| body)).await
         };
-        Self {
-            body: BytesMut::new(),
-            call: Some(call),
-            response: Some(Box::pin(response)),
-            received: None,
-        }
+        Self { body: BytesMut::new(), call: Some(call), response: Some(Box::pin(response)), received: None }
     }
 
-    pub(crate) fn poll_head(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<Response<()>, ExchangeError>> {
+    pub(crate) fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<()>, ExchangeError>> {
         let Some(response) = &mut self.response else {
             return Poll::Pending;
         };
@@ -72,11 +64,7 @@ impl FunctionExchange {
         }
     }
 
-    pub(crate) fn poll_send(
-        &mut self,
-        outgoing: &mut Outgoing,
-        end: bool,
-    ) -> Poll<Result<(), ExchangeError>> {
+    pub(crate) fn poll_send(&mut self, outgoing: &mut Outgoing, end: bool) -> Poll<Result<(), ExchangeError>> {
         while let Some(piece) = outgoing.take(PIECE_MAX) {
             // The rest of a body that is too large is not needed.
             if self.call.is_some() && self.body.len() <= EVENT_BYTES_MAX {

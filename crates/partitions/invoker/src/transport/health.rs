@@ -32,8 +32,7 @@ impl Health {
     /// Whether the instance gets no attempts at present.
     pub(crate) fn is_ejected(&self, now: Instant) -> bool {
         // Most instances have not failed, and need no lock.
-        self.failures.load(Ordering::Relaxed) > 0
-            && self.ejection.lock().until.is_some_and(|until| now < until)
+        self.failures.load(Ordering::Relaxed) > 0 && self.ejection.lock().until.is_some_and(|until| now < until)
     }
 
     pub(crate) fn on_success(&self) {

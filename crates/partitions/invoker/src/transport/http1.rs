@@ -21,8 +21,7 @@ use crate::transport::pool::Remote;
 /// Connections are closed this long before the keep-alive timeout of the endpoint, to avoid a race.
 const KEEP_ALIVE_MARGIN: Duration = Duration::from_secs(1);
 
-type Responding =
-    Pin<Box<dyn Future<Output = Result<(Response<Incoming>, Connection), ExchangeError>> + Send>>;
+type Responding = Pin<Box<dyn Future<Output = Result<(Response<Incoming>, Connection), ExchangeError>> + Send>>;
 
 /// One exchange.
 pub(crate) struct Http1 {
@@ -39,10 +38,7 @@ pub(crate) struct Http1 {
 }
 
 impl Http1 {
-    pub(crate) async fn start(
-        remote: &Arc<Remote>,
-        request: Request<()>,
-    ) -> Result<Self, ExchangeError> {
+    pub(crate) async fn start(remote: &Arc<Remote>, request: Request<()>) -> Result<Self, ExchangeError> {
         let permit = remote.own_connection().await;
         let idle = remote.idle_http1.take();
         let is_reused = idle.is_some();
@@ -66,10 +62,7 @@ impl Http1 {
         })
     }
 
-    pub(crate) fn poll_head(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<Response<()>, ExchangeError>> {
+    pub(crate) fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<()>, ExchangeError>> {
         let Some(response) = &mut self.response else {
             return Poll::Pending;
         };
@@ -83,10 +76,7 @@ impl Http1 {
         Poll::Ready(Ok(Response::from_parts(parts, ())))
     }
 
-    pub(crate) fn poll_data(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Bytes, ExchangeError>>> {
+    pub(crate) fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ExchangeError>>> {
         let Some(body) = &mut self.body else {
             return Poll::Pending;
         };
@@ -179,15 +169,10 @@ fn keep_alive(headers: &HeaderMap, max: Duration) -> Duration {
     let offered = headers
         .get("keep-alive")
         .and_then(|value| value.to_str().ok())
-        .and_then(|text| {
-            text.split(',')
-                .find_map(|part| part.trim().strip_prefix("timeout="))
-        })
+        .and_then(|text| text.split(',').find_map(|part| part.trim().strip_prefix("timeout=")))
         .and_then(|seconds| seconds.trim().parse().ok())
         .map(Duration::from_secs);
-    offered.map_or(max, |offered| {
-        offered.saturating_sub(KEEP_ALIVE_MARGIN).min(max)
-    })
+    offered.map_or(max, |offered| offered.saturating_sub(KEEP_ALIVE_MARGIN).min(max))
 }
 
 /// Converts a URI to the form that HTTP/1.1 requires: the path only, with the host in a header.
@@ -216,10 +201,7 @@ mod tests {
         let max = Duration::from_secs(300);
         let keep = |value: &str| {
             let value = HeaderValue::from_str(value).unwrap();
-            keep_alive(
-                &HeaderMap::from_iter([("keep-alive".parse().unwrap(), value)]),
-                max,
-            )
+            keep_alive(&HeaderMap::from_iter([("keep-alive".parse().unwrap(), value)]), max)
         };
         assert_eq!(keep_alive(&HeaderMap::new(), max), max);
         assert_eq!(keep("timeout=5"), Duration::from_secs(4));

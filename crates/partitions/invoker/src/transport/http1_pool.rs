@@ -77,11 +77,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) async fn open(
-        address: &Address,
-        sockets: &Sockets,
-        limit: Duration,
-    ) -> Result<Self, ExchangeError> {
+    pub(crate) async fn open(address: &Address, sockets: &Sockets, limit: Duration) -> Result<Self, ExchangeError> {
         let socket = sockets.acquire().await?;
         let opening = async {
             match connect(address, &[HttpVersion::Http11]).await? {
@@ -89,9 +85,7 @@ impl Connection {
                 Transport::Tls(stream) => Self::over(TokioIo::new(stream), socket).await,
             }
         };
-        timeout(limit, opening)
-            .await
-            .unwrap_or(Err(ConnectError::TimedOut(limit).into()))
+        timeout(limit, opening).await.unwrap_or(Err(ConnectError::TimedOut(limit).into()))
     }
 
     async fn over<T>(io: T, socket: OwnedSemaphorePermit) -> Result<Self, ExchangeError>
@@ -105,11 +99,7 @@ impl Connection {
             }
             drop(socket);
         });
-        Ok(Self {
-            sender,
-            expires_at: Instant::now() + lifetime(),
-            _driver: AbortOnDropHandle::new(driver),
-        })
+        Ok(Self { sender, expires_at: Instant::now() + lifetime(), _driver: AbortOnDropHandle::new(driver) })
     }
 }
 
@@ -120,10 +110,7 @@ impl Body for RequestBody {
     type Data = Bytes;
     type Error = Infallible;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let piece = ready!(Pin::new(&mut self.0).poll_next(cx));
         Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))))
     }

@@ -67,8 +67,7 @@ impl Connections {
 
     fn choose(&mut self, now: Instant) -> Option<Arc<Connection>> {
         let with_room = self.open.iter().filter(|open| open.has_room());
-        let least_used = with_room
-            .min_by_key(|open| (open.streams(), open.last_turn.load(Ordering::Relaxed)))?;
+        let least_used = with_room.min_by_key(|open| (open.streams(), open.last_turn.load(Ordering::Relaxed)))?;
         if let Some((current, until)) = &self.turn
             && now < *until
             && let Some(current) = current.upgrade()
@@ -92,15 +91,12 @@ impl Connections {
 
     /// Whether to open a connection to spread the load, or to replace an old one.
     pub(crate) fn wants_another(&self, max: usize, now: Instant) -> bool {
-        let is_used = |open: &Arc<Connection>| {
-            0 < open.streams() || SPREAD_AFTER_STREAMS <= open.served.load(Ordering::Relaxed)
-        };
+        let is_used =
+            |open: &Arc<Connection>| 0 < open.streams() || SPREAD_AFTER_STREAMS <= open.served.load(Ordering::Relaxed);
         let grows = self.open.len() < SPREAD && self.open.iter().all(is_used);
         let lifetimes = self.lifetimes();
         let renews = self.open.iter().any(|open| open.is_old(lifetimes, now));
-        (grows || renews)
-            && self.open.len() < max
-            && self.failed_at.is_none_or(|at| at + REOPEN_AFTER <= now)
+        (grows || renews) && self.open.len() < max && self.failed_at.is_none_or(|at| at + REOPEN_AFTER <= now)
     }
 
     /// Adds a connection.
@@ -109,7 +105,8 @@ impl Connections {
         self.open.push(connection);
     }
 
-    /// Gives old connections no more streams. They stay in use until a new one is open, in case that none can be opened.
+    /// Gives old connections no more streams. They stay in use until a new one is open, in case that none can be
+    /// opened.
     pub(crate) fn retire_old(&mut self, now: Instant) {
         let lifetimes = self.lifetimes();
         self.drain(|open| open.is_old(lifetimes, now));
@@ -273,9 +270,7 @@ async fn drive<T>(
                 Poll::Ready(Ok(_)) => unanswered = None,
                 Poll::Ready(Err(_)) => return Poll::Ready(()),
                 Poll::Pending if silence.as_mut().poll(cx).is_ready() => {
-                    tracing::info!(
-                        "closing a connection to a deployment that does not answer pings"
-                    );
+                    tracing::info!("closing a connection to a deployment that does not answer pings");
                     return Poll::Ready(());
                 }
                 Poll::Pending => {}

@@ -26,11 +26,7 @@ pub(crate) struct Outgoing {
 impl From<Bytes> for Outgoing {
     /// Frames that are encoded already.
     fn from(frames: Bytes) -> Self {
-        Self {
-            sealed_length: frames.len(),
-            sealed: [frames].into(),
-            ..Self::default()
-        }
+        Self { sealed_length: frames.len(), sealed: [frames].into(), ..Self::default() }
     }
 }
 
@@ -98,11 +94,7 @@ impl Outgoing {
             self.seal();
         }
         let first = self.sealed.front_mut()?;
-        let piece = if first.len() <= length {
-            self.sealed.pop_front()?
-        } else {
-            first.split_to(length)
-        };
+        let piece = if first.len() <= length { self.sealed.pop_front()? } else { first.split_to(length) };
         self.sealed_length -= piece.len();
         Some(piece)
     }
@@ -124,10 +116,7 @@ mod tests {
 
     #[test]
     fn pieces_contain_all_frames_in_order() {
-        let entry = |length: usize, fill: u8| RawEntry {
-            ty: 0x0400,
-            payload: vec![fill; length].into(),
-        };
+        let entry = |length: usize, fill: u8| RawEntry { ty: 0x0400, payload: vec![fill; length].into() };
         let entries = [entry(3, 1), entry(COPY_MAX, 2), entry(0, 3), entry(5, 4)];
         let mut expected = BytesMut::new();
         let mut outgoing = Outgoing::default();

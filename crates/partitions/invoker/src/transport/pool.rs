@@ -63,17 +63,8 @@ struct Http2Pool {
 type Opening = Shared<BoxFuture<'static, Result<(), ConnectError>>>;
 
 impl Pool {
-    pub(crate) fn new(
-        options: Arc<InvokerOptions>,
-        metrics: Arc<Metrics>,
-        sockets: Arc<Sockets>,
-    ) -> Self {
-        Self {
-            options,
-            metrics,
-            sockets,
-            remotes: Mutex::default(),
-        }
+    pub(crate) fn new(options: Arc<InvokerOptions>, metrics: Arc<Metrics>, sockets: Arc<Sockets>) -> Self {
+        Self { options, metrics, sockets, remotes: Mutex::default() }
     }
 
     /// Number of open HTTP/2 connections and of their streams.
@@ -102,14 +93,7 @@ impl Pool {
                 || !remote.idle_http1.is_empty()
         });
         let uri = deployment.uri.clone();
-        let remote = Remote::new(
-            uri,
-            deployment,
-            &self.options,
-            &self.metrics,
-            &self.sockets,
-            None,
-        )?;
+        let remote = Remote::new(uri, deployment, &self.options, &self.metrics, &self.sockets, None)?;
         remotes.insert(deployment.id, remote.clone());
         Ok(remote)
     }
@@ -218,10 +202,7 @@ impl Remote {
         let max = self.options.connections_max;
         loop {
             let opening = {
-                let Http2Pool {
-                    connections,
-                    opening,
-                } = &mut *self.http2.lock();
+                let Http2Pool { connections, opening } = &mut *self.http2.lock();
                 let now = now();
                 let may_spread = self.is_shared() && opening.is_none() && self.sockets.has_plenty();
                 if may_spread && connections.wants_another(max, now) {
@@ -265,9 +246,7 @@ impl Remote {
             connections.add(connection);
             Ok(())
         });
-        task.map(|joined| joined.unwrap_or(Err(ConnectError::Aborted)))
-            .boxed()
-            .shared()
+        task.map(|joined| joined.unwrap_or(Err(ConnectError::Aborted))).boxed().shared()
     }
 
     async fn connect(&self) -> Result<Arc<Connection>, ConnectError> {
@@ -292,30 +271,19 @@ impl Remote {
     }
 
     /// Connects within a simulation. `None` in a server.
-    async fn dial(
-        &self,
-    ) -> Option<Result<impl AsyncRead + AsyncWrite + Unpin + Send + use<>, ConnectError>> {
+    async fn dial(&self) -> Option<Result<impl AsyncRead + AsyncWrite + Unpin + Send + use<>, ConnectError>> {
         let dialer = self.options.dialer.as_ref()?;
         let authority = self.address.shown();
         let dialed = dialer.dial(&authority).await;
-        Some(dialed.map_err(|error| ConnectError::Connect {
-            authority,
-            reason: error.to_string(),
-        }))
+        Some(dialed.map_err(|error| ConnectError::Connect { authority, reason: error.to_string() }))
     }
 
-    async fn handshake<T>(
-        &self,
-        stream: T,
-        socket: OwnedSemaphorePermit,
-    ) -> Result<Arc<Connection>, ConnectError>
+    async fn handshake<T>(&self, stream: T, socket: OwnedSemaphorePermit) -> Result<Arc<Connection>, ConnectError>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let connection = Connection::over(stream, socket, &self.options).await;
-        connection.map_err(|error| ConnectError::Handshake {
-            authority: self.address.shown(),
-            reason: error.to_string(),
-        })
+        connection
+            .map_err(|error| ConnectError::Handshake { authority: self.address.shown(), reason: error.to_string() })
     }
 }

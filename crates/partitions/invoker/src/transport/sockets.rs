@@ -1,5 +1,5 @@
-//! Limits the connections to all deployments together, so that storage and clients keep their file descriptors. Start at
-//! [`Sockets::acquire`].
+//! Limits the connections to all deployments together, so that storage and clients keep their file descriptors. Start
+//! at [`Sockets::acquire`].
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -31,12 +31,7 @@ pub(crate) struct Sockets {
 impl Sockets {
     pub(crate) fn new(max: usize) -> Self {
         let max = max.clamp(1, Semaphore::MAX_PERMITS);
-        Self {
-            permits: Arc::new(Semaphore::new(max)),
-            max,
-            remotes: Mutex::default(),
-            reclaimed_at: Mutex::default(),
-        }
+        Self { permits: Arc::new(Semaphore::new(max)), max, remotes: Mutex::default(), reclaimed_at: Mutex::default() }
     }
 
     /// Adds a remote whose unused connections can be closed.

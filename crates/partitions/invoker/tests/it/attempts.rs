@@ -8,8 +8,7 @@ use crate::support::*;
 use abide_invoker::api::{Attempt, ToAttempt};
 use abide_schema::HttpVersion;
 use abide_service_protocol::{
-    Failure, MessageType, Notification, NotificationId, NotificationResult, Outcome, RawEntry,
-    proto,
+    Failure, MessageType, Notification, NotificationId, NotificationResult, Outcome, RawEntry, proto,
 };
 use bytes::Bytes;
 use expect_test::expect;
@@ -27,10 +26,7 @@ async fn a_run_is_proposed_and_its_stored_result_is_sent() {
             assert_eq!(stream.path, "/base/invoke/Object/h");
             assert_eq!(stream.headers["x-restate-service-key"], "k%2F1");
             assert_eq!(stream.headers["x-mine"], "yes");
-            assert_eq!(
-                stream.headers["accept"],
-                "application/vnd.restate.invocation.v6"
-            );
+            assert_eq!(stream.headers["accept"], "application/vnd.restate.invocation.v6");
             assert!(!stream.headers.contains_key("user-agent"));
             let (start, entries) = stream.replay().await;
             assert_eq!(stream.headers["x-restate-invocation-id"], start.debug_id);
@@ -65,11 +61,7 @@ async fn a_run_is_proposed_and_its_stored_result_is_sent() {
     "#]]
     .assert_debug_eq(&texts);
     // Part of the replayed journal, so not sent again.
-    handle
-        .sender
-        .send(notification(0, Notification::slept(9)))
-        .await
-        .unwrap();
+    handle.sender.send(notification(0, Notification::slept(9))).await.unwrap();
     let stored = Notification::run(1, Outcome::Value(Bytes::from_static(b"7")));
     handle.sender.send(notification(2, stored)).await.unwrap();
     let echoed = saw.recv().await.unwrap();
@@ -88,22 +80,11 @@ async fn version_7_supports_acks_and_the_idempotency_key() {
         assert_eq!(start.idempotency_key.as_deref(), Some("ik"));
         stream.accept();
         let awaiting = proto::AwaitingOn {
-            awaiting_on: proto::Future {
-                waiting_completions: vec![1],
-                ..Default::default()
-            }
-            .encode_to_vec()
-            .into(),
+            awaiting_on: proto::Future { waiting_completions: vec![1], ..Default::default() }.encode_to_vec().into(),
             ..Default::default()
         };
         let awaiting = message(MessageType::AwaitingOn, &awaiting);
-        stream.send(join([
-            run(1),
-            flagged(proposal(1, "7")),
-            awaiting,
-            run(2),
-            proposal(2, "8"),
-        ]));
+        stream.send(join([run(1), flagged(proposal(1, "7")), awaiting, run(2), proposal(2, "8")]));
         let first = stream.frame().await.unwrap();
         assert_eq!(first.ty, MessageType::ProposeRunCompletionAck.code());
         assert_eq!(first.payload, [8, 1].as_slice());
@@ -147,10 +128,7 @@ async fn a_handler_that_only_waits_suspends_when_others_need_its_slot() {
             return stream.finish().await;
         }
         while stream.frame().await.is_some() {}
-        let suspension = proto::Suspension {
-            waiting_signals: vec![1],
-            ..Default::default()
-        };
+        let suspension = proto::Suspension { waiting_signals: vec![1], ..Default::default() };
         stream.send(message(MessageType::Suspension, &suspension));
         stream.end();
     })
@@ -443,11 +421,7 @@ async fn calls_are_resolved_with_the_current_schema() {
     let transcript = leader.run("Plain", "h").await;
     let short: String = transcript
         .lines()
-        .map(|line| {
-            line.split(" { ").next().unwrap().to_owned()
-                + line.split('…').nth(1).unwrap_or("")
-                + "\n"
-        })
+        .map(|line| line.split(" { ").next().unwrap().to_owned() + line.split('…').nth(1).unwrap_or("") + "\n")
         .collect();
     expect![[r#"
         pinned v6
@@ -463,11 +437,7 @@ async fn errors_determine_the_retry() {
     let uri = endpoint(|mut stream| async move {
         let (start, _) = stream.replay().await;
         stream.accept();
-        let mut error = proto::Error {
-            code: 500,
-            message: "boom".into(),
-            ..Default::default()
-        };
+        let mut error = proto::Error { code: 500, message: "boom".into(), ..Default::default() };
         match start.random_seed {
             0 => {
                 error.related_command_index = Some(1);
@@ -526,20 +496,15 @@ async fn large_journals_and_notifications_are_sent_completely() {
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 6);
     let mut attempt = leader.attempt("Plain", "h");
     attempt.pinned = pinned(6);
-    attempt.journal.extend((1..=40).map(|index| RawEntry {
-        ty: MessageType::Run.code(),
-        payload: vec![0; 5000 * index].into(),
-    }));
+    attempt
+        .journal
+        .extend((1..=40).map(|index| RawEntry { ty: MessageType::Run.code(), payload: vec![0; 5000 * index].into() }));
     let handle = leader.start(attempt).await;
     leader.next().await;
     for index in 0..200 {
         let value = NotificationResult::Value(vec![0; 10_000].into());
         let signal = Notification::signal(NotificationId::Signal(index), value);
-        handle
-            .sender
-            .send(notification(42 + index, signal))
-            .await
-            .unwrap();
+        handle.sender.send(notification(42 + index, signal)).await.unwrap();
     }
     assert!(leader.transcript().await.ends_with("end\n"));
 }
@@ -582,19 +547,14 @@ async fn state_is_read_without_a_journal_entry() {
     let uri = endpoint(|mut stream| async move {
         stream.replay().await;
         stream.accept();
-        let read = proto::GetStateEphemeral {
-            ephemeral_completion_id: 1,
-            key: "count".into(),
-        };
+        let read = proto::GetStateEphemeral { ephemeral_completion_id: 1, key: "count".into() };
         stream.send(message(MessageType::GetStateEphemeral, &read));
         if let Some(frame) = stream.frame().await {
             use proto::get_state_ephemeral_notification::Result;
             assert_eq!(frame.ty, MessageType::GetStateEphemeralNotification.code());
             let answer = proto::GetStateEphemeralNotification::decode(frame.payload).unwrap();
             assert_eq!(answer.ephemeral_completion_id, 1);
-            let value = proto::Value {
-                content: "5".into(),
-            };
+            let value = proto::Value { content: "5".into() };
             assert_eq!(answer.result, Some(Result::Value(value)));
             stream.send(join([output("read"), end()]));
         }
@@ -607,10 +567,7 @@ async fn state_is_read_without_a_journal_entry() {
     let effects = leader.next().await.effects;
     let texts: Vec<_> = effects.iter().map(describe).collect();
     assert_eq!(texts, ["read 1 b\"count\""]);
-    let answer = ToAttempt::StateValue {
-        completion: 1,
-        value: Some("5".into()),
-    };
+    let answer = ToAttempt::StateValue { completion: 1, value: Some("5".into()) };
     handle.sender.send(answer).await.unwrap();
     expect![[r#"
         pinned v8
@@ -621,15 +578,9 @@ async fn state_is_read_without_a_journal_entry() {
 
     let mut older = Leader::new(&uri, "BIDI_STREAM", 7);
     let refused = older.run("Object", "h").await;
-    assert!(
-        refused.contains("unexpected message GetStateEphemeral in service protocol v7"),
-        "{refused}"
-    );
+    assert!(refused.contains("unexpected message GetStateEphemeral in service protocol v7"), "{refused}");
     let refused = leader.run("Plain", "h").await;
-    assert!(
-        refused.contains("a plain service has no state"),
-        "{refused}"
-    );
+    assert!(refused.contains("a plain service has no state"), "{refused}");
 }
 
 #[tokio::test]
@@ -689,11 +640,7 @@ async fn a_closed_connection_fails_the_attempt() {
 async fn missing_endpoints_and_deployments_fail_the_attempt() {
     let mut leader = Leader::new("http://127.0.0.1:1/", "BIDI_STREAM", 6);
     let mut transcript = leader.run("Plain", "h").await;
-    let gone = leader
-        .schema
-        .borrow()
-        .without_deployment(DEPLOYMENT)
-        .unwrap();
+    let gone = leader.schema.borrow().without_deployment(DEPLOYMENT).unwrap();
     let mut attempt = leader.attempt("Plain", "h");
     let second = leader.attempt("Plain", "h");
     leader.schema.send_replace(Arc::new(gone));
@@ -734,11 +681,7 @@ async fn a_slow_leader_receives_all_effects() {
     for index in 0..100 {
         let failure = Failure::new(500, "x");
         let late = Notification::call(index, failure.into());
-        handle
-            .sender
-            .send(notification(1 + index, late))
-            .await
-            .unwrap();
+        handle.sender.send(notification(1 + index, late)).await.unwrap();
     }
     let mut runs = 0;
     let mut ended = false;

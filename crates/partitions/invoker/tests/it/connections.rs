@@ -21,10 +21,7 @@ use tokio::sync::Barrier;
 const DONE: &str = "pinned v6\nOutput(Value(b\"1\"))\nend\n";
 
 fn suspension() -> bytes::Bytes {
-    let suspension = proto::Suspension {
-        waiting_completions: vec![1],
-        ..Default::default()
-    };
+    let suspension = proto::Suspension { waiting_completions: vec![1], ..Default::default() };
     message(MessageType::Suspension, &suspension)
 }
 
@@ -59,11 +56,7 @@ async fn only_a_refused_stream_is_sent_again() {
         let uri = endpoint(move |mut stream| async move { stream.abort(reason) }).await;
         let failed = Leader::new(&uri, "BIDI_STREAM", 6).run("Plain", "h").await;
         assert!(failed.contains("failed RT0010"), "{failed}");
-        assert_eq!(
-            failed.ends_with("Resend not counted\n"),
-            is_resent,
-            "{failed}"
-        );
+        assert_eq!(failed.ends_with("Resend not counted\n"), is_resent, "{failed}");
     }
 }
 
@@ -82,10 +75,7 @@ async fn only_streams_after_the_last_one_of_a_goaway_are_sent_again() {
             while header[3] != HEADERS {
                 socket.read_exact(&mut header).await.unwrap();
                 let length = u16::from_be_bytes([header[1], header[2]]);
-                socket
-                    .read_exact(&mut vec![0; length.into()])
-                    .await
-                    .unwrap();
+                socket.read_exact(&mut vec![0; length.into()]).await.unwrap();
             }
             let goaway = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_stream, 0, 0, 0, 0];
             socket.write_all(&goaway).await.unwrap();
@@ -94,11 +84,7 @@ async fn only_streams_after_the_last_one_of_a_goaway_are_sent_again() {
         });
         let failed = Leader::new(&uri, "BIDI_STREAM", 6).run("Plain", "h").await;
         assert!(failed.contains("failed RT0010"), "{failed}");
-        assert_eq!(
-            failed.ends_with("Resend not counted\n"),
-            is_resent,
-            "{failed}"
-        );
+        assert_eq!(failed.ends_with("Resend not counted\n"), is_resent, "{failed}");
     }
 }
 
@@ -127,10 +113,7 @@ async fn a_handler_with_too_many_notifications_finishes_its_step_and_suspends() 
     let handle = leader.start(attempt).await;
     leader.next().await;
     handle.sender.send(ToAttempt::Overflow).await.unwrap();
-    assert_eq!(
-        leader.transcript().await,
-        "proposal completion 1 Value(b\"7\")\nsuspended on completion 1\n"
-    );
+    assert_eq!(leader.transcript().await, "proposal completion 1 Value(b\"7\")\nsuspended on completion 1\n");
 }
 
 #[tokio::test]
@@ -141,10 +124,7 @@ async fn a_handler_suspends_in_time_after_a_proxy_has_cut_its_idle_stream() {
         async move {
             stream.replay().await;
             stream.accept();
-            let sleep = proto::SleepCommand {
-                result_completion_id: 1,
-                ..Default::default()
-            };
+            let sleep = proto::SleepCommand { result_completion_id: 1, ..Default::default() };
             stream.send(message(MessageType::Sleep, &sleep));
             if request == 1 {
                 while stream.frame().await.is_some() {}
@@ -220,9 +200,7 @@ async fn a_steady_load_uses_several_connections_and_replaces_them() {
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), replaced)
-        .await
-        .unwrap();
+    tokio::time::timeout(Duration::from_secs(60), replaced).await.unwrap();
 }
 
 #[tokio::test]

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::*;
-use abide_invoker::{
-    DiscoverRequest, Invoker, InvokerOptions, SerdesError, SerdesOperation, SerdesRequest,
-};
+use abide_invoker::{DiscoverRequest, Invoker, InvokerOptions, SerdesError, SerdesOperation, SerdesRequest};
 use abide_schema::{HttpVersion, Schema};
 use abide_service_protocol::manifest::ProtocolMode;
 use bytes::Bytes;
@@ -17,10 +15,8 @@ use tokio::sync::watch;
 
 fn invoker() -> Invoker {
     let (_, schema) = watch::channel(Arc::new(Schema::default()));
-    let options = InvokerOptions {
-        headers: vec![("x-restate-cluster-name".into(), "c".into())],
-        ..InvokerOptions::default()
-    };
+    let options =
+        InvokerOptions { headers: vec![("x-restate-cluster-name".into(), "c".into())], ..InvokerOptions::default() };
     Invoker::new(options, schema)
 }
 
@@ -41,11 +37,7 @@ async fn check(status: u16, content_type: &'static str, body: &'static str, expe
     let uri = endpoint(move |mut stream| {
         counter.fetch_add(1, Ordering::Relaxed);
         async move {
-            let head = Response::builder()
-                .status(status)
-                .header("content-type", content_type)
-                .body(())
-                .unwrap();
+            let head = Response::builder().status(status).header("content-type", content_type).body(()).unwrap();
             stream.answer(head, false);
             stream.send(Bytes::from_static(body.as_bytes()));
             stream.end();
@@ -88,14 +80,18 @@ async fn discovery_uses_the_path_of_the_endpoint_and_all_headers() {
 #[tokio::test]
 async fn invalid_responses_are_reported() {
     check(404, "text/plain", "nothing here", expect!["META0003 the endpoint URI answered the discovery with 404 Not Found (check that the URI includes the path at which the SDK's handler is mounted): nothing here, asked 1"]).await;
-    check(503, "text/plain", "soon", expect!["META0003 the endpoint URI answered the discovery with 503 Service Unavailable: soon, asked 5"]).await;
+    check(
+        503,
+        "text/plain",
+        "soon",
+        expect!["META0003 the endpoint URI answered the discovery with 503 Service Unavailable: soon, asked 5"],
+    )
+    .await;
     check(
         200,
         "application/json",
         "{}",
-        expect![
-            "META0013 bad discovery response: unexpected content-type 'application/json', asked 1"
-        ],
+        expect!["META0013 bad discovery response: unexpected content-type 'application/json', asked 1"],
     )
     .await;
     check(200, NEWEST, "{}", expect!["- cannot decode the discovery response: missing field `services` at line 1 column 2. Response body: {}, asked 1"]).await;
@@ -162,19 +158,10 @@ async fn an_endpoint_encodes_with_the_selected_serializer() {
 #[tokio::test]
 async fn a_redirect_names_its_target() {
     let uri = endpoint(|mut stream| async move {
-        let head = Response::builder()
-            .status(308)
-            .header("location", "https://shop/moved/discover");
+        let head = Response::builder().status(308).header("location", "https://shop/moved/discover");
         stream.answer(head.body(()).unwrap(), true);
     })
     .await;
-    let error = invoker()
-        .discover(&request(&uri, false))
-        .await
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.ends_with("redirects to https://shop/moved: register that address instead"),
-        "{error}"
-    );
+    let error = invoker().discover(&request(&uri, false)).await.unwrap_err().to_string();
+    assert!(error.ends_with("redirects to https://shop/moved: register that address instead"), "{error}");
 }

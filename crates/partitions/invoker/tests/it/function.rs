@@ -49,18 +49,15 @@ impl Aws {
                 let (socket, _) = listener.accept().await.unwrap();
                 let aws = aws.clone();
                 let service = service_fn(move |request| aws.clone().respond(request));
-                let connection = hyper::server::conn::http1::Builder::new()
-                    .serve_connection(TokioIo::new(socket), service);
+                let connection =
+                    hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(socket), service);
                 tokio::spawn(connection);
             }
         });
         format!("http://{address}")
     }
 
-    async fn respond(
-        self: Arc<Self>,
-        request: Request<Incoming>,
-    ) -> Result<Response<Full<Bytes>>, Infallible> {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
         let (head, body) = request.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         if head.uri.path() == "/" {
@@ -109,10 +106,7 @@ fn result(event: &Value) -> Value {
             assert_eq!(path, "/invoke/Object/h");
             let request = STANDARD.decode(event["body"].as_str().unwrap()).unwrap();
             assert!(request.ends_with(b"in"), "the whole journal is sent");
-            (
-                event["headers"]["content-type"].clone(),
-                join([output("done"), end()]),
-            )
+            (event["headers"]["content-type"].clone(), join([output("done"), end()]))
         }
     };
     json!({
@@ -134,27 +128,13 @@ fn check_signature(head: &Parts, body: &[u8], key_id: &str, secret: &str) {
     let (found_key_id, scope) = field("Credential=").split_once('/').unwrap();
     assert_eq!(found_key_id, key_id);
     let signed = field("SignedHeaders=");
-    assert!(
-        signed.contains("host;x-amz-content-sha256;x-amz-date"),
-        "{signed}"
-    );
-    let headers: String = signed
-        .split(';')
-        .map(|name| format!("{name}:{}\n", header(name)))
-        .collect();
+    assert!(signed.contains("host;x-amz-content-sha256;x-amz-date"), "{signed}");
+    let headers: String = signed.split(';').map(|name| format!("{name}:{}\n", header(name))).collect();
     // All services except S3 encode the path twice.
     let path = head.uri.path().replace('%', "%25");
     let hash = |data: &[u8]| hex(digest::digest(&digest::SHA256, data).as_ref());
-    let canonical = format!(
-        "{}\n{path}\n\n{headers}\n{signed}\n{}",
-        head.method,
-        hash(body)
-    );
-    let text = format!(
-        "AWS4-HMAC-SHA256\n{}\n{scope}\n{}",
-        header("x-amz-date"),
-        hash(canonical.as_bytes())
-    );
+    let canonical = format!("{}\n{path}\n\n{headers}\n{signed}\n{}", head.method, hash(body));
+    let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{}", header("x-amz-date"), hash(canonical.as_bytes()));
     let mut key = format!("AWS4{secret}").into_bytes();
     for part in scope.split('/').chain([text.as_str()]) {
         let signer = hmac::Key::new(hmac::HMAC_SHA256, &key);
@@ -169,15 +149,9 @@ fn hex(bytes: &[u8]) -> String {
 
 fn leader(url: &str) -> Leader {
     let environment = Environment::fixed(url, "KEY", "secret");
-    Leader::with(
-        FUNCTION,
-        "REQUEST_RESPONSE",
-        8,
-        HttpVersion::Http11,
-        |options| {
-            options.lambda = Arc::new(environment.into());
-        },
-    )
+    Leader::with(FUNCTION, "REQUEST_RESPONSE", 8, HttpVersion::Http11, |options| {
+        options.lambda = Arc::new(environment.into());
+    })
 }
 
 #[tokio::test]
@@ -200,17 +174,11 @@ async fn failures_of_aws_and_of_the_function_are_reported() {
         ((429, ""), "RT0023"),
         ((413, ""), "RT0019"),
         (
-            (
-                403,
-                r#"{"Message":"not authorized to perform: lambda:InvokeFunction"}"#,
-            ),
+            (403, r#"{"Message":"not authorized to perform: lambda:InvokeFunction"}"#),
             "AWS Lambda answered 403 Forbidden: not authorized to perform: lambda:InvokeFunction",
         ),
         (
-            (
-                200,
-                r#"{"errorType":"Runtime.ExitError","errorMessage":"out of memory"}"#,
-            ),
+            (200, r#"{"errorType":"Runtime.ExitError","errorMessage":"out of memory"}"#),
             "the function failed: Runtime.ExitError: out of memory",
         ),
     ] {
@@ -251,11 +219,7 @@ async fn a_503_of_aws_counts_if_the_function_answers_its_probe() {
         *aws.refusals.lock().unwrap() = vec![(503, ""); refusals];
         let transcript = leader.run("Object", "h").await;
         assert!(transcript.contains("503"), "{transcript}");
-        assert_eq!(
-            !transcript.contains("NotStarted"),
-            is_counted,
-            "{transcript}"
-        );
+        assert_eq!(!transcript.contains("NotStarted"), is_counted, "{transcript}");
     }
 }
 
@@ -263,10 +227,7 @@ async fn a_503_of_aws_counts_if_the_function_answers_its_probe() {
 async fn a_role_is_assumed_once() {
     let aws = Arc::new(Aws::default());
     let environment = Environment::fixed(&aws.start().await, "KEY", "secret");
-    let options = InvokerOptions {
-        lambda: Arc::new(environment.into()),
-        ..InvokerOptions::default()
-    };
+    let options = InvokerOptions { lambda: Arc::new(environment.into()), ..InvokerOptions::default() };
     let (_, schema) = watch::channel(Arc::new(Schema::default()));
     let invoker = Invoker::new(options, schema);
     let request = DiscoverRequest {

@@ -257,10 +257,7 @@ async fn messages_with_missing_fields_are_rejected() {
     "#]],
     )
     .await;
-    let signal = proto::SendSignalCommand {
-        target_invocation_id: "inv_1xyz".into(),
-        ..Default::default()
-    };
+    let signal = proto::SendSignalCommand { target_invocation_id: "inv_1xyz".into(), ..Default::default() };
     check(
         "Plain",
         "h",
@@ -275,20 +272,11 @@ async fn messages_with_missing_fields_are_rejected() {
 
 #[tokio::test]
 async fn deeply_nested_futures_pause_the_invocation() {
-    let mut future = proto::Future {
-        waiting_completions: vec![1],
-        ..Default::default()
-    };
+    let mut future = proto::Future { waiting_completions: vec![1], ..Default::default() };
     for _ in 0..1000 {
-        future = proto::Future {
-            nested_futures: vec![future.encode_to_vec().into()],
-            ..Default::default()
-        };
+        future = proto::Future { nested_futures: vec![future.encode_to_vec().into()], ..Default::default() };
     }
-    let suspension = proto::Suspension {
-        awaiting_on: future.encode_to_vec().into(),
-        ..Default::default()
-    };
+    let suspension = proto::Suspension { awaiting_on: future.encode_to_vec().into(), ..Default::default() };
     check(
         "Plain",
         "h",
@@ -304,33 +292,21 @@ async fn deeply_nested_futures_pause_the_invocation() {
 fn set() -> Bytes {
     message(
         MessageType::SetState,
-        &proto::SetStateCommand {
-            key: "a".into(),
-            value: Some(proto::Value::default()),
-            name: "mine".into(),
-        },
+        &proto::SetStateCommand { key: "a".into(), value: Some(proto::Value::default()), name: "mine".into() },
     )
 }
 
 fn get() -> Bytes {
     message(
         MessageType::GetLazyState,
-        &proto::GetLazyStateCommand {
-            key: "a".into(),
-            result_completion_id: 1,
-            ..Default::default()
-        },
+        &proto::GetLazyStateCommand { key: "a".into(), result_completion_id: 1, ..Default::default() },
     )
 }
 
 fn promise() -> Bytes {
     message(
         MessageType::PeekPromise,
-        &proto::PeekPromiseCommand {
-            key: "a".into(),
-            result_completion_id: 1,
-            ..Default::default()
-        },
+        &proto::PeekPromiseCommand { key: "a".into(), result_completion_id: 1, ..Default::default() },
     )
 }
 
@@ -410,13 +386,7 @@ async fn a_call_to_a_plain_service_with_a_key_is_rejected() {
 
 #[tokio::test]
 async fn the_second_proposal_for_a_run_is_ignored() {
-    let frames = join([
-        run(1),
-        proposal(1, "a"),
-        proposal(1, "b"),
-        output("1"),
-        end(),
-    ]);
+    let frames = join([run(1), proposal(1, "a"), proposal(1, "b"), output("1"), end()]);
     check(
         "Plain",
         "h",
@@ -435,13 +405,7 @@ async fn the_second_proposal_for_a_run_is_ignored() {
 
 #[tokio::test]
 async fn frames_after_the_end_are_ignored() {
-    let frames = join([
-        output("1"),
-        end(),
-        run(1),
-        end(),
-        raw(0x7777, 1_000_000, b"x"),
-    ]);
+    let frames = join([output("1"), end(), run(1), end(), raw(0x7777, 1_000_000, b"x")]);
     check(
         "Plain",
         "h",
@@ -502,15 +466,15 @@ async fn an_error_status_before_the_journal_is_read_ends_the_attempt() {
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 6);
     let mut attempt = leader.attempt("Plain", "h");
     for _ in 0..20 {
-        attempt.journal.push(abide_service_protocol::RawEntry {
-            ty: MessageType::Run.code(),
-            payload: vec![0; 1_000_000].into(),
-        });
+        attempt
+            .journal
+            .push(abide_service_protocol::RawEntry { ty: MessageType::Run.code(), payload: vec![0; 1_000_000].into() });
     }
     let _handle = leader.start(attempt).await;
     expect![[r#"
         failed RT0019 [500] the journal is too large for the endpoint: it answered 413 Payload Too Large
-    "#]].assert_eq(&leader.transcript().await);
+    "#]]
+    .assert_eq(&leader.transcript().await);
 }
 
 #[tokio::test]
@@ -522,10 +486,9 @@ async fn an_endpoint_that_does_not_read_is_reset() {
     .await;
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 6);
     let mut attempt = leader.attempt("Quick", "h");
-    attempt.journal.push(abide_service_protocol::RawEntry {
-        ty: MessageType::Run.code(),
-        payload: vec![0; 20_000_000].into(),
-    });
+    attempt
+        .journal
+        .push(abide_service_protocol::RawEntry { ty: MessageType::Run.code(), payload: vec![0; 20_000_000].into() });
     let _handle = leader.start(attempt).await;
     expect![[r#"
         failed RT0001 [500] the endpoint was inactive for 100ms
@@ -598,13 +561,8 @@ async fn a_slow_leader_applies_back_pressure_to_the_endpoint() {
         async move {
             stream.replay().await;
             stream.accept();
-            let command = message(
-                MessageType::Run,
-                &proto::RunCommand {
-                    result_completion_id: 1,
-                    name: "n".repeat(50_000),
-                },
-            );
+            let command =
+                message(MessageType::Run, &proto::RunCommand { result_completion_id: 1, name: "n".repeat(50_000) });
             for _ in 0..COMMANDS {
                 assert!(stream.send_slowly(command.clone()).await);
                 counter.fetch_add(1, Ordering::Relaxed);
@@ -633,10 +591,7 @@ async fn a_slow_leader_applies_back_pressure_to_the_endpoint() {
 #[tokio::test]
 async fn a_message_that_exceeds_the_memory_of_its_invocation_pauses_it() {
     // A message of two megabytes, of which one is sent.
-    let bytes = join([
-        raw(MessageType::Output.code(), 2 << 20, &[]),
-        Bytes::from(vec![0; 1 << 20]),
-    ]);
+    let bytes = join([raw(MessageType::Output.code(), 2 << 20, &[]), Bytes::from(vec![0; 1 << 20])]);
     let uri = answering(bytes).await;
     let mut leader = Leader::with(&uri, "BIDI_STREAM", 6, HttpVersion::Http2, |options| {
         options.attempt_memory_bytes_max = 100_000;
@@ -649,36 +604,18 @@ async fn a_message_that_exceeds_the_memory_of_its_invocation_pauses_it() {
 
 #[tokio::test]
 async fn the_maximum_nesting_of_futures_is_configurable() {
-    let mut future = proto::Future {
-        waiting_completions: vec![1],
-        ..Default::default()
-    };
+    let mut future = proto::Future { waiting_completions: vec![1], ..Default::default() };
     for _ in 0..3 {
-        future = proto::Future {
-            nested_futures: vec![future.encode_to_vec().into()],
-            ..Default::default()
-        };
+        future = proto::Future { nested_futures: vec![future.encode_to_vec().into()], ..Default::default() };
     }
     let awaiting_on: Bytes = future.encode_to_vec().into();
-    let hint = proto::AwaitingOn {
-        awaiting_on: awaiting_on.clone(),
-        executing_side_effects: false,
-    };
-    let suspension = proto::Suspension {
-        awaiting_on,
-        ..Default::default()
-    };
-    let uri = answering(join([
-        message(MessageType::AwaitingOn, &hint),
-        message(MessageType::Suspension, &suspension),
-    ]))
-    .await;
+    let hint = proto::AwaitingOn { awaiting_on: awaiting_on.clone(), executing_side_effects: false };
+    let suspension = proto::Suspension { awaiting_on, ..Default::default() };
+    let uri =
+        answering(join([message(MessageType::AwaitingOn, &hint), message(MessageType::Suspension, &suspension)])).await;
     for (depth, expected) in [
         (4, "suspended on completion 1\n"),
-        (
-            3,
-            "failed RT0025 [500] AwaitingOn: await tree is nested deeper than 3 Pause\n",
-        ),
+        (3, "failed RT0025 [500] AwaitingOn: await tree is nested deeper than 3 Pause\n"),
     ] {
         let mut leader = Leader::with(&uri, "BIDI_STREAM", 7, HttpVersion::Http2, |options| {
             options.await_depth_max = depth;
@@ -704,11 +641,7 @@ async fn scopes_are_rejected_unless_enabled() {
     let uri = answering(join([call, output("x"), end()])).await;
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 7);
     let refused = leader.run("Plain", "h").await;
-    assert!(
-        refused
-            .starts_with("failed RT0024 [500] cannot use scope 'tenant': scopes are not enabled"),
-        "{refused}"
-    );
+    assert!(refused.starts_with("failed RT0024 [500] cannot use scope 'tenant': scopes are not enabled"), "{refused}");
     let mut leader = Leader::with(&uri, "BIDI_STREAM", 7, HttpVersion::Http2, |options| {
         options.scopes = true;
     });

@@ -51,10 +51,7 @@ fn leader(uri: &str) -> Leader {
 }
 
 fn large_entry() -> RawEntry {
-    RawEntry {
-        ty: MessageType::Run.code(),
-        payload: vec![0; 100_000].into(),
-    }
+    RawEntry { ty: MessageType::Run.code(), payload: vec![0; 100_000].into() }
 }
 
 async fn run(leader: &mut Leader) -> String {
@@ -136,9 +133,6 @@ async fn a_reused_connection_that_is_closed_does_not_count_as_a_failed_attempt()
     assert_eq!(run(&mut leader).await, DONE);
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     let failed = run(&mut leader).await;
-    assert!(
-        failed.starts_with("failed RT0010") && failed.ends_with("Resend not counted\n"),
-        "{failed}"
-    );
+    assert!(failed.starts_with("failed RT0010") && failed.ends_with("Resend not counted\n"), "{failed}");
     assert_eq!(run(&mut leader).await, DONE);
 }

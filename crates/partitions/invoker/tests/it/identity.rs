@@ -24,10 +24,7 @@ impl Plain {
 
 /// Writes a key in the format of `openssl genpkey -algorithm ed25519`.
 fn write_key(path: &Path, number: u8) {
-    let mut der = vec![
-        0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04,
-        0x20,
-    ];
+    let mut der = vec![0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
     der.extend([number; 32]);
     let body = base64::prelude::BASE64_STANDARD.encode(der);
     let pem = format!("-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----\n");
@@ -41,11 +38,7 @@ fn identity(path: &Path) -> Identity {
 async fn endpoint(public_key: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let uri = format!("http://{}/", listener.local_addr().unwrap());
-    let endpoint = Endpoint::builder()
-        .identity_key(public_key)
-        .unwrap()
-        .bind(Plain)
-        .build();
+    let endpoint = Endpoint::builder().identity_key(public_key).unwrap().bind(Plain).build();
     tokio::spawn(HttpServer::new(endpoint).serve(listener));
     uri
 }

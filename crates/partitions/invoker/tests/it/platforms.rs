@@ -33,12 +33,9 @@ async fn a_503_counts_only_while_the_deployment_passes_its_probe() {
     })
     .await;
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 6);
-    for (status, expected) in [
-        (200, Retry::Policy),
-        (503, Retry::NotStarted),
-        (404, Retry::Policy),
-        (502, Retry::NotStarted),
-    ] {
+    for (status, expected) in
+        [(200, Retry::Policy), (503, Retry::NotStarted), (404, Retry::Policy), (502, Retry::NotStarted)]
+    {
         health.store(status, Ordering::Relaxed);
         let mut handles = Vec::new();
         for _ in 0..10 {
@@ -56,9 +53,7 @@ async fn requests_to_slow_down_do_not_count() {
     let uri = endpoint(|mut stream| async move {
         let head = match stream.path.rsplit('/').nth(1) {
             Some("Plain") => Response::builder().status(429),
-            Some("Object") => Response::builder()
-                .status(503)
-                .header("retry-after", "soon"),
+            Some("Object") => Response::builder().status(503).header("retry-after", "soon"),
             _ => Response::builder().status(200),
         };
         stream.answer(head.body(()).unwrap(), true);

@@ -30,11 +30,7 @@ impl Steps {
             .name("first")
             .await?;
         ctx.sleep(Duration::from_secs(3600)).await?;
-        let second: String = ctx
-            .service_client::<StepsClient>()
-            .echo(first)
-            .call()
-            .await?;
+        let second: String = ctx.service_client::<StepsClient>().echo(first).call().await?;
         Ok(format!("{name}: {second}"))
     }
 
@@ -50,11 +46,7 @@ impl Steps {
 }
 
 /// The next attempt of an invocation, with its current journal.
-fn next_attempt(
-    first: &Attempt,
-    pinned: Option<PinnedDeployment>,
-    journal: &[RawEntry],
-) -> Attempt {
+fn next_attempt(first: &Attempt, pinned: Option<PinnedDeployment>, journal: &[RawEntry]) -> Attempt {
     Attempt {
         invocation: first.invocation,
         awakeable_owner: first.invocation,
@@ -120,10 +112,8 @@ async fn drive(leader: &mut Leader, handler: &str, input: &'static str) -> (Outc
                     }
                     Effect::Suspended { awaiting } => {
                         let awaiting = Await::decode(awaiting).unwrap();
-                        let known: Vec<NotificationId> = journal
-                            .iter()
-                            .filter_map(|entry| Some(Notification::decode(entry).ok()?.id))
-                            .collect();
+                        let known: Vec<NotificationId> =
+                            journal.iter().filter_map(|entry| Some(Notification::decode(entry).ok()?.id)).collect();
                         assert!(awaiting.leaves().any(|leaf| known.contains(leaf)));
                         break 'attempt;
                     }
@@ -170,11 +160,7 @@ async fn the_official_sdk_runs_to_completion_in_every_mode_and_version() {
     let (uri, manifest) = discovered().await;
     for protocol_max in [5, 6, 7, 8] {
         for protocol_mode in [ProtocolMode::BidiStream, ProtocolMode::RequestResponse] {
-            let manifest = Manifest {
-                protocol_mode,
-                protocol_max,
-                ..manifest.clone()
-            };
+            let manifest = Manifest { protocol_mode, protocol_max, ..manifest.clone() };
             let mut leader = Leader::of_manifest(&uri, manifest, HttpVersion::Http2, |_| {});
             EXECUTIONS.store(0, Ordering::Relaxed);
             let (outcome, attempts) = drive(&mut leader, "go", "\"me\"").await;

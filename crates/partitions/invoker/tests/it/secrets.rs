@@ -18,10 +18,7 @@ fn secret_headers(key: u8) -> SecretHeaders {
 }
 
 fn call() -> Bytes {
-    let header = proto::Header {
-        key: "authorization".into(),
-        value: "Bearer x".into(),
-    };
+    let header = proto::Header { key: "authorization".into(), value: "Bearer x".into() };
     let call = proto::CallCommand {
         service_name: "Plain".into(),
         handler_name: "h".into(),
@@ -63,10 +60,7 @@ async fn the_journal_hides_them_and_the_replay_contains_them() {
     });
     let stored: RawEntry = stored.unwrap();
     let text = String::from_utf8_lossy(&stored.payload);
-    assert!(
-        text.contains("abide-sealed") && !text.contains("Bearer"),
-        "{text}"
-    );
+    assert!(text.contains("abide-sealed") && !text.contains("Bearer"), "{text}");
     drop(handle);
 
     let replay = async |key| {
@@ -80,8 +74,5 @@ async fn the_journal_hides_them_and_the_replay_contains_them() {
     assert_eq!(replay(1).await, "Output(Value(b\"8\"))\nend\n");
     // A backup was restored in a cluster with another key.
     let failed = replay(2).await;
-    assert!(
-        failed.contains("RT0016") && failed.contains("restart the invocation"),
-        "{failed}"
-    );
+    assert!(failed.contains("RT0016") && failed.contains("restart the invocation"), "{failed}");
 }

@@ -6,15 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use abide_invoker::api::{
-    Attempt, AttemptHandle, AttemptId, Effect, Effects, PinnedDeployment, Retry, ToAttempt,
-};
+use abide_invoker::api::{Attempt, AttemptHandle, AttemptId, Effect, Effects, PinnedDeployment, Retry, ToAttempt};
 use abide_invoker::{Invoker, InvokerOptions};
 use abide_schema::{Defaults, Discovered, HttpVersion, RegisterOptions, ResolvedHandler, Schema};
 use abide_service_protocol::manifest;
-use abide_service_protocol::{
-    Command, Frame, FrameDecoder, MessageType, Notification, RawEntry, frame, proto,
-};
+use abide_service_protocol::{Command, Frame, FrameDecoder, MessageType, Notification, RawEntry, frame, proto};
 use abide_types::{DeploymentId, Timestamp};
 use bytes::{Bytes, BytesMut};
 use h2::{Reason, RecvStream, SendStream, server};
@@ -49,10 +45,7 @@ impl Stream {
                 return Some(frame);
             }
             let data = timeout(TIMEOUT, self.body.data()).await.unwrap()?.ok()?;
-            self.body
-                .flow_control()
-                .release_capacity(data.len())
-                .unwrap();
+            self.body.flow_control().release_capacity(data.len()).unwrap();
             self.decoder.push(data);
         }
     }
@@ -72,10 +65,7 @@ impl Stream {
     /// Sends the head of a successful response.
     pub fn accept(&mut self) {
         let content_type = self.headers["content-type"].clone();
-        let head = Response::builder()
-            .header("content-type", content_type)
-            .body(())
-            .unwrap();
+        let head = Response::builder().header("content-type", content_type).body(()).unwrap();
         self.answer(head, false);
     }
 
@@ -140,10 +130,7 @@ impl Stream {
     /// Waits until the peer resets the stream.
     pub async fn reset(&mut self) -> Reason {
         let sender = self.sender.as_mut().unwrap();
-        timeout(TIMEOUT, std::future::poll_fn(|cx| sender.poll_reset(cx)))
-            .await
-            .expect("the stream is reset")
-            .unwrap()
+        timeout(TIMEOUT, std::future::poll_fn(|cx| sender.poll_reset(cx))).await.expect("the stream is reset").unwrap()
     }
 }
 
@@ -173,9 +160,7 @@ pub fn output(value: &'static str) -> Bytes {
     message(
         MessageType::Output,
         &proto::OutputCommand {
-            result: Some(Result::Value(proto::Value {
-                content: value.into(),
-            })),
+            result: Some(Result::Value(proto::Value { content: value.into() })),
             ..Default::default()
         },
     )
@@ -186,23 +171,14 @@ pub fn end() -> Bytes {
 }
 
 pub fn run(id: u32) -> Bytes {
-    message(
-        MessageType::Run,
-        &proto::RunCommand {
-            result_completion_id: id,
-            name: "r".into(),
-        },
-    )
+    message(MessageType::Run, &proto::RunCommand { result_completion_id: id, name: "r".into() })
 }
 
 pub fn proposal(id: u32, value: &'static str) -> Bytes {
     use proto::propose_run_completion::Result;
     message(
         MessageType::ProposeRunCompletion,
-        &proto::ProposeRunCompletion {
-            result_completion_id: id,
-            result: Some(Result::Value(value.into())),
-        },
+        &proto::ProposeRunCompletion { result_completion_id: id, result: Some(Result::Value(value.into())) },
     )
 }
 
@@ -214,10 +190,7 @@ where
     endpoint_with(server::Builder::new(), script).await
 }
 
-pub async fn endpoint_with<F>(
-    builder: server::Builder,
-    script: impl Fn(Stream) -> F + Send + Sync + 'static,
-) -> String
+pub async fn endpoint_with<F>(builder: server::Builder, script: impl Fn(Stream) -> F + Send + Sync + 'static) -> String
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -330,29 +303,14 @@ impl Leader {
         let (schema, _) = abide_schema::register(
             &Schema::new([], Defaults::default()),
             discovered,
-            &RegisterOptions {
-                id: DEPLOYMENT,
-                at: Timestamp(0),
-                force: false,
-                breaking: false,
-                routing_headers: &[],
-            },
+            &RegisterOptions { id: DEPLOYMENT, at: Timestamp(0), force: false, breaking: false, routing_headers: &[] },
         )
         .unwrap();
-        let mut options = InvokerOptions {
-            drain_timeout: Duration::from_millis(200),
-            ..InvokerOptions::default()
-        };
+        let mut options = InvokerOptions { drain_timeout: Duration::from_millis(200), ..InvokerOptions::default() };
         change(&mut options);
         let (schema, receiver) = watch::channel(Arc::new(schema));
         let (sender, effects) = mpsc::channel(64);
-        Self {
-            invoker: Invoker::new(options, receiver),
-            schema,
-            sender,
-            effects,
-            attempts: 0,
-        }
+        Self { invoker: Invoker::new(options, receiver), schema, sender, effects, attempts: 0 }
     }
 
     fn handler(&self, service: &str, handler: &str) -> ResolvedHandler {
@@ -396,10 +354,7 @@ impl Leader {
     }
 
     pub async fn next(&mut self) -> Effects {
-        timeout(TIMEOUT, self.effects.recv())
-            .await
-            .expect("effects come")
-            .unwrap()
+        timeout(TIMEOUT, self.effects.recv()).await.expect("effects come").unwrap()
     }
 
     /// All effects up to the terminal one, as text.
@@ -427,18 +382,11 @@ impl Leader {
 }
 
 pub fn pinned(protocol: u16) -> Option<PinnedDeployment> {
-    Some(PinnedDeployment {
-        deployment: DEPLOYMENT,
-        protocol,
-    })
+    Some(PinnedDeployment { deployment: DEPLOYMENT, protocol })
 }
 
 pub fn notification(index: u32, notification: Notification) -> ToAttempt {
-    ToAttempt::Notification {
-        index,
-        entry: notification.into_entry(),
-        large_value: None,
-    }
+    ToAttempt::Notification { index, entry: notification.into_entry(), large_value: None }
 }
 
 pub fn describe(effect: &Effect) -> String {

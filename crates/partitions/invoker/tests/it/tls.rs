@@ -33,10 +33,7 @@ fn an_endpoint_with_a_trusted_certificate_is_used() {
     let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
     let key = KeyPair::generate().unwrap();
     let names = vec!["127.0.0.1".to_owned(), "localhost".to_owned()];
-    let certificate = CertificateParams::new(names)
-        .unwrap()
-        .signed_by(&key, &authority)
-        .unwrap();
+    let certificate = CertificateParams::new(names).unwrap().signed_by(&key, &authority).unwrap();
     let path = |name: &str| folder.path().join(name);
     std::fs::write(path("ca.pem"), authority.pem()).unwrap();
     std::fs::write(path("certificate.der"), certificate.der()).unwrap();
@@ -81,10 +78,7 @@ async fn answer(request: Request<Incoming>) -> Result<Response<Full<bytes::Bytes
     if request.uri().path() == "/discover" {
         let manifest = manifest_json("REQUEST_RESPONSE", 7).to_string();
         return Ok(Response::builder()
-            .header(
-                "content-type",
-                "application/vnd.restate.endpointmanifest.v4+json",
-            )
+            .header("content-type", "application/vnd.restate.endpointmanifest.v4+json")
             .body(Full::new(manifest.into()))
             .unwrap());
     }
@@ -185,10 +179,7 @@ async fn streams_are_bidirectional_over_tls() {
     let attempt = leader.attempt("Plain", "h");
     let handle = leader.start(attempt).await;
     leader.next().await;
-    let stored = abide_service_protocol::Notification::run(
-        1,
-        abide_service_protocol::Outcome::Value("7".into()),
-    );
+    let stored = abide_service_protocol::Notification::run(1, abide_service_protocol::Outcome::Value("7".into()));
     handle.sender.send(notification(2, stored)).await.unwrap();
     expect![[r#"
         Output(Value(b"8"))
@@ -201,21 +192,13 @@ async fn streams_are_bidirectional_over_tls() {
 #[ignore = "needs certificates; run by an_endpoint_with_a_trusted_certificate_is_used"]
 async fn a_certificate_for_another_name_is_rejected() {
     let config = server_config(&[b"h2"]);
-    let uri = request_response(config)
-        .await
-        .replace("127.0.0.1", "127.0.0.2");
+    let uri = request_response(config).await.replace("127.0.0.1", "127.0.0.2");
     // The listener is bound to all local addresses, including 127.0.0.2.
     let error = discovered_version(&uri, false).await.unwrap_err();
-    assert!(
-        matches!(error, DiscoverError::Unreachable { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, DiscoverError::Unreachable { .. }), "{error}");
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 7);
     let transcript = leader.run("Plain", "h").await;
-    assert!(
-        transcript.starts_with("unreachable\nfailed RT0010"),
-        "{transcript}"
-    );
+    assert!(transcript.starts_with("unreachable\nfailed RT0010"), "{transcript}");
 }
 
 #[tokio::test]
@@ -232,8 +215,5 @@ async fn an_untrusted_certificate_is_rejected() {
     let uri = request_response(Arc::new(config)).await;
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 7);
     let transcript = leader.run("Plain", "h").await;
-    assert!(
-        transcript.starts_with("unreachable\nfailed RT0010 [500] TLS with 127.0.0.1"),
-        "{transcript}"
-    );
+    assert!(transcript.starts_with("unreachable\nfailed RT0010 [500] TLS with 127.0.0.1"), "{transcript}");
 }

@@ -27,10 +27,8 @@ async fn endpoints_receive_the_span_of_the_attempt() {
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 7);
     let mut attempt = leader.attempt("Plain", "h");
     let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-    attempt.trace = Some(Box::new(AttemptTrace {
-        context: TraceContext::from_headers(parent, "").unwrap(),
-        parent: 1,
-    }));
+    attempt.trace =
+        Some(Box::new(AttemptTrace { context: TraceContext::from_headers(parent, "").unwrap(), parent: 1 }));
     let _handle = leader.start(attempt).await;
     leader.transcript().await;
     let traced = (Some(parent.to_owned()), Some(String::new()));

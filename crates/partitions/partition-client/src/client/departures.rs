@@ -1,7 +1,7 @@
 //! Tells a leader that a client has left, so that its call no longer passes those of clients that still wait.
 //!
-//! The message can get lost. The leader then notices the departure after [`WAIT_MAX`](crate::protocol::WAIT_MAX). Start at
-//! [`PartitionClient::awaiting`].
+//! The message can get lost. The leader then notices the departure after [`WAIT_MAX`](crate::protocol::WAIT_MAX). Start
+//! at [`PartitionClient::awaiting`].
 
 use abide_rpc::Service;
 use abide_rpc::proto::partition as wire;
@@ -42,10 +42,7 @@ impl PartitionClient {
         if leader == fabric.identity().node {
             return self.inner.local.depart(partition, id);
         }
-        let kind = Some(wire::post::Kind::Departure(wire::Departure {
-            to: partition.0.into(),
-            invocation: id.into(),
-        }));
+        let kind = Some(wire::post::Kind::Departure(wire::Departure { to: partition.0.into(), invocation: id.into() }));
         let post = wire::Post { kind }.encode_to_vec();
         let _ = fabric.send(leader, Service::Partition, post.into());
     }

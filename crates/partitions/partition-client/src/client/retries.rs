@@ -1,7 +1,7 @@
 //! Repeats a request until a leader answers it, or until its partition has not served for the leader timeout.
 //!
-//! A leader holds a request for a result while the handler runs. That time does not count, but from outside it looks like a
-//! leader that cannot commit. A query that needs a commit tells them apart. Start at [`PartitionClient::ask`].
+//! A leader holds a request for a result while the handler runs. That time does not count, but from outside it looks
+//! like a leader that cannot commit. A query that needs a commit tells them apart. Start at [`PartitionClient::ask`].
 
 use std::time::Duration;
 
@@ -32,11 +32,7 @@ const CHECK_AFTER: Duration = Duration::from_secs(2);
 
 impl PartitionClient {
     /// Retries the request until a leader answers it.
-    pub(crate) async fn ask(
-        &self,
-        partition: PartitionId,
-        request: Request,
-    ) -> Result<Response, RouteError> {
+    pub(crate) async fn ask(&self, partition: PartitionId, request: Request) -> Result<Response, RouteError> {
         let waited = self.leader_timeout;
         let mut deadline = now() + waited;
         let mut leaders = self.inner.leaders.clone();
@@ -58,9 +54,7 @@ impl PartitionClient {
                 Some(Response::Refused(refusal)) if is_first => {
                     return Err(RouteError::Refused(refusal));
                 }
-                Some(Response::Overloaded | Response::Refused(_)) => {
-                    Some(RouteError::Overloaded { partition })
-                }
+                Some(Response::Overloaded | Response::Refused(_)) => Some(RouteError::Overloaded { partition }),
                 // A partition that stops transfers its leadership if another replica can lead.
                 Some(Response::Stopped(reason)) => Some(RouteError::Stopped { partition, reason }),
                 Some(response) => return Ok(response),
@@ -84,24 +78,14 @@ impl PartitionClient {
         Err(refusal.unwrap_or(RouteError::NoLeader { partition, waited }))
     }
 
-    /// Returns when an unanswered attempt has to fail. If the leader only waits for the handler, sets `has_served` instead.
-    async fn stalled(
-        &self,
-        partition: PartitionId,
-        request: &Request,
-        deadline: Instant,
-        has_served: &mut bool,
-    ) {
+    /// Returns when an unanswered attempt has to fail. If the leader only waits for the handler, sets `has_served`
+    /// instead.
+    async fn stalled(&self, partition: PartitionId, request: &Request, deadline: Instant, has_served: &mut bool) {
         match request {
-            Request::Invoke {
-                mode: Mode::Call, ..
-            }
-            | Request::Attach(_) => {
+            Request::Invoke { mode: Mode::Call, .. } | Request::Attach(_) => {
                 let sent = now();
-                sleep_until(sent + CHECK_AFTER.min(deadline.saturating_duration_since(sent) / 2))
-                    .await;
-                *has_served =
-                    timeout_at(deadline, self.commits_after(partition, sent)).await == Ok(true);
+                sleep_until(sent + CHECK_AFTER.min(deadline.saturating_duration_since(sent) / 2)).await;
+                *has_served = timeout_at(deadline, self.commits_after(partition, sent)).await == Ok(true);
                 if *has_served {
                     std::future::pending().await
                 }
@@ -110,9 +94,7 @@ impl PartitionClient {
             Request::ChangeInstance(change) if matches!(change.kind, Some(Kind::Follow(_))) => {
                 sleep_until(deadline + WAIT_MAX).await
             }
-            Request::ReadStream(read) if read.waits => {
-                sleep_until(deadline + STREAM_WAIT_MAX).await
-            }
+            Request::ReadStream(read) if read.waits => sleep_until(deadline + STREAM_WAIT_MAX).await,
             _ => sleep_until(deadline).await,
         }
     }
@@ -120,9 +102,7 @@ impl PartitionClient {
     /// Whether the partition commits a record after `since`. All requests that were sent before share one query.
     fn commits_after(&self, partition: PartitionId, since: Instant) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            let mut known = self.inner.committed_after[usize::from(partition.0)]
-                .lock()
-                .await;
+            let mut known = self.inner.committed_after[usize::from(partition.0)].lock().await;
             if known.is_none_or(|known| known <= since) {
                 // A leader commits a record before it says that an invocation does not exist.
                 let query = Request::Output(InvocationId::new(PartitionKey(0), [0; 16]));
@@ -170,16 +150,9 @@ impl PartitionClient {
         receiver.await.ok()
     }
 
-    async fn ask_remote(
-        &self,
-        node: NodeId,
-        partition: PartitionId,
-        request: Request,
-    ) -> Option<Response> {
+    async fn ask_remote(&self, node: NodeId, partition: PartitionId, request: Request) -> Option<Response> {
         let payload = request.encode(partition);
-        let answer = (self.inner.fabric)
-            .call(node, Service::Partition, payload, RESPONSE_TIMEOUT)
-            .await;
+        let answer = (self.inner.fabric).call(node, Service::Partition, payload, RESPONSE_TIMEOUT).await;
         let answer = match answer {
             Ok(answer) => answer,
             Err(CallError::Full) => return Some(Response::Overloaded),

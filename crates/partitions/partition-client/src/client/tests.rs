@@ -28,10 +28,7 @@ impl LocalPartitions for Script {
         self.requests.lock().unwrap().push(match request {
             Request::Attach(_) => "attach",
             Request::Output(_) => "output",
-            Request::Invoke {
-                mode: Mode::Send | Mode::CallInTwoSteps,
-                ..
-            } => "send",
+            Request::Invoke { mode: Mode::Send | Mode::CallInTwoSteps, .. } => "send",
             other => panic!("{other:?}"),
         });
         if let Some(response) = self.responses.lock().unwrap().pop_front().unwrap() {
@@ -46,37 +43,20 @@ struct Cluster {
     script: Arc<Script>,
 }
 
-fn cluster(
-    responses: impl IntoIterator<Item = Option<Response>>,
-    leader_timeout: Duration,
-) -> Cluster {
-    let identity = Identity {
-        fingerprint: 0,
-        node: NODE,
-        generation: Generation(1),
-    };
-    let script = Arc::new(Script {
-        responses: Mutex::new(responses.into_iter().collect()),
-        requests: Mutex::default(),
-    });
+fn cluster(responses: impl IntoIterator<Item = Option<Response>>, leader_timeout: Duration) -> Cluster {
+    let identity = Identity { fingerprint: 0, node: NODE, generation: Generation(1) };
+    let script =
+        Arc::new(Script { responses: Mutex::new(responses.into_iter().collect()), requests: Mutex::default() });
     let fabric = Fabric::new(identity, FabricOptions::default());
     let (leaders, receiver) = watch::channel(Leaders::default());
     let client = PartitionClient::new(fabric, receiver, script.clone(), 1, leader_timeout);
-    Cluster {
-        client,
-        leaders,
-        script,
-    }
+    Cluster { client, leaders, script }
 }
 
 impl Cluster {
     fn elect(&self, node: NodeId) {
-        let leader = Leader {
-            node,
-            epoch: Epoch(1),
-        };
-        self.leaders
-            .send_replace([(PartitionId(0), leader)].into_iter().collect());
+        let leader = Leader { node, epoch: Epoch(1) };
+        self.leaders.send_replace([(PartitionId(0), leader)].into_iter().collect());
     }
 
     fn requests(&self) -> Vec<&'static str> {
@@ -117,12 +97,8 @@ async fn a_request_is_retried_until_a_leader_answers_it() {
 
 #[tokio::test]
 async fn a_refusal_is_final_unless_an_earlier_try_may_have_arrived() {
-    let responses = [
-        Some(Response::Refused(Refusal::Key)),
-        None,
-        Some(Response::Refused(Refusal::Key)),
-        Some(Response::NotReady),
-    ];
+    let responses =
+        [Some(Response::Refused(Refusal::Key)), None, Some(Response::Refused(Refusal::Key)), Some(Response::NotReady)];
     let cluster = cluster(responses, LONG);
     cluster.elect(NODE);
     let refused = cluster.client.output(id()).await;
@@ -266,10 +242,7 @@ fn produced(position: u64, input: &'static str) -> Produced {
             input: Bytes::from_static(input.as_bytes()),
             idempotency_key: None,
             execute_at: None,
-            retention: Retention {
-                completion: Duration::ZERO,
-                journal: Duration::ZERO,
-            },
+            retention: Retention { completion: Duration::ZERO, journal: Duration::ZERO },
             trace: None,
             client: None,
         },
@@ -307,30 +280,16 @@ async fn a_large_input_is_freed_before_the_invocation_ends() {
 async fn a_rejected_batch_is_retried_until_it_is_accepted() {
     let fake = FakePartitions::new(1);
     let partitions = fake.client();
-    let producer = Producer {
-        id: Bytes::from_static(b"topic"),
-        subscription: None,
-    };
+    let producer = Producer { id: Bytes::from_static(b"topic"), subscription: None };
     let deliver = async |messages| {
-        let batch = Batch {
-            to: PartitionId(0),
-            offsets: Vec::new(),
-            messages,
-            bytes: 0,
-        };
+        let batch = Batch { to: PartitionId(0), offsets: Vec::new(), messages, bytes: 0 };
         partitions.deliver(Some(&producer), &batch).await.known
     };
 
     fake.refuse_batches(1);
-    assert_eq!(
-        deliver(vec![produced(1, "one"), produced(2, "two")]).await,
-        0
-    );
+    assert_eq!(deliver(vec![produced(1, "one"), produced(2, "two")]).await, 0);
 
     // The next reader of the topic repeats a record whose offset was not stored.
-    assert_eq!(
-        deliver(vec![produced(2, "two"), produced(3, "three")]).await,
-        1
-    );
+    assert_eq!(deliver(vec![produced(2, "two"), produced(3, "three")]).await, 1);
     assert_eq!(fake.messages(), ["one", "two", "three"]);
 }

@@ -11,33 +11,27 @@ use crate::concurrency::{ConcurrencyState, FullLevel, LevelState, QueueState};
 use crate::protocol::Malformed;
 
 pub(super) fn into_wire(state: ConcurrencyState) -> wire::ConcurrencyState {
-    let levels = state
-        .levels
-        .into_iter()
-        .map(|level| wire::ConcurrencyLevel {
-            name: level.name,
-            running: level.running,
-            limit: level.limit,
-            rule: level.rule,
-            blocked: level.blocked,
-            waiting: level.waiting,
-            waiting_ms: level.since.map(millis),
-        });
-    let queues = state
-        .queues
-        .into_iter()
-        .map(|queue| wire::ConcurrencyQueue {
-            service: queue.service,
-            scope: queue.flow.scope,
-            limit_key: queue.flow.limit_key,
-            waiting: queue.waiting,
-            head: (queue.head).map_or_else(Bytes::new, Bytes::from),
-            blocked: queue.blocked.map(|blocked| wire::ConcurrencyBlocked {
-                level: blocked.level,
-                rule: blocked.rule,
-                millis: millis(blocked.since),
-            }),
-        });
+    let levels = state.levels.into_iter().map(|level| wire::ConcurrencyLevel {
+        name: level.name,
+        running: level.running,
+        limit: level.limit,
+        rule: level.rule,
+        blocked: level.blocked,
+        waiting: level.waiting,
+        waiting_ms: level.since.map(millis),
+    });
+    let queues = state.queues.into_iter().map(|queue| wire::ConcurrencyQueue {
+        service: queue.service,
+        scope: queue.flow.scope,
+        limit_key: queue.flow.limit_key,
+        waiting: queue.waiting,
+        head: (queue.head).map_or_else(Bytes::new, Bytes::from),
+        blocked: queue.blocked.map(|blocked| wire::ConcurrencyBlocked {
+            level: blocked.level,
+            rule: blocked.rule,
+            millis: millis(blocked.since),
+        }),
+    });
     wire::ConcurrencyState {
         levels: levels.collect(),
         queues: queues.collect(),
@@ -45,10 +39,7 @@ pub(super) fn into_wire(state: ConcurrencyState) -> wire::ConcurrencyState {
     }
 }
 
-pub(super) fn from_wire(
-    partition: PartitionId,
-    state: wire::ConcurrencyState,
-) -> Result<ConcurrencyState, Malformed> {
+pub(super) fn from_wire(partition: PartitionId, state: wire::ConcurrencyState) -> Result<ConcurrencyState, Malformed> {
     let levels = state.levels.into_iter().map(|level| LevelState {
         name: level.name,
         running: level.running,
@@ -59,10 +50,7 @@ pub(super) fn from_wire(
         since: level.waiting_ms.map(Duration::from_millis),
     });
     let queues = state.queues.into_iter().map(|queue| {
-        let flow = ConcurrencyScope {
-            scope: queue.scope,
-            limit_key: queue.limit_key,
-        };
+        let flow = ConcurrencyScope { scope: queue.scope, limit_key: queue.limit_key };
         QueueState {
             id: flow.queue(&queue.service),
             service: queue.service,
@@ -79,10 +67,5 @@ pub(super) fn from_wire(
     let paused = (state.paused.iter())
         .map(|id| QueueId::from_bytes(id).ok_or(Malformed("queue id")))
         .collect::<Result<_, _>>()?;
-    Ok(ConcurrencyState {
-        partition,
-        levels: levels.collect(),
-        queues: queues.collect(),
-        paused,
-    })
+    Ok(ConcurrencyState { partition, levels: levels.collect(), queues: queues.collect(), paused })
 }

@@ -14,16 +14,11 @@ impl ScanRequest {
     pub(crate) fn into_wire(self) -> wire::Scan {
         wire::Scan {
             ranges: (self.ranges.into_iter())
-                .map(|range| wire::KeyRange {
-                    from: range.start,
-                    to: range.end,
-                })
+                .map(|range| wire::KeyRange { from: range.start, to: range.end })
                 .collect(),
             attempts: self.attempts,
             services: self.services,
-            statuses: (self.statuses.into_iter())
-                .map(|status| status as u32)
-                .collect(),
+            statuses: (self.statuses.into_iter()).map(|status| status as u32).collect(),
             rows_max: u32::try_from(self.rows_max).unwrap_or(u32::MAX),
             bytes_max: u32::try_from(self.bytes_max).unwrap_or(u32::MAX),
             scoped: self.scoped,
@@ -37,15 +32,10 @@ impl ScanRequest {
             status.and_then(|status| Status::try_from(status).ok())
         };
         Ok(Self {
-            ranges: (scan.ranges.into_iter())
-                .map(|range| range.from..range.to)
-                .collect(),
+            ranges: (scan.ranges.into_iter()).map(|range| range.from..range.to).collect(),
             attempts: scan.attempts,
             services: scan.services,
-            statuses: (scan.statuses.into_iter())
-                .map(status)
-                .collect::<Option<_>>()
-                .ok_or(Malformed("status"))?,
+            statuses: (scan.statuses.into_iter()).map(status).collect::<Option<_>>().ok_or(Malformed("status"))?,
             rows_max: scan.rows_max as usize,
             bytes_max: scan.bytes_max as usize,
             scoped: scan.scoped,
@@ -63,10 +53,7 @@ impl ScanPage {
             attempt: row.attempt.map(AttemptInfo::into_wire),
             last_heartbeat_at: row.last_heartbeat_at.map_or(0, |at| at.0),
         };
-        wire::ScanPage {
-            rows: self.rows.into_iter().map(row).collect(),
-            next: self.next.unwrap_or_default(),
-        }
+        wire::ScanPage { rows: self.rows.into_iter().map(row).collect(), next: self.next.unwrap_or_default() }
     }
 
     pub(crate) fn from_wire(page: wire::ScanPage) -> Result<Self, Malformed> {
@@ -77,9 +64,7 @@ impl ScanPage {
                 value: Bytes::copy_from_slice(&row.value),
                 omitted_bytes: row.omitted_bytes,
                 attempt: row.attempt.map(AttemptInfo::from_wire).transpose()?,
-                last_heartbeat_at: Some(row.last_heartbeat_at)
-                    .filter(|at| 0 < *at)
-                    .map(Timestamp),
+                last_heartbeat_at: Some(row.last_heartbeat_at).filter(|at| 0 < *at).map(Timestamp),
             })
         };
         Ok(Self {
@@ -101,12 +86,9 @@ impl AttemptInfo {
             deployment: self.deployment.map(Bytes::from).unwrap_or_default(),
             failure: self.failure.map_or_else(Bytes::new, |failure| {
                 // An empty message would be decoded as no failure.
-                state::AttemptFailure {
-                    failure: Some(failure.failure.unwrap_or_default()),
-                    ..failure
-                }
-                .encode_to_vec()
-                .into()
+                state::AttemptFailure { failure: Some(failure.failure.unwrap_or_default()), ..failure }
+                    .encode_to_vec()
+                    .into()
             }),
             awaiting: self.awaiting,
             blocked: self.blocked.map_or("", Blocked::name).to_owned(),
@@ -127,15 +109,10 @@ impl AttemptInfo {
             deployment: DeploymentId::from_bytes(&attempt.deployment),
             failure: match attempt.failure.is_empty() {
                 true => None,
-                false => Some(
-                    state::AttemptFailure::decode(attempt.failure)
-                        .map_err(|_| Malformed("failure"))?,
-                ),
+                false => Some(state::AttemptFailure::decode(attempt.failure).map_err(|_| Malformed("failure"))?),
             },
             awaiting: Bytes::copy_from_slice(&attempt.awaiting),
-            blocked: Blocked::ALL
-                .into_iter()
-                .find(|it| it.name() == attempt.blocked),
+            blocked: Blocked::ALL.into_iter().find(|it| it.name() == attempt.blocked),
             waits_for_rule: attempt.waits_for_rule,
             retries_limited: attempt.retries_limited,
             is_retried: attempt.is_retried,

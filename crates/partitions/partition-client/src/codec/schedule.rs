@@ -18,9 +18,7 @@ pub(crate) fn outcome_to_wire(outcome: ScheduleOutcome) -> wire::ScheduleOutcome
     wire::ScheduleOutcome { kind: Some(kind) }
 }
 
-pub(crate) fn outcome_from_wire(
-    outcome: &wire::ScheduleOutcome,
-) -> Result<ScheduleOutcome, Malformed> {
+pub(crate) fn outcome_from_wire(outcome: &wire::ScheduleOutcome) -> Result<ScheduleOutcome, Malformed> {
     Ok(match outcome.kind {
         Some(Kind::Done(_)) => ScheduleOutcome::Done,
         Some(Kind::NotFound(_)) => ScheduleOutcome::NotFound,

@@ -9,11 +9,7 @@ use crate::protocol::Malformed;
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use crate::troubles::{Part, Signature, Tally, TroubleCounts, TroubleKind};
 
-const KINDS: [TroubleKind; 3] = [
-    TroubleKind::Retrying,
-    TroubleKind::Paused,
-    TroubleKind::Failed,
-];
+const KINDS: [TroubleKind; 3] = [TroubleKind::Retrying, TroubleKind::Paused, TroubleKind::Failed];
 
 impl SummaryFilter {
     pub(super) fn into_wire(self) -> wire::Summarize {
@@ -44,10 +40,7 @@ impl SummaryFilter {
 
 impl Listed {
     fn into_wire(self) -> wire::Listed {
-        wire::Listed {
-            created_at: self.created_at.0,
-            id: self.id.into(),
-        }
+        wire::Listed { created_at: self.created_at.0, id: self.id.into() }
     }
 
     fn from_wire(listed: wire::Listed) -> Result<Self, Malformed> {
@@ -69,9 +62,7 @@ impl PartitionSummary {
             counts: self.counts.into_iter().map(count).collect(),
             latest: self.latest.into_iter().map(Listed::into_wire).collect(),
             forgotten: self.forgotten.map(Listed::into_wire),
-            invoked: self.invoked.map(|ids| wire::InvokedIds {
-                ids: ids.into_iter().map(Into::into).collect(),
-            }),
+            invoked: self.invoked.map(|ids| wire::InvokedIds { ids: ids.into_iter().map(Into::into).collect() }),
             troubles: self.troubles.map(TroubleCounts::into_wire),
             complete: self.complete,
         }
@@ -109,17 +100,13 @@ impl TroubleCounts {
             kind: index_of(&KINDS, part.kind),
             cause: part.signature.cause,
             documented_code: part.signature.documented_code,
-            deployment: (part.deployment)
-                .map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
+            deployment: (part.deployment).map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
             count: tally.count,
             since: tally.since.0,
             latest: tally.latest.0,
             message: tally.message,
         };
-        wire::TroubleCounts {
-            counts: self.counts.into_iter().map(count).collect(),
-            complete: self.complete,
-        }
+        wire::TroubleCounts { counts: self.counts.into_iter().map(count).collect(), complete: self.complete }
     }
 
     fn from_wire(troubles: wire::TroubleCounts) -> Result<Self, Malformed> {

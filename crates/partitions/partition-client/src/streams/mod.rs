@@ -1,7 +1,7 @@
 //! Changes, reads and follows streams.
 //!
-//! [`PartitionClient::change_stream`] and [`PartitionClient::read_stream`] are single requests to a leader. A [`Reader`] follows
-//! a stream, and shares one waiting request with the other readers of its node.
+//! [`PartitionClient::change_stream`] and [`PartitionClient::read_stream`] are single requests to a leader. A
+//! [`Reader`] follows a stream, and shares one waiting request with the other readers of its node.
 
 mod reader;
 mod tails;
@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use abide_schema::StreamSettings;
 pub use abide_state_machine::proto::{
-    ChangeStream, Empty, ReadStream, StreamChunk, StreamExpiry, StreamLimits, StreamOffset,
-    StreamOperation, StreamPage, StreamPath, StreamProducer, StreamReply, StreamStatus,
-    read_stream::From as Start, stream_expiry::Kind as ExpiryKind,
+    ChangeStream, Empty, ReadStream, StreamChunk, StreamExpiry, StreamLimits, StreamOffset, StreamOperation,
+    StreamPage, StreamPath, StreamProducer, StreamReply, StreamStatus, read_stream::From as Start,
+    stream_expiry::Kind as ExpiryKind,
 };
 use abide_state_machine::proto::{StreamRequest, command::Kind};
 use abide_state_machine::streams::data_key;
@@ -37,72 +37,47 @@ const DEADLINE_STEP_MS: u64 = 10_000;
 
 /// The limits that a write has to carry.
 pub fn limits_of(settings: StreamSettings) -> StreamLimits {
-    StreamLimits {
-        retention_ms: millis(settings.retention),
-        size_max: settings.size_max,
-    }
+    StreamLimits { retention_ms: millis(settings.retention), size_max: settings.size_max }
 }
 
 /// Why a service has no streams, and what to do about it.
 pub fn not_enabled(service: &str) -> String {
-    format!(
-        "the service '{service}' has no streams: register it, and run `abide streams enable {service}`"
-    )
+    format!("the service '{service}' has no streams: register it, and run `abide streams enable {service}`")
 }
 
 impl PartitionClient {
-    /// Applies a command to a stream once, also if its leader fails meanwhile. Sets the ids of the stream and of the request.
-    pub async fn change_stream(
-        &self,
-        id: StreamId,
-        mut change: ChangeStream,
-    ) -> Result<StreamReply, RouteError> {
+    /// Applies a command to a stream once, also if its leader fails meanwhile. Sets the ids of the stream and of the
+    /// request.
+    pub async fn change_stream(&self, id: StreamId, mut change: ChangeStream) -> Result<StreamReply, RouteError> {
         change.id = Bytes::from(id);
         if change.producer.is_none() {
             let deadline = abide_clock::time_of_day() + self.leader_timeout + REPLY_MARGIN;
             change.request = Some(StreamRequest {
                 id: request_id(),
-                deadline: Timestamp::from_system(deadline)
-                    .0
-                    .next_multiple_of(DEADLINE_STEP_MS),
+                deadline: Timestamp::from_system(deadline).0.next_multiple_of(DEADLINE_STEP_MS),
             });
         }
         let partition = self.partition_of(&id);
-        match self
-            .ask(
-                partition,
-                Request::Propose(Kind::ChangeStream(Box::new(change))),
-            )
-            .await?
-        {
+        match self.ask(partition, Request::Propose(Kind::ChangeStream(Box::new(change)))).await? {
             Response::StreamReply(reply) => Ok(*reply),
             other => Err(unexpected(partition, &other)),
         }
     }
 
-    /// Reads a page. Unless the request waits, a page that is up to date has all appends that were acknowledged before it.
-    pub async fn read_stream(
-        &self,
-        id: StreamId,
-        mut read: ReadStream,
-    ) -> Result<StreamPage, RouteError> {
+    /// Reads a page. Unless the request waits, a page that is up to date has all appends that were acknowledged before
+    /// it.
+    pub async fn read_stream(&self, id: StreamId, mut read: ReadStream) -> Result<StreamPage, RouteError> {
         read.id = Bytes::from(id);
         let partition = self.partition_of(&id);
-        match self
-            .ask(partition, Request::ReadStream(Box::new(read)))
-            .await?
-        {
+        match self.ask(partition, Request::ReadStream(Box::new(read))).await? {
             Response::StreamPage(page) => Ok(*page),
             other => Err(unexpected(partition, &other)),
         }
     }
 
-    /// Adds the data that a page lacks because it is large. If the stream is gone by now, the status of the page says so.
-    pub async fn complete_page(
-        &self,
-        id: StreamId,
-        page: &mut StreamPage,
-    ) -> Result<(), ScanError> {
+    /// Adds the data that a page lacks because it is large. If the stream is gone by now, the status of the page says
+    /// so.
+    pub async fn complete_page(&self, id: StreamId, page: &mut StreamPage) -> Result<(), ScanError> {
         if let [chunk] = &mut page.chunks[..]
             && chunk.data.is_empty()
         {

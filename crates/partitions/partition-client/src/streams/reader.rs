@@ -1,7 +1,7 @@
 //! Follows a stream for one client. Start at [`Reader::wait`].
 //!
-//! A reader gets its pages from the node's tail while that has them, and from the leader otherwise. It keeps only its offset, so
-//! a slow reader costs no memory and delays no other one.
+//! A reader gets its pages from the node's tail while that has them, and from the leader otherwise. It keeps only its
+//! offset, so a slow reader costs no memory and delays no other one.
 
 use abide_clock::Instant;
 use tokio::sync::watch;
@@ -23,13 +23,7 @@ pub struct Reader {
 impl Reader {
     /// A reader that begins at `from`, or at the beginning.
     pub fn new(tails: &Tails, id: StreamId, from: Option<Start>) -> Self {
-        Self {
-            tails: tails.clone(),
-            id,
-            from,
-            is_known: false,
-            tail: tails.find(&id),
-        }
+        Self { tails: tails.clone(), id, from, is_known: false, tail: tails.find(&id) }
     }
 
     /// The next page, which is idle if the reader has all appends.
@@ -65,11 +59,9 @@ impl Reader {
 
     /// Like [`Self::wait`], but returns an idle page when `timeout` ends.
     ///
-    /// That page claims to be up to date. A leader has to confirm this, unless it has answered the tail during the wait.
-    pub async fn wait_until(
-        &mut self,
-        timeout: impl Future<Output = ()>,
-    ) -> Result<StreamPage, RouteError> {
+    /// That page claims to be up to date. A leader has to confirm this, unless it has answered the tail during the
+    /// wait.
+    pub async fn wait_until(&mut self, timeout: impl Future<Output = ()>) -> Result<StreamPage, RouteError> {
         let since = abide_clock::now();
         tokio::select! {
             biased;
@@ -93,10 +85,7 @@ impl Reader {
     }
 
     async fn ask_leader(&mut self) -> Result<StreamPage, RouteError> {
-        let read = ReadStream {
-            from: self.from,
-            ..ReadStream::default()
-        };
+        let read = ReadStream { from: self.from, ..ReadStream::default() };
         let page = self.tails.partitions.read_stream(self.id, read).await?;
         if page.is_up_to_date && !page.is_closed {
             self.tail = Some(self.tails.follow(self.id, &page));

@@ -1,7 +1,7 @@
 //! The latest appends of the streams that the readers of this node follow.
 //!
-//! A thousand readers must not send a thousand requests for each append. One task for each stream therefore waits at its leader,
-//! and keeps what it gets for a while. Start at [`Tails::follow`].
+//! A thousand readers must not send a thousand requests for each append. One task for each stream therefore waits at
+//! its leader, and keeps what it gets for a while. Start at [`Tails::follow`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -58,31 +58,22 @@ impl Tails {
         Self { partitions, tails }
     }
 
-    /// The tail of a stream that is being followed. That ends with its close, after which a deletion would go unnoticed.
+    /// The tail of a stream that is being followed. That ends with its close, after which a deletion would go
+    /// unnoticed.
     pub(super) fn find(&self, id: &StreamId) -> Option<watch::Receiver<Tail>> {
         let tails = self.tails.lock();
-        tails
-            .get(id)
-            .filter(|it| !it.borrow().last.is_closed)
-            .map(watch::Sender::subscribe)
+        tails.get(id).filter(|it| !it.borrow().last.is_closed).map(watch::Sender::subscribe)
     }
 
     /// The tail of a stream, which begins after `page` unless it exists.
     pub(super) fn follow(&self, id: StreamId, page: &StreamPage) -> watch::Receiver<Tail> {
         let mut tails = self.tails.lock();
         let end = page.end();
-        if let Some(tail) = tails
-            .get(&id)
-            .filter(|it| it.borrow().end.incarnation == end.incarnation)
-        {
+        if let Some(tail) = tails.get(&id).filter(|it| it.borrow().end.incarnation == end.incarnation) {
             return tail.subscribe();
         }
         let (tail, receiver) = watch::channel(Tail {
-            last: StreamPage {
-                content_type: page.content_type.clone(),
-                is_up_to_date: true,
-                ..StreamPage::default()
-            },
+            last: StreamPage { content_type: page.content_type.clone(), is_up_to_date: true, ..StreamPage::default() },
             chunks: VecDeque::new(),
             bytes: 0,
             end,
@@ -117,15 +108,10 @@ impl Tails {
     /// Adds the appends of a stream to its tail, until the stream is closed or cannot be read.
     async fn receive(&self, id: StreamId, tail: &watch::Sender<Tail>) {
         while !tail.borrow().last.is_closed {
-            let read = ReadStream {
-                from: Some(Start::Offset(tail.borrow().end)),
-                waits: true,
-                ..ReadStream::default()
-            };
+            let read =
+                ReadStream { from: Some(Start::Offset(tail.borrow().end)), waits: true, ..ReadStream::default() };
             match self.partitions.read_stream(id, read).await {
-                Ok(page) if page.status() == StreamStatus::Done => {
-                    tail.send_modify(|it| it.add(page))
-                }
+                Ok(page) if page.status() == StreamStatus::Done => tail.send_modify(|it| it.add(page)),
                 _ => return,
             }
         }
@@ -150,22 +136,12 @@ impl Tail {
     }
 
     pub(super) fn after(&self, offset: StreamOffset) -> Found {
-        let is_earlier =
-            |chunk: &StreamChunk| chunk.start.unwrap_or_default().messages < offset.messages;
+        let is_earlier = |chunk: &StreamChunk| chunk.start.unwrap_or_default().messages < offset.messages;
         let later = self.chunks.range(self.chunks.partition_point(is_earlier)..);
-        let start = later
-            .clone()
-            .next()
-            .and_then(|it| it.start)
-            .unwrap_or(self.end);
+        let start = later.clone().next().and_then(|it| it.start).unwrap_or(self.end);
         if self.is_abandoned || start != offset {
-            let is_behind =
-                self.end.incarnation == offset.incarnation && self.end.messages < offset.messages;
-            return if is_behind && !self.is_abandoned {
-                Found::Behind
-            } else {
-                Found::Nothing
-            };
+            let is_behind = self.end.incarnation == offset.incarnation && self.end.messages < offset.messages;
+            return if is_behind && !self.is_abandoned { Found::Behind } else { Found::Nothing };
         }
         let (count, mut bytes) = (later.len(), 0);
         let chunks = Vec::from_iter(later.take_while(|it| fits_page(&mut bytes, it)).cloned());

@@ -1,7 +1,7 @@
 //! The format of blob files, as in `db/blob/blob_log_format.h` of RocksDB.
 //!
-//! A header is followed by records and a footer. A record is `key-size(8) value-size(8) expiration(8) header-crc(4) crc(4)`,
-//! the key and the value. Numbers are little endian.
+//! A header is followed by records and a footer. A record is
+//! `key-size(8) value-size(8) expiration(8) header-crc(4) crc(4)`, the key and the value. Numbers are little endian.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};

@@ -24,9 +24,9 @@ pub(crate) fn check(path: &Path, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
     }
 }
 
-/// Whether an error means that a file is damaged, truncated or missing. A shortage of file descriptors, for example, does not.
+/// Whether an error means that a file is damaged, truncated or missing. A shortage of file descriptors, for example,
+/// does not.
 pub(crate) fn is_damaged_file(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
-    matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
-        || error.raw_os_error() == Some(EIO)
+    matches!(error.kind(), InvalidData | NotFound | UnexpectedEof) || error.raw_os_error() == Some(EIO)
 }

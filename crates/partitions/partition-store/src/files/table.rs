@@ -1,7 +1,8 @@
 //! The format of table files, version 6, as in `table/format.cc` of RocksDB.
 //!
-//! A file is a sequence of blocks and a footer. The last block lists the other blocks with metadata. One of these is the index,
-//! which lists the blocks with rows. Each block is followed by `compression(1) checksum(4)`. Numbers are little endian.
+//! A file is a sequence of blocks and a footer. The last block lists the other blocks with metadata. One of these is
+//! the index, which lists the blocks with rows. Each block is followed by `compression(1) checksum(4)`. Numbers are
+//! little endian.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read as _};
@@ -140,11 +141,7 @@ impl TableFile {
         let is_intact = expected.get_u32_le() == checksum(covered, self.salt, offset);
         let compression = stored[size as usize];
         stored.truncate(size as usize);
-        Ok(Block {
-            stored,
-            compression,
-            is_intact,
-        })
+        Ok(Block { stored, compression, is_intact })
     }
 }
 
@@ -179,13 +176,7 @@ fn read_footer(file: &File, length: u64) -> io::Result<(u32, Extent)> {
     let size = u64::from(fields.get_u32_le());
     footer[5..9].fill(0);
     match offset.checked_sub(size + TRAILER_BYTES) {
-        Some(start) if expected == checksum(&footer, salt, offset) => Ok((
-            salt,
-            Extent {
-                offset: start,
-                size,
-            },
-        )),
+        Some(start) if expected == checksum(&footer, salt, offset) => Ok((salt, Extent { offset: start, size })),
         _ => Err(damaged("the footer", offset)),
     }
 }
@@ -199,8 +190,8 @@ fn checksum(bytes: &[u8], salt: u32, offset: u64) -> u32 {
     hash.wrapping_add(salt ^ (offset as u32).wrapping_add((offset >> 32) as u32))
 }
 
-/// Splits a block into its runs. A key shares its beginning with the previous one, except for the first key of a run. The
-/// block ends with the offsets of the runs and their number. If these are damaged, the whole block is one run.
+/// Splits a block into its runs. A key shares its beginning with the previous one, except for the first key of a run.
+/// The block ends with the offsets of the runs and their number. If these are damaged, the whole block is one run.
 fn runs(block: &[u8]) -> Vec<&[u8]> {
     let split = || {
         let (rest, count) = block.split_last_chunk()?;
@@ -209,10 +200,7 @@ fn runs(block: &[u8]) -> Vec<&[u8]> {
         let (entries, starts) = rest.split_at(rest.len().checked_sub(count * 4)?);
         let starts = (starts.as_chunks().0.iter()).map(|it| u32::from_le_bytes(*it) as usize);
         let ends = starts.clone().skip(1).chain([entries.len()]);
-        starts
-            .zip(ends)
-            .map(|(start, end)| entries.get(start..end))
-            .collect::<Option<Vec<_>>>()
+        starts.zip(ends).map(|(start, end)| entries.get(start..end)).collect::<Option<Vec<_>>>()
     };
     split().unwrap_or_else(|| vec![block])
 }
@@ -239,8 +227,8 @@ fn take_entry<'a>(run: &mut &'a [u8], key: &mut Vec<u8>) -> Option<&'a [u8]> {
     run.split_off(..value)
 }
 
-/// The blocks in an index. Its entries are `shared-size own-size own-part` and a place. If the key shares a part, the place is
-/// only the difference to the size of the previous block.
+/// The blocks in an index. Its entries are `shared-size own-size own-part` and a place. If the key shares a part, the
+/// place is only the difference to the size of the previous block.
 fn indexed_blocks(index: &[u8]) -> Option<Vec<Extent>> {
     let mut blocks = Vec::<Extent>::new();
     for mut run in runs(index) {
@@ -263,10 +251,7 @@ fn indexed_blocks(index: &[u8]) -> Option<Vec<Extent>> {
 }
 
 fn take_extent(bytes: &mut &[u8]) -> Option<Extent> {
-    Some(Extent {
-        offset: take_varint(bytes)?,
-        size: take_varint(bytes)?,
-    })
+    Some(Extent { offset: take_varint(bytes)?, size: take_varint(bytes)? })
 }
 
 #[cfg(test)]
@@ -306,10 +291,6 @@ mod tests {
 
         write_compressed(&path, &keys, 5);
         let error = TableFile::open(&path).err().map(|error| error.kind());
-        assert_eq!(
-            error,
-            Some(io::ErrorKind::Unsupported),
-            "this is not damage"
-        );
+        assert_eq!(error, Some(io::ErrorKind::Unsupported), "this is not damage");
     }
 }

@@ -25,27 +25,18 @@ impl History {
         let directory = tempfile::tempdir().unwrap();
         let stores = PartitionStores::open(directory.path(), StoreOptions::default()).unwrap();
         let store = stores.partition(PartitionId(0)).unwrap();
-        let mut history = Self {
-            stores,
-            store,
-            _directory: directory,
-        };
+        let mut history = Self { stores, store, _directory: directory };
         history.flush(0..STORED, 0..0);
         history.stores.compact();
         history
     }
 
-    /// Stores and deletes the two rows of some calls, whose ids have no order, and waits for the compactions that follow.
+    /// Stores and deletes the two rows of some calls, whose ids have no order, and waits for the compactions that
+    /// follow.
     fn flush(&mut self, created: Range<u32>, deleted: Range<u32>) {
-        let rows = |call: u32| {
-            [1, 2].map(|table| [&[table], &call.reverse_bits().to_be_bytes()[..]].concat())
-        };
-        created
-            .flat_map(rows)
-            .for_each(|key| self.store.put(key, vec![7; 200]));
-        deleted
-            .flat_map(rows)
-            .for_each(|key| self.store.delete(key));
+        let rows = |call: u32| [1, 2].map(|table| [&[table], &call.reverse_bits().to_be_bytes()[..]].concat());
+        created.flat_map(rows).for_each(|key| self.store.put(key, vec![7; 200]));
+        deleted.flat_map(rows).for_each(|key| self.store.delete(key));
         self.store.set_applied(self.store.applied().next());
         self.store.flush().unwrap();
         // In the order in which a compaction shows.
@@ -92,9 +83,5 @@ fn deletions_alone_are_compacted_only_when_they_are_half_of_the_rows() {
     history.flush(0..0, STORED / 3..STORED / 3 * 2);
     assert!(bytes < history.bytes());
     search(&history);
-    assert!(
-        history.bytes() < bytes / 2,
-        "{} of {bytes}",
-        history.bytes()
-    );
+    assert!(history.bytes() < bytes / 2, "{} of {bytes}", history.bytes());
 }

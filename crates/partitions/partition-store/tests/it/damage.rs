@@ -18,10 +18,7 @@ const ROWS: u32 = 2_000;
 
 /// Stores that check their files at each opportunity.
 fn open(dir: &Path) -> Arc<PartitionStores> {
-    let options = StoreOptions {
-        flush_interval: Duration::from_millis(1),
-        ..StoreOptions::default()
-    };
+    let options = StoreOptions { flush_interval: Duration::from_millis(1), ..StoreOptions::default() };
     let stores = PartitionStores::open(dir, options).unwrap();
     stores.allow_blobs();
     stores
@@ -169,10 +166,7 @@ fn a_damaged_block_costs_only_its_rows_and_revives_no_older_ones() {
     let mut store = open(dir.path()).partition(P1).unwrap();
     let (lost, has_unknown_keys) = salvage(&mut store, Lsn(2));
     // The block has ten rows, and the bloom filter lets one in a hundred others through.
-    assert!(
-        (5..20).contains(&lost.len()) && has_unknown_keys,
-        "{lost:?}"
-    );
+    assert!((5..20).contains(&lost.len()) && has_unknown_keys, "{lost:?}");
     for number in 0..ROWS {
         let expected = noise(number, if number % 20 == 0 { 200 } else { 16 });
         let expected = (number != 1 && !lost.contains(&number)).then_some(expected);
@@ -208,12 +202,7 @@ fn a_missing_or_truncated_file_affects_only_its_partition() {
         let table = latest(dir.path(), "sst");
         match is_missing {
             true => fs::remove_file(table).unwrap(),
-            false => File::options()
-                .write(true)
-                .open(table)
-                .unwrap()
-                .set_len(100)
-                .unwrap(),
+            false => File::options().write(true).open(table).unwrap().set_len(100).unwrap(),
         }
         let stores = open(dir.path());
         assert!(stores.partition(P1).unwrap().health().damage().is_some());
@@ -229,9 +218,7 @@ fn the_loss_of_the_name_of_the_manifest_deletes_no_rows() {
     write(&mut open(dir.path()).partition(P1).unwrap(), 0..10, 16);
     let current = dir.path().join("CURRENT");
     for content in [None, Some("MANIF\0\0\0")] {
-        content
-            .map_or_else(|| fs::remove_file(&current), |it| fs::write(&current, it))
-            .unwrap();
+        content.map_or_else(|| fs::remove_file(&current), |it| fs::write(&current, it)).unwrap();
         let store = open(dir.path()).partition(P1).unwrap();
         assert_eq!(store.get(&key(3)).unwrap(), Some(noise(3, 16)));
     }

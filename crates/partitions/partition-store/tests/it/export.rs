@@ -7,19 +7,14 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::mpsc;
 
-use abide_partition_store::{
-    Export, ExportError, Exported, PartitionStore, PartitionStores, StoreOptions,
-};
+use abide_partition_store::{Export, ExportError, Exported, PartitionStore, PartitionStores, StoreOptions};
 use abide_types::{Lsn, PartitionId};
 use tempfile::TempDir;
 
 const PARTITION: PartitionId = PartitionId(3);
 
 fn options() -> StoreOptions {
-    StoreOptions {
-        memory_bytes: 64 << 20,
-        ..StoreOptions::default()
-    }
+    StoreOptions { memory_bytes: 64 << 20, ..StoreOptions::default() }
 }
 
 fn key(number: u64) -> Vec<u8> {
@@ -50,20 +45,14 @@ fn rows(dir: &Path) -> BTreeMap<Vec<u8>, Vec<u8>> {
             return all;
         }
         for (key, value) in rows {
-            assert_eq!(
-                all.insert(key.to_vec(), value.to_vec()),
-                None,
-                "a row was returned twice"
-            );
+            assert_eq!(all.insert(key.to_vec(), value.to_vec()), None, "a row was returned twice");
         }
     }
 }
 
 fn inodes(export: &Export) -> Vec<u64> {
     let tables = export.files.iter().filter(|name| name.ends_with(".sst"));
-    tables
-        .map(|name| fs::metadata(export.dir.join(name)).unwrap().ino())
-        .collect()
+    tables.map(|name| fs::metadata(export.dir.join(name)).unwrap().ino()).collect()
 }
 
 #[test]
@@ -87,35 +76,18 @@ fn an_export_has_the_state_at_its_start_and_shares_files() {
     let found = rows(&first.dir);
     assert_eq!(found.len(), 1000);
     assert!(found.values().all(|value| value == &1_u64.to_be_bytes()));
-    assert_eq!(
-        first
-            .files
-            .iter()
-            .filter(|name| name.ends_with(".sst"))
-            .count(),
-        1,
-        "{first:?}"
-    );
+    assert_eq!(first.files.iter().filter(|name| name.ends_with(".sst")).count(), 1, "{first:?}");
 
-    let second = export(&mut store, &dir.path().join("exports/b"))
-        .recv()
-        .unwrap()
-        .unwrap();
+    let second = export(&mut store, &dir.path().join("exports/b")).recv().unwrap().unwrap();
     assert_eq!(second.applied, Lsn(3));
     let found = rows(&second.dir);
     assert_eq!(found.len(), 1499);
     assert_eq!(found.get(&key(0)), None);
     assert_eq!(found[&key(600)], 2_u64.to_be_bytes());
-    assert!(
-        inodes(&second).contains(&inodes(&first)[0]),
-        "the first file was rewritten"
-    );
+    assert!(inodes(&second).contains(&inodes(&first)[0]), "the first file was rewritten");
 
     // Without changes, the export consists of the same files.
-    let third = export(&mut store, &dir.path().join("exports/c"))
-        .recv()
-        .unwrap()
-        .unwrap();
+    let third = export(&mut store, &dir.path().join("exports/c")).recv().unwrap().unwrap();
     assert_eq!(inodes(&third), inodes(&second));
     drop((store, other));
 }
@@ -126,10 +98,7 @@ fn an_export_can_be_loaded_into_another_store() {
     let stores = PartitionStores::open(dir.path().join("stores"), options()).unwrap();
     let mut store = stores.partition(PARTITION).unwrap();
     write(&mut store, 5, 0..5000);
-    let export = export(&mut store, &dir.path().join("export"))
-        .recv()
-        .unwrap()
-        .unwrap();
+    let export = export(&mut store, &dir.path().join("export")).recv().unwrap().unwrap();
     drop((store, stores));
 
     let stores = PartitionStores::open(dir.path().join("others"), options()).unwrap();
@@ -142,16 +111,11 @@ fn an_export_can_be_loaded_into_another_store() {
         if rows.is_empty() {
             break;
         }
-        fresh
-            .load(rows.iter().map(|(key, value)| (&key[..], &value[..])))
-            .unwrap();
+        fresh.load(rows.iter().map(|(key, value)| (&key[..], &value[..]))).unwrap();
     }
     crate::load::finish(&mut fresh, exported.applied());
     assert_eq!(fresh.applied(), Lsn(5));
-    assert_eq!(
-        fresh.get(&key(4999)).unwrap().as_deref(),
-        Some(&5_u64.to_be_bytes()[..])
-    );
+    assert_eq!(fresh.get(&key(4999)).unwrap().as_deref(), Some(&5_u64.to_be_bytes()[..]));
     assert_eq!(fresh.get(&key(8001)).unwrap(), None);
     drop(fresh);
 }
@@ -162,17 +126,10 @@ fn exports_of_another_partition_and_other_files_are_rejected() {
     let stores = PartitionStores::open(dir.path().join("stores"), options()).unwrap();
     let mut store = stores.partition(PARTITION).unwrap();
     write(&mut store, 5, 0..10);
-    let export = export(&mut store, &dir.path().join("export"))
-        .recv()
-        .unwrap()
-        .unwrap();
+    let export = export(&mut store, &dir.path().join("export")).recv().unwrap().unwrap();
     assert!(Exported::open(&export.dir, PartitionId(4)).is_err());
     assert!(Exported::open(&dir.path().join("nothing"), PARTITION).is_err());
-    let manifest = export
-        .files
-        .iter()
-        .find(|name| name.starts_with("MANIFEST"))
-        .unwrap();
+    let manifest = export.files.iter().find(|name| name.starts_with("MANIFEST")).unwrap();
     fs::write(export.dir.join(manifest), "nonsense").unwrap();
     assert!(Exported::open(&export.dir, PARTITION).is_err());
     drop(store);
@@ -243,15 +200,8 @@ fn the_manifest_in_an_export_does_not_grow_with_the_flushes() {
         write(&mut store, lsn, 0..1);
         store.flush().unwrap();
     }
-    let export = export(&mut store, &dir.path().join("export"))
-        .recv()
-        .unwrap()
-        .unwrap();
-    let manifest = export
-        .files
-        .iter()
-        .find(|it| it.starts_with("MANIFEST"))
-        .unwrap();
+    let export = export(&mut store, &dir.path().join("export")).recv().unwrap().unwrap();
+    let manifest = export.files.iter().find(|it| it.starts_with("MANIFEST")).unwrap();
     let bytes = fs::metadata(export.dir.join(manifest)).unwrap().len();
     assert!(bytes < 140_000, "{bytes}");
 }

@@ -13,10 +13,7 @@ pub fn reject_options(dir: &Path) {
         digits.split('.').next()?.parse::<u64>().ok()
     };
     let files = fs::read_dir(dir).unwrap();
-    let last = files
-        .filter_map(|file| number(file.unwrap()))
-        .max()
-        .unwrap();
+    let last = files.filter_map(|file| number(file.unwrap())).max().unwrap();
     // RocksDB numbers all of its files together.
     for next in last + 1..last + 20 {
         symlink("/dev/full", dir.join(format!("OPTIONS-{next:06}.dbtmp"))).unwrap();

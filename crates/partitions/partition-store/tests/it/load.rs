@@ -19,9 +19,7 @@ fn put(store: &mut PartitionStore, lsn: u64, key: &'static str, value: &'static 
 }
 
 fn load(store: &mut PartitionStore, rows: &[(&str, &str)]) {
-    let rows = rows
-        .iter()
-        .map(|(key, value)| (key.as_bytes(), value.as_bytes()));
+    let rows = rows.iter().map(|(key, value)| (key.as_bytes(), value.as_bytes()));
     store.load(rows).unwrap();
 }
 
@@ -64,10 +62,7 @@ fn a_load_replaces_all_rows() {
     store.flush().unwrap();
     let crashed = crate::crash::copy(stores.dir());
     let again = open(crashed.path()).partition(P1).unwrap();
-    assert_eq!(
-        (again.applied(), all(&again)),
-        (Lsn(41), "a=new c=newer".to_owned())
-    );
+    assert_eq!((again.applied(), all(&again)), (Lsn(41), "a=new c=newer".to_owned()));
 }
 
 #[test]
@@ -89,10 +84,7 @@ fn an_incomplete_load_of_an_empty_store_leaves_no_rows() {
     store.flush().unwrap();
     assert_eq!(all(&store), "a=replayed");
     let other = stores.partition(P2).unwrap();
-    assert_eq!(
-        (other.applied(), all(&other)),
-        (Lsn(7), "other=1".to_owned())
-    );
+    assert_eq!((other.applied(), all(&other)), (Lsn(7), "other=1".to_owned()));
 }
 
 #[test]
@@ -124,11 +116,7 @@ fn a_crash_at_any_step_of_a_load_leaves_all_former_rows_or_all_new_ones() {
     let mut outcomes = Vec::new();
     let mut crash = || {
         let crashed = crate::crash::copy(stores.dir());
-        open(crashed.path())
-            .partition(P1)
-            .unwrap()
-            .install_some()
-            .unwrap();
+        open(crashed.path()).partition(P1).unwrap().install_some().unwrap();
         let mut store = open(crashed.path()).partition(P1).unwrap();
         install(&mut store);
         let mut keys = Vec::new();
@@ -214,12 +202,7 @@ fn condemned_stores_do_not_open() {
     let stores = open(dir.path());
     stores.condemn("a compaction failed").unwrap();
     drop(stores);
-    let error = PartitionStores::open(dir.path(), StoreOptions::default())
-        .err()
-        .unwrap();
-    assert!(
-        matches!(error, OpenError::Condemned { .. }) && error.is_damage(),
-        "{error:?}"
-    );
+    let error = PartitionStores::open(dir.path(), StoreOptions::default()).err().unwrap();
+    assert!(matches!(error, OpenError::Condemned { .. }) && error.is_damage(), "{error:?}");
     assert!(error.to_string().contains("a compaction failed"), "{error}");
 }

@@ -73,11 +73,7 @@ fn collect(
     if most > 0 {
         scan(&mut |key, value| {
             rows.push((key.to_vec(), value.to_vec()));
-            if rows.len() == most {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            if rows.len() == most { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
     }
     rows

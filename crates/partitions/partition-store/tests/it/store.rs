@@ -6,9 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use abide_partition_store::{
-    OpenError, PartitionStore, PartitionStores, StoreOptions, is_corruption, needs_reopening,
-};
+use abide_partition_store::{OpenError, PartitionStore, PartitionStores, StoreOptions, is_corruption, needs_reopening};
 use abide_types::{Lsn, PartitionId};
 use bytes::Bytes;
 use futures::executor::block_on;
@@ -18,10 +16,7 @@ const P1: PartitionId = PartitionId(1);
 const P2: PartitionId = PartitionId(2);
 
 fn open(dir: &Path) -> Arc<PartitionStores> {
-    let options = StoreOptions {
-        memory_bytes: 64 << 20,
-        ..StoreOptions::default()
-    };
+    let options = StoreOptions { memory_bytes: 64 << 20, ..StoreOptions::default() };
     PartitionStores::open(dir, options).unwrap()
 }
 
@@ -105,11 +100,7 @@ fn a_scan_ends_when_the_visitor_breaks() {
             seen.push(key.to_vec());
             // The visitor can read from the store.
             assert!(store.get(key).unwrap().is_some());
-            if key == b"c" {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            if key == b"c" { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })
         .unwrap();
     assert_eq!(seen, [b"a", b"b", b"c"]);
@@ -162,10 +153,7 @@ fn a_partially_applied_record_is_never_spilled() {
     put(&mut store, 2, "b", "2");
     store.put("half", "");
     let error = store.flush().unwrap_err().to_string();
-    assert!(
-        error.starts_with("cannot spill in the middle of a record in partition-1 of /"),
-        "{error}"
-    );
+    assert!(error.starts_with("cannot spill in the middle of a record in partition-1 of /"), "{error}");
     drop(store);
     let store = stores.partition(P1).unwrap();
     assert_eq!((all(&store).as_str(), store.applied()), ("a=1", Lsn(1)));
@@ -176,32 +164,19 @@ fn short_lived_rows_never_reach_the_database() {
     let dir = dir();
     let stores = open(dir.path());
     let mut store = stores.partition(P1).unwrap();
-    let entries = || {
-        stores
-            .property("rocksdb.num-entries-active-mem-table")
-            .unwrap()
-    };
+    let entries = || stores.property("rocksdb.num-entries-active-mem-table").unwrap();
     put(&mut store, 1, "q/0", "stays");
     store.spill().unwrap();
     let before = entries();
     for number in 1..1_000 {
-        put(
-            &mut store,
-            number * 2,
-            &format!("q/{number}"),
-            "in the queue",
-        );
+        put(&mut store, number * 2, &format!("q/{number}"), "in the queue");
         delete(&mut store, number * 2 + 1, &format!("q/{number}"));
     }
     store.spill().unwrap();
     assert_eq!(entries() - before, 1, "the applied LSN alone");
     delete(&mut store, 3_000, "q/0");
     store.spill().unwrap();
-    assert_eq!(
-        entries() - before,
-        3,
-        "the deletion of an existing row has to be written"
-    );
+    assert_eq!(entries() - before, 3, "the deletion of an existing row has to be written");
     assert_eq!(all(&store), "");
 }
 
@@ -215,14 +190,8 @@ fn partitions_are_isolated_and_dropped_separately() {
     put(&mut two, 9, "a", "of two");
     one.flush().unwrap();
     two.flush().unwrap();
-    assert!(matches!(
-        stores.partition(P1),
-        Err(OpenError::InUse { partition: P1 })
-    ));
-    assert!(matches!(
-        stores.drop_partition(P1),
-        Err(OpenError::InUse { .. })
-    ));
+    assert!(matches!(stores.partition(P1), Err(OpenError::InUse { partition: P1 })));
+    assert!(matches!(stores.drop_partition(P1), Err(OpenError::InUse { .. })));
     drop(one);
     stores.drop_partition(P1).unwrap();
     stores.drop_partition(P1).unwrap();
@@ -239,11 +208,7 @@ fn blocks_of_deleted_files_are_evicted_from_the_cache() {
     let dir = dir();
     let stores = open(dir.path());
     let mut store = stores.partition(P1).unwrap();
-    let used = || {
-        stores
-            .database_property("rocksdb.block-cache-usage")
-            .unwrap()
-    };
+    let used = || stores.database_property("rocksdb.block-cache-usage").unwrap();
     // Incompressible values.
     let value = |round: u64, key: u64| -> String {
         let mut state = (round * KEYS + key + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -270,15 +235,8 @@ fn blocks_of_deleted_files_are_evicted_from_the_cache() {
             first = used();
         }
     }
-    assert!(
-        400_000 < first,
-        "the rows were read through the cache: {first}"
-    );
-    assert!(
-        used() < first * 3,
-        "the cache grew from {first} to {}",
-        used()
-    );
+    assert!(400_000 < first, "the rows were read through the cache: {first}");
+    assert!(used() < first * 3, "the cache grew from {first} to {}", used());
 }
 
 #[test]
@@ -296,12 +254,7 @@ fn maintenance_spills_and_flushes_automatically() {
     let mut lsn = 0;
     until("a flush by size", || {
         lsn += 1;
-        put(
-            &mut store,
-            lsn,
-            &format!("key {lsn}"),
-            "some value or other",
-        );
+        put(&mut store, lsn, &format!("key {lsn}"), "some value or other");
         if store.maintain().unwrap() {
             block_on(store.catch_up()).unwrap();
         }
@@ -313,23 +266,14 @@ fn maintenance_spills_and_flushes_automatically() {
     let crashed = crate::crash::copy(stores.dir());
     let after = open(crashed.path()).partition(P1).unwrap();
     assert!(store.durable_applied() <= after.applied());
-    assert_eq!(
-        get(&after, &format!("key {}", after.applied())).unwrap(),
-        "some value or other"
-    );
-    assert_eq!(
-        get(&after, &format!("key {}", after.applied().next())),
-        None
-    );
+    assert_eq!(get(&after, &format!("key {}", after.applied())).unwrap(), "some value or other");
+    assert_eq!(get(&after, &format!("key {}", after.applied().next())), None);
 }
 
 #[test]
 fn expected_partitions_get_their_families_at_once_and_count_only_with_rows() {
     let dir = dir();
-    let options = StoreOptions {
-        expected_partitions: 3,
-        ..StoreOptions::default()
-    };
+    let options = StoreOptions { expected_partitions: 3, ..StoreOptions::default() };
     let families = || rocksdb::DB::list_cf(&rocksdb::Options::default(), dir.path()).unwrap();
     for applied in [0, 1] {
         let stores = PartitionStores::open(dir.path(), options).unwrap();
@@ -347,17 +291,11 @@ fn many_small_partitions_leave_most_memory_for_rows() {
     let dir = dir();
     // The second time, only the files tell the number.
     for expected_partitions in [256, 0] {
-        let options = StoreOptions {
-            memory_bytes: 64 << 20,
-            expected_partitions,
-            ..StoreOptions::default()
-        };
+        let options = StoreOptions { memory_bytes: 64 << 20, expected_partitions, ..StoreOptions::default() };
         let stores = PartitionStores::open(dir.path(), options).unwrap();
         let families = rocksdb::DB::list_cf(&rocksdb::Options::default(), dir.path()).unwrap();
         assert_eq!(families.len(), 1 + 256);
-        let mut open: Vec<_> = (0..256)
-            .map(|number| stores.partition(PartitionId(number)).unwrap())
-            .collect();
+        let mut open: Vec<_> = (0..256).map(|number| stores.partition(PartitionId(number)).unwrap()).collect();
         // RocksDB measures a memtable when it is written.
         for store in &mut open {
             put(store, store.applied().next().0, "a", "1");
@@ -371,11 +309,8 @@ fn many_small_partitions_leave_most_memory_for_rows() {
 #[test]
 fn an_idle_partition_is_flushed_after_the_interval() {
     let dir = dir();
-    let options = StoreOptions {
-        memory_bytes: 64 << 20,
-        flush_interval: Duration::from_millis(100),
-        ..StoreOptions::default()
-    };
+    let options =
+        StoreOptions { memory_bytes: 64 << 20, flush_interval: Duration::from_millis(100), ..StoreOptions::default() };
     let stores = PartitionStores::open(dir.path(), options).unwrap();
     let mut store = stores.partition(P1).unwrap();
     put(&mut store, 1, "a", "1");
@@ -419,19 +354,10 @@ fn a_view_does_not_change() {
         ControlFlow::Continue(())
     })
     .unwrap();
-    assert_eq!(
-        seen,
-        [
-            (b"a".to_vec(), Bytes::from_static(b"1")),
-            (b"b".to_vec(), Bytes::from_static(b"2"))
-        ]
-    );
+    assert_eq!(seen, [(b"a".to_vec(), Bytes::from_static(b"1")), (b"b".to_vec(), Bytes::from_static(b"2"))]);
     assert_eq!(view.get(b"b").unwrap().unwrap(), "2");
     assert_eq!(view.applied(), Lsn(2));
-    assert_eq!(
-        reader.view().unwrap().get(b"a").unwrap().unwrap(),
-        "changed"
-    );
+    assert_eq!(reader.view().unwrap().get(b"a").unwrap().unwrap(), "changed");
 }
 
 #[test]
@@ -484,12 +410,7 @@ fn damage_is_reported_and_can_be_repaired() {
     let stores = open(dir.path());
     let mut store = stores.partition(P1).unwrap();
     for number in 0..5_000 {
-        put(
-            &mut store,
-            number + 1,
-            &format!("key {number:05}"),
-            &"value ".repeat(20),
-        );
+        put(&mut store, number + 1, &format!("key {number:05}"), &"value ".repeat(20));
     }
     store.flush().unwrap();
     let crashed = crate::crash::copy(stores.dir());
@@ -504,9 +425,7 @@ fn damage_is_reported_and_can_be_repaired() {
     fs::write(&table, &bytes).unwrap();
     let damaged = open(crashed.path());
     let store = damaged.partition(P1).unwrap();
-    let error = store
-        .scan(b"a", b"z", &mut |_, _| ControlFlow::Continue(()))
-        .unwrap_err();
+    let error = store.scan(b"a", b"z", &mut |_, _| ControlFlow::Continue(())).unwrap_err();
     assert!(is_corruption(&error), "{error:?}");
     assert!(error.place.contains(&*crashed.path().to_string_lossy()));
     drop(store);
@@ -522,11 +441,7 @@ fn damage_is_reported_and_can_be_repaired() {
     let opened = PartitionStores::open(crashed.path(), StoreOptions::default());
     let error = opened.err().unwrap();
     assert!(matches!(error, OpenError::Corrupt { .. }), "{error:?}");
-    assert!(
-        error
-            .to_string()
-            .contains(&*crashed.path().to_string_lossy())
-    );
+    assert!(error.to_string().contains(&*crashed.path().to_string_lossy()));
     PartitionStores::destroy(crashed.path()).unwrap();
     assert_eq!(all(&open(crashed.path()).partition(P1).unwrap()), "");
 }
@@ -576,9 +491,7 @@ fn memtables_stay_near_their_budget_while_many_partitions_write_large_rows() {
         ..StoreOptions::default()
     };
     let stores = PartitionStores::open(dir.path(), options).unwrap();
-    let mut partitions: Vec<_> = (0..32)
-        .map(|id| stores.partition(PartitionId(id)).unwrap())
-        .collect();
+    let mut partitions: Vec<_> = (0..32).map(|id| stores.partition(PartitionId(id)).unwrap()).collect();
     let value = "x".repeat(256 << 10);
     for lsn in 1..=24 {
         for store in &mut partitions {
@@ -590,9 +503,5 @@ fn memtables_stay_near_their_budget_while_many_partitions_write_large_rows() {
         let used = stores.property("rocksdb.cur-size-all-mem-tables").unwrap();
         assert!(used < 32 << 20, "memtables have {used} bytes");
     }
-    assert!(
-        partitions
-            .iter()
-            .all(|store| get(store, "key 1").unwrap() == value)
-    );
+    assert!(partitions.iter().all(|store| get(store, "key 1").unwrap() == value));
 }

@@ -1,8 +1,8 @@
 //! Backs up the whole cluster at one point in time.
 //!
-//! A node pauses all partitions, lets each leader cut a snapshot (`leader::maintenance::backup`), resumes them, and waits
-//! until the snapshots are uploaded. The backup starts again if a partition changes its leader meanwhile. Start at
-//! [`back_up`].
+//! A node pauses all partitions, lets each leader cut a snapshot (`leader::maintenance::backup`), resumes them, and
+//! waits until the snapshots are uploaded. The backup starts again if a partition changes its leader meanwhile. Start
+//! at [`back_up`].
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -17,8 +17,8 @@ use abide_rpc::proto::partition::{
 use abide_rpc::proto::snapshots::backup_progress::Step;
 use abide_sealing::BackupKey;
 use abide_snapshots::{
-    BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Destination,
-    MADE_WITHIN, RepositoryError, RestoredFrom, SnapshotRef,
+    BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, MADE_WITHIN, RepositoryError,
+    RestoredFrom, SnapshotRef,
 };
 use abide_types::{PartitionId, Timestamp};
 use futures::future::join_all;
@@ -37,12 +37,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often leaders are asked whether their snapshot is uploaded.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The metadata documents in a backup: settings of users, but neither nodes nor placement.
-const DOCUMENTS: [&str; 4] = [
-    keys::CLUSTER,
-    keys::MANY_SERVICE_KEYS,
-    keys::SCHEMA,
-    keys::LIMITS,
-];
+const DOCUMENTS: [&str; 4] = [keys::CLUSTER, keys::MANY_SERVICE_KEYS, keys::SCHEMA, keys::LIMITS];
 
 /// Those that it contains only with a key.
 const SECRETS: [&str; 2] = [keys::ACCESS, keys::HEADER_KEY];
@@ -109,8 +104,7 @@ pub async fn notify(progress: &Progress, step: Step) -> Result<(), BackupError> 
 
 // Boxed, because the futures below nest too deeply for the compiler.
 type Attempt<'a> = Pin<Box<dyn Future<Output = Result<BackupManifest, BackupError>> + Send + 'a>>;
-type Reading<'a> =
-    Pin<Box<dyn Future<Output = Result<Vec<BackedUpDocument>, BackupError>> + Send + 'a>>;
+type Reading<'a> = Pin<Box<dyn Future<Output = Result<Vec<BackedUpDocument>, BackupError>> + Send + 'a>>;
 
 /// Backs the cluster up.
 ///
@@ -125,9 +119,7 @@ pub async fn back_up(
     let backups = Backups::at(order.destination.clone());
     let cluster = cluster_id(&metadata.view()).ok_or(BackupError::NoCluster)?;
     let begun = Timestamp::from_system(time_of_day());
-    let marker = backups
-        .begin(order.is_scheduled.then_some(&cluster), begun.0)
-        .await?;
+    let marker = backups.begin(order.is_scheduled.then_some(&cluster), begun.0).await?;
     let making: Attempt<'_> = Box::pin(attempts(metadata, router, &backups, order, progress));
     let made = timeout(MADE_WITHIN, making).await;
     marker.remove().await;
@@ -143,8 +135,7 @@ async fn attempts(
 ) -> Result<BackupManifest, BackupError> {
     let mut attempt = 1;
     loop {
-        let outcome: Attempt<'_> =
-            Box::pin(one_attempt(metadata, router, backups, order, progress));
+        let outcome: Attempt<'_> = Box::pin(one_attempt(metadata, router, backups, order, progress));
         match outcome.await {
             Err(error @ BackupError::Partition { .. }) if attempt < MAX_ATTEMPTS => {
                 tracing::warn!(%error, attempt, "backup failed, retrying");
@@ -173,30 +164,20 @@ async fn one_attempt(
     let created_at = Timestamp::from_system(time_of_day());
     let cuts = cuts(router, &partitions, hold, order.destination.url()).await;
     // Resumes all partitions, also after a failure.
-    let release = partitions
-        .iter()
-        .map(|partition| router.archive(*partition, request(Ask::Release(hold)), ANSWER_TIMEOUT));
+    let release =
+        partitions.iter().map(|partition| router.archive(*partition, request(Ask::Release(hold)), ANSWER_TIMEOUT));
     join_all(release).await;
     let held = now() - begun;
     let cuts = cuts?;
-    tracing::info!(
-        ?held,
-        partitions = partitions.len(),
-        "paused all partitions for a backup"
-    );
-    notify(
-        progress,
-        Step::HeldMicros(u64::try_from(held.as_micros()).unwrap_or(u64::MAX)),
-    )
-    .await?;
+    tracing::info!(?held, partitions = partitions.len(), "paused all partitions for a backup");
+    notify(progress, Step::HeldMicros(u64::try_from(held.as_micros()).unwrap_or(u64::MAX))).await?;
     // After the cuts, so that the documents contain everything that the partitions refer to.
     let plain = |_: &str, value: &[u8]| String::from_utf8(value.to_vec()).ok();
     let reading: Reading<'_> = Box::pin(read(metadata, &DOCUMENTS, plain));
     let documents = reading.await?;
     let mut secrets = Vec::new();
     if let Some(key) = &order.key {
-        let reading: Reading<'_> =
-            Box::pin(read(metadata, &SECRETS, |name, it| key.seal(name, it)));
+        let reading: Reading<'_> = Box::pin(read(metadata, &SECRETS, |name, it| key.seal(name, it)));
         secrets = reading.await?;
     }
     let snapshots = wait_for_uploads(router, cuts, progress).await?;
@@ -221,9 +202,7 @@ async fn one_attempt(
 
 /// The backup from which this cluster was restored, if its id is known.
 fn restored_from(view: &View) -> Option<RestoredFrom> {
-    let Origin {
-        backup, cluster, ..
-    } = Origin::of(view, PartitionId(0))?;
+    let Origin { backup, cluster, .. } = Origin::of(view, PartitionId(0))?;
     (!backup.is_empty()).then_some(RestoredFrom { backup, cluster })
 }
 
@@ -232,10 +211,7 @@ fn request(kind: Ask) -> ArchiveRequest {
 }
 
 fn failed(partition: PartitionId, reason: impl ToString) -> BackupError {
-    BackupError::Partition {
-        partition,
-        reason: reason.to_string(),
-    }
+    BackupError::Partition { partition, reason: reason.to_string() }
 }
 
 /// Pauses all partitions, then cuts a snapshot of each. Returns the tickets of the uploads.
@@ -281,10 +257,7 @@ async fn wait_for_uploads(
     loop {
         let asked = waiting.iter().map(async |(partition, ticket)| {
             let ask = request(Ask::Ticket(*ticket));
-            (
-                *partition,
-                router.archive(*partition, ask, ANSWER_TIMEOUT).await,
-            )
+            (*partition, router.archive(*partition, ask, ANSWER_TIMEOUT).await)
         });
         for (partition, answer) in join_all(asked).await {
             match answer.map_err(|error| failed(partition, error))? {
@@ -294,10 +267,7 @@ async fn wait_for_uploads(
                         serde_json::from_slice(&json).map_err(|error| failed(partition, error))?;
                     waiting.remove(&partition);
                     let partition = partition.0;
-                    snapshots.push(BackedUpPartition {
-                        partition,
-                        snapshot,
-                    });
+                    snapshots.push(BackedUpPartition { partition, snapshot });
                     notify(progress, Step::Partition(partition.into())).await?;
                 }
                 Answer::Failed(reason) => return Err(failed(partition, reason)),
@@ -320,21 +290,11 @@ async fn read(
 ) -> Result<Vec<BackedUpDocument>, BackupError> {
     let mut documents = Vec::new();
     for &key in keys {
-        let wrong = |reason: String| BackupError::Document {
-            key: key.to_owned(),
-            reason,
-        };
-        let stored = metadata
-            .read(key)
-            .await
-            .map_err(|error| wrong(error.to_string()))?;
+        let wrong = |reason: String| BackupError::Document { key: key.to_owned(), reason };
+        let stored = metadata.read(key).await.map_err(|error| wrong(error.to_string()))?;
         if let Some(stored) = stored {
-            let value =
-                encode(key, &stored.value).ok_or_else(|| wrong("cannot encode it".to_owned()))?;
-            documents.push(BackedUpDocument {
-                key: key.to_owned(),
-                value,
-            });
+            let value = encode(key, &stored.value).ok_or_else(|| wrong("cannot encode it".to_owned()))?;
+            documents.push(BackedUpDocument { key: key.to_owned(), value });
         }
     }
     Ok(documents)

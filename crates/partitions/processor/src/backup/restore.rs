@@ -19,14 +19,8 @@ pub fn plan_restore(
     manifest: BackupManifest,
     backup_key: Option<&BackupKey>,
 ) -> Result<PlanRestoreReply, BackupError> {
-    let mut reply = PlanRestoreReply {
-        backup: Some(summary(&manifest)),
-        ..PlanRestoreReply::default()
-    };
-    let invalid = |key: &str, reason: String| BackupError::Document {
-        key: key.to_owned(),
-        reason,
-    };
+    let mut reply = PlanRestoreReply { backup: Some(summary(&manifest)), ..PlanRestoreReply::default() };
+    let invalid = |key: &str, reason: String| BackupError::Document { key: key.to_owned(), reason };
     for document in manifest.documents {
         let (key, value) = (document.key, Bytes::from(document.value));
         if key == keys::CLUSTER {
@@ -46,9 +40,7 @@ pub fn plan_restore(
         for BackedUpDocument { key, value } in manifest.secrets {
             let reason = "it was encrypted with another `worker.snapshots.backup-key-file`";
             let value = backup_key.open(&key, &value);
-            let value = value
-                .ok_or_else(|| invalid(&key, reason.to_owned()))?
-                .into();
+            let value = value.ok_or_else(|| invalid(&key, reason.to_owned()))?.into();
             reply.documents.push(Document { key, value });
         }
     }
@@ -63,10 +55,7 @@ pub fn plan_restore(
         };
         let value = serde_json::to_vec(&origin);
         let value = value.map_err(|error| invalid(&key, error.to_string()))?;
-        reply.documents.push(Document {
-            key,
-            value: value.into(),
-        });
+        reply.documents.push(Document { key, value: value.into() });
     }
     Ok(reply)
 }
@@ -79,18 +68,14 @@ pub fn summary(manifest: &BackupManifest) -> Backup {
         fingerprint: manifest.cluster.fingerprint.clone(),
         partitions: manifest.partitions.into(),
         created_at: manifest.created_at,
-        bytes: manifest
-            .snapshots
-            .iter()
-            .map(|found| found.snapshot.bytes)
-            .sum(),
+        bytes: manifest.snapshots.iter().map(|found| found.snapshot.bytes).sum(),
         version: manifest.version.clone(),
         has_secrets: !manifest.secrets.is_empty(),
         scheduled: manifest.scheduled,
-        restored_from: manifest.restored_from.as_ref().map(|it| RestoredFrom {
-            backup: it.backup.clone(),
-            fingerprint: it.cluster.fingerprint.clone(),
-        }),
+        restored_from: manifest
+            .restored_from
+            .as_ref()
+            .map(|it| RestoredFrom { backup: it.backup.clone(), fingerprint: it.cluster.fingerprint.clone() }),
         ..Backup::default()
     }
 }

@@ -27,23 +27,13 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
         partition.deadlines.touch(deadline);
     }
     match action {
-        Action::Start {
-            id,
-            incarnation,
-            start,
-            handler,
-            queue,
-            is_cancelled,
-        } => {
+        Action::Start { id, incarnation, start, handler, queue, is_cancelled } => {
             if let Some(flow) = queue.as_ref().and_then(|queue| queue.flow.as_ref()) {
                 parts.hot_spots.started_in(id.partition_key(), &flow.scope);
             }
             let started = Started {
                 id,
-                start: Start {
-                    incarnation,
-                    number: start,
-                },
+                start: Start { incarnation, number: start },
                 handler: &handler,
                 queue: queue.map(|queue| *queue),
                 is_cancelled,
@@ -62,34 +52,15 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             }
             let (entry, large_value) = entries::for_attempt(partition.store, entry);
             let large_value = large_value.map(Box::new);
-            (parts.attempts).notify(
-                &id,
-                ToAttempt::Notification {
-                    index,
-                    entry,
-                    large_value,
-                },
-            );
+            (parts.attempts).notify(&id, ToAttempt::Notification { index, entry, large_value });
         }
-        Action::CommandAck { id, command_index } => parts
-            .attempts
-            .notify(&id, ToAttempt::CommandAck { command_index }),
+        Action::CommandAck { id, command_index } => parts.attempts.notify(&id, ToAttempt::CommandAck { command_index }),
         Action::Stop { id } => stop(partition, &mut parts.attempts, &id),
         Action::RetryNow { id } => parts.attempts.retry_now(&id),
-        Action::Created {
-            id,
-            target,
-            at,
-            trace,
-        } => spans::started(&partition.context.options.tracer, &id, &target, at, &trace),
-        Action::Completed {
-            id,
-            target,
-            outcome,
-            trace,
-            deployment,
-            took,
-        } => {
+        Action::Created { id, target, at, trace } => {
+            spans::started(&partition.context.options.tracer, &id, &target, at, &trace)
+        }
+        Action::Completed { id, target, outcome, trace, deployment, took } => {
             let completion = Completion {
                 target: &target,
                 pinned: deployment.and_then(|id| DeploymentId::from_bytes(&id)),
@@ -104,55 +75,34 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             }
             parts.attempts.remove(&id);
             for responder in parts.waiters.take(&id) {
-                let answer = Answer {
-                    outcome: outcome.clone(),
-                    expires_at: None,
-                    target: target.clone(),
-                    is_awaited: true,
-                };
+                let answer =
+                    Answer { outcome: outcome.clone(), expires_at: None, target: target.clone(), is_awaited: true };
                 parts.waiters.results.answer(partition, answer, responder);
             }
         }
-        Action::StatusChanged {
-            id,
-            service,
-            created_at,
-            counted_until,
-            from,
-            to,
-        } => (parts.index).change(service, Listed { created_at, id }, counted_until, from, to),
+        Action::StatusChanged { id, service, created_at, counted_until, from, to } => {
+            (parts.index).change(service, Listed { created_at, id }, counted_until, from, to)
+        }
         Action::TroubleChanged { id, from, to } => {
             (parts.index).change_trouble(&id, from.as_deref(), to.as_deref());
         }
         Action::StateExpired => probe::reached(Probe::StateExpired),
         Action::ArmTimer { key, .. } => parts.timers.arm(key),
         Action::DisarmTimer { key, .. } => parts.timers.disarm(&key),
-        Action::Send {
-            to,
-            position,
-            message,
-        } => parts.outbox.add(to, position, message),
-        Action::InstancesChanged {
-            service,
-            registered,
-            removed,
-        } => {
+        Action::Send { to, position, message } => parts.outbox.add(to, position, message),
+        Action::InstancesChanged { service, registered, removed } => {
             for id in &removed {
                 parts.registry.leases.remove(&service, id);
             }
             if let Some(instance) = &registered {
                 let (service, id) = (service.clone(), instance.id.clone());
-                parts
-                    .registry
-                    .leases
-                    .register(service, id, instance.position, abide_clock::now());
+                parts.registry.leases.register(service, id, instance.position, abide_clock::now());
             }
             (parts.registry.changes).add(&service, registered.as_deref(), removed);
         }
         Action::StreamChanged { id } => parts.stream_readers.on_change(partition, id),
         Action::StreamSendRejected { code } => {
-            metrics::counter!("abide_stream_sends_rejected_total", "code" => code.to_string())
-                .increment(1);
+            metrics::counter!("abide_stream_sends_rejected_total", "code" => code.to_string()).increment(1);
         }
         Action::AckDelivery { to, position } => parts.inbound.acknowledge(to, position),
     }
@@ -186,13 +136,12 @@ fn touched_by(action: &Action) -> Option<Deadline> {
 
 fn is_cancellation(entry: &RawEntry) -> bool {
     entry.ty == MessageType::Signal.code()
-        && Notification::decode(entry)
-            .is_ok_and(|notification| notification.id == NotificationId::CANCEL)
+        && Notification::decode(entry).is_ok_and(|notification| notification.id == NotificationId::CANCEL)
 }
 
-/// Lets a cancelled invocation react now. One that has not started ends: otherwise it would react only when its turn comes, and
-/// its caller, which is cancelled as well, would wait for it. Others start their next attempt, because their handlers may have
-/// to undo what they did.
+/// Lets a cancelled invocation react now. One that has not started ends: otherwise it would react only when its turn
+/// comes, and its caller, which is cancelled as well, would wait for it. Others start their next attempt, because their
+/// handlers may have to undo what they did.
 fn cancel(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationId) {
     let row = read_invocation(partition.store, id).ok().flatten();
     let has_started = row.is_none_or(|row| row.pinned.is_some());
@@ -209,16 +158,13 @@ fn cancel(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &Invocatio
     }
 }
 
-/// Stops the attempts of an invocation. If its cancellation was committed just before the pause after a failure, it resumes:
-/// the same happens if they are committed in the other order.
+/// Stops the attempts of an invocation. If its cancellation was committed just before the pause after a failure, it
+/// resumes: the same happens if they are committed in the other order.
 fn stop(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationId) {
     let running = attempts.get(id);
     if running.is_some_and(|running| running.is_pausing && running.missed_cancellation) {
-        let resume = state::Operate {
-            id: Bytes::from(id),
-            operation: state::Operation::Resume as i32,
-            ..Default::default()
-        };
+        let resume =
+            state::Operate { id: Bytes::from(id), operation: state::Operation::Resume as i32, ..Default::default() };
         (partition.proposals).propose(Kind::Operate(resume), Callback::None);
     }
     if let Some((subject, usage)) = attempts.usage(id) {

@@ -1,8 +1,8 @@
 //! When each part of the leader has work: one table, whose minimum is the next wake-up.
 //!
-//! Code that gives a part work, or an earlier deadline, calls [`Deadlines::touch`]. The loop then runs the part, asks it for its
-//! next deadline, and leaves it alone until then. To add a timer, add a variant; the compiler names the two places in
-//! `event_loop` that need it. `invariants` notices a missing `touch`.
+//! Code that gives a part work, or an earlier deadline, calls [`Deadlines::touch`]. The loop then runs the part, asks
+//! it for its next deadline, and leaves it alone until then. To add a timer, add a variant; the compiler names the two
+//! places in `event_loop` that need it. `invariants` notices a missing `touch`.
 
 use abide_clock::Instant;
 
@@ -73,10 +73,7 @@ pub(crate) struct Deadlines {
 impl Deadlines {
     /// A table without deadlines.
     pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            at: [None; _],
-            past: now,
-        }
+        Self { at: [None; _], past: now }
     }
 
     /// Makes a part due at once.

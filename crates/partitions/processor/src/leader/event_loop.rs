@@ -1,7 +1,7 @@
 //! The loop of a leader.
 //!
-//! Each pass applies the committed records, runs the parts whose [`Deadline`] is due, appends the new commands to the log, and
-//! waits for the next event or deadline. Start at [`Leader::run`].
+//! Each pass applies the committed records, runs the parts whose [`Deadline`] is due, appends the new commands to the
+//! log, and waits for the next event or deadline. Start at [`Leader::run`].
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -120,15 +120,9 @@ impl<'a> Leader<'a> {
 
     /// Leads until another leader takes over.
     pub(crate) async fn run(mut self) -> Result<StepDown, PartitionError> {
-        announce(
-            &self.partition.context.view(),
-            &mut self.partition,
-            &mut self.parts.attempts.scheduler,
-        );
+        announce(&self.partition.context.view(), &mut self.partition, &mut self.parts.attempts.scheduler);
         let end = self.lead().await;
-        if matches!(end, Ok(StepDown::Reassigned))
-            && self.partition.proposals.lazy_until().is_some()
-        {
+        if matches!(end, Ok(StepDown::Reassigned)) && self.partition.proposals.lazy_until().is_some() {
             // The successor finds them, unless it has fenced the log already.
             self.partition.proposals.flush();
             self.append();
@@ -145,14 +139,10 @@ impl<'a> Leader<'a> {
         loop {
             // Borrowing takes a lock that all leaders share.
             if views.has_changed().unwrap_or(true)
-                && let Some(entry) = (self.metadata).update(
-                    &views.borrow_and_update(),
-                    &mut self.partition,
-                    &mut self.parts,
-                )?
+                && let Some(entry) =
+                    (self.metadata).update(&views.borrow_and_update(), &mut self.partition, &mut self.parts)?
             {
-                self.maintenance
-                    .set_replicas(&Vec::from_iter(entry.holders()));
+                self.maintenance.set_replicas(&Vec::from_iter(entry.holders()));
                 if self.partition.epoch < entry.epoch {
                     return Ok(StepDown::Reassigned);
                 }
@@ -210,8 +200,8 @@ impl<'a> Leader<'a> {
         }
     }
 
-    /// Takes in what waits while there is room for its commands: from attempts and from all others in turns, so that a busy
-    /// partition still accepts calls.
+    /// Takes in what waits while there is room for its commands: from attempts and from all others in turns, so that a
+    /// busy partition still accepts calls.
     fn take_in(&mut self) -> Result<(), PartitionError> {
         while self.partition.proposals.has_room() {
             if !self.is_turn_of_events()
@@ -233,11 +223,7 @@ impl<'a> Leader<'a> {
 
     fn on_effects(&mut self, effects: Effects) -> Result<(), PartitionError> {
         self.events_next = true;
-        Ok(effects::on_effects(
-            &mut self.partition,
-            &mut self.parts.attempts,
-            effects,
-        )?)
+        Ok(effects::on_effects(&mut self.partition, &mut self.parts.attempts, effects)?)
     }
 
     fn on_event(&mut self, event: Event) -> Result<(), PartitionError> {
@@ -258,32 +244,21 @@ impl<'a> Leader<'a> {
                 parts.outbox.receive(&acks, &mut partition.proposals);
                 partition.deadlines.touch(Deadline::Outbox);
             }
-            Event::Attempts(question) => {
-                requests::describe_attempts(partition, &parts.attempts, question)
-            }
-            Event::Heartbeats(question) => parts
-                .registry
-                .describe_heartbeats(partition.context.now(), question),
+            Event::Attempts(question) => requests::describe_attempts(partition, &parts.attempts, question),
+            Event::Heartbeats(question) => parts.registry.describe_heartbeats(partition.context.now(), question),
         }
         Ok(())
     }
 
     /// Handles a notice and those that wait behind it now.
     fn on_notices(&mut self, first: Notice) {
-        let Parts {
-            grants,
-            attempts,
-            waiters,
-            ..
-        } = &mut self.parts;
+        let Parts { grants, attempts, waiters, .. } = &mut self.parts;
         let notices = &mut self.incoming.notices;
         let waiting = (0..notices.len()).map_while(|_| notices.try_recv().ok());
         for notice in std::iter::once(first).chain(waiting) {
             match notice {
                 Notice::Progress(node, progress) => self.maintenance.on_progress(node, &progress),
-                Notice::AskForStarts(ask) => {
-                    grants.answer(&mut self.partition, attempts.scheduler.book(), ask)
-                }
+                Notice::AskForStarts(ask) => grants.answer(&mut self.partition, attempts.scheduler.book(), ask),
                 Notice::Departure(id) => {
                     if waiters.depart(&id) {
                         attempts.scheduler.depart(&id, abide_clock::now());
@@ -303,9 +278,7 @@ impl<'a> Leader<'a> {
     fn apply_committed(&mut self) -> Result<(), PartitionError> {
         let (context, partition) = (self.partition.context, self.partition.id);
         let metrics = &context.metrics;
-        while let Some(record) =
-            (self.partition.proposals).pop_committed(self.log.sequencer().committed())
-        {
+        while let Some(record) = (self.partition.proposals).pop_committed(self.log.sequencer().committed()) {
             let lsn = record.lsn;
             let begun = abide_clock::now();
             let waited = begun.saturating_duration_since(record.appended_at);
@@ -348,9 +321,7 @@ impl<'a> Leader<'a> {
         self.active = true;
         let (partition, parts) = (&mut self.partition, &mut self.parts);
         if partition.id == grants::KEEPER {
-            parts
-                .grants
-                .become_keeper(self.machine.keeper_leases().into(), appended);
+            parts.grants.become_keeper(self.machine.keeper_leases().into(), appended);
         }
         parts.load(partition)?;
         partition.context.statuses.report(partition.id, |status| {
@@ -363,11 +334,7 @@ impl<'a> Leader<'a> {
         partition.context.metrics.took_over(took, true);
         tracing::info!(partition = %partition.id, epoch = %partition.epoch, ?took, applied = %partition.store.applied(),
             invoked = parts.attempts.len(), "leads");
-        for part in [
-            Deadline::Attempts,
-            Deadline::Outbox,
-            Deadline::Acknowledgements,
-        ] {
+        for part in [Deadline::Attempts, Deadline::Outbox, Deadline::Acknowledgements] {
             partition.deadlines.touch(part);
         }
         let now = abide_clock::now();
@@ -390,12 +357,7 @@ impl<'a> Leader<'a> {
             partition.deadlines.touch(Deadline::Attempts);
         }
         if !parts.attempts.scheduler.is_paused {
-            (self.rewind).run(
-                partition.context,
-                partition.store,
-                &mut partition.proposals,
-                time,
-            )?;
+            (self.rewind).run(partition.context, partition.store, &mut partition.proposals, time)?;
         }
         self.schedule(Deadline::Timers, now);
         // Nearly each pass has records or replies for the log.
@@ -409,13 +371,7 @@ impl<'a> Leader<'a> {
         if let Some(mut invariants) = self.invariants.take() {
             let now = abide_clock::now();
             let needed = |part| self.next_work(part, now);
-            invariants.check(
-                &self.partition,
-                &self.parts,
-                &self.maintenance,
-                self.log.sequencer(),
-                needed,
-            )?;
+            invariants.check(&self.partition, &self.parts, &self.maintenance, self.log.sequencer(), needed)?;
             self.invariants = Some(invariants);
         }
         Ok(())
@@ -446,9 +402,7 @@ impl<'a> Leader<'a> {
                 parts.outbox.refill(partition.store)?;
                 parts.outbox.send(partition, now)?;
             }
-            Deadline::Acknowledgements => {
-                parts.inbound.send_acknowledgements(context, partition.id)
-            }
+            Deadline::Acknowledgements => parts.inbound.send_acknowledgements(context, partition.id),
             Deadline::Waiters => {
                 for id in parts.waiters.expire(now) {
                     parts.attempts.note_awaited(id, &mut partition.deadlines);
@@ -463,19 +417,14 @@ impl<'a> Leader<'a> {
                 }
             }
             Deadline::StatusIndex => {
-                context
-                    .metrics
-                    .counted(parts.index.step(partition.store, now)?);
+                context.metrics.counted(parts.index.step(partition.store, now)?);
                 let (attempts, store) = (&parts.attempts, &*partition.store);
                 parts.index.answer_waiting(Known { attempts, store }, now);
             }
             Deadline::Retention => self.maintenance.purge(now, partition, &mut self.machine)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, partition)?,
             Deadline::Backup => self.maintenance.update_hold(now, partition),
-            Deadline::Archive => {
-                self.maintenance
-                    .archive(now, partition, self.log.sequencer_mut())?
-            }
+            Deadline::Archive => self.maintenance.archive(now, partition, self.log.sequencer_mut())?,
             Deadline::Log => {
                 let was_full = !partition.proposals.has_room();
                 self.append();
@@ -487,8 +436,8 @@ impl<'a> Leader<'a> {
         Ok(())
     }
 
-    /// Gives the room in a queue that was full to the timers and to all others in turns. Otherwise an overloaded partition
-    /// would fill it with requests each time, and no timer would fire.
+    /// Gives the room in a queue that was full to the timers and to all others in turns. Otherwise an overloaded
+    /// partition would fill it with requests each time, and no timer would fire.
     fn share_room(&mut self, now: Instant) -> Result<(), PartitionError> {
         self.schedule(Deadline::Timers, now);
         if self.timers_next && self.partition.deadlines.is_due(Deadline::Timers, now) {
@@ -511,8 +460,9 @@ impl<'a> Leader<'a> {
             // Timers do not fire until appending the waiting commands makes room.
             Deadline::Timers if !partition.proposals.has_room() => None,
             // One that is due may have to wait until others are applied.
-            Deadline::Timers => (parts.timers.deadline(partition.context, now))
-                .filter(|at| now < *at || 0 < partition.timers_allowed()),
+            Deadline::Timers => {
+                (parts.timers.deadline(partition.context, now)).filter(|at| now < *at || 0 < partition.timers_allowed())
+            }
             Deadline::Attempts => parts.attempts.scheduler.next_wake(),
             Deadline::Keeper => parts.grants.next_request(&parts.attempts.scheduler, now),
             Deadline::Outbox => parts.outbox.next_resend(),

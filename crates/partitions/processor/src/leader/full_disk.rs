@@ -1,9 +1,9 @@
 //! What a leader accepts while the disks of its log are full.
 //!
-//! Its records then go to the reserve of these disks (see [`abide_log::Sequencer::lacks_space`]), which must last until enough
-//! data is deleted. The leader therefore fires no timers, leaves the effects of attempts waiting, and rejects requests that add
-//! data. Expiry continues. The commands that were queued before are committed first, because a deletion must not overtake a
-//! command that refers to the deleted value.
+//! Its records then go to the reserve of these disks (see [`abide_log::Sequencer::lacks_space`]), which must last until
+//! enough data is deleted. The leader therefore fires no timers, leaves the effects of attempts waiting, and rejects
+//! requests that add data. Expiry continues. The commands that were queued before are committed first, because a
+//! deletion must not overtake a command that refers to the deleted value.
 
 use abide_partition_client::protocol::Request;
 use abide_state_machine::proto::{Operation, StreamOperation, command::Kind};
@@ -37,10 +37,9 @@ fn request_adds_data(request: &Request) -> bool {
 fn deletes(command: &Kind) -> bool {
     match command {
         // An invocation can be purged only after it has ended.
-        Kind::Operate(operate) => matches!(
-            operate.operation(),
-            Operation::Kill | Operation::Purge | Operation::PurgeJournal
-        ),
+        Kind::Operate(operate) => {
+            matches!(operate.operation(), Operation::Kill | Operation::Purge | Operation::PurgeJournal)
+        }
         Kind::MutateState(change) => change.entries.is_empty(),
         Kind::MutateEntry(change) => change.value.is_none(),
         Kind::ChangeStream(change) => change.operation() == StreamOperation::Delete,

@@ -1,8 +1,8 @@
 //! Measures the throughput of a leader, and finds the key or scope that causes most of it.
 //!
-//! Each window elects a partition key by a majority vote of its completed invocations (Boyer and Moore, "MJRTY"). The next window
-//! counts that candidate exactly and learns its name, so a burst within one window finds nothing. Calls without a key or scope
-//! have no name. Start at [`HotSpots::completed`].
+//! Each window elects a partition key by a majority vote of its completed invocations (Boyer and Moore, "MJRTY"). The
+//! next window counts that candidate exactly and learns its name, so a burst within one window finds nothing. Calls
+//! without a key or scope have no name. Start at [`HotSpots::completed`].
 
 use std::time::Duration;
 
@@ -28,22 +28,11 @@ pub(crate) struct HotSpots {
 
 impl HotSpots {
     pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            since: now,
-            completed: 0,
-            committing: Duration::ZERO,
-            vote: Vote::new(PartitionKey(0)),
-            candidate: None,
-        }
+        Self { since: now, completed: 0, committing: Duration::ZERO, vote: Vote::new(PartitionKey(0)), candidate: None }
     }
 
     /// An invocation has completed, `took` after it was due.
-    pub(crate) fn completed(
-        &mut self,
-        of: PartitionKey,
-        target: &InvocationTarget,
-        took: Duration,
-    ) {
+    pub(crate) fn completed(&mut self, of: PartitionKey, target: &InvocationTarget, took: Duration) {
         self.completed += 1;
         self.vote.cast(&of);
         let Some(candidate) = self.candidate.as_mut().filter(|it| it.partition_key == of) else {
@@ -201,12 +190,8 @@ mod tests {
             1 => call(spots, "Cart", &number.to_string()),
             _ => call(spots, "Cart", "hot"),
         });
-        let expected = HotSpot {
-            service: Some("Cart".to_owned()),
-            name: "hot".to_owned(),
-            per_second: 80,
-            queue_length: 20,
-        };
+        let expected =
+            HotSpot { service: Some("Cart".to_owned()), name: "hot".to_owned(), per_second: 80, queue_length: 20 };
         assert_eq!(found, Some(expected));
     }
 
@@ -217,12 +202,7 @@ mod tests {
             spots.started_in(scope, "acme");
             spots.completed(scope, &target("Cart", Some(&number.to_string())), TOOK);
         });
-        let expected = HotSpot {
-            service: None,
-            name: "acme".to_owned(),
-            per_second: 100,
-            queue_length: 0,
-        };
+        let expected = HotSpot { service: None, name: "acme".to_owned(), per_second: 100, queue_length: 0 };
         assert_eq!(found, Some(expected));
     }
 

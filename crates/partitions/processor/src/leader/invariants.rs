@@ -22,8 +22,8 @@ use super::partition::Partition;
 use super::parts::Parts;
 use super::rows::{invoked_ids, read_invocation};
 
-/// The simulation checks all rows after each record if there are no more than these. It checks more rows less often, so that
-/// a record costs the same however large the store is. A broken row usually stays broken until then.
+/// The simulation checks all rows after each record if there are no more than these. It checks more rows less often, so
+/// that a record costs the same however large the store is. A broken row usually stays broken until then.
 const ROWS_A_RECORD: u64 = 64;
 /// Stored times are whole milliseconds, and a wake-up is slightly later.
 const ROUNDING: Duration = Duration::from_millis(2);
@@ -54,12 +54,14 @@ impl Invariants {
     ///
     /// - Exactly the committed records are applied, and the rows satisfy the invariants of the state machine.
     /// - Each stored timer is in memory, beyond the horizon or about to fire, and none fires early.
-    /// - The outbox has sent the first unacknowledged rows. Only stored messages are acknowledged, and none is proposed twice.
+    /// - The outbox has sent the first unacknowledged rows. Only stored messages are acknowledged, and none is proposed
+    ///   twice.
     /// - Each invoked invocation runs, backs off, ends, waits for a slot, a limit or its effects, or will be read from
     ///   the backlog.
     /// - Clients wait only for unfinished invocations.
     /// - The effects of trimmed records are stored elsewhere.
-    /// - No deadline is later than its part says, or than the stored timers and messages and the waiting clients require.
+    /// - No deadline is later than its part says, or than the stored timers and messages and the waiting clients
+    ///   require.
     ///
     /// # Panics
     /// If an invariant does not hold.
@@ -72,10 +74,7 @@ impl Invariants {
         needed: impl Fn(Deadline) -> Option<Instant>,
     ) -> Result<(), StoreError> {
         let (applied, proposals) = (partition.store.applied(), &partition.proposals);
-        assert!(
-            partition.store.durable_applied() <= applied,
-            "only applied records are durable"
-        );
+        assert!(partition.store.durable_applied() <= applied, "only applied records are durable");
         sequencer.check_invariants();
         proposals.check_invariants(applied, sequencer, maintenance.holds());
         if self.applied != applied {
@@ -108,9 +107,7 @@ impl Invariants {
         let require = |part: Deadline, latest: Instant| {
             let (set, wake_up) = (partition.deadlines.get(part), partition.deadlines.next());
             assert!(
-                [set, wake_up]
-                    .iter()
-                    .all(|at| at.is_some_and(|at| at <= latest)),
+                [set, wake_up].iter().all(|at| at.is_some_and(|at| at <= latest)),
                 "{part:?} has work at {latest:?}; its deadline is {set:?}, and the leader wakes up at {wake_up:?}"
             );
         };
@@ -122,12 +119,10 @@ impl Invariants {
             return;
         }
         if !self.outbox.is_empty() {
-            require(
-                Deadline::Outbox,
-                now + partition.context.options.outbox_resend_after,
-            );
+            require(Deadline::Outbox, now + partition.context.options.outbox_resend_after);
         }
-        // Timers wait while the disks are full or the cluster is paused. A log server's reply or new metadata ends that.
+        // Timers wait while the disks are full or the cluster is paused. A log server's reply or new metadata ends
+        // that.
         if partition.proposals.lacks_space || parts.attempts.scheduler.is_paused {
             return;
         }
@@ -136,11 +131,7 @@ impl Invariants {
         }
     }
 
-    fn check_rows(
-        &mut self,
-        partition: &Partition<'_>,
-        parts: &Parts<'_>,
-    ) -> Result<(), StoreError> {
+    fn check_rows(&mut self, partition: &Partition<'_>, parts: &Parts<'_>) -> Result<(), StoreError> {
         let (number, applied) = (partition.id, self.applied);
         for id in parts.waiters.awaited() {
             let status = read_invocation(partition.store, id)?.map(|row| row.status());
@@ -176,10 +167,7 @@ impl Invariants {
         self.invoked.clear();
         self.deferred.clear();
         // These three tables are adjacent.
-        let (from, to) = (
-            keys::table_start(Table::Timer),
-            keys::table_end(Table::Inbound),
-        );
+        let (from, to) = (keys::table_start(Table::Timer), keys::table_end(Table::Inbound));
         partition.store.scan(&from, &to, &mut |key, value| {
             if let Some(message) = keys::parse_outbox(key) {
                 self.outbox.insert(message);

@@ -50,14 +50,10 @@ impl AppliedMetadata {
         }
         self.table_version = table.version;
         if let Some(entry) = table.partitions.get(&KEEPER) {
-            parts
-                .grants
-                .on_keeper(entry.epoch, &mut partition.deadlines);
+            parts.grants.on_keeper(entry.epoch, &mut partition.deadlines);
         }
         for to in parts.outbox.destinations().collect::<Vec<_>>() {
-            let leader = (table.partitions.get(&to))
-                .and_then(|entry| entry.leader)
-                .map(|leader| leader.node);
+            let leader = (table.partitions.get(&to)).and_then(|entry| entry.leader).map(|leader| leader.node);
             if self.leaders.insert(to, leader) != Some(leader) {
                 parts.outbox.resend(to);
                 partition.deadlines.touch(Deadline::Outbox);
@@ -98,8 +94,8 @@ impl AppliedMetadata {
     }
 }
 
-/// Announces the leader and the version of the state machine that applies from this command on. That is the latest version
-/// that all nodes support, because older followers have to compute the same state.
+/// Announces the leader and the version of the state machine that applies from this command on. That is the latest
+/// version that all nodes support, because older followers have to compute the same state.
 pub(crate) fn announce(view: &View, partition: &mut Partition<'_>, scheduler: &mut Scheduler) {
     let in_force = view.state_machine_in_force();
     let in_force = in_force.min(VERSION);

@@ -26,11 +26,7 @@ pub(crate) struct Partition<'a> {
 }
 
 impl<'a> Partition<'a> {
-    pub(crate) fn new(
-        context: &'a Arc<Context>,
-        epoch: Epoch,
-        store: &'a mut PartitionStore,
-    ) -> Self {
+    pub(crate) fn new(context: &'a Arc<Context>, epoch: Epoch, store: &'a mut PartitionStore) -> Self {
         Self {
             context,
             id: store.partition(),
@@ -62,7 +58,8 @@ impl<'a> Partition<'a> {
         (self.context.options.timers_fired_max).saturating_sub(firing.count())
     }
 
-    /// The place of an invocation in the backlog. A damaged row has none: it stops the partition when a command uses it.
+    /// The place of an invocation in the backlog. A damaged row has none: it stops the partition when a command uses
+    /// it.
     pub(crate) fn deferred(&self, id: &InvocationId) -> Option<Box<Deferred>> {
         read_invocation(self.store, id).ok()??.deferred
     }

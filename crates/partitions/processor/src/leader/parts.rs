@@ -33,11 +33,7 @@ pub(crate) struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     /// The parts of a leader that has not applied anything yet.
-    pub(crate) fn new(
-        &Partition {
-            context, id, epoch, ..
-        }: &Partition<'a>,
-    ) -> Self {
+    pub(crate) fn new(&Partition { context, id, epoch, .. }: &Partition<'a>) -> Self {
         let (options, now) = (&context.options, abide_clock::now());
         Self {
             attempts: Attempts::new(options, context.partitions, &context.load, now),

@@ -1,8 +1,9 @@
 //! Commands on their way into the log: queued, appended in a record, committed.
 //!
-//! [`Proposals::propose`] queues a command with a [`Callback`]. [`Proposals::append`] puts everything that waits into one
-//! record. [`Proposals::pop_committed`] returns the record when a quorum has stored it; the leader then applies it and runs
-//! the callbacks. A command that nothing waits for can share the record of a later one: see [`Proposals::propose_lazily`].
+//! [`Proposals::propose`] queues a command with a [`Callback`]. [`Proposals::append`] puts everything that waits into
+//! one record. [`Proposals::pop_committed`] returns the record when a quorum has stored it; the leader then applies it
+//! and runs the callbacks. A command that nothing waits for can share the record of a later one: see
+//! [`Proposals::propose_lazily`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -81,10 +82,7 @@ impl Callback {
             | Self::Read(_, responder)
             | Self::ChangeStream(_, _, responder)
             | Self::ReadStream(_, responder)
-            | Self::Ingest {
-                responder: Some(responder),
-                ..
-            } => responder.answer(response),
+            | Self::Ingest { responder: Some(responder), .. } => responder.answer(response),
             Self::None | Self::Effects(..) | Self::Ingest { .. } => {}
         }
     }
@@ -141,28 +139,20 @@ impl<'a> Proposals<'a> {
         let bytes = command.encoded_len();
         let limit = self.options.command_bytes_max();
         if limit < bytes {
-            tracing::error!(
-                bytes,
-                limit,
-                "rejected a command that is too large for the log"
-            );
+            tracing::error!(bytes, limit, "rejected a command that is too large for the log");
             let reason = format!("the command has {bytes} bytes, the limit is {limit}");
             callback.refuse(Response::Stopped(reason));
             return;
         }
         self.waiting_bytes += bytes;
-        self.waiting.push_back(Proposal {
-            command,
-            bytes,
-            callback,
-        });
+        self.waiting.push_back(Proposal { command, bytes, callback });
         if !self.has_room_to_delete() {
             probe::reached(Probe::ProposalsFull);
         }
     }
 
-    /// Queues a command that nothing waits for, and whose loss equals a slightly earlier crash. It keeps its place in the order,
-    /// but gets a record only with another command, when it fills one, or after [`LAZY_WAIT_MAX`].
+    /// Queues a command that nothing waits for, and whose loss equals a slightly earlier crash. It keeps its place in
+    /// the order, but gets a record only with another command, when it fills one, or after [`LAZY_WAIT_MAX`].
     pub(crate) fn propose_lazily(&mut self, kind: Kind, callback: Callback) {
         let until = match self.waiting.is_empty() {
             true => Some(abide_clock::now() + LAZY_WAIT_MAX),
@@ -204,23 +194,17 @@ impl<'a> Proposals<'a> {
 
     /// Like [`Self::has_room`], for commands that delete, which are also accepted while the disks are full.
     pub(crate) fn has_room_to_delete(&self) -> bool {
-        self.waiting.len() < self.options.proposals_max
-            && self.waiting_bytes < self.options.proposals_bytes_max
+        self.waiting.len() < self.options.proposals_max && self.waiting_bytes < self.options.proposals_bytes_max
     }
 
-    /// Appends the queued commands to the log, in as few records as possible. Replicas know this `version` of the state machine.
-    pub(crate) fn append(
-        &mut self,
-        sequencer: &mut Sequencer,
-        version: u32,
-        clock: impl Fn() -> Times,
-    ) {
+    /// Appends the queued commands to the log, in as few records as possible. Replicas know this `version` of the state
+    /// machine.
+    pub(crate) fn append(&mut self, sequencer: &mut Sequencer, version: u32, clock: impl Fn() -> Times) {
         self.lazy_until.take_if(|at| *at <= abide_clock::now());
         if self.lazy_until.is_some() {
             return;
         }
-        while !self.waiting.is_empty() && self.in_flight.len() < self.options.records_in_flight_max
-        {
+        while !self.waiting.is_empty() && self.in_flight.len() < self.options.records_in_flight_max {
             let (commands, callbacks) = self.take_record();
             let times = clock();
             let expiry = (times.expiry < times.current).then_some(times.expiry);
@@ -232,34 +216,20 @@ impl<'a> Proposals<'a> {
                 commands,
             };
             let payload = encode_record(&batch, version);
-            let appended = Appended {
-                commands: batch.commands.len(),
-                bytes: payload.len(),
-            };
+            let appended = Appended { commands: batch.commands.len(), bytes: payload.len() };
             let lsn = sequencer.append(payload);
-            self.in_flight.push_back(Record {
-                lsn,
-                batch,
-                callbacks,
-                appended_at: abide_clock::now(),
-                appended,
-            });
+            self.in_flight.push_back(Record { lsn, batch, callbacks, appended_at: abide_clock::now(), appended });
         }
     }
 
     /// Removes the commands of the next record.
     fn take_record(&mut self) -> (Vec<state::Command>, Vec<Callback>) {
-        let (commands_max, bytes_max) = (
-            self.options.record_commands_max,
-            self.options.record_bytes_max,
-        );
+        let (commands_max, bytes_max) = (self.options.record_commands_max, self.options.record_bytes_max);
         let mut commands = Vec::with_capacity(self.waiting.len().min(commands_max));
         let mut callbacks = Vec::with_capacity(commands.capacity());
         let mut bytes = 0;
         while commands.len() < commands_max
-            && let Some(next) = self
-                .waiting
-                .pop_front_if(|next| commands.is_empty() || bytes + next.bytes <= bytes_max)
+            && let Some(next) = self.waiting.pop_front_if(|next| commands.is_empty() || bytes + next.bytes <= bytes_max)
         {
             bytes += next.bytes;
             commands.push(next.command);
@@ -299,40 +269,24 @@ impl<'a> Proposals<'a> {
 
     /// The commands that are not applied, in their order.
     pub(crate) fn commands(&self) -> impl Iterator<Item = &Kind> {
-        let appended = self
-            .in_flight
-            .iter()
-            .flat_map(|record| &record.batch.commands);
+        let appended = self.in_flight.iter().flat_map(|record| &record.batch.commands);
         let waiting = self.waiting.iter().map(|next| &next.command);
-        appended
-            .chain(waiting)
-            .filter_map(|command| command.kind.as_ref())
+        appended.chain(waiting).filter_map(|command| command.kind.as_ref())
     }
 
     /// Checks that the records in flight are the log's after `applied`, and that commands wait only for a reason.
     pub(crate) fn check_invariants(&self, applied: Lsn, sequencer: &Sequencer, is_held: bool) {
-        assert_eq!(
-            applied.next(),
-            sequencer.committed(),
-            "exactly the committed records are applied"
-        );
+        assert_eq!(applied.next(), sequencer.committed(), "exactly the committed records are applied");
         let mut next = applied.next();
         for record in &self.in_flight {
             assert_eq!(record.lsn, next, "the records in flight are contiguous");
             assert_eq!(record.callbacks.len(), record.batch.commands.len());
             next = next.next();
         }
-        assert_eq!(
-            next,
-            sequencer.next(),
-            "all appended records are applied or in flight"
-        );
+        assert_eq!(next, sequencer.next(), "all appended records are applied or in flight");
         let bytes = self.waiting.iter().map(|next| next.bytes);
         assert_eq!(self.waiting_bytes, bytes.sum::<usize>());
-        assert!(
-            self.lazy_until.is_none() || self.can_wait(),
-            "lazy commands never keep others out"
-        );
+        assert!(self.lazy_until.is_none() || self.can_wait(), "lazy commands never keep others out");
         assert!(
             self.waiting.is_empty()
                 || is_held
@@ -356,10 +310,7 @@ mod tests {
 
     fn fail(bytes: usize) -> Kind {
         Kind::Fail(state::Fail {
-            failure: Some(state::Failure {
-                message: "x".repeat(bytes),
-                ..Default::default()
-            }),
+            failure: Some(state::Failure { message: "x".repeat(bytes), ..Default::default() }),
             ..Default::default()
         })
     }
@@ -381,16 +332,10 @@ mod tests {
 
     #[test]
     fn a_command_that_is_too_large_for_the_log_is_rejected() {
-        let options = ProcessorOptions {
-            message_bytes_max: 6 << 20,
-            ..ProcessorOptions::default()
-        };
+        let options = ProcessorOptions { message_bytes_max: 6 << 20, ..ProcessorOptions::default() };
         let mut proposals = Proposals::new(&options);
         let (sender, mut receiver) = tokio::sync::oneshot::channel();
-        proposals.propose(
-            fail(options.command_bytes_max()),
-            Callback::Reply(Responder::Local(sender)),
-        );
+        proposals.propose(fail(options.command_bytes_max()), Callback::Reply(Responder::Local(sender)));
         assert!(matches!(receiver.try_recv(), Ok(Response::Stopped(_))));
         assert!(proposals.waiting.is_empty());
     }

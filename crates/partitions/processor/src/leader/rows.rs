@@ -31,10 +31,7 @@ pub(crate) fn preload_invocation(
 /// The invoked invocations that are not in the backlog.
 pub(crate) fn invoked_ids(store: &PartitionStore) -> Result<Vec<InvocationId>, StoreError> {
     let mut ids = Vec::new();
-    let (from, to) = (
-        keys::table_start(Table::Invoked),
-        keys::table_end(Table::Invoked),
-    );
+    let (from, to) = (keys::table_start(Table::Invoked), keys::table_end(Table::Invoked));
     store.scan(&from, &to, &mut |key, _| {
         ids.extend(keys::parse_invocation(key));
         ControlFlow::Continue(())

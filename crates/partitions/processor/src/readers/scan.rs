@@ -7,10 +7,7 @@
 //!
 //! [`Stretch`]: abide_partition_store::Stretch
 
-#![allow(
-    clippy::result_large_err,
-    reason = "an error is the answer itself, made once a request"
-)]
+#![allow(clippy::result_large_err, reason = "an error is the answer itself, made once a request")]
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -53,10 +50,7 @@ pub(crate) struct Scans {
 
 impl Default for Scans {
     fn default() -> Self {
-        Self {
-            pages: Arc::new(Semaphore::new(PAGES_AT_ONCE)),
-            waiting: Arc::new(Semaphore::new(PAGES_WAITING_MAX)),
-        }
+        Self { pages: Arc::new(Semaphore::new(PAGES_AT_ONCE)), waiting: Arc::new(Semaphore::new(PAGES_WAITING_MAX)) }
     }
 }
 
@@ -98,9 +92,8 @@ async fn page(
         return Ok(page);
     }
     add_heartbeats(events, &mut page).await?;
-    let (indices, invoked): (Vec<usize>, Vec<Invoked>) = (page.rows.iter().enumerate())
-        .filter_map(|(index, row)| Some((index, invoked(row)?)))
-        .unzip();
+    let (indices, invoked): (Vec<usize>, Vec<Invoked>) =
+        (page.rows.iter().enumerate()).filter_map(|(index, row)| Some((index, invoked(row)?))).unzip();
     if invoked.is_empty() {
         return Ok(page);
     }
@@ -166,11 +159,7 @@ async fn blocking<T: Send + 'static>(
     read.unwrap_or_else(|error| Err(Response::Unreadable(error.to_string())))
 }
 
-async fn read(
-    pages: &Arc<Semaphore>,
-    reader: PartitionReader,
-    request: ScanRequest,
-) -> Result<ScanPage, Response> {
+async fn read(pages: &Arc<Semaphore>, reader: PartitionReader, request: ScanRequest) -> Result<ScanPage, Response> {
     blocking(pages, move || read_page(&reader, &request)).await
 }
 
@@ -207,10 +196,7 @@ async fn read_again(
 }
 
 fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage, Response> {
-    let (rows_max, bytes_max) = (
-        request.rows_max.clamp(1, ROWS_MAX),
-        request.bytes_max.clamp(1, BYTES_MAX),
-    );
+    let (rows_max, bytes_max) = (request.rows_max.clamp(1, ROWS_MAX), request.bytes_max.clamp(1, BYTES_MAX));
     let mut page = ScanPage::default();
     let (mut bytes, mut examined) = (0, 0);
     let mut failure = None;
@@ -228,10 +214,7 @@ fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage
                 None => Ok(None),
             });
             match selected {
-                Ok(Some(Shown {
-                    value,
-                    omitted_bytes,
-                })) => {
+                Ok(Some(Shown { value, omitted_bytes })) => {
                     bytes += key.len() + value.len();
                     page.rows.push(ScanRow {
                         key: Bytes::copy_from_slice(key),
@@ -283,11 +266,7 @@ fn select(request: &ScanRequest, key: &[u8], value: &Bytes) -> Result<Option<Byt
     Ok(Some(value.clone()))
 }
 
-fn select_invocation(
-    request: &ScanRequest,
-    key: &[u8],
-    value: &Bytes,
-) -> Result<Option<Bytes>, String> {
+fn select_invocation(request: &ScanRequest, key: &[u8], value: &Bytes) -> Result<Option<Bytes>, String> {
     let filters = request.scoped || !request.services.is_empty() || !request.statuses.is_empty();
     if !filters && value.len() <= OUTCOME_BYTES_MAX {
         return Ok(Some(value.clone()));
@@ -303,15 +282,11 @@ fn select_invocation(
         return Ok(None);
     }
     let service = row.target.as_ref().map(|target| &target.service);
-    if !request.services.is_empty()
-        && !service.is_some_and(|service| request.services.contains(service))
-    {
+    if !request.services.is_empty() && !service.is_some_and(|service| request.services.contains(service)) {
         return Ok(None);
     }
     match row.outcome.as_mut().map(|outcome| &mut outcome.outcome) {
-        Some(Some(state::outcome::Outcome::Success(result)))
-            if OUTCOME_BYTES_MAX < result.len() =>
-        {
+        Some(Some(state::outcome::Outcome::Success(result))) if OUTCOME_BYTES_MAX < result.len() => {
             result.clear();
             Ok(Some(row.encode_to_vec().into()))
         }
@@ -341,10 +316,7 @@ mod tests {
         let stores = PartitionStores::open(dir.path(), StoreOptions::default()).unwrap();
         let mut store = stores.partition(PartitionId(0)).unwrap();
         let id = InvocationId::new(PartitionKey(1), [2; 16]);
-        let entry = |ty: u32| state::JournalEntry {
-            ty,
-            ..Default::default()
-        };
+        let entry = |ty: u32| state::JournalEntry { ty, ..Default::default() };
         let packed = vec![entry(1), entry(2), entry(3)];
         let first = state::JournalEntry { packed, ..entry(0) };
         store.put(keys::journal(&id, 0), first.encode_to_vec());
@@ -352,12 +324,8 @@ mod tests {
         store.set_applied(Lsn(1));
         for (indexes, rows_max) in [(0..5, 1), (0..5, 3), (2..5, 9), (1..3, 1), (4..5, 1)] {
             let range = keys::journal(&id, indexes.start)..keys::journal(&id, indexes.end);
-            let mut request = ScanRequest {
-                ranges: vec![range],
-                rows_max,
-                bytes_max: BYTES_MAX,
-                ..ScanRequest::default()
-            };
+            let mut request =
+                ScanRequest { ranges: vec![range], rows_max, bytes_max: BYTES_MAX, ..ScanRequest::default() };
             let mut found = Vec::new();
             loop {
                 let page = read_page(&store.reader(), &request).unwrap();
@@ -366,12 +334,7 @@ mod tests {
                 let Some(next) = page.next else { break };
                 request.continue_at(&next);
             }
-            let row = |index| {
-                (
-                    keys::journal(&id, index),
-                    entry(index).encode_to_vec().into(),
-                )
-            };
+            let row = |index| (keys::journal(&id, index), entry(index).encode_to_vec().into());
             assert_eq!(found, indexes.map(row).collect::<Vec<_>>());
         }
     }

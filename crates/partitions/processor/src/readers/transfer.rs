@@ -90,10 +90,7 @@ impl Transfers {
             0 => self.begin(to, partition, reader, Lsn(fetch.first)),
             transfer => self.running(transfer, to, partition),
         };
-        let ask = Ask {
-            after: fetch.after,
-            reply,
-        };
+        let ask = Ask { after: fetch.after, reply };
         match asks {
             Ok(asks) => {
                 if let Err(error) = asks.try_send(ask) {
@@ -110,12 +107,7 @@ impl Transfers {
         self.running.lock().transfers.clear();
     }
 
-    fn running(
-        &self,
-        transfer: u64,
-        to: NodeId,
-        partition: PartitionId,
-    ) -> Result<Sender<Ask>, &'static str> {
+    fn running(&self, transfer: u64, to: NodeId, partition: PartitionId) -> Result<Sender<Ask>, &'static str> {
         let running = self.running.lock();
         (running.transfers.get(&transfer))
             .filter(|transfer| (transfer.to, transfer.partition) == (to, partition))
@@ -132,8 +124,7 @@ impl Transfers {
     ) -> Result<Sender<Ask>, &'static str> {
         let mut running = self.running.lock();
         // A node that starts a transfer has abandoned its former one.
-        (running.transfers)
-            .retain(|_, transfer| (transfer.to, transfer.partition) != (to, partition));
+        (running.transfers).retain(|_, transfer| (transfer.to, transfer.partition) != (to, partition));
         if self.running_max <= running.transfers.len() {
             return Err("too many transfers are running");
         }
@@ -146,14 +137,7 @@ impl Transfers {
             transfers.running.lock().transfers.remove(&id);
         });
         let asks = sender.clone();
-        (running.transfers).insert(
-            id,
-            Transfer {
-                to,
-                partition,
-                asks: sender,
-            },
-        );
+        (running.transfers).insert(id, Transfer { to, partition, asks: sender });
         tracing::info!(%partition, %to, "sending the state of a partition to another replica");
         Ok(asks)
     }
@@ -172,9 +156,7 @@ async fn send_pieces(
         let piece = match &view {
             Ok(view) if view.applied().next() < first => {
                 let applied = view.applied();
-                let reason = format!(
-                    "only records up to {applied} are applied, and the log begins at {first}"
-                );
+                let reason = format!("only records up to {applied} are applied, and the log begins at {first}");
                 return ask.reply.send(unavailable(reason));
             }
             Ok(view) => may_block(|| piece(view, transfer, &ask.after, transfers.piece_bytes)),
@@ -191,10 +173,7 @@ async fn send_pieces(
             }
             Err(error) => {
                 let reason = error_chain(&error);
-                tracing::error!(
-                    reason,
-                    "cannot send the state of a partition to another replica"
-                );
+                tracing::error!(reason, "cannot send the state of a partition to another replica");
                 return ask.reply.send(unavailable(reason));
             }
         }
@@ -203,19 +182,14 @@ async fn send_pieces(
 
 /// Waits until the bandwidth allows the next piece, but not so long that the other node gives up.
 ///
-/// At 1 MiB a second, a row of 30 MB would otherwise outlast its call, and the transfer would start again forever. The bandwidth
-/// keeps the rest of the debt, which delays the following pieces.
+/// At 1 MiB a second, a row of 30 MB would otherwise outlast its call, and the transfer would start again forever. The
+/// bandwidth keeps the rest of the debt, which delays the following pieces.
 pub(crate) async fn pay_for_piece(bandwidth: &Bandwidth, piece: &StatePiece) {
     let paid = bandwidth.pay(piece.rows.len() as u64);
     let _ = abide_clock::timeout(PIECE_WITHIN / 2, paid).await;
 }
 
-fn piece(
-    view: &View<'_>,
-    transfer: u64,
-    after: &Bytes,
-    bytes: usize,
-) -> Result<StatePiece, StoreError> {
+fn piece(view: &View<'_>, transfer: u64, after: &Bytes, bytes: usize) -> Result<StatePiece, StoreError> {
     let mut from = after.to_vec();
     // The smallest key after `after`.
     from.push(0);
@@ -315,14 +289,7 @@ mod tests {
         for (key, value) in rows {
             put_row(&mut bytes, key.as_bytes(), value.as_bytes());
         }
-        let mut piece = StatePiece {
-            transfer: 1,
-            applied: 9,
-            rows: bytes.freeze(),
-            done,
-            checksum: 0,
-            history: 0,
-        };
+        let mut piece = StatePiece { transfer: 1, applied: 9, rows: bytes.freeze(), done, checksum: 0, history: 0 };
         piece.checksum = checksum(&piece);
         piece
     }
@@ -337,10 +304,7 @@ mod tests {
         let good = piece_of(&[("b", "1"), ("c", "2")], false);
         assert_eq!(rows_of(&good, b"a").unwrap().len(), 2);
         assert!(rows_of(&good, b"b").is_err());
-        let flipped = StatePiece {
-            applied: 8,
-            ..good.clone()
-        };
+        let flipped = StatePiece { applied: 8, ..good.clone() };
         assert!(rows_of(&flipped, b"a").is_err());
         assert!(rows_of(&piece_of(&[("c", ""), ("b", "")], true), b"").is_err());
         assert!(rows_of(&piece_of(&[], false), b"").is_err());
@@ -397,8 +361,7 @@ mod tests {
             let piece = piece(&view, 1, &after, PIECE_BYTES_MAX).unwrap();
             assert_eq!(piece.applied, 6);
             let rows = rows_of(&piece, &after).unwrap();
-            to.load(rows.iter().map(|(key, value)| (&key[..], &value[..])))
-                .unwrap();
+            to.load(rows.iter().map(|(key, value)| (&key[..], &value[..]))).unwrap();
             pieces += 1;
             if piece.done {
                 break;

@@ -11,8 +11,8 @@ use prost::Message as _;
 
 type Visit<'a> = dyn FnMut(&[u8], &Bytes) -> ControlFlow<()> + 'a;
 
-/// Passes the rows of a [stretch](PartitionReader::stretch) to `visit` until it breaks. Returns where the stretch ends, if that
-/// is before the end of the range.
+/// Passes the rows of a [stretch](PartitionReader::stretch) to `visit` until it breaks. Returns where the stretch ends,
+/// if that is before the end of the range.
 pub(super) fn scan(
     reader: &PartitionReader,
     range: &Range<Bytes>,
@@ -38,12 +38,7 @@ pub(super) fn scan(
     Ok(end)
 }
 
-fn visit_entries(
-    key: &[u8],
-    row: &Bytes,
-    range: &Range<Bytes>,
-    visit: &mut Visit<'_>,
-) -> ControlFlow<()> {
+fn visit_entries(key: &[u8], row: &Bytes, range: &Range<Bytes>, visit: &mut Visit<'_>) -> ControlFlow<()> {
     let first = journal_key(key).filter(|(_, index)| *index == 0);
     // The client reports a damaged row.
     let unpack = |(id, _)| Some((id, unpack_entries(&id, row.clone()).ok()?));

@@ -24,10 +24,7 @@ pub(super) struct Shown {
 
 impl Shown {
     fn new(value: impl Into<Bytes>) -> Self {
-        Self {
-            value: value.into(),
-            omitted_bytes: 0,
-        }
+        Self { value: value.into(), omitted_bytes: 0 }
     }
 }
 
@@ -42,15 +39,11 @@ pub(super) struct WholeRows<'a> {
 
 impl<'a> WholeRows<'a> {
     pub(super) fn new(reader: &'a PartitionReader, value_bytes_max: Option<u64>) -> Self {
-        Self {
-            reader,
-            value_bytes_max: value_bytes_max.unwrap_or(u64::MAX),
-            view: None,
-        }
+        Self { reader, value_bytes_max: value_bytes_max.unwrap_or(u64::MAX), view: None }
     }
 
-    /// A row with its value. A reference is read again, together with its pieces, so the row can be newer or gone. A row that
-    /// cannot be decoded is returned as it is, and the client reports it.
+    /// A row with its value. A reference is read again, together with its pieces, so the row can be newer or gone. A
+    /// row that cannot be decoded is returned as it is, and the client reports it.
     pub(super) fn of(&mut self, key: &[u8], row: Bytes) -> Result<Option<Shown>, StoreError> {
         let is = |table: Table| key[0] == table as u8;
         let bytes_max = self.value_bytes_max;
@@ -73,9 +66,7 @@ impl<'a> WholeRows<'a> {
         {
             return self.read_again::<Invocation>(key);
         }
-        if is(Table::Promise)
-            && decode::<Promise>(&row).is_some_and(|it| is_wanted(it.shared_outcome.as_deref()))
-        {
+        if is(Table::Promise) && decode::<Promise>(&row).is_some_and(|it| is_wanted(it.shared_outcome.as_deref())) {
             return self.read_again::<Promise>(key);
         }
         Ok(Some(Shown::new(row)))
@@ -94,19 +85,15 @@ impl<'a> WholeRows<'a> {
         let bytes_max = self.value_bytes_max;
         let view = self.view()?;
         Ok(match StateValue::read(view, key)? {
-            Some(StateValue::Shared(value)) if bytes_max < value.size => Some(Shown {
-                value: Bytes::new(),
-                omitted_bytes: value.size,
-            }),
+            Some(StateValue::Shared(value)) if bytes_max < value.size => {
+                Some(Shown { value: Bytes::new(), omitted_bytes: value.size })
+            }
             Some(value) => Some(Shown::new(value.into_bytes(view)?)),
             None => None,
         })
     }
 
-    fn read_again<Row: Message + Default + HasOutcome>(
-        &mut self,
-        key: &[u8],
-    ) -> Result<Option<Shown>, StoreError> {
+    fn read_again<Row: Message + Default + HasOutcome>(&mut self, key: &[u8]) -> Result<Option<Shown>, StoreError> {
         let view = self.view()?;
         let Some(mut row) = view.get(key)?.as_ref().and_then(decode::<Row>) else {
             return Ok(None);
@@ -126,8 +113,7 @@ fn decode<Row: Message + Default>(row: &Bytes) -> Option<Row> {
 }
 
 fn has_failed(row: &Bytes) -> bool {
-    (decode::<Invocation>(row).and_then(|mut it| it.take_outcome()))
-        .is_some_and(|it| it.is_failure())
+    (decode::<Invocation>(row).and_then(|mut it| it.take_outcome())).is_some_and(|it| it.is_failure())
 }
 
 /// An entry with an empty value instead of its shared one.
@@ -135,18 +121,10 @@ fn outline(entry: JournalEntry) -> Shown {
     let whole_bytes = entry.payload.len() as u64 + entry.shared.as_ref().map_or(0, |it| it.size);
     let at = entry.at;
     let outline = StoredEntry::from(entry).outline();
-    Shown {
-        omitted_bytes: whole_bytes.saturating_sub(outline.payload.len() as u64),
-        ..entry_row(outline, at)
-    }
+    Shown { omitted_bytes: whole_bytes.saturating_sub(outline.payload.len() as u64), ..entry_row(outline, at) }
 }
 
 fn entry_row(entry: RawEntry, at: u64) -> Shown {
-    let row = JournalEntry {
-        ty: entry.ty.into(),
-        payload: entry.payload,
-        at,
-        ..JournalEntry::default()
-    };
+    let row = JournalEntry { ty: entry.ty.into(), payload: entry.payload, at, ..JournalEntry::default() };
     Shown::new(row.encode_to_vec())
 }

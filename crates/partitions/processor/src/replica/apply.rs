@@ -63,12 +63,9 @@ pub(super) async fn apply(
     Ok(store_writes::maintain(store).await?)
 }
 
-/// Fails if the log was recovered without some of the records that the store contains. Otherwise notes the last recovery
-/// in the store, and returns whether that is new.
-pub(super) fn check_history(
-    store: &mut PartitionStore,
-    chain: &LogChain,
-) -> Result<bool, PartitionError> {
+/// Fails if the log was recovered without some of the records that the store contains. Otherwise notes the last
+/// recovery in the store, and returns whether that is new.
+pub(super) fn check_history(store: &mut PartitionStore, chain: &LogChain) -> Result<bool, PartitionError> {
     let known = store.history();
     let Some(newest) = chain.salvaged().last().filter(|mark| known < mark.epoch) else {
         return Ok(false);

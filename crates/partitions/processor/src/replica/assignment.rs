@@ -1,7 +1,7 @@
 //! What the partition table says about one partition, and how a replica changes it.
 //!
-//! An epoch can be used for one takeover only. A replica that fails to take over or to lead requests the next epoch, for
-//! itself or for another replica.
+//! An epoch can be used for one takeover only. A replica that fails to take over or to lead requests the next epoch,
+//! for itself or for another replica.
 
 use abide_metadata::{Document as _, Metadata, PartitionEntry, PartitionTable, Txn, keys};
 use abide_types::{Epoch, NodeId, NodeIncarnation, PartitionId};
@@ -35,9 +35,7 @@ impl Assignment {
     /// The replicas other than `own`, the leader first.
     pub(super) fn others(&self, own: NodeId) -> Vec<NodeId> {
         let leader = self.leader.map(|leader| leader.node);
-        let mut others: Vec<_> = (self.replicas.iter().copied())
-            .filter(|node| *node != own)
-            .collect();
+        let mut others: Vec<_> = (self.replicas.iter().copied()).filter(|node| *node != own).collect();
         others.sort_by_key(|node| Some(*node) != leader);
         others
     }
@@ -45,11 +43,7 @@ impl Assignment {
 
 /// If this node is to lead the partition, makes another reachable replica the leader. That is the next one in the order
 /// of the replicas, so that each gets its turn if several have lost their stores.
-pub(super) async fn hand_over_leadership(
-    context: &Context,
-    metadata: &Metadata,
-    partition: PartitionId,
-) {
+pub(super) async fn hand_over_leadership(context: &Context, metadata: &Metadata, partition: PartitionId) {
     let own = context.node;
     let Some(assignment) = Assignment::of(context, partition) else {
         return;
@@ -67,10 +61,7 @@ pub(super) async fn hand_over_leadership(
         .filter(|node| peers.get(node).is_some_and(|peer| peer.connected))
         .find_map(|node| {
             let entry = view.nodes.nodes.get(node)?;
-            Some(NodeIncarnation {
-                node: *node,
-                generation: entry.generation,
-            })
+            Some(NodeIncarnation { node: *node, generation: entry.generation })
         });
     if let Some(successor) = successor {
         tracing::info!(%partition, to = %successor, "handing leadership over");
@@ -79,8 +70,8 @@ pub(super) async fn hand_over_leadership(
     }
 }
 
-/// Requests the epoch after `used` from the metadata plane, if this node still leads in `used`. `change` can name another
-/// leader. A failure is not reported: the caller repeats the request until the partition table changes.
+/// Requests the epoch after `used` from the metadata plane, if this node still leads in `used`. `change` can name
+/// another leader. A failure is not reported: the caller repeats the request until the partition table changes.
 pub(super) async fn request_epoch(
     context: &Context,
     metadata: &Metadata,

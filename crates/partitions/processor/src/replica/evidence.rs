@@ -1,8 +1,8 @@
 //! Decides whether a state may replace the store of a replica.
 //!
-//! A snapshot or another replica can be older than the store. It is a replacement only if the log still has all records in
-//! between. For example, a single node trims its log as soon as its store is flushed, so yesterday's snapshot does not replace
-//! today's damaged store. Start at [`Requirement::check`].
+//! A snapshot or another replica can be older than the store. It is a replacement only if the log still has all records
+//! in between. For example, a single node trims its log as soon as its store is flushed, so yesterday's snapshot does
+//! not replace today's damaged store. Start at [`Requirement::check`].
 
 use abide_log::{LogChain, LogReader, Segment};
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
@@ -30,25 +30,19 @@ pub(super) enum Effects {
 }
 
 impl Requirement {
-    /// Checks the state after the record `applied`; see [`abide_partition_store::PartitionStore::history`] for `history`.
+    /// Checks the state after the record `applied`; see [`abide_partition_store::PartitionStore::history`] for
+    /// `history`.
     ///
     /// # Errors
     /// Why the state is not a replacement, for operators.
-    pub(super) async fn check(
-        &self,
-        context: &Context,
-        applied: Lsn,
-        history: Epoch,
-    ) -> Result<(), String> {
+    pub(super) async fn check(&self, context: &Context, applied: Lsn, history: Epoch) -> Result<(), String> {
         if applied.next() < self.first {
             return Err(format!("it ends before {}", self.first));
         }
         let chain = context.chains.subscribe(self.partition).borrow().clone();
         if let Some(mark) = superseded(&chain, history, applied) {
             let at = mark.at;
-            return Err(format!(
-                "it contains record {at}, which the log was recovered without"
-            ));
+            return Err(format!("it contains record {at}, which the log was recovered without"));
         }
         let last = match self.effects {
             Effects::Until(last) if last <= applied => return Ok(()),
@@ -62,19 +56,14 @@ impl Requirement {
     }
 
     /// Reads the records from `from` to `last`, which checks that they exist and are intact.
-    async fn read_log(
-        &self,
-        context: &Context,
-        chain: &LogChain,
-        mut from: Lsn,
-        last: Lsn,
-    ) -> Result<(), String> {
+    async fn read_log(&self, context: &Context, chain: &LogChain, mut from: Lsn, last: Lsn) -> Result<(), String> {
         let (log, bytes_max) = (&context.log, context.options.read_bytes_max);
         while from <= last {
             let page = LogReader::read_page(log, self.partition, chain, from, bytes_max).await;
             match page.map_err(|error| error_chain(&error))?.last() {
                 Some(record) => from = record.lsn().next(),
-                // After a restart, a log server returns its latest records only when the next leader has committed them again.
+                // After a restart, a log server returns its latest records only when the next leader has committed them
+                // again.
                 None if self.stores_locally(context, chain, from, last) => break,
                 None => return Err(format!("no log server has record {from}")),
             }

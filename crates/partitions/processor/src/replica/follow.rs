@@ -25,9 +25,11 @@ use crate::log_trim::abandoned_end;
 use crate::status::PartitionRole;
 use crate::store_writes;
 
-/// How often a follower reads the log, unless it is behind. It costs only freshness: the follower catches up before it leads.
+/// How often a follower reads the log, unless it is behind. It costs only freshness: the follower catches up before it
+/// leads.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(40);
-/// How often a follower reports its progress while records arrive and until it may have flushed them, so that they are trimmed soon.
+/// How often a follower reports its progress while records arrive and until it may have flushed them, so that they are
+/// trimmed soon.
 const BUSY_PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_FOR: Duration = Duration::from_secs(6);
 /// How often a replica checks whether a full disk has room again.
@@ -133,12 +135,7 @@ fn pause_after(context: &Context, found: &Found) -> Duration {
 }
 
 /// Counts records that came from other nodes. Returns when the bandwidth allows the next read.
-fn spend_bandwidth(
-    context: &Context,
-    partition: PartitionId,
-    found: &Found,
-    learner: Option<&Learner>,
-) -> Instant {
+fn spend_bandwidth(context: &Context, partition: PartitionId, found: &Found, learner: Option<&Learner>) -> Instant {
     let now = abide_clock::now();
     if !found.borrowed || learner.is_some_and(|learner| learner.are_new(&found.records)) {
         return now;
@@ -183,8 +180,7 @@ struct Schedule {
 impl Schedule {
     fn new(context: &Context, assignment: Option<&Assignment>, led: Epoch) -> Self {
         let now = abide_clock::now();
-        let has_failed_to_lead =
-            assignment.is_some_and(|it| it.leader == Some(context.node) && it.epoch == led);
+        let has_failed_to_lead = assignment.is_some_and(|it| it.leader == Some(context.node) && it.epoch == led);
         Self {
             progress_at: now + context.options.progress_interval,
             busy_until: now,

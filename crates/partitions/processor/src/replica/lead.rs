@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_log::{
-    LogChain, LogReader, ReadError, Record, Refused, SegmentWriter, TakeOverError, TakeOverRequest,
-    Taken, take_over,
+    LogChain, LogReader, ReadError, Record, Refused, SegmentWriter, TakeOverError, TakeOverRequest, Taken, take_over,
 };
 use abide_metadata::{PartitionEntry, View};
 use abide_probe::{self as probe, Probe};
@@ -34,12 +33,8 @@ const LOST_AFTER: Duration = Duration::from_secs(1);
 const PRECEDENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Takes the log over and leads until a higher epoch is granted.
-pub(super) async fn lead(
-    replica: &mut Replica,
-    assignment: &Assignment,
-) -> Result<(), PartitionError> {
-    let (context, partition, epoch) =
-        (replica.context.clone(), replica.partition, assignment.epoch);
+pub(super) async fn lead(replica: &mut Replica, assignment: &Assignment) -> Result<(), PartitionError> {
+    let (context, partition, epoch) = (replica.context.clone(), replica.partition, assignment.epoch);
     // A leader with a wrong clock would fire timers at once.
     abide_clock::agreement::compared().await;
     let applied = replica.store.applied();
@@ -48,25 +43,16 @@ pub(super) async fn lead(
         status.epoch = epoch;
         status.applied = applied;
     });
-    let mut request = TakeOverRequest::new(
-        partition,
-        epoch,
-        assignment.replicas.clone(),
-        assignment.write_quorum,
-    );
+    let mut request = TakeOverRequest::new(partition, epoch, assignment.replicas.clone(), assignment.write_quorum);
     request.limits = context.options.sequencer;
     if let Some(origin) = origin(&context, partition) {
         request.origin = Lsn(origin.snapshot.lsn).next();
     }
     let mut views = context.views.clone();
     let reassigned = async {
-        let epoch_in = |view: &View| {
-            (view.partition_table.partitions.get(&partition)).map(|entry| entry.epoch)
-        };
+        let epoch_in = |view: &View| (view.partition_table.partitions.get(&partition)).map(|entry| entry.epoch);
         // An error means that the node stops.
-        let _ = views
-            .wait_for(|view| epoch_in(view).is_some_and(|current| epoch < current))
-            .await;
+        let _ = views.wait_for(|view| epoch_in(view).is_some_and(|current| epoch < current)).await;
     };
     let chains = GrantedChains::new(context.chains.clone(), &context.view(), partition);
     let begun = abide_clock::now();
@@ -112,12 +98,7 @@ async fn leave_lost_epochs(replica: &Replica, epoch: Epoch, winner: Epoch) {
 }
 
 /// Leads with a log that was taken over. `begun` is when the takeover started.
-async fn lead_term(
-    replica: &mut Replica,
-    epoch: Epoch,
-    taken: Taken,
-    begun: Instant,
-) -> Result<(), PartitionError> {
+async fn lead_term(replica: &mut Replica, epoch: Epoch, taken: Taken, begun: Instant) -> Result<(), PartitionError> {
     let (context, partition) = (replica.context.clone(), replica.partition);
     if let Err(error) = catch_up(replica, &taken.chain, taken.suffix, taken.tail).await {
         context.log.unregister(partition);
@@ -182,9 +163,7 @@ async fn catch_up(
                 apply_found(context, &mut machine, store, found).await?;
                 progress_at = abide_clock::now();
             }
-            Err(error @ ReadError::Lost { .. })
-                if progress_at + LOST_AFTER <= abide_clock::now() =>
-            {
+            Err(error @ ReadError::Lost { .. }) if progress_at + LOST_AFTER <= abide_clock::now() => {
                 return Err(error.into());
             }
             Err(ReadError::Unreachable { lsn, .. } | ReadError::Lost { lsn, .. }) => {

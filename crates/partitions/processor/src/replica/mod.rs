@@ -1,9 +1,9 @@
 //! The task of one partition on this node, whether it leads or follows.
 //!
-//! The partition table decides which of the two it does (`assignment`). `follow` applies the log; `lead` takes it over and
-//! runs [`crate::leader`]. `rebuild` and `restore` replace the content of a store that is damaged or too old, and `repair`
-//! decides when. Without any intact copy, an operator can order a `salvage`.
-//! The store belongs to this task in either role, so that it never has two writers. Start at [`run`].
+//! The partition table decides which of the two it does (`assignment`). `follow` applies the log; `lead` takes it over
+//! and runs [`crate::leader`]. `rebuild` and `restore` replace the content of a store that is damaged or too old, and
+//! `repair` decides when. Without any intact copy, an operator can order a `salvage`. The store belongs to this task in
+//! either role, so that it never has two writers. Start at [`run`].
 
 mod apply;
 mod assignment;
@@ -49,8 +49,9 @@ const REPLAYED_MAX: u64 = 200;
 /// Pause before a partition starts again after a panic or a failure, which would probably recur at once.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 
-/// Like [`run`], and returns whether the caller has to start the partition again. Meanwhile another replica leads. After a
-/// panic or a failure, what is in memory may be inconsistent, but the store on disk contains only whole records.
+/// Like [`run`], and returns whether the caller has to start the partition again. Meanwhile another replica leads.
+/// After a panic or a failure, what is in memory may be inconsistent, but the store on disk contains only whole
+/// records.
 pub(crate) async fn run_until_failure(replica: Replica) -> bool {
     let (context, metadata) = (replica.context.clone(), replica.metadata.clone());
     let (partition, stop) = (replica.partition, replica.stop.clone());
@@ -94,11 +95,7 @@ async fn step_down(context: &Context, metadata: &Metadata, partition: PartitionI
 /// Runs until the node stops or the partition is no longer placed here. A failure stops this partition only. Returns
 /// whether it has to be started again.
 async fn run(mut replica: Replica) -> bool {
-    let (context, partition, stop) = (
-        replica.context.clone(),
-        replica.partition,
-        replica.stop.clone(),
-    );
+    let (context, partition, stop) = (replica.context.clone(), replica.partition, replica.stop.clone());
     let end = tokio::select! {
         () = stop.cancelled() => Ok(()),
         end = serve(&mut replica) => end,
@@ -212,23 +209,13 @@ struct Halt {
 impl Halt {
     /// Halts a store that has lost its position. It would apply records twice or skip some.
     fn of_store(store: &PartitionStore) -> Option<Self> {
-        let reason = store
-            .health()
-            .damage()
-            .filter(|_| store.is_position_lost())?;
-        Some(Self {
-            reason,
-            until: None,
-        })
+        let reason = store.health().damage().filter(|_| store.is_position_lost())?;
+        Some(Self { reason, until: None })
     }
 }
 
 /// Leads, follows or halts, until that has to change. `led` is the last epoch in which this node led or tried to.
-async fn work(
-    replica: &mut Replica,
-    led: &mut Epoch,
-    halt: Option<&Halt>,
-) -> Result<(), PartitionError> {
+async fn work(replica: &mut Replica, led: &mut Epoch, halt: Option<&Halt>) -> Result<(), PartitionError> {
     let (context, partition) = (replica.context.clone(), replica.partition);
     if let Some(Halt { reason, until }) = halt {
         let reason = format!("the partition store is damaged: {reason}");
@@ -267,10 +254,7 @@ async fn salvage_on_request(
     };
     // An intact copy is better, and may have appeared since the last search.
     if recover(replica, &Cause::Damaged(damage)).await? {
-        let repaired = SalvageReply {
-            is_repaired: true,
-            ..SalvageReply::default()
-        };
+        let repaired = SalvageReply { is_repaired: true, ..SalvageReply::default() };
         reply.send(repaired.encode_to_vec().into());
         return Ok(true);
     }
@@ -311,9 +295,7 @@ async fn begin_from_backup(replica: &mut Replica) -> Result<(), PartitionError> 
     if replica.store.applied() >= Lsn(origin.snapshot.lsn) || replica.store.is_position_lost() {
         return Ok(());
     }
-    let cause = Cause::Trimmed {
-        first: Lsn(origin.snapshot.lsn).next(),
-    };
+    let cause = Cause::Trimmed { first: Lsn(origin.snapshot.lsn).next() };
     let reason = format!("restoring the backup in {}", origin.url);
     rebuild_store(replica, &cause, reason).await.map(drop)
 }
@@ -361,11 +343,7 @@ async fn wait_for_state(replica: &mut Replica, first: Lsn) -> bool {
 }
 
 /// Rebuilds the store and refuses requests meanwhile. Returns whether it was replaced. `reason` is shown to operators.
-async fn rebuild_store(
-    replica: &mut Replica,
-    cause: &Cause,
-    reason: String,
-) -> Result<bool, PartitionError> {
+async fn rebuild_store(replica: &mut Replica, cause: &Cause, reason: String) -> Result<bool, PartitionError> {
     let context = replica.context.clone();
     report_rebuilding(replica, reason);
     let is_replaced = tokio::select! {

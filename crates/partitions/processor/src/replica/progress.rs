@@ -21,27 +21,20 @@ pub(super) fn report(context: &Context, store: &PartitionStore, assignment: Opti
         applied: store.applied().0,
         durable: store.durable_applied().0,
     };
-    let post = wire::Post {
-        kind: Some(wire::post::Kind::Progress(progress)),
-    };
+    let post = wire::Post { kind: Some(wire::post::Kind::Progress(progress)) };
     // The next report makes up for a lost one.
     let _ = (context.fabric).send(leader.node, Service::Partition, post.encode_to_vec().into());
 }
 
 /// Whether this replica could replace any other replica of the partition.
 ///
-/// It follows the latest epoch. It has applied all earlier segments, which only other nodes may have, and almost all committed
-/// records of the open one. Its log server is a voter of that segment; a learner's must have room to become one.
-pub(crate) fn has_caught_up(
-    context: &Context,
-    partition: PartitionId,
-    status: &PartitionStatus,
-) -> bool {
+/// It follows the latest epoch. It has applied all earlier segments, which only other nodes may have, and almost all
+/// committed records of the open one. Its log server is a voter of that segment; a learner's must have room to become
+/// one.
+pub(crate) fn has_caught_up(context: &Context, partition: PartitionId, status: &PartitionStatus) -> bool {
     let chain = context.chains.subscribe(partition).borrow().clone();
     let assignment = Assignment::of(context, partition);
-    let (Some(assignment), Some(open), Some(server)) =
-        (assignment, chain.last(), context.log.local())
-    else {
+    let (Some(assignment), Some(open), Some(server)) = (assignment, chain.last(), context.log.local()) else {
         return false;
     };
     let has_open_segment = match status.learner {

@@ -1,8 +1,9 @@
 //! Replaces a partition's store that is damaged, lost, or ends before the log begins.
 //!
-//! The rows come from the latest snapshot that is recent enough, else from another replica, preferably the leader, else from the
-//! log alone. `evidence` decides what is recent enough. The store keeps its own rows until the new ones are complete (see
-//! [`PartitionStore::begin_load`]), so a source can fail at any moment. Start at [`rebuild`]; `readers::transfer` has the sender.
+//! The rows come from the latest snapshot that is recent enough, else from another replica, preferably the leader, else
+//! from the log alone. `evidence` decides what is recent enough. The store keeps its own rows until the new ones are
+//! complete (see [`PartitionStore::begin_load`]), so a source can fail at any moment. Start at [`rebuild`];
+//! `readers::transfer` has the sender.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -53,15 +54,10 @@ impl Cause {
     /// The cause, if a rebuild repairs this error.
     pub(super) fn of(error: &PartitionError) -> Option<Self> {
         match error {
-            PartitionError::Read(ReadError::Trimmed { first, .. }) => {
-                Some(Self::Trimmed { first: *first })
-            }
-            PartitionError::Read(ReadError::Lost { next, .. }) => {
-                Some(Self::LogLost { first: *next })
-            }
+            PartitionError::Read(ReadError::Trimmed { first, .. }) => Some(Self::Trimmed { first: *first }),
+            PartitionError::Read(ReadError::Lost { next, .. }) => Some(Self::LogLost { first: *next }),
             PartitionError::Superseded { at, .. } => Some(Self::Superseded { at: *at }),
-            error => (error.of_store().is_some_and(is_corruption))
-                .then(|| Self::Damaged(error_chain(error))),
+            error => (error.of_store().is_some_and(is_corruption)).then(|| Self::Damaged(error_chain(error))),
         }
     }
 
@@ -87,19 +83,15 @@ impl std::fmt::Display for Cause {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Trimmed { first } => {
-                write!(
-                    f,
-                    "the log begins at {first}, after the last applied record"
-                )
+                write!(f, "the log begins at {first}, after the last applied record")
             }
             Self::LogLost { first } => {
                 write!(f, "all copies of the records before {first} are lost")
             }
             Self::Damaged(reason) => f.write_str(reason),
-            Self::Superseded { at } => write!(
-                f,
-                "the log was recovered without the records from {at} on that are applied"
-            ),
+            Self::Superseded { at } => {
+                write!(f, "the log was recovered without the records from {at} on that are applied")
+            }
         }
     }
 }
@@ -119,8 +111,8 @@ enum FetchError {
     Store(#[source] StoreError),
 }
 
-/// Replaces the content of the store, and returns whether it has. A damaged store gets one attempt, because its replica can
-/// continue without a rebuild. For other causes this tries again until a source answers.
+/// Replaces the content of the store, and returns whether it has. A damaged store gets one attempt, because its replica
+/// can continue without a rebuild. For other causes this tries again until a source answers.
 pub(super) async fn rebuild(
     context: &Context,
     store: &mut PartitionStore,
@@ -134,11 +126,7 @@ pub(super) async fn rebuild(
     }
 }
 
-async fn try_sources(
-    context: &Context,
-    store: &mut PartitionStore,
-    cause: &Cause,
-) -> Result<bool, PartitionError> {
+async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Cause) -> Result<bool, PartitionError> {
     let partition = store.partition();
     let requirement = cause.requirement(store);
     let mut backoff = Backoff::new(RETRY_AFTER.0, RETRY_AFTER.1);
@@ -166,9 +154,7 @@ async fn try_sources(
             let first = requirement.first;
             return Err(PartitionError::Lost { first });
         }
-        context
-            .statuses
-            .report(partition, |status| status.restore_failure = restore_failure);
+        context.statuses.report(partition, |status| status.restore_failure = restore_failure);
         if warn_at <= abide_clock::now() {
             warn_at = abide_clock::now() + WARN_INTERVAL;
             tracing::warn!(%partition, ?failures, "no state from a snapshot or another replica; trying again");
@@ -192,14 +178,11 @@ async fn is_log_complete(context: &Context, requirement: &Requirement) -> bool {
 
 /// Keeps telling the leader that no record is applied here, whatever the present store has.
 ///
-/// The leader trims its log without regard to a silent replica. If a copy took longer than the time between two snapshots, the
-/// records after it would then be gone when it ends, and the rebuild would start again forever.
+/// The leader trims its log without regard to a silent replica. If a copy took longer than the time between two
+/// snapshots, the records after it would then be gone when it ends, and the rebuild would start again forever.
 async fn hold_back_trimming(context: &Context, partition: PartitionId) -> Infallible {
     loop {
-        let progress = Progress {
-            partition: partition.0.into(),
-            ..Progress::default()
-        };
+        let progress = Progress { partition: partition.0.into(), ..Progress::default() };
         context.post(partition, post::Kind::Progress(progress));
         abide_clock::sleep(context.options.progress_interval).await;
     }
@@ -210,16 +193,8 @@ fn other_replicas(context: &Context, partition: PartitionId) -> Vec<NodeId> {
 }
 
 /// Whether another replica can send a state after which the records from `first` on can be applied.
-pub(super) async fn is_state_available(
-    context: &Context,
-    partition: PartitionId,
-    first: Lsn,
-) -> bool {
-    let ask = FetchState {
-        transfer: 0,
-        first: first.0,
-        after: Bytes::new(),
-    };
+pub(super) async fn is_state_available(context: &Context, partition: PartitionId, first: Lsn) -> bool {
+    let ask = FetchState { transfer: 0, first: first.0, after: Bytes::new() };
     for node in other_replicas(context, partition) {
         if fetch_piece(context, partition, node, &ask).await.is_ok() {
             return true;
@@ -271,11 +246,7 @@ async fn fetch(
     requirement: &Requirement,
 ) -> Result<Fetched, FetchError> {
     let partition = store.partition();
-    let mut ask = FetchState {
-        transfer: 0,
-        first: requirement.first.0,
-        after: Bytes::new(),
-    };
+    let mut ask = FetchState { transfer: 0, first: requirement.first.0, after: Bytes::new() };
     let mut applied = None;
     let mut count = 0;
     loop {
@@ -301,10 +272,7 @@ async fn fetch(
         if piece.done {
             let finished = restore::finish(store, applied, history).await;
             finished.map_err(FetchError::Store)?;
-            return Ok(Fetched {
-                applied,
-                rows: count,
-            });
+            return Ok(Fetched { applied, rows: count });
         }
         ask.transfer = piece.transfer;
         if let Some((key, _)) = rows.last() {
@@ -320,10 +288,7 @@ async fn fetch_piece(
     node: NodeId,
     ask: &FetchState,
 ) -> Result<StatePiece, FetchError> {
-    let request = Request {
-        partition: partition.0.into(),
-        kind: Some(request::Kind::FetchState(ask.clone())),
-    };
+    let request = Request { partition: partition.0.into(), kind: Some(request::Kind::FetchState(ask.clone())) };
     let payload = Bytes::from(request.encode_to_vec());
     let mut attempts = 0;
     let answer = loop {

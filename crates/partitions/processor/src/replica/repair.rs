@@ -1,7 +1,7 @@
 //! Decides when a damaged store is rebuilt.
 //!
-//! Most of a damaged store is intact, and it can be the last copy. The replica therefore keeps working for as long as it can, and
-//! interrupts its work only when an intact copy is within reach. Start at [`Repair::wait_for_source`].
+//! Most of a damaged store is intact, and it can be the last copy. The replica therefore keeps working for as long as
+//! it can, and interrupts its work only when an intact copy is within reach. Start at [`Repair::wait_for_source`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,19 +55,15 @@ impl Repair {
         }
     }
 
-    /// Waits until the store is damaged and something can replace it. Returns the damage. Meanwhile the status of the replica
-    /// shows it. Cancel-safe.
+    /// Waits until the store is damaged and something can replace it. Returns the damage. Meanwhile the status of the
+    /// replica shows it. Cancel-safe.
     pub(super) async fn wait_for_source(&mut self, effects: impl Fn() -> Effects) -> String {
         loop {
             self.show();
             let damage = self.health.damaged().await;
             self.show();
             abide_clock::sleep_until(self.search_at).await;
-            let requirement = Requirement {
-                partition: self.partition,
-                first: Default::default(),
-                effects: effects(),
-            };
+            let requirement = Requirement { partition: self.partition, first: Default::default(), effects: effects() };
             if self.health.damage().is_some() && has_source(&self.context, &requirement).await {
                 return damage;
             }
@@ -87,11 +83,7 @@ impl Repair {
     /// Notes that the damaged rows were replaced.
     pub(super) fn succeeded(&mut self) {
         self.count += 1;
-        for backoff in [
-            &mut self.searches,
-            &mut self.rebuilds,
-            &mut self.resumptions,
-        ] {
+        for backoff in [&mut self.searches, &mut self.rebuilds, &mut self.resumptions] {
             backoff.reset();
         }
         self.show();

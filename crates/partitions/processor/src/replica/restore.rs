@@ -34,10 +34,7 @@ pub(super) fn origin(context: &Context, partition: PartitionId) -> Option<Origin
 /// Whether a snapshot meets the requirement, as far as its position tells.
 pub(super) async fn has_snapshot(context: &Context, requirement: &Requirement) -> bool {
     for (_, snapshot, _) in sources(context, requirement.partition, &mut Vec::new()).await {
-        if check_position(context, requirement, &snapshot)
-            .await
-            .is_ok()
-        {
+        if check_position(context, requirement, &snapshot).await.is_ok() {
             return true;
         }
     }
@@ -45,16 +42,12 @@ pub(super) async fn has_snapshot(context: &Context, requirement: &Requirement) -
 }
 
 /// Checks a snapshot before it is downloaded. Only its files tell its history.
-async fn check_position(
-    context: &Context,
-    requirement: &Requirement,
-    snapshot: &SnapshotRef,
-) -> Result<(), String> {
+async fn check_position(context: &Context, requirement: &Requirement, snapshot: &SnapshotRef) -> Result<(), String> {
     (requirement.check(context, Lsn(snapshot.lsn), Epoch(u64::MAX))).await
 }
 
-/// Fills the store from the first usable snapshot that meets the requirement. Returns whether there was one, and adds the
-/// problems of the others to `failures`.
+/// Fills the store from the first usable snapshot that meets the requirement. Returns whether there was one, and adds
+/// the problems of the others to `failures`.
 pub(super) async fn restore_latest(
     context: &Context,
     store: &mut PartitionStore,
@@ -64,10 +57,7 @@ pub(super) async fn restore_latest(
     let partition = store.partition();
     for (snapshots, snapshot, log) in sources(context, partition, failures).await {
         if let Err(reason) = check_position(context, requirement, &snapshot).await {
-            failures.push(format!(
-                "cannot use the snapshot {}: {reason}",
-                snapshot.folder
-            ));
+            failures.push(format!("cannot use the snapshot {}: {reason}", snapshot.folder));
             continue;
         }
         match restore(context, store, &snapshots, &snapshot, log).await {
@@ -196,11 +186,7 @@ pub(super) fn check_room(context: &Context, store: &PartitionStore) -> Result<()
 }
 
 /// Completes a load, and lets its rows replace the former ones.
-pub(super) async fn finish(
-    store: &mut PartitionStore,
-    applied: Lsn,
-    history: Epoch,
-) -> Result<(), StoreError> {
+pub(super) async fn finish(store: &mut PartitionStore, applied: Lsn, history: Epoch) -> Result<(), StoreError> {
     may_block(|| store.finish_load(applied, history))?;
     install(store).await
 }

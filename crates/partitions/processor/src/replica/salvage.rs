@@ -1,7 +1,8 @@
 //! Replaces a damaged store with what can still be read of it, at the request of an operator.
 //!
-//! The store copies its readable rows, and the state machine makes them consistent and names what is lost. The result then
-//! replaces the store like any other state, so a failure or a crash leaves the damaged files as they were. Start at [`salvage`].
+//! The store copies its readable rows, and the state machine makes them consistent and names what is lost. The result
+//! then replaces the store like any other state, so a failure or a crash leaves the damaged files as they were. Start
+//! at [`salvage`].
 
 use std::collections::BTreeSet;
 
@@ -20,8 +21,8 @@ use crate::store_writes::may_block;
 /// The names in a reply have at most this many bytes, so that it fits into a message. The log of the node has all.
 const NAMES_BYTES_MAX: usize = 1 << 20;
 
-/// Salvages a damaged store, or only finds out what that would lose. The inner error is for the operator, and means that the
-/// store has not changed.
+/// Salvages a damaged store, or only finds out what that would lose. The inner error is for the operator, and means
+/// that the store has not changed.
 ///
 /// # Errors
 /// The store has failed while its rows were replaced.
@@ -68,11 +69,7 @@ async fn position(context: &Context, store: &PartitionStore) -> Result<(Lsn, Epo
     }
     let unknown = "the damage hides which records the store contains; restore a backup";
     let (applied, history) = may_block(|| store.guess_position()).ok_or(unknown)?;
-    let requirement = Requirement {
-        partition: store.partition(),
-        first: Lsn::ZERO,
-        effects: Effects::Unknown,
-    };
+    let requirement = Requirement { partition: store.partition(), first: Lsn::ZERO, effects: Effects::Unknown };
     // A garbled number is almost certainly outside of the log.
     let chain = context.chains.subscribe(store.partition()).borrow().clone();
     let is_in_log = requirement.local_tail(context, &chain) > Some(applied);
@@ -105,25 +102,16 @@ fn load_repaired(
 
 /// What the leader of the record `applied` has announced, as far as the metadata tells. The terms of a cluster that was
 /// restored from a backup continue those of the old cluster, so its epochs say nothing about them.
-fn last_announcement(
-    context: &Context,
-    partition: PartitionId,
-    applied: Lsn,
-) -> Option<AnnounceLeader> {
-    let (view, chain) = (
-        context.view(),
-        context.chains.subscribe(partition).borrow().clone(),
-    );
+fn last_announcement(context: &Context, partition: PartitionId, applied: Lsn) -> Option<AnnounceLeader> {
+    let (view, chain) = (context.view(), context.chains.subscribe(partition).borrow().clone());
     let segment = chain.segment_at(applied).or(chain.segments().first());
     let epoch = segment.map(Segment::epoch)?;
-    restore::origin(context, partition)
-        .is_none()
-        .then(|| AnnounceLeader {
-            epoch: epoch.0,
-            state_machine_version: view.state_machine_in_force().min(VERSION),
-            has_many_service_keys: view.service_keys() == ServiceKeys::Many,
-            ..AnnounceLeader::default()
-        })
+    restore::origin(context, partition).is_none().then(|| AnnounceLeader {
+        epoch: epoch.0,
+        state_machine_version: view.state_machine_in_force().min(VERSION),
+        has_many_service_keys: view.service_keys() == ServiceKeys::Many,
+        ..AnnounceLeader::default()
+    })
 }
 
 fn reply(losses: BTreeSet<Loss>, unreadable: &Unreadable) -> SalvageReply {
@@ -131,7 +119,9 @@ fn reply(losses: BTreeSet<Loss>, unreadable: &Unreadable) -> SalvageReply {
     let files = unreadable.files.iter().map(|file| LostItem {
         kind: "file".to_owned(),
         name: file.file_name().unwrap_or_default().display().to_string(),
-        consequence: "all rows in it are lost without being listed, which can be much of the partition; prefer a backup".to_owned(),
+        consequence:
+            "all rows in it are lost without being listed, which can be much of the partition; prefer a backup"
+                .to_owned(),
     });
     let item = |Loss { kind, name }| LostItem {
         kind: kind.name().to_owned(),
@@ -143,9 +133,7 @@ fn reply(losses: BTreeSet<Loss>, unreadable: &Unreadable) -> SalvageReply {
         bytes <= NAMES_BYTES_MAX
     };
     SalvageReply {
-        losses: (files.chain(losses.into_iter().map(item)))
-            .take_while(fits)
-            .collect(),
+        losses: (files.chain(losses.into_iter().map(item))).take_while(fits).collect(),
         count,
         may_lose_more: unreadable.has_unknown_keys,
         ..SalvageReply::default()

@@ -30,13 +30,6 @@ impl Replica {
         incoming: Incoming,
         stop: CancellationToken,
     ) -> Self {
-        Self {
-            context,
-            metadata,
-            partition: store.partition(),
-            store,
-            incoming,
-            stop,
-        }
+        Self { context, metadata, partition: store.partition(), store, incoming, stop }
     }
 }

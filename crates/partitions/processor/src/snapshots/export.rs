@@ -57,10 +57,7 @@ pub(crate) struct SnapshotAuthor {
 
 impl SnapshotAuthor {
     pub(super) fn snapshot(self, export: &Export, created_at: Timestamp) -> NewSnapshot {
-        let file = |name: &String| LocalFile {
-            name: name.clone(),
-            path: export.dir.join(name),
-        };
+        let file = |name: &String| LocalFile { name: name.clone(), path: export.dir.join(name) };
         NewSnapshot {
             lsn: export.applied,
             epoch: self.epoch,

@@ -1,7 +1,7 @@
 //! Uploads and downloads the snapshots of a node's partitions.
 //!
-//! Exporting costs the partition's task only the hand-over of the rows that changed since the last spill. Reading, hashing
-//! and uploading files runs on other threads, for a few partitions at a time. Start at
+//! Exporting costs the partition's task only the hand-over of the rows that changed since the last spill. Reading,
+//! hashing and uploading files runs on other threads, for a few partitions at a time. Start at
 //! [`SnapshotRepository::begin_export`].
 
 use std::path::PathBuf;
@@ -12,8 +12,8 @@ use abide_metadata::View;
 use abide_pacing::Bandwidth;
 use abide_partition_store::{Export, PartitionStore};
 use abide_snapshots::{
-    Backups, ClusterId, Destination, KnownFiles, PartitionSnapshots, Pointer, RepositoryError,
-    Saved, SnapshotMetadata, SnapshotRef,
+    Backups, ClusterId, Destination, KnownFiles, PartitionSnapshots, Pointer, RepositoryError, Saved, SnapshotMetadata,
+    SnapshotRef,
 };
 use abide_state_machine::StoreError;
 use abide_types::{Lsn, PartitionId, Timestamp};
@@ -76,18 +76,14 @@ impl SnapshotRepository {
     }
 
     /// The snapshots of a partition, if a destination is configured.
-    pub(crate) fn snapshots_of(
-        &self,
-        view: &View,
-        partition: PartitionId,
-    ) -> Option<PartitionSnapshots> {
+    pub(crate) fn snapshots_of(&self, view: &View, partition: PartitionId) -> Option<PartitionSnapshots> {
         let cluster = cluster_id(view)?;
         let destination = self.destination.as_ref()?;
         Some(PartitionSnapshots::new(destination, cluster, partition))
     }
 
-    /// Returns an id that is unique in the cluster, because the next leader must not take the ticket of a former one for
-    /// its own. Later ids are higher.
+    /// Returns an id that is unique in the cluster, because the next leader must not take the ticket of a former one
+    /// for its own. Later ids are higher.
     pub(crate) fn ticket(&self) -> u64 {
         let millis = Timestamp::from_system(abide_clock::time_of_day()).0;
         millis << 20 | abide_clock::random::bits() >> 44
@@ -108,11 +104,7 @@ impl SnapshotRepository {
     }
 
     /// Fixes the state of a store and starts to write its files. Returns the last record that the state contains.
-    pub(crate) fn begin_export(
-        &self,
-        store: &mut PartitionStore,
-        ticket: u64,
-    ) -> Result<(Lsn, Exporting), StoreError> {
+    pub(crate) fn begin_export(&self, store: &mut PartitionStore, ticket: u64) -> Result<(Lsn, Exporting), StoreError> {
         let dir = self.folder(store.partition(), ticket);
         let (sender, receiver) = oneshot::channel();
         let staged = Staged(dir.clone());
@@ -194,8 +186,6 @@ pub(crate) fn cluster_id(view: &View) -> Option<ClusterId> {
 }
 
 /// The retained snapshots of a partition; `None` before the first one.
-pub(crate) async fn read_pointer(
-    snapshots: &PartitionSnapshots,
-) -> Result<Option<Pointer>, SnapshotError> {
+pub(crate) async fn read_pointer(snapshots: &PartitionSnapshots) -> Result<Option<Pointer>, SnapshotError> {
     within(LOOKED_UP_WITHIN, snapshots.pointer()).await
 }

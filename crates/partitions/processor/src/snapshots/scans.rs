@@ -25,10 +25,7 @@ const PAUSE_FACTOR: u32 = 100;
 pub(super) struct Scans(Mutex<BTreeMap<PartitionId, Instant>>);
 
 /// Fails if the rows of an export cannot be restored. It reads only the new files, unless one of them is damaged.
-pub(super) async fn check_files(
-    partition: PartitionId,
-    export: &Export,
-) -> Result<(), ExportError> {
+pub(super) async fn check_files(partition: PartitionId, export: &Export) -> Result<(), ExportError> {
     match may_block(|| export.is_intact()) {
         true => Ok(()),
         false => read_rows(partition, export).await,
@@ -47,11 +44,7 @@ async fn read_rows(partition: PartitionId, export: &Export) -> Result<(), Export
 
 impl Scans {
     /// Reads all rows. If the partition is large and was read recently, this checks only its new files.
-    pub(super) async fn scan(
-        &self,
-        partition: PartitionId,
-        export: &Export,
-    ) -> Result<(), ExportError> {
+    pub(super) async fn scan(&self, partition: PartitionId, export: &Export) -> Result<(), ExportError> {
         let begun = now();
         if self.0.lock().get(&partition).is_some_and(|at| begun < *at) {
             return check_files(partition, export).await;

@@ -14,10 +14,7 @@ async fn a_node_restarts_when_its_disk_was_full_while_a_partition_was_created() 
     let directory = tempfile::tempdir().unwrap();
     let node = Node::provision(directory.path()).await;
     node.place_partition(true).await;
-    let options = StoreOptions {
-        flush_interval: Duration::from_millis(1),
-        ..StoreOptions::default()
-    };
+    let options = StoreOptions { flush_interval: Duration::from_millis(1), ..StoreOptions::default() };
     let stores_directory = directory.path().join("stores");
     let stores = PartitionStores::open(&stores_directory, options).unwrap();
     crate::store_on_full_disk::reject_options(&stores_directory);

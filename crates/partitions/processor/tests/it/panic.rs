@@ -55,9 +55,6 @@ async fn a_partition_whose_store_cannot_be_opened_starts_later() {
     let manager = node.start(directory.path(), stores, Arc::new(|| false), fatal);
     until(&manager, |status| status.role == PartitionRole::Stopped).await;
     drop(in_use);
-    until(&manager, |status| {
-        status.role == PartitionRole::Leader && status.stopped.is_none()
-    })
-    .await;
+    until(&manager, |status| status.role == PartitionRole::Leader && status.stopped.is_none()).await;
     manager.stop().await;
 }

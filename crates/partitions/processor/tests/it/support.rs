@@ -7,13 +7,12 @@ use abide_invoker::{Invoker, InvokerOptions};
 use abide_log::{LocalLog, LogClient};
 use abide_log_server::{LogServer, LogServerOptions};
 use abide_metadata::{
-    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, PartitionEntry,
-    PartitionTable, ProvisionSettings, Txn,
+    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, PartitionEntry, PartitionTable,
+    ProvisionSettings, Txn,
 };
 use abide_partition_store::PartitionStores;
 use abide_processor::{
-    ArchiveOptions, Dependencies, DiskFull, Fatal, PartitionManager, ProcessorOptions,
-    SnapshotRepository,
+    ArchiveOptions, Dependencies, DiskFull, Fatal, PartitionManager, ProcessorOptions, SnapshotRepository,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_schema::Schema;
@@ -41,26 +40,17 @@ impl Node {
             roles: Role::ALL.to_vec(),
             location: String::new(),
         };
-        let options = MetadataOptions {
-            auto_provision: Some(ProvisionSettings::default()),
-            ..MetadataOptions::default()
-        };
+        let options =
+            MetadataOptions { auto_provision: Some(ProvisionSettings::default()), ..MetadataOptions::default() };
         let directory = directory.join("metadata");
         let server = MetadataServer::start(&directory, description, options).await;
         let server = server.unwrap();
         let (metadata, joined) = server.join().await.unwrap();
-        Self {
-            _server: server,
-            metadata,
-            joined,
-        }
+        Self { _server: server, metadata, joined }
     }
 
     fn incarnation(&self) -> NodeIncarnation {
-        NodeIncarnation {
-            node: self.joined.node,
-            generation: self.joined.generation,
-        }
+        NodeIncarnation { node: self.joined.node, generation: self.joined.generation }
     }
 
     /// Places the partition on this node, which leads it if `leads` is true.
@@ -71,10 +61,7 @@ impl Node {
             leader: leads.then(|| self.incarnation()),
             ..PartitionEntry::default()
         };
-        let table = PartitionTable {
-            partitions: [(PARTITION, placed)].into(),
-            ..PartitionTable::default()
-        };
+        let table = PartitionTable { partitions: [(PARTITION, placed)].into(), ..PartitionTable::default() };
         let txn = Txn::new().replace(&table);
         self.metadata.commit(txn).await.unwrap();
     }

@@ -1,13 +1,14 @@
 //! Exhaustive check of limits on concurrency within a bounded state space.
 //!
-//! [`Keeper`] runs unchanged. Two leaders ask for starts and end attempts. At any time, a second keeper can take over while the
-//! first one continues without noticing, and a leader can crash, which ends its attempts. Its successor may not know the second
-//! keeper. Each message can be delayed for any time or get lost, also those of the crashed leader.
+//! [`Keeper`] runs unchanged. Two leaders ask for starts and end attempts. At any time, a second keeper can take over
+//! while the first one continues without noticing, and a leader can crash, which ends its attempts. Its successor may
+//! not know the second keeper. Each message can be delayed for any time or get lost, also those of the crashed leader.
 //!
-//! In another exploration, the limit is new, and no leader fails. Until leaders receive it, they start attempts without asking.
+//! In another exploration, the limit is new, and no leader fails. Until leaders receive it, they start attempts without
+//! asking.
 //!
-//! Keepers are confirmed as in [`super::model`]. Messages that can no longer have an effect are forgotten, so that states which
-//! differ only in them are equal.
+//! Keepers are confirmed as in [`super::model`]. Messages that can no longer have an effect are forgotten, so that
+//! states which differ only in them are equal.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -100,18 +101,12 @@ enum Action {
 
 impl Space {
     fn leases(&self) -> Leases {
-        Leases {
-            start: STEP,
-            keeper: STEP,
-        }
+        Leases { start: STEP, keeper: STEP }
     }
 
     /// A keeper answers a message. Returns whether the leader learns that former starts are no longer valid.
     fn answer(&self, state: &mut State, leader: usize, message: &mut Message) -> bool {
-        let limits = Limits {
-            concurrency: NonZeroU32::new(CONCURRENCY),
-            ..Limits::default()
-        };
+        let limits = Limits { concurrency: NonZeroU32::new(CONCURRENCY), ..Limits::default() };
         let now = state.now;
         let keeper = &mut state.keepers[message.keeper];
         keeper.confirm(match state.fenced {
@@ -122,11 +117,7 @@ impl Space {
         if !keeper.hear(from, message.number) {
             return false;
         }
-        keeper.hear_all(
-            from,
-            message.rules,
-            message.is_late || self.mutation == Mutation::EarlyReports,
-        );
+        keeper.hear_all(from, message.rules, message.is_late || self.mutation == Mutation::EarlyReports);
         let leaders = (0..LEADERS).map(|leader| PartitionId(u16::try_from(leader).unwrap()));
         let reported = keeper.reported(leaders);
         let knows_all = match self.mutation {
@@ -137,21 +128,12 @@ impl Space {
         message.answer = Some(0);
         // Other leaders do not know that the service has a limit.
         if NEW <= message.rules {
-            let need = Need {
-                from,
-                wanted: 1,
-                running: message.running,
-                claim: Claim::default(),
-                standing: None,
-            };
+            let need = Need { from, wanted: 1, running: message.running, claim: Claim::default(), standing: None };
             let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
             message.answer = Some(grant.starts);
         }
         // The line decides only about fairness.
-        keeper
-            .subjects
-            .values_mut()
-            .for_each(|subject| subject.line = Line::default());
+        keeper.subjects.values_mut().for_each(|subject| subject.line = Line::default());
         // The next request confirms it again.
         keeper.confirmed = self.begin;
         message.keeper == 1 && keeper.former_starts(now).is_zero()
@@ -229,10 +211,7 @@ impl Space {
                 if crashed.term > 0 {
                     return None;
                 }
-                let former = crashed.message.take().map(|message| Message {
-                    sent: self.begin,
-                    ..message
-                });
+                let former = crashed.message.take().map(|message| Message { sent: self.begin, ..message });
                 *crashed = Leader {
                     term: 1,
                     rules: crashed.rules,
@@ -257,10 +236,7 @@ impl Model for Space {
         for leader in 0..LEADERS {
             first.hear_all(PartitionId(u16::try_from(leader).unwrap()), rules, true);
         }
-        let leader = Leader {
-            rules,
-            ..Leader::default()
-        };
+        let leader = Leader { rules, ..Leader::default() };
         vec![State {
             now: self.begin,
             fenced: None,
@@ -303,10 +279,7 @@ impl Model for Space {
         vec![
             Property::always(LIMIT, |_, state: &State| !state.is_exceeded),
             Property::sometimes("the second keeper grants starts", |_, state: &State| {
-                let mut messages = state
-                    .leaders
-                    .iter()
-                    .filter_map(|leader| leader.message.as_ref());
+                let mut messages = state.leaders.iter().filter_map(|leader| leader.message.as_ref());
                 messages.any(|message| message.keeper == 1 && message.answer == Some(1))
             }),
         ]
@@ -314,19 +287,12 @@ impl Model for Space {
 }
 
 fn explore(is_new: bool, mutation: Mutation) -> impl Checker<Space> {
-    let space = Space {
-        begin: abide_clock::now() + STEP * 100,
-        steps: if is_new { 2 } else { 3 },
-        is_new,
-        mutation,
-    };
+    let space = Space { begin: abide_clock::now() + STEP * 100, steps: if is_new { 2 } else { 3 }, is_new, mutation };
     let finish = match mutation {
         Mutation::None => HasDiscoveries::All,
         _ => HasDiscoveries::AnyFailures,
     };
-    (space.checker().threads(2).finish_when(finish))
-        .spawn_bfs()
-        .join()
+    (space.checker().threads(2).finish_when(finish)).spawn_bfs().join()
 }
 
 #[test]
@@ -345,11 +311,9 @@ fn attempts_from_before_a_limit_count() {
 
 #[test]
 fn each_rule_for_reports_is_necessary() {
-    for (is_new, mutation) in [
-        (false, Mutation::NoReports),
-        (false, Mutation::EarlyReports),
-        (true, Mutation::FormerRules),
-    ] {
+    for (is_new, mutation) in
+        [(false, Mutation::NoReports), (false, Mutation::EarlyReports), (true, Mutation::FormerRules)]
+    {
         let violation = explore(is_new, mutation).discovery(LIMIT);
         assert!(violation.is_some(), "{mutation:?}");
     }

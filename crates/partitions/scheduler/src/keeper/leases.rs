@@ -2,8 +2,8 @@
 //!
 //! The log stores leases for the successor, which waits until they have ended. Start at [`LeaseControl::adapt`].
 //!
-//! **Invariant:** no grant that is still valid has longer leases than the stored ones. Longer leases are stored before they
-//! are used, and shorter ones are used for a whole period before they are stored.
+//! **Invariant:** no grant that is still valid has longer leases than the stored ones. Longer leases are stored before
+//! they are used, and shorter ones are used for a whole period before they are stored.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use abide_pacing::Pace;
 use abide_schema::Rate;
 use abide_state_machine::proto::KeeperLeases;
 
-/// How long starts and keepers are valid. Higher values tolerate slower nodes. Lower ones leave more of the burst, and shorten
-/// the pause after a keeper has failed.
+/// How long starts and keepers are valid. Higher values tolerate slower nodes. Lower ones leave more of the burst, and
+/// shorten the pause after a keeper has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Leases {
     /// From the time when a leader asks for a start until it can no longer use it.
@@ -24,15 +24,9 @@ pub struct Leases {
 }
 
 /// The shortest leases, which suffice on a local network.
-pub const LEASES: Leases = Leases {
-    start: Duration::from_millis(100),
-    keeper: Duration::from_millis(300),
-};
+pub const LEASES: Leases = Leases { start: Duration::from_millis(100), keeper: Duration::from_millis(300) };
 /// The longest leases.
-const LEASES_MAX: Leases = Leases {
-    start: Duration::from_secs(2),
-    keeper: Duration::from_secs(8),
-};
+const LEASES_MAX: Leases = Leases { start: Duration::from_secs(2), keeper: Duration::from_secs(8) };
 /// Leases become shorter once in this time. All leases of the previous period end within it.
 const PERIOD: Duration = LEASES_MAX.start.saturating_add(LEASES_MAX.keeper);
 /// This many slow commits in a row make the leases longer.
@@ -76,11 +70,7 @@ impl LeaseControl {
     pub fn on_commit(&mut self, took: Duration, stored: Leases) {
         self.commits.rotate_left(1);
         self.commits[COMMITS - 1] = took;
-        if self
-            .proposed
-            .take_if(|proposed| *proposed == stored)
-            .is_some()
-        {
+        if self.proposed.take_if(|proposed| *proposed == stored).is_some() {
             self.stored = stored;
         }
     }
@@ -108,8 +98,8 @@ impl LeaseControl {
 }
 
 impl Leases {
-    /// A start has to outlast the round trip of its request. A keeper renews its lease after half of it, with a record that
-    /// can wait for another commit. Both grow in steps, so that they rarely change.
+    /// A start has to outlast the round trip of its request. A keeper renews its lease after half of it, with a record
+    /// that can wait for another commit. Both grow in steps, so that they rarely change.
     pub(super) fn needed(round_trip: Duration, commit: Duration) -> Self {
         let rounded_up = |time: Duration| {
             let millis = time.as_millis().next_multiple_of(100);
@@ -122,9 +112,9 @@ impl Leases {
         needed.max(LEASES).min(LEASES_MAX)
     }
 
-    /// The pace of the keeper's bucket. Its burst is smaller: starts can be late by a lease, so that more of them can fall into
-    /// a period than were granted in it. The default burst grows with the lease, because a leader asks only once in a round
-    /// trip.
+    /// The pace of the keeper's bucket. Its burst is smaller: starts can be late by a lease, so that more of them can
+    /// fall into a period than were granted in it. The default burst grows with the lease, because a leader asks only
+    /// once in a round trip.
     pub(super) fn pace(self, rate: Rate, burst: Option<NonZeroU32>) -> Pace {
         let late = self.starts_within(rate);
         let default = || rate.default_burst().get().max(late.saturating_mul(2));
@@ -140,17 +130,11 @@ impl Leases {
     }
 
     fn max(self, other: Self) -> Self {
-        Self {
-            start: self.start.max(other.start),
-            keeper: self.keeper.max(other.keeper),
-        }
+        Self { start: self.start.max(other.start), keeper: self.keeper.max(other.keeper) }
     }
 
     fn min(self, other: Self) -> Self {
-        Self {
-            start: self.start.min(other.start),
-            keeper: self.keeper.min(other.keeper),
-        }
+        Self { start: self.start.min(other.start), keeper: self.keeper.min(other.keeper) }
     }
 }
 
@@ -166,10 +150,7 @@ impl From<Option<KeeperLeases>> for Leases {
 impl From<Leases> for KeeperLeases {
     fn from(leases: Leases) -> Self {
         let millis = |lease: Duration| u32::try_from(lease.as_millis()).unwrap_or(u32::MAX);
-        Self {
-            start_ms: millis(leases.start),
-            keeper_ms: millis(leases.keeper),
-        }
+        Self { start_ms: millis(leases.start), keeper_ms: millis(leases.keeper) }
     }
 }
 
@@ -201,10 +182,7 @@ mod tests {
         control.on_commit(SLOW, long);
         assert_eq!((control.adapt(SLOW, now), control.used()), (None, long));
         let proposed = [1, 2, 3].map(|n| control.adapt(Duration::ZERO, now + PERIOD * n));
-        assert_eq!(
-            (proposed, control.used()),
-            ([None, None, Some(LEASES)], LEASES)
-        );
+        assert_eq!((proposed, control.used()), ([None, None, Some(LEASES)], LEASES));
     }
 
     proptest! {

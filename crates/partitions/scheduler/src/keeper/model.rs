@@ -1,13 +1,14 @@
 //! Exhaustive check of the keeper within a bounded state space.
 //!
-//! [`Keeper`] runs unchanged. Two leaders ask for starts. At any time, a second keeper can fence the log and take over, while
-//! the first one continues without noticing. Each message can be delayed for any time or get lost.
+//! [`Keeper`] runs unchanged. Two leaders ask for starts. At any time, a second keeper can fence the log and take over,
+//! while the first one continues without noticing. Each message can be delayed for any time or get lost.
 //!
-//! A keeper is always confirmed as late as possible: by a record that it appends now, or appended just before the fence. With
-//! an earlier one it would grant less, which equals lost messages. Leaders are symmetric, so their order does not matter.
+//! A keeper is always confirmed as late as possible: by a record that it appends now, or appended just before the
+//! fence. With an earlier one it would grant less, which equals lost messages. Leaders are symmetric, so their order
+//! does not matter.
 //!
-//! Time advances in steps of one interval of the rate. Each rule of the protocol has a mutation without it that exceeds the
-//! rate, which proves that the checker detects violations.
+//! Time advances in steps of one interval of the rate. Each rule of the protocol has a mutation without it that exceeds
+//! the rate, which proves that the checker detects violations.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -82,10 +83,7 @@ enum Action {
 
 impl Space {
     fn leases(&self) -> Leases {
-        Leases {
-            start: STEP,
-            keeper: STEP * 2,
-        }
+        Leases { start: STEP, keeper: STEP * 2 }
     }
 
     fn candidate(&self, now: Instant) -> Candidate {
@@ -93,19 +91,12 @@ impl Space {
         if self.mutation == Mutation::NoWait {
             keeper.begun = now;
         }
-        Candidate {
-            keeper,
-            granted: false,
-        }
+        Candidate { keeper, granted: false }
     }
 
     /// A keeper answers the request of a leader.
     fn answer(&self, state: &mut State, leader: usize) -> Option<()> {
-        let limits = Limits {
-            rate: Some("10/s".parse().unwrap()),
-            burst: NonZeroU32::new(BURST),
-            ..Limits::default()
-        };
+        let limits = Limits { rate: Some("10/s".parse().unwrap()), burst: NonZeroU32::new(BURST), ..Limits::default() };
         let now = state.now;
         let asking = &mut state.leaders[leader];
         let (_, keeper) = asking.asked.filter(|_| asking.answer.is_none())?;
@@ -115,13 +106,7 @@ impl Space {
         };
         let candidate = &mut state.keepers[keeper];
         candidate.keeper.confirm(confirmed);
-        let need = Need {
-            from: PartitionId(0),
-            wanted: BURST,
-            running: 0,
-            claim: Claim::default(),
-            standing: None,
-        };
+        let need = Need { from: PartitionId(0), wanted: BURST, running: 0, claim: Claim::default(), standing: None };
         let (grant, _) = (candidate.keeper).answer("service:S", &limits, need, false, now);
         candidate.granted |= grant.starts > 0;
         for subject in candidate.keeper.subjects.values_mut() {
@@ -190,10 +175,7 @@ impl Model for Space {
                 next.keepers.push(self.candidate(state.now));
             }
             Action::Ask(leader, keeper) => {
-                next.leaders[leader] = Leader {
-                    asked: Some((state.now, keeper)),
-                    answer: None,
-                };
+                next.leaders[leader] = Leader { asked: Some((state.now, keeper)), answer: None };
             }
             Action::Answer(leader) => self.answer(&mut next, leader)?,
             Action::Start(leader) => self.start(&mut next, leader)?,
@@ -213,18 +195,12 @@ impl Model for Space {
 }
 
 fn explore(mutation: Mutation) -> impl Checker<Space> {
-    let space = Space {
-        begin: abide_clock::now() + STEP * 100,
-        steps: 8,
-        mutation,
-    };
+    let space = Space { begin: abide_clock::now() + STEP * 100, steps: 8, mutation };
     let finish = match mutation {
         Mutation::None => HasDiscoveries::All,
         _ => HasDiscoveries::AnyFailures,
     };
-    (space.checker().threads(2).finish_when(finish))
-        .spawn_bfs()
-        .join()
+    (space.checker().threads(2).finish_when(finish)).spawn_bfs().join()
 }
 
 #[test]
@@ -236,11 +212,7 @@ fn no_failure_grants_more_than_the_rate() {
 
 #[test]
 fn each_rule_of_the_protocol_is_necessary() {
-    for mutation in [
-        Mutation::NoWait,
-        Mutation::Unconfirmed,
-        Mutation::LateStarts,
-    ] {
+    for mutation in [Mutation::NoWait, Mutation::Unconfirmed, Mutation::LateStarts] {
         let violation = explore(mutation).discovery(LIMIT);
         assert!(violation.is_some(), "{mutation:?}");
     }

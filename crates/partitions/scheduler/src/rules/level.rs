@@ -95,8 +95,7 @@ impl Context {
         let (pattern, rule) = self.book.rule(subject)?;
         let limits = &rule.limits;
         let (now, _) = self.clock;
-        let is_shared = pattern.kind().spans_partitions()
-            && (limits.rate.is_some() || limits.concurrency.is_some());
+        let is_shared = pattern.kind().spans_partitions() && (limits.rate.is_some() || limits.concurrency.is_some());
         let pace = limits.rate.map(|rate| {
             let burst = limits.burst.unwrap_or_else(|| rate.default_burst());
             Pace::with_starts(rate.interval(), burst)
@@ -117,9 +116,7 @@ impl Context {
                 usage: Usage::new(now),
             }),
             (None, _) => Starts::Unlimited,
-            (Some(pace), Some(Starts::Counted(former))) => {
-                Starts::Counted(former.adjusted(pace, now))
-            }
+            (Some(pace), Some(Starts::Counted(former))) => Starts::Counted(former.adjusted(pace, now)),
             (Some(pace), _) => Starts::Counted(Bucket::empty(pace, self.begun)),
         };
         Some(Allowed {
@@ -148,11 +145,7 @@ pub(crate) struct Level {
 
 impl Level {
     pub(super) fn new(name: &str, context: &Context) -> Self {
-        Self {
-            running: 0,
-            allowed: context.allowed(name, None),
-            blocked: Turns::default(),
-        }
+        Self { running: 0, allowed: context.allowed(name, None), blocked: Turns::default() }
     }
 
     pub(super) fn set_rules(&mut self, name: &str, context: &Context) {
@@ -161,10 +154,8 @@ impl Level {
 
     /// Computes the end of a pause again. Returns whether it has moved.
     pub(super) fn set_time(&mut self, name: &str, context: &Context) -> bool {
-        let until =
-            (context.book.rule(name)).and_then(|(_, rule)| context.end_of_pause(&rule.limits));
-        (self.allowed.as_mut())
-            .is_some_and(|allowed| std::mem::replace(&mut allowed.closed_until, until) != until)
+        let until = (context.book.rule(name)).and_then(|(_, rule)| context.end_of_pause(&rule.limits));
+        (self.allowed.as_mut()).is_some_and(|allowed| std::mem::replace(&mut allowed.closed_until, until) != until)
     }
 
     /// Whether invocations of a lane can start.
@@ -184,9 +175,7 @@ impl Level {
                 probe::reached(Probe::HeldByRate);
                 Room::At(bucket.opens_at())
             }
-            Starts::Granted(granted) if !granted.allows(self.running, now) => {
-                Room::Ask(granted.ask_at)
-            }
+            Starts::Granted(granted) if !granted.allows(self.running, now) => Room::Ask(granted.ask_at),
             Starts::Unlimited | Starts::Counted(_) | Starts::Granted(_) => Room::Free,
         }
     }
@@ -202,15 +191,9 @@ impl Level {
         closed_until.map(Room::At)
     }
 
-    /// Notes that request `number` asks the keeper for starts. What was granted before is no longer valid, because the request
-    /// only mentions attempts that run. Returns the standing grant to ask for.
-    pub(super) fn ask(
-        &mut self,
-        number: u64,
-        wanted: u32,
-        now: Instant,
-        ask_again_at: Instant,
-    ) -> Option<Standing> {
+    /// Notes that request `number` asks the keeper for starts. What was granted before is no longer valid, because the
+    /// request only mentions attempts that run. Returns the standing grant to ask for.
+    pub(super) fn ask(&mut self, number: u64, wanted: u32, now: Instant, ask_again_at: Instant) -> Option<Standing> {
         let busy = self.running + wanted;
         let Some(Starts::Granted(granted)) = self.starts() else {
             return None;
@@ -238,9 +221,8 @@ impl Level {
 
     /// Whether the keeper counts running attempts.
     pub(super) fn is_counted_by_keeper(&self) -> bool {
-        (self.allowed.as_ref()).is_some_and(|allowed| {
-            allowed.concurrency.is_some() && matches!(allowed.starts, Starts::Granted(_))
-        })
+        (self.allowed.as_ref())
+            .is_some_and(|allowed| allowed.concurrency.is_some() && matches!(allowed.starts, Starts::Granted(_)))
     }
 
     /// Accepts the answer to request `number`. The starts are valid for `lease` since the request.

@@ -27,12 +27,7 @@ struct Period {
 
 impl Usage {
     pub(super) fn new(now: Instant) -> Self {
-        Self {
-            lease: LEASES.start,
-            since: now,
-            current: Period::default(),
-            previous: Period::default(),
-        }
+        Self { lease: LEASES.start, since: now, current: Period::default(), previous: Period::default() }
     }
 
     /// Counts the start of an attempt, or its end with no `starts`. `running` includes the attempt.

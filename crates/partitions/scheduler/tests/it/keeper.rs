@@ -113,9 +113,7 @@ impl Cluster {
         if leader.scheduler.wants_to_ask() {
             self.requests += 1;
             let request = (PartitionId(index as u16), self.requests);
-            let asked = leader
-                .scheduler
-                .ask_keeper(request, false, now, now + ms(200));
+            let asked = leader.scheduler.ask_keeper(request, false, now, now + ms(200));
             let asked = asked.into_iter().map(|(_, need)| need);
             (self.network).extend(asked.map(|need| Message::Ask(request.1, need)));
         }
@@ -131,30 +129,19 @@ impl Cluster {
 }
 
 fn rate(rate: &str, limits: Limits) -> Limits {
-    Limits {
-        rate: Some(rate.parse().unwrap()),
-        ..limits
-    }
+    Limits { rate: Some(rate.parse().unwrap()), ..limits }
 }
 
 #[test]
 fn a_limit_that_does_not_bind_costs_as_few_messages_for_ten_times_the_calls() {
     const LEADERS: usize = 3;
     const LEASES_PASSED: usize = 20;
-    let rules = [
-        rate("100000/s", Limits::default()),
-        at_most(1000),
-        rate("100000/s", at_most(1000)),
-    ];
+    let rules = [rate("100000/s", Limits::default()), at_most(1000), rate("100000/s", at_most(1000))];
     for rule in rules {
         // 200 and 2,000 calls a second for each leader.
         for (calls, every) in [(1, 5), (2, 1)] {
             let load = |milli: u64, _| {
-                if milli.is_multiple_of(every) {
-                    calls
-                } else {
-                    0
-                }
+                if milli.is_multiple_of(every) { calls } else { 0 }
             };
             let mut cluster = Cluster::new(LEADERS, rule.clone());
             cluster.run(500, load);

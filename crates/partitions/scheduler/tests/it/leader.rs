@@ -6,9 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_scheduler::{
-    Admitted, Blocked, Call, Limits, NewEntry, NodeLoad, Refusal, Scheduler, Unread,
-};
+use abide_scheduler::{Admitted, Blocked, Call, Limits, NewEntry, NodeLoad, Refusal, Scheduler, Unread};
 use abide_schema::{Precondition, RuleBook, RuleChange};
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
@@ -30,26 +28,17 @@ pub fn first_instant() -> Instant {
 
 /// The pace never holds anything back.
 pub fn limits() -> Limits {
-    Limits {
-        recent_min: 1 << 30,
-        ..Limits::default()
-    }
+    Limits { recent_min: 1 << 30, ..Limits::default() }
 }
 
 /// A scope with its limit key, such as `s/a/x`.
 pub fn flow(reference: &str) -> ConcurrencyScope {
     let (scope, key) = reference.split_once('/').unzip();
-    ConcurrencyScope {
-        scope: scope.unwrap_or(reference).to_owned(),
-        limit_key: key.map(str::to_owned),
-    }
+    ConcurrencyScope { scope: scope.unwrap_or(reference).to_owned(), limit_key: key.map(str::to_owned) }
 }
 
 pub fn at_most(count: u32) -> abide_schema::Limits {
-    abide_schema::Limits {
-        concurrency: NonZeroU32::new(count),
-        ..Default::default()
-    }
+    abide_schema::Limits { concurrency: NonZeroU32::new(count), ..Default::default() }
 }
 
 pub struct Leader {
@@ -122,12 +111,7 @@ impl Leader {
     }
 
     pub fn call_in(&mut self, scope: Option<&str>, key: Option<&str>) -> Result<u64, Refusal> {
-        let call = Call {
-            handler: self.scheduler.handler("S/h"),
-            scope,
-            key,
-            is_shared: true,
-        };
+        let call = Call { handler: self.scheduler.handler("S/h"), scope, key, is_shared: true };
         let admitted = self.scheduler.admit(call, self.now)?;
         let target = scope.map_or("S/h".to_owned(), |scope| format!("S/h in {scope}"));
         Ok(self.accept(&target, Some(admitted)))
@@ -201,10 +185,7 @@ impl Leader {
 
     pub fn why(&self, number: u64) -> Option<Blocked> {
         let stored = || {
-            let row = self
-                .rows
-                .get(&number)
-                .filter(|_| !self.in_memory.contains(&number))?;
+            let row = self.rows.get(&number).filter(|_| !self.in_memory.contains(&number))?;
             self.scheduler.why_in(row.0, self.disk[row].1 <= self.now)
         };
         Some(self.scheduler.why(&id(number)).or_else(stored)?.blocked)
@@ -236,10 +217,7 @@ impl Leader {
     pub fn begin(&mut self, id: InvocationId) -> u64 {
         let (service, _) = (self.scheduler).names(self.open[&id.partition_key().0].handler);
         let deployment = Some(DeploymentId(service.as_bytes()[0].into()));
-        let (number, handler) = (
-            id.partition_key().0,
-            self.scheduler.began(&id, deployment).unwrap(),
-        );
+        let (number, handler) = (id.partition_key().0, self.scheduler.began(&id, deployment).unwrap());
         if self.answers {
             self.scheduler.answered(handler, Duration::ZERO);
         }
@@ -323,8 +301,7 @@ impl Leader {
         }
         for number in found {
             self.load(number);
-            self.scheduler
-                .recall(&id(number), read.lane, Duration::ZERO);
+            self.scheduler.recall(&id(number), read.lane, Duration::ZERO);
         }
         self.scheduler.on_read(read.lane, unread);
         true

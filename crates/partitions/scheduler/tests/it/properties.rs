@@ -9,30 +9,13 @@ use proptest::sample::Index;
 
 use crate::leader::{Leader, at_most, limits, ms};
 
-const TARGETS: [&str; 9] = [
-    "S/a",
-    "S/b",
-    "S/a in s",
-    "S/b in s/a",
-    "S/a in s/a/x",
-    "S/a in s/b",
-    "T/a in t/a",
-    "S/a in t",
-    "S/b in t",
-];
-const BOOKS: [&[(&str, u32)]; 4] = [
-    &[],
-    &[("s", 2), ("*/a", 1)],
-    &[("*", 1), ("s", 3), ("s/*", 2), ("s/a/*", 1)],
-    &[("*/*", 1)],
-];
+const TARGETS: [&str; 9] =
+    ["S/a", "S/b", "S/a in s", "S/b in s/a", "S/a in s/a/x", "S/a in s/b", "T/a in t/a", "S/a in t", "S/b in t"];
+const BOOKS: [&[(&str, u32)]; 4] =
+    [&[], &[("s", 2), ("*/a", 1)], &[("*", 1), ("s", 3), ("s/*", 2), ("s/a/*", 1)], &[("*/*", 1)]];
 
 fn leader(window: usize, slots: usize, book: usize) -> Leader {
-    let mut leader = Leader::new(Limits {
-        window,
-        failing_min: 2,
-        ..limits()
-    });
+    let mut leader = Leader::new(Limits { window, failing_min: 2, ..limits() });
     leader.slots = slots;
     set_book(&mut leader, book);
     leader
@@ -44,33 +27,22 @@ fn set_book(leader: &mut Leader, book: usize) {
 }
 
 fn levels(flow: &ConcurrencyScope) -> Vec<String> {
-    let name = [Some(&flow.scope), flow.limit_key.as_ref()]
-        .into_iter()
-        .flatten();
+    let name = [Some(&flow.scope), flow.limit_key.as_ref()].into_iter().flatten();
     let name = name.cloned().collect::<Vec<_>>().join("/");
-    let ends = name
-        .match_indices('/')
-        .map(|(at, _)| at)
-        .chain([name.len()]);
+    let ends = name.match_indices('/').map(|(at, _)| at).chain([name.len()]);
     ends.map(|end| name[..end].to_owned()).collect()
 }
 
 fn running_at_levels(leader: &Leader) -> BTreeMap<String, u32> {
-    let flows = leader
-        .running
-        .iter()
-        .filter_map(|it| leader.open[it].flow.as_ref());
+    let flows = leader.running.iter().filter_map(|it| leader.open[it].flow.as_ref());
     let mut counts = BTreeMap::new();
-    flows
-        .flat_map(levels)
-        .for_each(|level| *counts.entry(level).or_default() += 1);
+    flows.flat_map(levels).for_each(|level| *counts.entry(level).or_default() += 1);
     counts
 }
 
 fn limit(leader: &Leader, level: &str) -> u32 {
     let rule = leader.book.rule(level);
-    rule.and_then(|(_, rule)| rule.limits.concurrency)
-        .map_or(u32::MAX, Into::into)
+    rule.and_then(|(_, rule)| rule.limits.concurrency).map_or(u32::MAX, Into::into)
 }
 
 /// Something happens to a random invocation, or to the rules.

@@ -23,37 +23,20 @@ impl Callers {
 
     fn on(node: &Arc<NodeLoad>, limits: Limits, now: Instant) -> Self {
         let scheduler = Scheduler::new(limits, 1, node, now);
-        Self {
-            scheduler,
-            now,
-            count: 0,
-        }
+        Self { scheduler, now, count: 0 }
     }
 
     fn call(&mut self, (scope, key): Target) -> Result<u64, Refusal> {
         let handler = self.scheduler.handler("S/h");
-        let admitted = self.scheduler.admit(
-            Call {
-                handler,
-                scope,
-                key,
-                is_shared: false,
-            },
-            self.now,
-        )?;
+        let admitted = self.scheduler.admit(Call { handler, scope, key, is_shared: false }, self.now)?;
         self.count += 1;
         self.scheduler.accept(id(self.count), admitted);
         Ok(self.count)
     }
 
-    /// In each step, calls arrive and up to `served` start. Returns the step and the reason of each refusal, and the number
-    /// of calls that still wait.
-    fn run(
-        &mut self,
-        target: Target,
-        arrivals: &[usize],
-        served: usize,
-    ) -> (Vec<(usize, Refusal)>, usize) {
+    /// In each step, calls arrive and up to `served` start. Returns the step and the reason of each refusal, and the
+    /// number of calls that still wait.
+    fn run(&mut self, target: Target, arrivals: &[usize], served: usize) -> (Vec<(usize, Refusal)>, usize) {
         let (mut waiting, mut refusals) = (VecDeque::new(), Vec::new());
         for (step, count) in arrivals.iter().enumerate() {
             self.now += ms(100);
@@ -109,16 +92,8 @@ proptest! {
 #[test]
 fn the_excess_of_a_lasting_overload_is_refused_and_the_queue_becomes_short() {
     let (refusals, waiting) = Callers::new(limits()).run(HANDLER, &[60; 1000], 20);
-    assert_eq!(
-        refusals[0],
-        (149, Refusal::Handler),
-        "30 seconds of work wait"
-    );
-    assert!(
-        (39_000..40_000).contains(&refusals.len()),
-        "{}",
-        refusals.len()
-    );
+    assert_eq!(refusals[0], (149, Refusal::Handler), "30 seconds of work wait");
+    assert!((39_000..40_000).contains(&refusals.len()), "{}", refusals.len());
     assert!(waiting <= 200, "{waiting}");
 }
 
@@ -141,11 +116,7 @@ fn the_overload_of_a_handler_is_known_to_all_partitions_of_the_node() {
 
 #[test]
 fn a_configured_limit_refuses_after_a_second() {
-    let limits = Limits {
-        calls_min: 8,
-        call_wait_max: ms(1000),
-        ..limits()
-    };
+    let limits = Limits { calls_min: 8, call_wait_max: ms(1000), ..limits() };
     let (refusals, _) = Callers::new(limits).run(KEY, &[6; 20], 2);
     assert_eq!(refusals[0], (14, Refusal::Key));
 }
@@ -197,12 +168,7 @@ fn overload(scope: Option<&str>) {
     let mut successes = [0; 6];
     for step in 0..600 {
         for _ in 0..60 {
-            clients.extend(
-                leader
-                    .call_in(scope, None)
-                    .ok()
-                    .map(|number| (number, step + 100)),
-            );
+            clients.extend(leader.call_in(scope, None).ok().map(|number| (number, step + 100)));
         }
         for (number, _) in clients.extract_if(.., |_, leaves| *leaves <= step) {
             leader.depart(number);
@@ -228,12 +194,7 @@ fn calls_that_wait_for_a_rule_are_not_an_overload() {
     let handler = leader.scheduler.handler("S/h");
     for (number, reference, counts) in [(1, "s/a/x", false), (2, "other/a", true)] {
         let flow = flow(reference);
-        let call = Call {
-            handler,
-            scope: Some(&flow.scope),
-            key: None,
-            is_shared: false,
-        };
+        let call = Call { handler, scope: Some(&flow.scope), key: None, is_shared: false };
         let admitted = leader.scheduler.admit(call, leader.now).unwrap();
         leader.scheduler.accept(id(number), admitted);
         leader.scheduler.add(NewEntry {
@@ -247,9 +208,6 @@ fn calls_that_wait_for_a_rule_are_not_an_overload() {
             has_run: false,
         });
         leader.scheduler.enqueue(&id(number));
-        assert_eq!(
-            leader.scheduler.waiting_calls().any(|it| *it == id(number)),
-            counts
-        );
+        assert_eq!(leader.scheduler.waiting_calls().any(|it| *it == id(number)), counts);
     }
 }

@@ -17,17 +17,11 @@ fn leader(rules: &[(&str, Limits)]) -> Leader {
 }
 
 fn paused() -> Limits {
-    Limits {
-        paused: true,
-        ..Limits::default()
-    }
+    Limits { paused: true, ..Limits::default() }
 }
 
 fn closed_until(millis: u64) -> Limits {
-    Limits {
-        closed_until: Some(millis),
-        ..Limits::default()
-    }
+    Limits { closed_until: Some(millis), ..Limits::default() }
 }
 
 fn assert_all_forgotten(leader: &Leader) {
@@ -137,10 +131,7 @@ fn a_pause_ends_at_its_date_whichever_way_the_clock_jumps() {
 
 #[test]
 fn cancelled_invocations_pass_a_pause_but_no_other_limit() {
-    let limits = Limits {
-        paused: true,
-        ..at_most(1)
-    };
+    let limits = Limits { paused: true, ..at_most(1) };
     let mut leader = leader(&[("key:S/k", limits)]);
     (0..3).for_each(|_| _ = leader.send("S/h for key:S/k"));
     leader.cancel(1);
@@ -154,11 +145,7 @@ fn cancelled_invocations_pass_a_pause_but_no_other_limit() {
 
 #[test]
 fn a_rate_spaces_starts_and_returned_starts_do_not_count() {
-    let limits = Limits {
-        rate: Some("10/s".parse().unwrap()),
-        burst: NonZeroU32::new(2),
-        ..Limits::default()
-    };
+    let limits = Limits { rate: Some("10/s".parse().unwrap()), burst: NonZeroU32::new(2), ..Limits::default() };
     let mut leader = leader(&[("key:S/k", limits)]);
     (0..9).for_each(|_| _ = leader.send("S/h for key:S/k"));
     leader.now += ms(1000);
@@ -174,10 +161,7 @@ fn a_rate_spaces_starts_and_returned_starts_do_not_count() {
 
 #[test]
 fn a_priority_is_a_head_start() {
-    let limits = Limits {
-        priority: 10,
-        ..Limits::default()
-    };
+    let limits = Limits { priority: 10, ..Limits::default() };
     let mut leader = leader(&[("vip", limits)]);
     leader.slots = 0;
     leader.send("S/h in normal");
@@ -187,19 +171,12 @@ fn a_priority_is_a_head_start() {
         leader.slots += 1;
         leader.after(ms(millis))[0]
     });
-    assert_eq!(
-        order,
-        [1, 2, 0, 3],
-        "after ten seconds, the others are first"
-    );
+    assert_eq!(order, [1, 2, 0, 3], "after ten seconds, the others are first");
 }
 
 #[test]
 fn only_an_attempt_under_a_limit_on_concurrency_has_to_yield_to_its_callees() {
-    let rate = Limits {
-        rate: Some("10/s".parse().unwrap()),
-        ..Limits::default()
-    };
+    let rate = Limits { rate: Some("10/s".parse().unwrap()), ..Limits::default() };
     let mut leader = leader(&[("few/*", at_most(1)), ("slow", rate)]);
     let targets = ["S/h in few/a", "S/h in slow", "S/h"].map(|it| leader.send(it));
     leader.after(ms(1000));
@@ -255,27 +232,17 @@ fn whatever_hangs_leaves_reserved_slots_to_all_that_are_not_part_of_it() {
 
 #[test]
 fn each_wait_for_capacity_has_its_reason() {
-    let mut leader = Leader::new(abide_scheduler::Limits {
-        recent_min: 3,
-        unanswered_min: 1,
-        ..limits()
-    });
+    let mut leader = Leader::new(abide_scheduler::Limits { recent_min: 3, unanswered_min: 1, ..limits() });
     leader.answers = false;
     let sent = ["S/a", "S/a", "S/a", "S/b", "S/c"].map(|it| leader.send(it));
     leader.scheduler.is_paused = true;
-    assert_eq!(
-        (leader.start(), leader.why(0)),
-        (vec![], Some(Blocked::ClusterPaused))
-    );
+    assert_eq!((leader.start(), leader.why(0)), (vec![], Some(Blocked::ClusterPaused)));
     leader.scheduler.is_paused = false;
     assert_eq!(leader.start(), [0, 3, 4]);
     assert_eq!(leader.why(sent[2]), Some(Blocked::Capacity));
     leader.end(3);
     leader.end(4);
-    assert_eq!(
-        (leader.start(), leader.why(sent[2])),
-        (vec![], Some(Blocked::Service))
-    );
+    assert_eq!((leader.start(), leader.why(sent[2])), (vec![], Some(Blocked::Service)));
     // The limit for a service that is only silent doubles ten times a second.
     assert_eq!([100, 100].map(|it| leader.after(ms(it))), [[1], [2]]);
 }

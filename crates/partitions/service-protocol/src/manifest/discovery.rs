@@ -34,16 +34,11 @@ pub struct Response<'a> {
 
 /// Validates and decodes the response to `GET /discover`.
 pub fn read(response: Response<'_>) -> Result<Manifest, ManifestError> {
-    if !response
-        .content_type
-        .is_some_and(|content_type| MEDIA_TYPES.contains(&content_type))
-    {
-        return Err(ManifestError::ContentType {
-            content_type: response.content_type.map(Into::into),
-        });
+    if !response.content_type.is_some_and(|content_type| MEDIA_TYPES.contains(&content_type)) {
+        return Err(ManifestError::ContentType { content_type: response.content_type.map(Into::into) });
     }
-    let mut endpoint: wire::Endpoint = serde_json::from_slice(response.body)
-        .map_err(|error| undecodable(&error, response.body))?;
+    let mut endpoint: wire::Endpoint =
+        serde_json::from_slice(response.body).map_err(|error| undecodable(&error, response.body))?;
     if response.server.is_some_and(advertises_unsupported_versions) {
         endpoint.max_protocol_version = Some(1);
         endpoint.min_protocol_version = endpoint.min_protocol_version.map(|min| min.min(1));
@@ -54,9 +49,7 @@ pub fn read(response: Response<'_>) -> Result<Manifest, ManifestError> {
 /// Whether this is an early release of an SDK that advertises unsupported versions.
 fn advertises_unsupported_versions(server: &str) -> bool {
     ["1.0.", "1.1.", "1.2."].iter().any(|version| {
-        server
-            .strip_prefix("restate-sdk-typescript/")
-            .is_some_and(|release| release.starts_with(version))
+        server.strip_prefix("restate-sdk-typescript/").is_some_and(|release| release.starts_with(version))
     })
 }
 
@@ -65,8 +58,5 @@ const BODY_SHOWN_MAX: usize = 4096;
 
 fn undecodable(reason: &dyn std::fmt::Display, body: &[u8]) -> ManifestError {
     let shown = &body[..body.len().min(BODY_SHOWN_MAX)];
-    ManifestError::Undecodable {
-        reason: reason.to_string(),
-        body: String::from_utf8_lossy(shown).into_owned(),
-    }
+    ManifestError::Undecodable { reason: reason.to_string(), body: String::from_utf8_lossy(shown).into_owned() }
 }

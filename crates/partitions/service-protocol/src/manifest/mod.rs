@@ -12,8 +12,7 @@ mod wire;
 pub use discovery::{ACCEPT, Response, read};
 pub use error::ManifestError;
 pub use model::{
-    HandlerManifest, InputManifest, Manifest, OnMaxAttempts, OutputManifest, ProtocolMode,
-    ServiceManifest, Settings,
+    HandlerManifest, InputManifest, Manifest, OnMaxAttempts, OutputManifest, ProtocolMode, ServiceManifest, Settings,
 };
 pub use names::{is_handler_name, is_service_name};
 

@@ -32,8 +32,7 @@ pub struct Manifest {
 impl Manifest {
     /// The protocol version for new invocations.
     pub fn protocol(&self) -> ProtocolVersion {
-        ProtocolVersion::choose(self.protocol_min, self.protocol_max)
-            .expect("checked when the manifest was read")
+        ProtocolVersion::choose(self.protocol_min, self.protocol_max).expect("checked when the manifest was read")
     }
 }
 

@@ -15,11 +15,7 @@ use crate::version::ProtocolVersion;
 const V4: &str = "application/vnd.restate.endpointmanifest.v4+json";
 
 fn read_json(body: &Value) -> Result<Manifest, ManifestError> {
-    read(Response {
-        content_type: Some(V4),
-        server: None,
-        body: body.to_string().as_bytes(),
-    })
+    read(Response { content_type: Some(V4), server: None, body: body.to_string().as_bytes() })
 }
 
 fn endpoint(services: Value) -> Value {
@@ -28,15 +24,9 @@ fn endpoint(services: Value) -> Value {
 
 fn service(ty: &str, service: Value, handler: Value) -> Value {
     let mut handler_object = json!({ "name": "h" });
-    handler_object
-        .as_object_mut()
-        .unwrap()
-        .extend(handler.as_object().unwrap().clone());
+    handler_object.as_object_mut().unwrap().extend(handler.as_object().unwrap().clone());
     let mut object = json!({ "name": "S", "ty": ty, "handlers": [handler_object] });
-    object
-        .as_object_mut()
-        .unwrap()
-        .extend(service.as_object().unwrap().clone());
+    object.as_object_mut().unwrap().extend(service.as_object().unwrap().clone());
     endpoint(json!([object]))
 }
 
@@ -68,10 +58,7 @@ fn manifests_of_official_sdks_are_decoded() {
     assert_eq!(manifest.protocol(), ProtocolVersion::V7);
     let service = &manifest.services[0];
     assert_eq!(service.settings.retry_max_attempts, Some(1));
-    assert_eq!(
-        service.settings.retry_on_max_attempts,
-        Some(OnMaxAttempts::Kill)
-    );
+    assert_eq!(service.settings.retry_on_max_attempts, Some(OnMaxAttempts::Kill));
     let handler = &service.handlers[0];
     assert_eq!(handler.kind, HandlerKind::Shared);
     assert_eq!(handler.settings.inactivity_timeout, Some(Duration::ZERO));
@@ -99,11 +86,7 @@ fn eager_state_keys_of_services_and_handlers_are_decoded() {
 
 #[test]
 fn services_and_handlers_can_opt_out_of_early_suspension() {
-    let body = service(
-        "SERVICE",
-        json!({ "preemptable": false }),
-        json!({ "preemptable": true }),
-    );
+    let body = service("SERVICE", json!({ "preemptable": false }), json!({ "preemptable": true }));
     let manifest = read(Response {
         content_type: Some("application/vnd.restate.endpointmanifest.v6+json"),
         server: None,
@@ -117,30 +100,19 @@ fn services_and_handlers_can_opt_out_of_early_suspension() {
 
 #[test]
 fn handlers_of_another_protocol_family_are_refused() {
-    let mut body = service(
-        "VIRTUAL_OBJECT",
-        json!({}),
-        json!({ "protocolFamily": "x" }),
-    );
+    let mut body = service("VIRTUAL_OBJECT", json!({}), json!({ "protocolFamily": "x" }));
     body["explicitRecoveryProtocol"] = json!({ "minVersion": 1, "maxVersion": 1 });
     // Endpoints that only have such handlers send no range.
     let mut without_range = body.clone();
     let fields = without_range.as_object_mut().unwrap();
     fields.retain(|name, _| !name.ends_with("ProtocolVersion"));
     for body in [&body, &without_range] {
-        check(
-            body,
-            expect![
-                "- S/h: protocolFamily is not supported: this server only speaks the service protocol"
-            ],
-        );
+        check(body, expect!["- S/h: protocolFamily is not supported: this server only speaks the service protocol"]);
     }
     without_range["services"] = json!([]);
     check(
         &without_range,
-        expect![
-            "- cannot decode the discovery response: minProtocolVersion or maxProtocolVersion is missing"
-        ],
+        expect!["- cannot decode the discovery response: minProtocolVersion or maxProtocolVersion is missing"],
     );
     body["services"] = json!([]);
     check(&body, expect!["ok"]);
@@ -189,40 +161,21 @@ fn errors_name_the_cause() {
     check(&range(1, 5), expect!["ok"]);
     check(
         &range(0, 5),
-        expect![
-            "- cannot decode the discovery response: minProtocolVersion and maxProtocolVersion must be at least 1"
-        ],
+        expect!["- cannot decode the discovery response: minProtocolVersion and maxProtocolVersion must be at least 1"],
     );
-    check(
-        &range(6, 5),
-        expect![
-            "META0013 bad discovery response: minProtocolVersion 6 is above maxProtocolVersion 5"
-        ],
-    );
+    check(&range(6, 5), expect!["META0013 bad discovery response: minProtocolVersion 6 is above maxProtocolVersion 5"]);
     check(
         &range(5, 1 << 31),
-        expect![
-            "META0013 bad discovery response: maxProtocolVersion 2147483648 is above 2147483647"
-        ],
+        expect!["META0013 bad discovery response: maxProtocolVersion 2147483648 is above 2147483647"],
     );
     check(
         &range(9, 10),
-        expect![
-            "META0012 the endpoint supports service protocol versions 9 to 10, this server 5 to 8"
-        ],
+        expect!["META0012 the endpoint supports service protocol versions 9 to 10, this server 5 to 8"],
     );
-    check(
-        &range(1, 4),
-        expect![
-            "META0012 the endpoint supports service protocol versions 1 to 4, this server 5 to 8"
-        ],
-    );
+    check(&range(1, 4), expect!["META0012 the endpoint supports service protocol versions 1 to 4, this server 5 to 8"]);
     let mut no_mode = endpoint(json!([]));
     no_mode.as_object_mut().unwrap().remove("protocolMode");
-    check(
-        &no_mode,
-        expect!["META0013 bad discovery response: protocolMode is missing"],
-    );
+    check(&no_mode, expect!["META0013 bad discovery response: protocolMode is missing"]);
     let mut unknown = endpoint(json!([]));
     unknown["surprise"] = json!(1);
     check(
@@ -257,37 +210,18 @@ fn errors_name_the_cause() {
             ],
         ),
         (
-            service(
-                "WORKFLOW",
-                json!({}),
-                json!({"ty": "WORKFLOW", "idempotencyRetention": 1}),
-            ),
+            service("WORKFLOW", json!({}), json!({"ty": "WORKFLOW", "idempotencyRetention": 1})),
             expect!["- S/h: idempotencyRetention cannot be set on a workflow handler"],
         ),
         (
-            service(
-                "WORKFLOW",
-                json!({}),
-                json!({"ty": "SHARED", "workflowCompletionRetention": 1}),
-            ),
+            service("WORKFLOW", json!({}), json!({"ty": "SHARED", "workflowCompletionRetention": 1})),
             expect!["- S/h: workflowCompletionRetention can only be set on a workflow handler"],
         ),
         (
-            service(
-                "SERVICE",
-                json!({"ingressPrivate": true}),
-                json!({"ingressPrivate": false}),
-            ),
+            service("SERVICE", json!({"ingressPrivate": true}), json!({"ingressPrivate": false})),
             expect!["- S/h: ingressPrivate cannot be false while the service is private"],
         ),
-        (
-            service(
-                "WORKFLOW",
-                json!({"idempotencyRetention": 1}),
-                json!({"ty": "WORKFLOW"}),
-            ),
-            expect!["ok"],
-        ),
+        (service("WORKFLOW", json!({"idempotencyRetention": 1}), json!({"ty": "WORKFLOW"})), expect!["ok"]),
     ] {
         check(&body, expected);
     }
@@ -296,22 +230,14 @@ fn errors_name_the_cause() {
 #[test]
 fn the_content_type_must_be_one_that_was_offered() {
     let body = endpoint(json!([])).to_string();
-    let read = |content_type| {
-        read(Response {
-            content_type,
-            server: None,
-            body: body.as_bytes(),
-        })
-    };
+    let read = |content_type| read(Response { content_type, server: None, body: body.as_bytes() });
     for media_type in MEDIA_TYPES {
         assert!(ACCEPT.contains(media_type));
         assert!(read(Some(media_type)).is_ok());
     }
-    for content_type in [
-        None,
-        Some("application/json"),
-        Some("application/vnd.restate.endpointmanifest.v4+json; charset=utf-8"),
-    ] {
+    for content_type in
+        [None, Some("application/json"), Some("application/vnd.restate.endpointmanifest.v4+json; charset=utf-8")]
+    {
         let error = read(content_type).unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::Meta0013), "{error}");
     }
@@ -320,13 +246,7 @@ fn the_content_type_must_be_one_that_was_offered() {
 #[test]
 fn versions_advertised_by_early_typescript_sdks_are_ignored() {
     let body = endpoint(json!([])).to_string();
-    let read = |server| {
-        read(Response {
-            content_type: Some(V4),
-            server: Some(server),
-            body: body.as_bytes(),
-        })
-    };
+    let read = |server| read(Response { content_type: Some(V4), server: Some(server), body: body.as_bytes() });
     assert!(read("restate-sdk-typescript/1.17.2").is_ok());
     assert!(read("restate-sdk-typescript/1.10.0").is_ok());
     let error = read("restate-sdk-typescript/1.2.1").unwrap_err();

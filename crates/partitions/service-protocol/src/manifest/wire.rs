@@ -13,8 +13,7 @@ use serde::de::IgnoredAny;
 
 use super::error::ManifestError;
 use super::model::{
-    HandlerManifest, InputManifest, Manifest, OnMaxAttempts, OutputManifest, ProtocolMode,
-    ServiceManifest, Settings,
+    HandlerManifest, InputManifest, Manifest, OnMaxAttempts, OutputManifest, ProtocolMode, ServiceManifest, Settings,
 };
 use super::names::{is_handler_name, is_service_name};
 use crate::version::ProtocolVersion;
@@ -149,13 +148,9 @@ macro_rules! settings {
             eager_state_keys: $from.eager_state_keys_whitelist.clone(),
             ingress_private: $from.ingress_private,
             preemptable: $from.preemptable,
-            retry_initial_interval: $from
-                .retry_policy_initial_interval
-                .map(Duration::from_millis),
+            retry_initial_interval: $from.retry_policy_initial_interval.map(Duration::from_millis),
             retry_max_interval: $from.retry_policy_max_interval.map(Duration::from_millis),
-            retry_max_attempts: $from
-                .retry_policy_max_attempts
-                .map(|attempts| attempts.max(1)),
+            retry_max_attempts: $from.retry_policy_max_attempts.map(|attempts| attempts.max(1)),
             retry_exponentiation_factor: $from.retry_policy_exponentiation_factor,
             retry_on_max_attempts: $from.retry_policy_on_max_attempts.map(|then| match then {
                 OnMaxAttemptsText::Pause => OnMaxAttempts::Pause,
@@ -193,15 +188,9 @@ impl Endpoint {
                 }
             }
         }
-        let (min, max) = range.ok_or_else(|| {
-            undecodable("minProtocolVersion or maxProtocolVersion is missing".into())
-        })?;
-        Ok(Manifest {
-            protocol_mode,
-            protocol_min: min,
-            protocol_max: max,
-            services,
-        })
+        let (min, max) =
+            range.ok_or_else(|| undecodable("minProtocolVersion or maxProtocolVersion is missing".into()))?;
+        Ok(Manifest { protocol_mode, protocol_min: min, protocol_max: max, services })
     }
 }
 
@@ -212,21 +201,17 @@ fn protocol_range(
     undecodable: &impl Fn(String) -> ManifestError,
 ) -> Result<(u32, u32), ManifestError> {
     if min == 0 || max == 0 {
-        return Err(undecodable(
-            "minProtocolVersion and maxProtocolVersion must be at least 1".into(),
-        ));
+        return Err(undecodable("minProtocolVersion and maxProtocolVersion must be at least 1".into()));
     }
     let number = |name, value: u64| {
-        i32::try_from(value).map(i32::cast_unsigned).map_err(|_| {
-            ManifestError::BadResponse(format!("{name} {value} is above {}", i32::MAX))
-        })
+        i32::try_from(value)
+            .map(i32::cast_unsigned)
+            .map_err(|_| ManifestError::BadResponse(format!("{name} {value} is above {}", i32::MAX)))
     };
     let min = number("minProtocolVersion", min)?;
     let max = number("maxProtocolVersion", max)?;
     if min > max {
-        return Err(ManifestError::BadResponse(format!(
-            "minProtocolVersion {min} is above maxProtocolVersion {max}"
-        )));
+        return Err(ManifestError::BadResponse(format!("minProtocolVersion {min} is above maxProtocolVersion {max}")));
     }
     match ProtocolVersion::choose(min, max) {
         Some(_) => Ok((min, max)),
@@ -235,10 +220,7 @@ fn protocol_range(
 }
 
 impl Service {
-    fn into_manifest(
-        self,
-        undecodable: &impl Fn(String) -> ManifestError,
-    ) -> Result<ServiceManifest, ManifestError> {
+    fn into_manifest(self, undecodable: &impl Fn(String) -> ManifestError) -> Result<ServiceManifest, ManifestError> {
         if !is_service_name(&self.name) {
             return Err(undecodable(format!(
                 "invalid service name '{}': use letters, digits, '.', '_' and '-', starting with a letter",
@@ -296,32 +278,20 @@ impl Handler {
         }
         let settings = settings!(self);
         check_factor(&settings).map_err(undecodable)?;
-        let refuse = |reason| ManifestError::Setting {
-            service: service.to_owned(),
-            handler: self.name.clone(),
-            reason,
-        };
+        let refuse =
+            |reason| ManifestError::Setting { service: service.to_owned(), handler: self.name.clone(), reason };
         let kind = handler_kind(service_kind, self.ty).map_err(refuse)?;
         if self.protocol_family.is_some() {
-            return Err(refuse(
-                "protocolFamily is not supported: this server only speaks the service protocol",
-            ));
+            return Err(refuse("protocolFamily is not supported: this server only speaks the service protocol"));
         }
         if kind == HandlerKind::Workflow && settings.idempotency_retention.is_some() {
-            return Err(refuse(
-                "idempotencyRetention cannot be set on a workflow handler",
-            ));
+            return Err(refuse("idempotencyRetention cannot be set on a workflow handler"));
         }
         if kind != HandlerKind::Workflow && self.workflow_completion_retention.is_some() {
-            return Err(refuse(
-                "workflowCompletionRetention can only be set on a workflow handler",
-            ));
+            return Err(refuse("workflowCompletionRetention can only be set on a workflow handler"));
         }
-        if service_settings.ingress_private == Some(true) && settings.ingress_private == Some(false)
-        {
-            return Err(refuse(
-                "ingressPrivate cannot be false while the service is private",
-            ));
+        if service_settings.ingress_private == Some(true) && settings.ingress_private == Some(false) {
+            return Err(refuse("ingressPrivate cannot be false while the service is private"));
         }
         Ok(HandlerManifest {
             kind,
@@ -337,30 +307,19 @@ impl Handler {
                 set_content_type_if_empty: output.set_content_type_if_empty.unwrap_or_default(),
                 json_schema: output.json_schema,
             }),
-            workflow_completion_retention: self
-                .workflow_completion_retention
-                .map(Duration::from_millis),
+            workflow_completion_retention: self.workflow_completion_retention.map(Duration::from_millis),
             settings,
             name: self.name,
         })
     }
 }
 
-fn handler_kind(
-    service: ServiceKind,
-    handler: Option<HandlerType>,
-) -> Result<HandlerKind, &'static str> {
+fn handler_kind(service: ServiceKind, handler: Option<HandlerType>) -> Result<HandlerKind, &'static str> {
     match (service, handler) {
         (ServiceKind::Service, None | Some(HandlerType::Shared)) => Ok(HandlerKind::Plain),
-        (ServiceKind::Service, Some(HandlerType::Exclusive)) => {
-            Err("a plain service cannot have an EXCLUSIVE handler")
-        }
-        (ServiceKind::Service, Some(HandlerType::Workflow)) => {
-            Err("a plain service cannot have a WORKFLOW handler")
-        }
-        (ServiceKind::VirtualObject, None | Some(HandlerType::Exclusive)) => {
-            Ok(HandlerKind::Exclusive)
-        }
+        (ServiceKind::Service, Some(HandlerType::Exclusive)) => Err("a plain service cannot have an EXCLUSIVE handler"),
+        (ServiceKind::Service, Some(HandlerType::Workflow)) => Err("a plain service cannot have a WORKFLOW handler"),
+        (ServiceKind::VirtualObject, None | Some(HandlerType::Exclusive)) => Ok(HandlerKind::Exclusive),
         (ServiceKind::VirtualObject, Some(HandlerType::Shared)) => Ok(HandlerKind::Shared),
         (ServiceKind::VirtualObject, Some(HandlerType::Workflow)) => {
             Err("a virtual object cannot have a WORKFLOW handler")
@@ -369,18 +328,16 @@ fn handler_kind(
         // shared.
         (ServiceKind::Workflow, None | Some(HandlerType::Shared)) => Ok(HandlerKind::Shared),
         (ServiceKind::Workflow, Some(HandlerType::Workflow)) => Ok(HandlerKind::Workflow),
-        (ServiceKind::Workflow, Some(HandlerType::Exclusive)) => {
-            Err("a workflow cannot have an EXCLUSIVE handler")
-        }
+        (ServiceKind::Workflow, Some(HandlerType::Exclusive)) => Err("a workflow cannot have an EXCLUSIVE handler"),
     }
 }
 
 /// The retry factor must be a positive number, so that delays do not shrink to zero.
 fn check_factor(settings: &Settings) -> Result<(), String> {
     match settings.retry_exponentiation_factor {
-        Some(factor) if !factor.is_finite() || factor < 0.0 => Err(format!(
-            "retryPolicyExponentiationFactor {factor} must be a positive number"
-        )),
+        Some(factor) if !factor.is_finite() || factor < 0.0 => {
+            Err(format!("retryPolicyExponentiationFactor {factor} must be a positive number"))
+        }
         _ => Ok(()),
     }
 }

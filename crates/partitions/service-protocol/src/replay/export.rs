@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::recording::Recording;
 use crate::{MessageType, ProtocolVersion, RawEntry};
 
-/// Format 2 adds `run`, and format 3 `awakeable_owner`. An export has the lowest possible format, so that older programs read it.
+/// Format 2 adds `run`, and format 3 `awakeable_owner`. An export has the lowest possible format, so that older
+/// programs read it.
 const FORMAT: u32 = 3;
 
 /// Why a file is not an export.
@@ -66,10 +67,7 @@ impl Recording {
     /// The content of an export.
     pub fn to_export(&self) -> String {
         let entries = self.journal.iter().map(|entry| Entry {
-            kind: entry
-                .message_type()
-                .map_or("", MessageType::name)
-                .to_owned(),
+            kind: entry.message_type().map_or("", MessageType::name).to_owned(),
             code: entry.ty,
             payload: STANDARD.encode(&entry.payload),
         });
@@ -111,27 +109,17 @@ impl Recording {
         }
         let entries = export.journal.iter().map(|entry| {
             let payload = STANDARD.decode(&entry.payload).ok()?.into();
-            Some(RawEntry {
-                ty: entry.code,
-                payload,
-            })
+            Some(RawEntry { ty: entry.code, payload })
         });
         let journal = entries.collect::<Option<Vec<_>>>();
-        let has_input = |journal: &Vec<RawEntry>| {
-            journal
-                .first()
-                .is_some_and(|it| it.ty == MessageType::Input.code())
-        };
+        let has_input = |journal: &Vec<RawEntry>| journal.first().is_some_and(|it| it.ty == MessageType::Input.code());
         let parse = |id: &str| id.parse().map_err(|_| ExportError::Damaged("id"));
         Ok(Self {
             id: parse(&export.id)?,
             awakeable_owner: parse(export.awakeable_owner.as_ref().unwrap_or(&export.id))?,
-            protocol: ProtocolVersion::from_number(export.protocol)
-                .ok_or(ExportError::Damaged("protocol"))?,
+            protocol: ProtocolVersion::from_number(export.protocol).ok_or(ExportError::Damaged("protocol"))?,
             random_seed: (export.random_seed.parse()).map_err(|_| ExportError::Damaged("seed"))?,
-            journal: journal
-                .filter(has_input)
-                .ok_or(ExportError::Damaged("journal"))?,
+            journal: journal.filter(has_input).ok_or(ExportError::Damaged("journal"))?,
             run: export.run.map_or(RunTag::NONE, RunTag),
             service: export.service,
             key: export.key,

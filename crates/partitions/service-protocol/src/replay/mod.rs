@@ -1,7 +1,7 @@
 //! Replays a journal against an endpoint without executing its steps.
 //!
-//! An SDK executes a step only after it has consumed all recorded commands. Each request therefore has a *barrier*: a second
-//! Input, which no handler can match. The error of the SDK then tells how far the handler has come. Start at
+//! An SDK executes a step only after it has consumed all recorded commands. Each request therefore has a *barrier*: a
+//! second Input, which no handler can match. The error of the SDK then tells how far the handler has come. Start at
 //! [`Recording::probes`].
 
 mod export;

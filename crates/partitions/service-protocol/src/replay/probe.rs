@@ -4,9 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::recording::Recording;
 use crate::invocation_code::{JOURNAL_MISMATCH, PROTOCOL_VIOLATION};
-use crate::{
-    Command, Frame, FrameDecoder, MessageClass, MessageType, RawEntry, decode_control, frame, proto,
-};
+use crate::{Command, Frame, FrameDecoder, MessageClass, MessageType, RawEntry, decode_control, frame, proto};
 
 /// The header that marks the requests of a replay, with the value `true`.
 pub const HEADER: &str = "x-abide-replay";
@@ -21,7 +19,8 @@ pub enum Verdict {
     Compatible,
     /// The handler has repeated all steps, and returns another result.
     OtherResult(Difference),
-    /// The handler has repeated all recorded commands, and has then failed with this code and the beginning of this message.
+    /// The handler has repeated all recorded commands, and has then failed with this code and the beginning of this
+    /// message.
     FailsAfterwards(u32, String),
     /// The handler has done something else.
     Incompatible(Difference),
@@ -58,8 +57,8 @@ pub struct Probe<'a> {
 impl Recording {
     /// The requests to send, in order, until one is not [`Verdict::Compatible`].
     ///
-    /// A legitimate wait after the last command and a new wait before it cause the same error. The first request therefore
-    /// shows that the handler reaches that command, and the second that its arguments are the same.
+    /// A legitimate wait after the last command and a new wait before it cause the same error. The first request
+    /// therefore shows that the handler reaches that command, and the second that its arguments are the same.
     pub fn probes(&self) -> Vec<Probe<'_>> {
         let commands: Vec<_> = self.journal.iter().filter(|it| it.is_command()).collect();
         let kinds: &[bool] = match commands[..] {
@@ -80,21 +79,14 @@ impl Recording {
 impl Probe<'_> {
     /// The whole body of the request.
     pub fn body(&self) -> Bytes {
-        let barrier = RawEntry {
-            ty: MessageType::Input.code(),
-            payload: Bytes::new(),
-        };
+        let barrier = RawEntry { ty: MessageType::Input.code(), payload: Bytes::new() };
         let mut entries: Vec<_> = self.recording.journal.iter().collect();
         match entries.iter_mut().rfind(|entry| entry.is_command()) {
             Some(last) if self.replaces_last => *last = &barrier,
             _ => entries.push(&barrier),
         }
         let mut body = BytesMut::new();
-        frame::put_message(
-            MessageType::Start,
-            &self.recording.start(entries.len()),
-            &mut body,
-        );
+        frame::put_message(MessageType::Start, &self.recording.start(entries.len()), &mut body);
         for entry in entries {
             frame::put_entry(entry, &mut body);
         }
@@ -104,9 +96,7 @@ impl Probe<'_> {
     /// Reads the next piece of the response; `None` is its end. Returns the verdict as soon as it is known.
     pub fn read(&mut self, piece: Option<Bytes>) -> Option<Verdict> {
         let Some(piece) = piece else {
-            return Some(Verdict::Unknown(
-                "the response ended without a result".to_owned(),
-            ));
+            return Some(Verdict::Unknown("the response ended without a result".to_owned()));
         };
         self.decoder.push(piece);
         loop {
@@ -128,13 +118,9 @@ impl Probe<'_> {
             Some(MessageType::AwaitingOn) => return None,
             Some(MessageType::Error) => match decode_control(frame) {
                 Ok(error) => self.on_error(&error),
-                Err(reason) => {
-                    Verdict::Unknown(format!("cannot decode the error of the SDK: {reason}"))
-                }
+                Err(reason) => Verdict::Unknown(format!("cannot decode the error of the SDK: {reason}")),
             },
-            Some(MessageType::Suspension) if self.must_reach_last() => {
-                self.waits_before(self.last(), "")
-            }
+            Some(MessageType::Suspension) if self.must_reach_last() => self.waits_before(self.last(), ""),
             Some(MessageType::Suspension) => Verdict::Compatible,
             Some(MessageType::End) if self.has_output() => Verdict::Compatible,
             Some(MessageType::ProposeRunCompletion) => Verdict::Escaped(name),
@@ -156,8 +142,7 @@ impl Probe<'_> {
             return Verdict::FailsAfterwards(error.code, text);
         }
         let last = self.last();
-        let ty =
-            (error.related_command_type).and_then(|ty| MessageType::from_code(ty.try_into().ok()?));
+        let ty = (error.related_command_type).and_then(|ty| MessageType::from_code(ty.try_into().ok()?));
         let name = error.related_command_name.as_deref().unwrap_or_default();
         let step = match error.related_command_index {
             Some(step) if step <= last => step,
@@ -165,8 +150,7 @@ impl Probe<'_> {
             _ => return Verdict::Compatible,
         };
         let recorded = self.commands[step as usize];
-        let is_same =
-            ty.map(lazy) == recorded.message_type().map(lazy) && name == recorded.command_name();
+        let is_same = ty.map(lazy) == recorded.message_type().map(lazy) && name == recorded.command_name();
         let is_expected = match self.replaces_last {
             true => step == last,
             // An SDK reports a wait for a run without a result at that run, also if further commands follow it.
@@ -178,10 +162,7 @@ impl Probe<'_> {
                 let reason = "the handler returns another result".to_owned();
                 return Verdict::OtherResult(self.difference(step, reason, &text));
             }
-            _ if is_same => {
-                "the handler has other arguments here, or waits after it for something else"
-                    .to_owned()
-            }
+            _ if is_same => "the handler has other arguments here, or waits after it for something else".to_owned(),
             Some(ty) => format!("the handler has {} here", title(ty, name)),
             None => "the handler has another step here".to_owned(),
         };
@@ -213,14 +194,10 @@ impl Probe<'_> {
             Ok(Command::OneWayCall(call)) => format!("{}/{}", call.service, call.handler),
             _ => entry.command_name(),
         };
-        let mut indexes = (0..)
-            .zip(&self.recording.journal)
-            .filter(|(_, it)| it.is_command());
+        let mut indexes = (0..).zip(&self.recording.journal).filter(|(_, it)| it.is_command());
         Difference {
             step: indexes.nth(step as usize).map_or(0, |(index, _)| index),
-            recorded: entry
-                .message_type()
-                .map_or(name.clone(), |ty| title(ty, &name)),
+            recorded: entry.message_type().map_or(name.clone(), |ty| title(ty, &name)),
             reason,
             message: message.to_owned(),
         }
@@ -250,10 +227,6 @@ fn title(ty: MessageType, name: &str) -> String {
 
 impl std::fmt::Display for Difference {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "step {} is {}, but {}",
-            self.step, self.recorded, self.reason
-        )
+        write!(f, "step {} is {}, but {}", self.step, self.recorded, self.reason)
     }
 }

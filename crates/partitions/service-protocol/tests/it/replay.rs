@@ -9,14 +9,8 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 
 fn recording() -> Recording {
-    let run = proto::RunCommand {
-        result_completion_id: 1,
-        name: "charge".to_owned(),
-    };
-    let run = RawEntry {
-        ty: MessageType::Run.code(),
-        payload: run.encode_to_vec().into(),
-    };
+    let run = proto::RunCommand { result_completion_id: 1, name: "charge".to_owned() };
+    let run = RawEntry { ty: MessageType::Run.code(), payload: run.encode_to_vec().into() };
     let result = Notification::run(1, Outcome::Value("1".into())).into_entry();
     Recording {
         id: InvocationId::new(PartitionKey(1), [2; 16]),
@@ -43,10 +37,7 @@ fn verdict(probe: usize, ty: MessageType, message: &impl Message) -> Option<Verd
 #[test]
 fn each_request_has_a_barrier_among_its_announced_entries() {
     use MessageType::{Input, Run, RunCompletion};
-    let expected = [
-        &[Input, Input, RunCompletion][..],
-        &[Input, Run, RunCompletion, Input],
-    ];
+    let expected = [&[Input, Input, RunCompletion][..], &[Input, Run, RunCompletion, Input]];
     let recording = recording();
     assert_eq!(recording.probes().len(), 2);
     for (probe, expected) in recording.probes().iter().zip(expected) {
@@ -54,34 +45,21 @@ fn each_request_has_a_barrier_among_its_announced_entries() {
         decoder.push(probe.body());
         let mut frames = std::iter::from_fn(|| decoder.next_frame().unwrap());
         let start = proto::Start::decode(frames.next().unwrap().payload).unwrap();
-        let types: Vec<_> = frames
-            .filter_map(|it| MessageType::from_code(it.ty))
-            .collect();
-        assert_eq!(
-            (start.known_entries as usize, &types[..]),
-            (expected.len(), expected)
-        );
+        let types: Vec<_> = frames.filter_map(|it| MessageType::from_code(it.ty)).collect();
+        assert_eq!((start.known_entries as usize, &types[..]), (expected.len(), expected));
     }
 }
 
 #[test]
 fn a_command_or_a_result_from_the_sdk_is_an_escape() {
-    for ty in [
-        MessageType::Run,
-        MessageType::Output,
-        MessageType::ProposeRunCompletion,
-    ] {
+    for ty in [MessageType::Run, MessageType::Output, MessageType::ProposeRunCompletion] {
         assert_eq!(verdict(1, ty, &()), Some(Verdict::Escaped(ty.name())));
     }
 }
 
 #[test]
 fn a_response_that_proves_nothing_is_never_compatible() {
-    let error = |code, related_command_index| proto::Error {
-        code,
-        related_command_index,
-        ..Default::default()
-    };
+    let error = |code, related_command_index| proto::Error { code, related_command_index, ..Default::default() };
     for found in [
         verdict(0, MessageType::End, &()),
         verdict(0, MessageType::Error, &error(500, None)),
@@ -104,16 +82,10 @@ fn a_response_that_proves_nothing_is_never_compatible() {
 
 #[test]
 fn the_export_of_a_restart_keeps_the_ids_of_its_awakeables() {
-    let restart = Recording {
-        awakeable_owner: InvocationId::new(PartitionKey(1), [3; 16]),
-        ..recording()
-    };
+    let restart = Recording { awakeable_owner: InvocationId::new(PartitionKey(1), [3; 16]), ..recording() };
     assert!(recording().to_export().starts_with(r#"{"format":2,"#));
     assert!(restart.to_export().starts_with(r#"{"format":3,"#));
-    assert_eq!(
-        Recording::from_export(&restart.to_export()).unwrap(),
-        restart
-    );
+    assert_eq!(Recording::from_export(&restart.to_export()).unwrap(), restart);
 }
 
 #[test]
@@ -121,11 +93,7 @@ fn an_export_is_read_back_unless_it_was_changed() {
     let export = recording().to_export();
     let formatted = format!("{:#}", export.parse::<serde_json::Value>().unwrap());
     assert_eq!(Recording::from_export(&formatted).unwrap(), recording());
-    for damaged in [
-        &export.replace("A-1042", "A-1043"),
-        &export[..export.len() - 1],
-        "{}",
-    ] {
+    for damaged in [&export.replace("A-1042", "A-1043"), &export[..export.len() - 1], "{}"] {
         assert!(Recording::from_export(damaged).is_err(), "{damaged}");
     }
 }

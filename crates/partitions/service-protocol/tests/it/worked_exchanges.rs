@@ -2,8 +2,8 @@
 
 use abide_service_protocol::awaiting::IsFailure;
 use abide_service_protocol::{
-    Await, Command, Failure, Frame, FrameDecoder, MessageType, Notification, NotificationId,
-    NotificationResult, Outcome, RawEntry, SignalId, SignalResult, frame, proto,
+    Await, Command, Failure, Frame, FrameDecoder, MessageType, Notification, NotificationId, NotificationResult,
+    Outcome, RawEntry, SignalId, SignalResult, frame, proto,
 };
 use abide_types::{InvocationId, PartitionKey};
 use bytes::{Bytes, BytesMut};
@@ -30,10 +30,7 @@ fn decode(hex: &str) -> Frame {
 
 fn entry(hex: &str) -> RawEntry {
     let frame = decode(hex);
-    RawEntry {
-        ty: frame.ty,
-        payload: frame.payload,
-    }
+    RawEntry { ty: frame.ty, payload: frame.payload }
 }
 
 fn check_command(hex: &str, expected: Expect) {
@@ -70,34 +67,16 @@ fn start_is_encoded_as_captured() {
 
 #[test]
 fn captured_commands_are_decoded() {
-    check_command(
-        "0407 0000 00000009 0a05 636f756e74 6a00",
-        expect!["GetEagerState"],
-    );
-    check_command(
-        "0411 0000 00000007 5802 6203 726e64",
-        expect!["Run { completion: 2 }"],
-    );
-    assert_eq!(
-        entry("0411 0000 00000007 5802 6203 726e64").command_name(),
-        "rnd"
-    );
+    check_command("0407 0000 00000009 0a05 636f756e74 6a00", expect!["GetEagerState"]);
+    check_command("0411 0000 00000007 5802 6203 726e64", expect!["Run { completion: 2 }"]);
+    assert_eq!(entry("0411 0000 00000007 5802 6203 726e64").command_name(), "rnd");
     check_command(
         "0403 0000 0000000c 0a05 636f756e74 1a03 0a01 35",
         expect![[r#"SetState { key: b"count", value: b"5" }"#]],
     );
-    check_command(
-        "0401 0000 00000005 7203 0a01 35",
-        expect![[r#"Output(Value(b"5"))"#]],
-    );
-    check_command(
-        "0401 0000 00000002 7200",
-        expect![[r#"Output(Value(b""))"#]],
-    );
-    check_command(
-        "0400 0000 00000002 7200",
-        expect![[r#"Input { headers: [], value: b"" }"#]],
-    );
+    check_command("0401 0000 00000005 7203 0a01 35", expect![[r#"Output(Value(b"5"))"#]]);
+    check_command("0401 0000 00000002 7200", expect![[r#"Output(Value(b""))"#]]);
+    check_command("0400 0000 00000002 7200", expect![[r#"Input { headers: [], value: b"" }"#]]);
     check_command(
         "040d 0000 00000018 0a06 43616c6c6565 1204 736c6f77 1a04 31323030 5001 5802",
         expect![[
@@ -112,12 +91,7 @@ fn captured_proposals_are_decoded() {
     assert!(frame.requested_ack);
     let proposal = proto::ProposeRunCompletion::decode(frame.payload).unwrap();
     assert_eq!(proposal.result_completion_id, 2);
-    assert_eq!(
-        proposal.result,
-        Some(proto::propose_run_completion::Result::Value(
-            Bytes::from_static(b"7")
-        ))
-    );
+    assert_eq!(proposal.result, Some(proto::propose_run_completion::Result::Value(Bytes::from_static(b"7"))));
     assert!(!decode("0005 0000 00000005 0802 7201 37").requested_ack);
     let mut out = BytesMut::new();
     let ack = proto::ProposeRunCompletionAck { completion_id: 2 };
@@ -146,14 +120,8 @@ fn notifications_are_encoded_as_captured() {
          696e765f316c695a667642 6f6671355a33564849 6f5656 79544c544b78707554 6239347955 70",
     );
     check_notification(Notification::cancel(), "fbff 0000 00000004 1001 2200");
-    check_notification(
-        Notification::state_keys(3, Vec::new()),
-        "8006 0000 00000005 0803 8a0100",
-    );
-    check_notification(
-        Notification::state(3, Some(Bytes::new())),
-        "8002 0000 00000004 0803 2a00",
-    );
+    check_notification(Notification::state_keys(3, Vec::new()), "8006 0000 00000005 0803 8a0100");
+    check_notification(Notification::state(3, Some(Bytes::new())), "8002 0000 00000004 0803 2a00");
 }
 
 #[test]
@@ -165,10 +133,7 @@ fn captured_signals_are_decoded() {
         result: Some(proto::send_signal_command::Result::Void(proto::Void {})),
         entry_name: String::new(),
     };
-    let entry = RawEntry {
-        ty: MessageType::SendSignal.code(),
-        payload: message.encode_to_vec().into(),
-    };
+    let entry = RawEntry { ty: MessageType::SendSignal.code(), payload: message.encode_to_vec().into() };
     assert_eq!(
         Command::decode(&entry),
         Ok(Command::SendSignal {
@@ -191,10 +156,7 @@ fn failures_keep_their_code_message_and_metadata() {
     let read = Notification::decode(&entry).unwrap();
     assert_eq!(read.id, NotificationId::Completion(2));
     assert_eq!(read.result, NotificationResult::Failure(failure));
-    let wide = proto::Failure {
-        code: 70_000,
-        ..Default::default()
-    };
+    let wide = proto::Failure { code: 70_000, ..Default::default() };
     assert_eq!(Failure::from(wide).code, 500);
 }
 
@@ -202,38 +164,17 @@ fn failures_keep_their_code_message_and_metadata() {
 fn invalid_commands_are_rejected_with_a_code() {
     for (hex, expected) in [
         ("0401 0000 00000000", "RT0012 Output lacks its result"),
-        (
-            "0403 0000 00000003 0a01 61",
-            "RT0012 SetState lacks its value",
-        ),
-        (
-            "0403 0000 00000005 0a01 ff 1a00",
-            "RT0017 SetState: the state key is not valid UTF-8",
-        ),
-        (
-            "0414 0000 00000005 0a01 78 1200",
-            "RT0017 CompleteAwakeable: invalid id 'x'",
-        ),
-        (
-            "040d 0000 00000002 3200",
-            "RT0017 Call: the idempotency key must not be empty",
-        ),
+        ("0403 0000 00000003 0a01 61", "RT0012 SetState lacks its value"),
+        ("0403 0000 00000005 0a01 ff 1a00", "RT0017 SetState: the state key is not valid UTF-8"),
+        ("0414 0000 00000005 0a01 78 1200", "RT0017 CompleteAwakeable: invalid id 'x'"),
+        ("040d 0000 00000002 3200", "RT0017 Call: the idempotency key must not be empty"),
         (
             "040d 0000 00000005 3a03 612062",
             "RT0024 Call: invalid scope 'a b': use 1 to 36 of a-z, A-Z, 0-9, '_', '.', '-'",
         ),
-        (
-            "040e 0000 00000003 4a01 73",
-            "RT0024 OneWayCall: the limit key 's' lacks a scope",
-        ),
-        (
-            "0412 0000 00000000",
-            "RT0012 AttachInvocation lacks its target",
-        ),
-        (
-            "8011 0000 00000000",
-            "RT0012 unexpected message of type 0x8011",
-        ),
+        ("040e 0000 00000003 4a01 73", "RT0024 OneWayCall: the limit key 's' lacks a scope"),
+        ("0412 0000 00000000", "RT0012 AttachInvocation lacks its target"),
+        ("8011 0000 00000000", "RT0012 unexpected message of type 0x8011"),
     ] {
         let error = Command::decode(&entry(hex)).unwrap_err();
         assert_eq!(format!("{} {error}", error.code()), expected);
@@ -308,20 +249,14 @@ fn start_of_a_later_attempt_is_encoded_as_captured() {
 #[test]
 fn an_input_keeps_its_headers_in_order() {
     let headers = vec![
-        (
-            "x-restate-ingress-path".to_owned(),
-            "/Counter/k1/add".to_owned(),
-        ),
+        ("x-restate-ingress-path".to_owned(), "/Counter/k1/add".to_owned()),
         ("user-agent".to_owned(), "curl/7.88.1".to_owned()),
         ("accept".to_owned(), "*/*".to_owned()),
         ("content-type".to_owned(), "application/json".to_owned()),
         ("content-length".to_owned(), "1".to_owned()),
     ];
     let mut out = BytesMut::new();
-    frame::put_entry(
-        &RawEntry::input(headers, Bytes::from_static(b"5")),
-        &mut out,
-    );
+    frame::put_entry(&RawEntry::input(headers, Bytes::from_static(b"5")), &mut out);
     let mut captured = BytesMut::from(&bytes("0400 0000 00000091 0a29 0a16")[..]);
     captured.extend_from_slice(b"x-restate-ingress-path");
     captured.extend_from_slice(&bytes("120f"));

@@ -50,24 +50,16 @@ impl Backups {
     ///
     /// # Errors
     /// A backup is being deleted, or the store failed.
-    pub async fn begin(
-        &self,
-        schedule: Option<&ClusterId>,
-        now: u64,
-    ) -> Result<Marker, RepositoryError> {
+    pub async fn begin(&self, schedule: Option<&ClusterId>, now: u64) -> Result<Marker, RepositoryError> {
         Marker::write(&self.destination, Operation::Making, schedule, now).await
     }
 
-    /// Removes the markers of all runs of a cluster's schedule, which must have stopped. `interrupted` is the id of the last
-    /// run, if it did not end.
+    /// Removes the markers of all runs of a cluster's schedule, which must have stopped. `interrupted` is the id of the
+    /// last run, if it did not end.
     ///
     /// # Errors
     /// The store failed.
-    pub async fn abandon(
-        &self,
-        cluster: &ClusterId,
-        interrupted: Option<&str>,
-    ) -> Result<(), RepositoryError> {
+    pub async fn abandon(&self, cluster: &ClusterId, interrupted: Option<&str>) -> Result<(), RepositoryError> {
         markers::remove_scheduled(&self.destination, cluster, interrupted).await
     }
 
@@ -95,16 +87,9 @@ impl Backups {
         // The leaders may have written to directories that only have the same name.
         let known = KnownFiles::default();
         self.check(&known).backup(manifest, Depth::Sizes).await?;
-        match self
-            .destination
-            .replace(&path, encode(manifest), None)
-            .await?
-        {
+        match self.destination.replace(&path, encode(manifest), None).await? {
             true => Ok(()),
-            false => Err(RepositoryError::Malformed {
-                path,
-                reason: "the backup already exists".to_owned(),
-            }),
+            false => Err(RepositoryError::Malformed { path, reason: "the backup already exists".to_owned() }),
         }
     }
 
@@ -150,11 +135,7 @@ impl Backups {
             Ok(manifest) => manifest.created_at,
             Err(_) => Ulid::from_string(id).map_or(0, |id| id.timestamp_ms()),
         };
-        Some(ListedBackup {
-            id: id.to_owned(),
-            created_at,
-            manifest,
-        })
+        Some(ListedBackup { id: id.to_owned(), created_at, manifest })
     }
 
     async fn manifest(&self, id: &str) -> Result<Option<BackupManifest>, RepositoryError> {
@@ -171,10 +152,7 @@ impl Backups {
         } else {
             return Ok(Some(manifest));
         };
-        Err(RepositoryError::Damaged {
-            path,
-            problem: problem.to_owned(),
-        })
+        Err(RepositoryError::Damaged { path, problem: problem.to_owned() })
     }
 
     /// Prepares to check backups that exist by now.
@@ -190,10 +168,7 @@ impl Backups {
     /// next deletion deletes what is left over.
     pub async fn delete(&self, id: &str, now: u64) -> Result<usize, RepositoryError> {
         let path = manifest_path(id)?;
-        match self
-            .delete_selected(None, now, |_| vec![id.to_owned()])
-            .await?
-        {
+        match self.delete_selected(None, now, |_| vec![id.to_owned()]).await? {
             0 => Err(self.destination.missing(&path)),
             count => Ok(count),
         }

@@ -24,26 +24,15 @@ pub struct Check<'a> {
 
 impl<'a> Check<'a> {
     pub(super) fn new(destination: &'a Destination, known: &'a KnownFiles) -> Self {
-        Self {
-            destination,
-            known,
-            inventories: Mutex::default(),
-        }
+        Self { destination, known, inventories: Mutex::default() }
     }
 
     /// Checks a whole backup.
     ///
     /// # Errors
     /// The first object that is missing, damaged or unreadable.
-    pub async fn backup(
-        &self,
-        manifest: &BackupManifest,
-        depth: Depth,
-    ) -> Result<(), RepositoryError> {
-        self.partitions(manifest, depth)
-            .try_collect::<Vec<_>>()
-            .await
-            .map(drop)
+    pub async fn backup(&self, manifest: &BackupManifest, depth: Depth) -> Result<(), RepositoryError> {
+        self.partitions(manifest, depth).try_collect::<Vec<_>>().await.map(drop)
     }
 
     /// Checks the partitions of a backup, and yields each when it is done.

@@ -28,7 +28,8 @@ pub struct History {
 }
 
 impl History {
-    /// Checks the backups of a cluster. The backup `latest` counts as the latest, even if a wrong clock makes it look old.
+    /// Checks the backups of a cluster. The backup `latest` counts as the latest, even if a wrong clock makes it look
+    /// old.
     ///
     /// # Errors
     /// The store cannot list the backups.
@@ -53,38 +54,26 @@ impl History {
             problems.extend(checked.err().map(|error| (backup.id, error)));
         }
         scheduled.sort_by_key(|(id, _)| id == latest);
-        Ok(Self {
-            cluster: cluster.clone(),
-            scheduled,
-            problems,
-        })
+        Ok(Self { cluster: cluster.clone(), scheduled, problems })
     }
 
     /// The id and the time of the latest intact scheduled backup.
     pub fn latest(&self) -> Option<&(String, u64)> {
-        self.scheduled
-            .iter()
-            .rfind(|(id, _)| !self.problems.contains_key(id))
+        self.scheduled.iter().rfind(|(id, _)| !self.problems.contains_key(id))
     }
 
     /// Deletes the scheduled backups that `retention` does not need.
     ///
     /// # Errors
     /// As for [`Backups::delete`].
-    pub async fn prune(
-        &mut self,
-        backups: &Backups,
-        retention: Retention,
-        now: u64,
-    ) -> Result<(), RepositoryError> {
+    pub async fn prune(&mut self, backups: &Backups, retention: Retention, now: u64) -> Result<(), RepositoryError> {
         if self.surplus(retention).is_empty() {
             return Ok(());
         }
         let (cluster, mut surplus) = (self.cluster.clone(), Vec::new());
         let select = |listed: &[ListedBackup]| {
             // An operator may have deleted backups since the check.
-            self.scheduled
-                .retain(|(id, _)| listed.iter().any(|it| it.id == *id));
+            self.scheduled.retain(|(id, _)| listed.iter().any(|it| it.id == *id));
             surplus = self.surplus(retention);
             surplus.clone()
         };
@@ -101,20 +90,13 @@ impl History {
         };
         let (keep, every) = (retention.keep.max(1), retention.every_ms);
         // Without the tolerance, a backup that was a moment late would be deleted instead of the oldest.
-        let span = every
-            .saturating_mul(keep as u64 - 1)
-            .saturating_sub(every / 100);
-        let ages = self
-            .scheduled
-            .iter()
-            .map(|(id, at)| (id, latest.saturating_sub(*at)));
-        let (unusable, mut intact): (Vec<_>, Vec<_>) =
-            ages.partition(|(id, _)| self.problems.contains_key(*id));
+        let span = every.saturating_mul(keep as u64 - 1).saturating_sub(every / 100);
+        let ages = self.scheduled.iter().map(|(id, at)| (id, latest.saturating_sub(*at)));
+        let (unusable, mut intact): (Vec<_>, Vec<_>) = ages.partition(|(id, _)| self.problems.contains_key(*id));
         let mut surplus = Vec::new();
         while keep < intact.len() {
             // Retries can leave several backups in one interval. They must not displace the oldest one.
-            let closest =
-                || (1..intact.len() - 1).min_by_key(|at| intact[*at].1.abs_diff(intact[at + 1].1));
+            let closest = || (1..intact.len() - 1).min_by_key(|at| intact[*at].1.abs_diff(intact[at + 1].1));
             let at = match span <= intact[1].1 {
                 true => 0,
                 false => closest().expect("a span needs two backups, and there are more"),
@@ -141,9 +123,7 @@ mod tests {
         let history = History {
             cluster: ClusterId::new("test", 1),
             scheduled: ids.iter().map(|id| (id.clone(), time(id))).collect(),
-            problems: damaged
-                .map(|id| (id.clone(), RepositoryError::Id { id: id.clone() }))
-                .collect(),
+            problems: damaged.map(|id| (id.clone(), RepositoryError::Id { id: id.clone() })).collect(),
         };
         let surplus = history.surplus(Retention { keep, every_ms: 24 });
         ids.retain(|id| !surplus.contains(id));

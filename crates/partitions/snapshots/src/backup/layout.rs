@@ -35,10 +35,6 @@ pub(super) fn data_path(cluster: &ClusterId) -> String {
     format!("{DATA}/{}", cluster.fingerprint)
 }
 
-pub(super) fn snapshots(
-    destination: &Destination,
-    cluster: &ClusterId,
-    partition: PartitionId,
-) -> PartitionSnapshots {
+pub(super) fn snapshots(destination: &Destination, cluster: &ClusterId, partition: PartitionId) -> PartitionSnapshots {
     PartitionSnapshots::below(destination, cluster.clone(), partition, &data_path(cluster))
 }

@@ -1,8 +1,8 @@
 //! Keeps the creation and the deletion of backups apart.
 //!
-//! A new backup reuses stored files, so no files may be deleted meanwhile. Both operations first write a marker and then
-//! look for markers of the other one, so that at least one of them aborts. A marker that was left by a crash expires after
-//! twice the time limit of its operation. Start at [`Marker::write`].
+//! A new backup reuses stored files, so no files may be deleted meanwhile. Both operations first write a marker and
+//! then look for markers of the other one, so that at least one of them aborts. A marker that was left by a crash
+//! expires after twice the time limit of its operation. Start at [`Marker::write`].
 
 use std::time::Duration;
 
@@ -77,10 +77,7 @@ impl Marker {
             path: format!("{MARKS}/{}-{}{owner}.json", operation.name(), new_id()),
             is_scheduled: schedule.is_some(),
         };
-        let document = encode(&MarkerDocument {
-            format: FORMAT,
-            at: now,
-        });
+        let document = encode(&MarkerDocument { format: FORMAT, at: now });
         if let Err(error) = destination.put(&marker.path, document).await {
             // The write may have taken effect.
             marker.remove_later();

@@ -6,8 +6,9 @@
 //! <root>/backup-marks/...
 //! ```
 //!
-//! The manifest is written last; without it the backup does not exist. `backup-data` has the snapshots of partitions and
-//! the files that backups share. An object that cannot be read affects only the backups that need it. Start at [`Backups`].
+//! The manifest is written last; without it the backup does not exist. `backup-data` has the snapshots of partitions
+//! and the files that backups share. An object that cannot be read affects only the backups that need it. Start at
+//! [`Backups`].
 
 mod backups;
 mod check;

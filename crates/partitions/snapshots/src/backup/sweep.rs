@@ -1,6 +1,7 @@
 //! Deletes the objects that no backup needs.
 //!
-//! An unreadable document may become readable again, so the objects that it could refer to stay. Start at [`Sweep::run`].
+//! An unreadable document may become readable again, so the objects that it could refer to stay. Start at
+//! [`Sweep::run`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,8 +44,7 @@ impl<'a> Sweep<'a> {
     pub(super) fn keep(&mut self, manifest: Option<&'a BackupManifest>) {
         self.keeps_unknown |= manifest.is_none();
         let documents = manifest.into_iter().flat_map(documents);
-        self.kept
-            .extend(documents.map(|(path, checksum)| (path, Some(checksum))));
+        self.kept.extend(documents.map(|(path, checksum)| (path, Some(checksum))));
     }
 
     /// Adds a deleted backup, with its manifest if that was readable.
@@ -61,8 +61,7 @@ impl<'a> Sweep<'a> {
         for root in &self.roots {
             surplus.extend(self.destination.list(root).await?.into_keys());
         }
-        self.kept
-            .retain(|path, _| self.roots.iter().any(|root| path.starts_with(root)));
+        self.kept.retain(|path, _| self.roots.iter().any(|root| path.starts_with(root)));
         for path in &surplus {
             if self.keeps_unknown && path.ends_with(METADATA) && !self.released.contains(path) {
                 self.kept.entry(path.clone()).or_default();
@@ -92,9 +91,7 @@ impl<'a> Sweep<'a> {
             }
         }
         let count = surplus.len();
-        self.destination
-            .delete(surplus.into_iter().collect())
-            .await?;
+        self.destination.delete(surplus.into_iter().collect()).await?;
         Ok(count)
     }
 
@@ -106,11 +103,7 @@ impl<'a> Sweep<'a> {
         stream::iter(reads).buffered(READS_MAX).boxed()
     }
 
-    async fn read(
-        &self,
-        path: &str,
-        checksum: Option<&str>,
-    ) -> Result<SnapshotMetadata, RepositoryError> {
+    async fn read(&self, path: &str, checksum: Option<&str>) -> Result<SnapshotMetadata, RepositoryError> {
         let stored = self.destination.document(path).await?;
         let stored = stored.ok_or_else(|| self.destination.missing(path))?;
         if let Some(checksum) = checksum {

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_snapshots::{
-    BackedUpPartition, BackupManifest, Backups, ClusterId, Depth, History, KnownFiles, LocalFile,
-    NewSnapshot, PartitionSnapshots, RepositoryError, Retention, SnapshotRef,
+    BackedUpPartition, BackupManifest, Backups, ClusterId, Depth, History, KnownFiles, LocalFile, NewSnapshot,
+    PartitionSnapshots, RepositoryError, Retention, SnapshotRef,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
@@ -20,17 +20,8 @@ use crate::faulty_store::{self, Bucket, Damage, Fault, MODIFIED_AT};
 type Outcome<T = ()> = Result<T, RepositoryError>;
 
 const HOUR: u64 = 3_600_000;
-const DAILY: Retention = Retention {
-    keep: 3,
-    every_ms: 24 * HOUR,
-};
-const DAMAGES: [Damage; 5] = [
-    Damage::Missing,
-    Damage::Truncated,
-    Damage::Flipped,
-    Damage::Decayed,
-    Damage::Unreadable,
-];
+const DAILY: Retention = Retention { keep: 3, every_ms: 24 * HOUR };
+const DAMAGES: [Damage; 5] = [Damage::Missing, Damage::Truncated, Damage::Flipped, Damage::Decayed, Damage::Unreadable];
 /// Faults with the number of requests that they last. A long one is also a crash of the node.
 const FAULTS: [(Fault, usize); 5] = [
     (Fault::Refused, 1),
@@ -81,15 +72,8 @@ impl World {
     /// All objects except the notes beside existing files.
     fn keys(&self) -> Vec<String> {
         let objects = &self.bucket.lock().objects;
-        let is_note = |key: &str| {
-            key.strip_suffix(".suspect")
-                .is_some_and(|file| objects.contains_key(file))
-        };
-        objects
-            .keys()
-            .filter(|key| !is_note(key))
-            .cloned()
-            .collect()
+        let is_note = |key: &str| key.strip_suffix(".suspect").is_some_and(|file| objects.contains_key(file));
+        objects.keys().filter(|key| !is_note(key)).cloned().collect()
     }
 
     /// One file is in all states, and one only in this one.
@@ -119,9 +103,7 @@ impl World {
     }
 
     async fn upload(&self, hour: u64) -> Outcome<BackupManifest> {
-        let stored =
-            self.backups
-                .store(&self.cluster, PartitionId(0), self.state(hour), &self.known);
+        let stored = self.backups.store(&self.cluster, PartitionId(0), self.state(hour), &self.known);
         let (partition, snapshot) = (0, stored.await?.0);
         Ok(BackupManifest {
             restored_from: None,
@@ -131,10 +113,7 @@ impl World {
             partitions: 1,
             version: "0".to_owned(),
             created_at: hour * HOUR,
-            snapshots: vec![BackedUpPartition {
-                partition,
-                snapshot,
-            }],
+            snapshots: vec![BackedUpPartition { partition, snapshot }],
             documents: Vec::new(),
             secrets: Vec::new(),
             scheduled: true,
@@ -143,17 +122,13 @@ impl World {
 
     async fn prune(&self, hour: u64) -> Outcome<History> {
         self.backups.abandon(&self.cluster, None).await?;
-        let mut history =
-            History::read(&self.backups, &self.cluster, &hour.to_string(), &self.known).await?;
+        let mut history = History::read(&self.backups, &self.cluster, &hour.to_string(), &self.known).await?;
         history.prune(&self.backups, DAILY, hour * HOUR).await?;
         Ok(history)
     }
 
     async fn publish(&self, hour: u64) -> Outcome {
-        self.snapshots
-            .publish(self.state(hour), &self.known, 1, true)
-            .await
-            .map(drop)
+        self.snapshots.publish(self.state(hour), &self.known, 1, true).await.map(drop)
     }
 
     /// Returns the hour of the state.
@@ -227,9 +202,7 @@ async fn a_failed_backup_and_its_retry_do_not_shorten_the_history() {
         // The shared file, and three objects of each backup.
         assert_eq!(world.keys().len(), 10, "{:?}", world.keys());
     };
-    world
-        .at_each_request(&FAULTS, async |it| it.create(72).await, check)
-        .await;
+    world.at_each_request(&FAULTS, async |it| it.create(72).await, check).await;
 }
 
 #[tokio::test]
@@ -244,9 +217,7 @@ async fn a_failed_pruning_keeps_the_history_and_the_next_one_cleans_up() {
         assert_eq!(world.restorable().await, (vec![48, 72, 96], 0));
         assert_eq!(world.keys().len(), 10, "{:?}", world.keys());
     };
-    world
-        .at_each_request(&FAULTS, async |it| it.prune(72).await, check)
-        .await;
+    world.at_each_request(&FAULTS, async |it| it.prune(72).await, check).await;
 }
 
 #[tokio::test]
@@ -258,11 +229,7 @@ async fn a_restore_fails_or_returns_the_latest_state() {
     world.backups.finish(&latest).await.unwrap();
     let restore = async |world: &World| {
         let manifest = world.backups.get(None).await?.manifest?;
-        world
-            .backups
-            .check(&world.known)
-            .backup(&manifest, Depth::All)
-            .await?;
+        world.backups.check(&world.known).backup(&manifest, Depth::All).await?;
         world.restore(Ok(manifest)).await
     };
     let check = async |world: &World, restored: Outcome<u64>| {
@@ -280,14 +247,9 @@ async fn a_failed_snapshot_leaves_a_usable_one() {
         let latest = world.fetch_snapshot().await.unwrap();
         assert!(published.is_err() || latest == 2);
         world.publish(3).await.unwrap();
-        assert_eq!(
-            (world.fetch_snapshot().await, world.keys().len()),
-            (Some(3), 4)
-        );
+        assert_eq!((world.fetch_snapshot().await, world.keys().len()), (Some(3), 4));
     };
-    world
-        .at_each_request(&FAULTS, async |it| it.publish(2).await, check)
-        .await;
+    world.at_each_request(&FAULTS, async |it| it.publish(2).await, check).await;
 }
 
 #[tokio::test]
@@ -298,13 +260,7 @@ async fn a_failed_upload_in_parts_leaves_no_incomplete_file() {
         world.create(1).await.unwrap();
         assert_eq!(world.restorable().await, (vec![1], 0));
     };
-    world
-        .at_each_request(
-            &[(Fault::Refused, 1), (Fault::ErrorReply, 1)],
-            async |it| it.upload(0).await,
-            check,
-        )
-        .await;
+    world.at_each_request(&[(Fault::Refused, 1), (Fault::ErrorReply, 1)], async |it| it.upload(0).await, check).await;
 }
 
 #[tokio::test]
@@ -314,10 +270,7 @@ async fn a_conditional_write_that_was_stored_succeeds_despite_an_error() {
         let mut manifest = world.upload(0).await.unwrap();
         world.bucket.lock().fail(2..3, Fault::ErrorReply);
         world.backups.finish(&manifest).await.unwrap();
-        assert_eq!(
-            world.bucket.lock().heal().unwrap(),
-            "PUT backups/0/manifest.json"
-        );
+        assert_eq!(world.bucket.lock().heal().unwrap(), "PUT backups/0/manifest.json");
         manifest.created_at += 1;
         let other = world.backups.finish(&manifest).await.unwrap_err();
         assert!(other.to_string().contains("already exists"), "{other}");
@@ -335,9 +288,7 @@ async fn the_marker_of_an_operator_is_removed_when_the_store_returns() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(120), created)
-        .await
-        .unwrap();
+    tokio::time::timeout(Duration::from_secs(120), created).await.unwrap();
     assert_eq!(world.restorable().await, (vec![0, 1], 0));
 }
 
@@ -362,10 +313,7 @@ async fn a_damaged_backup_does_not_count_and_does_not_affect_others() {
         world.bucket.lock().damage(key, damage);
         let history = world.prune(72).await.unwrap();
         let is_listed = damage != Damage::Missing || !key.starts_with("backups/");
-        assert_eq!(
-            world.restorable().await,
-            (vec![0, 24, 72], is_listed.into())
-        );
+        assert_eq!(world.restorable().await, (vec![0, 24, 72], is_listed.into()));
         assert!(!is_listed || history.problems["48"].to_string().contains(key));
 
         world.create(96).await.unwrap();
@@ -374,11 +322,7 @@ async fn a_damaged_backup_does_not_count_and_does_not_affect_others() {
         assert_eq!(world.restorable().await.0, [24, 96]);
         if is_listed {
             // The deletions have kept its other objects.
-            world
-                .bucket
-                .lock()
-                .objects
-                .insert(key.clone(), before.objects[key].clone());
+            world.bucket.lock().objects.insert(key.clone(), before.objects[key].clone());
             assert_eq!(world.restorable().await, (vec![24, 48, 96], 0));
             world.bucket.lock().damage(key, damage);
             world.backups.delete("48", 0).await.unwrap();
@@ -391,9 +335,7 @@ async fn a_damaged_backup_does_not_count_and_does_not_affect_others() {
 #[tokio::test]
 async fn a_backup_that_is_deleted_after_the_check_does_not_count() {
     let (world, _) = four_backups().await;
-    let mut history = History::read(&world.backups, &world.cluster, "72", &world.known)
-        .await
-        .unwrap();
+    let mut history = History::read(&world.backups, &world.cluster, "72", &world.known).await.unwrap();
     world.backups.delete("48", 0).await.unwrap();
     history.prune(&world.backups, DAILY, 0).await.unwrap();
     assert_eq!(world.restorable().await, (vec![0, 24, 72], 0));
@@ -404,30 +346,17 @@ async fn a_damaged_shared_file_is_uploaded_again_and_an_intact_one_is_read_once(
     for damage in DAMAGES {
         let world = World::with_backups(&[0, 24, 48]).await;
         let bucket = world.bucket.lock().clone();
-        let (key, _) = bucket
-            .objects
-            .iter()
-            .find(|(_, it)| it.content.starts_with(b"shared"))
-            .unwrap();
-        let requests: Vec<_> = bucket
-            .requests
-            .iter()
-            .filter_map(|it| it.strip_suffix(key))
-            .collect();
+        let (key, _) = bucket.objects.iter().find(|(_, it)| it.content.starts_with(b"shared")).unwrap();
+        let requests: Vec<_> = bucket.requests.iter().filter_map(|it| it.strip_suffix(key)).collect();
         assert_eq!(requests, ["PUT ", "GET "]);
         world.bucket.lock().damage(key, damage);
         if matches!(damage, Damage::Decayed | Damage::Unreadable) {
             // Only reading shows it. Another node does so.
-            let history =
-                History::read(&world.backups, &world.cluster, "48", &KnownFiles::default()).await;
+            let history = History::read(&world.backups, &world.cluster, "48", &KnownFiles::default()).await;
             assert_eq!(history.unwrap().problems.len(), 3);
         }
         world.create(72).await.unwrap();
-        assert_eq!(
-            world.restorable().await,
-            (vec![0, 24, 48, 72], 0),
-            "{damage:?}"
-        );
+        assert_eq!(world.restorable().await, (vec![0, 24, 48, 72], 0), "{damage:?}");
     }
 }
 
@@ -436,9 +365,7 @@ async fn the_next_snapshot_is_usable_whichever_object_was_damaged() {
     let mut world = World::new(0);
     world.publish(1).await.unwrap();
     let before = world.bucket.lock().clone();
-    for (at, damage) in
-        (0..before.objects.len()).flat_map(|at| DAMAGES[..4].iter().map(move |it| (at, *it)))
-    {
+    for (at, damage) in (0..before.objects.len()).flat_map(|at| DAMAGES[..4].iter().map(move |it| (at, *it))) {
         world.reset(&before, 0..0, Fault::Refused);
         world.publish(2).await.unwrap();
         let key = &world.keys()[at];
@@ -454,25 +381,10 @@ async fn a_damaged_marker_is_named_and_expires() {
     for damage in [Damage::Truncated, Damage::Flipped, Damage::Unreadable] {
         let world = World::with_backups(&[0]).await;
         let _crashed = world.backups.begin(None, MODIFIED_AT).await.unwrap();
-        let key = world
-            .keys()
-            .into_iter()
-            .find(|key| key.contains("making"))
-            .unwrap();
+        let key = world.keys().into_iter().find(|key| key.contains("making")).unwrap();
         world.bucket.lock().damage(&key, damage);
-        let busy = world
-            .backups
-            .delete("0", MODIFIED_AT + HOUR)
-            .await
-            .unwrap_err();
-        assert!(
-            busy.to_string().contains(&format!("delete {key}")),
-            "{busy}"
-        );
-        world
-            .backups
-            .delete("0", MODIFIED_AT + 24 * HOUR)
-            .await
-            .unwrap();
+        let busy = world.backups.delete("0", MODIFIED_AT + HOUR).await.unwrap_err();
+        assert!(busy.to_string().contains(&format!("delete {key}")), "{busy}");
+        world.backups.delete("0", MODIFIED_AT + 24 * HOUR).await.unwrap();
     }
 }

@@ -62,10 +62,7 @@ pub(crate) fn start(retries: usize) -> (Arc<Mutex<Bucket>>, Destination) {
         aws_secret_access_key: Some("secret".to_owned()),
         aws_session_token: None,
         aws_allow_http: true,
-        retry: RetryPolicy {
-            max_attempts: retries,
-            ..RetryPolicy::default()
-        },
+        retry: RetryPolicy { max_attempts: retries, ..RetryPolicy::default() },
     };
     let bucket = Arc::<Mutex<Bucket>>::default();
     let served = Arc::clone(&bucket);
@@ -95,57 +92,27 @@ fn read(stream: &mut BufReader<TcpStream>) -> Option<Request> {
     let mut fields: BTreeMap<_, _> = url.query_pairs().into_owned().collect();
     let headers = head.iter().filter_map(|line| line.split_once(": "));
     fields.extend(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let mut body = vec![
-        0;
-        fields
-            .get("content-length")
-            .map_or(0, |it| it.parse().unwrap())
-    ];
+    let mut body = vec![0; fields.get("content-length").map_or(0, |it| it.parse().unwrap())];
     stream.read_exact(&mut body).ok()?;
-    let key = url
-        .path()
-        .strip_prefix("/abide/")
-        .unwrap_or_default()
-        .to_owned();
-    Some(Request {
-        method,
-        key,
-        fields,
-        body,
-    })
+    let key = url.path().strip_prefix("/abide/").unwrap_or_default().to_owned();
+    Some(Request { method, key, fields, body })
 }
 
 /// Answers one request. Returns `None` to close the connection.
 fn serve(stream: &mut BufReader<TcpStream>, bucket: &Mutex<Bucket>) -> Option<()> {
     let request = read(stream)?;
     let mut bucket = bucket.lock();
-    let fault = bucket
-        .failing
-        .contains(&bucket.requests.len())
-        .then_some(bucket.fault);
-    bucket
-        .requests
-        .push(format!("{} {}", request.method, request.key));
+    let fault = bucket.failing.contains(&bucket.requests.len()).then_some(bucket.fault);
+    bucket.requests.push(format!("{} {}", request.method, request.key));
     let answer = (fault != Some(Fault::Refused)).then(|| bucket.answer(&request));
-    let (status, body) = answer
-        .filter(|_| fault != Some(Fault::ErrorReply))
-        .unwrap_or((500, Vec::new()));
-    let (tag, length) = (
-        bucket.objects.get(&request.key).map_or(0, |it| it.tag),
-        body.len(),
-    );
+    let (status, body) = answer.filter(|_| fault != Some(Fault::ErrorReply)).unwrap_or((500, Vec::new()));
+    let (tag, length) = (bucket.objects.get(&request.key).map_or(0, |it| it.tag), body.len());
     drop(bucket);
     let head = format!(
         "HTTP/1.1 {status} X\r\netag: {tag}\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-length: {length}\r\n\r\n"
     );
-    let (response, is_cut) = (
-        [head.into_bytes(), body].concat(),
-        fault == Some(Fault::CutReply),
-    );
-    stream
-        .get_mut()
-        .write_all(&response[..response.len() - usize::from(is_cut)])
-        .ok()?;
+    let (response, is_cut) = ([head.into_bytes(), body].concat(), fault == Some(Fault::CutReply));
+    stream.get_mut().write_all(&response[..response.len() - usize::from(is_cut)]).ok()?;
     (!is_cut).then_some(())
 }
 
@@ -157,9 +124,7 @@ impl Bucket {
 
     /// Ends the failures. Returns the first request that has failed.
     pub(crate) fn heal(&mut self) -> Option<String> {
-        self.requests
-            .get(std::mem::take(&mut self.failing).start)
-            .cloned()
+        self.requests.get(std::mem::take(&mut self.failing).start).cloned()
     }
 
     pub(crate) fn damage(&mut self, key: &str, damage: Damage) {
@@ -172,27 +137,15 @@ impl Bucket {
             Damage::Truncated => object.content.truncate(10),
             // A digit stays a digit, so that a document can still be parsed.
             Damage::Flipped | Damage::Decayed => {
-                *object
-                    .content
-                    .iter_mut()
-                    .rfind(|it| it.is_ascii_digit())
-                    .unwrap() ^= 1
+                *object.content.iter_mut().rfind(|it| it.is_ascii_digit()).unwrap() ^= 1
             }
             Damage::Unreadable => object.is_readable = false,
         }
     }
 
     fn answer(&mut self, request: &Request) -> (u16, Vec<u8>) {
-        let Request {
-            method,
-            key,
-            fields,
-            body,
-        } = request;
-        let (has, object) = (
-            |name: &str| fields.contains_key(name),
-            self.objects.get(key),
-        );
+        let Request { method, key, fields, body } = request;
+        let (has, object) = (|name: &str| fields.contains_key(name), self.objects.get(key));
         let is_changed = |tag: &String| object.is_none_or(|it| it.tag.to_string() != *tag);
         let mut xml = String::new();
         match (method.as_str(), object) {
@@ -204,10 +157,7 @@ impl Bucket {
             ("PUT", _) if fields.get("if-match").is_some_and(is_changed) => {
                 return (412, Vec::new());
             }
-            ("PUT", _) if has("partNumber") => drop(
-                self.parts
-                    .insert(fields["partNumber"].clone(), body.clone()),
-            ),
+            ("PUT", _) if has("partNumber") => drop(self.parts.insert(fields["partNumber"].clone(), body.clone())),
             ("PUT", _) => {
                 self.write(key, body.clone());
                 return (200, Vec::new());
@@ -220,10 +170,7 @@ impl Bucket {
                 }
             }
             ("POST", _) if has("uploadId") => {
-                self.write(
-                    key,
-                    self.parts.values().cloned().collect::<Vec<_>>().concat(),
-                );
+                self.write(key, self.parts.values().cloned().collect::<Vec<_>>().concat());
                 xml = format!("<ETag>{}</ETag>", self.writes);
             }
             // Begins or aborts an upload in parts.
@@ -237,21 +184,13 @@ impl Bucket {
 
     fn write(&mut self, key: &str, content: Vec<u8>) {
         self.writes += 1;
-        let object = Object {
-            content,
-            tag: self.writes,
-            is_readable: true,
-        };
+        let object = Object { content, tag: self.writes, is_readable: true };
         self.objects.insert(key.to_owned(), object);
     }
 
     fn list(&self, prefix: &str) -> String {
         let mut xml = String::new();
-        for (key, object) in self
-            .objects
-            .iter()
-            .filter(|(key, _)| key.starts_with(prefix))
-        {
+        for (key, object) in self.objects.iter().filter(|(key, _)| key.starts_with(prefix)) {
             let (size, tag) = (object.content.len(), object.tag);
             xml += &format!(
                 "<Contents><Key>{key}</Key><Size>{size}</Size><ETag>{tag}</ETag><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use abide_snapshots::{
-    BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, History, KnownFiles,
-    LocalFile, NewSnapshot, PartitionSnapshots, RepositoryError, Retention, StoreSettings,
+    BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, History, KnownFiles, LocalFile, NewSnapshot,
+    PartitionSnapshots, RepositoryError, Retention, StoreSettings,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use tempfile::TempDir;
@@ -19,11 +19,7 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        Self {
-            directory: TempDir::new().unwrap(),
-            files: TempDir::new().unwrap(),
-            known: Arc::default(),
-        }
+        Self { directory: TempDir::new().unwrap(), files: TempDir::new().unwrap(), known: Arc::default() }
     }
 
     fn destination(&self) -> Destination {
@@ -42,10 +38,7 @@ impl World {
             if !path.exists() {
                 fs::write(&path, content.repeat(1000)).unwrap();
             }
-            LocalFile {
-                name: format!("{content}.sst"),
-                path,
-            }
+            LocalFile { name: format!("{content}.sst"), path }
         };
         NewSnapshot {
             lsn: Lsn(lsn),
@@ -66,10 +59,7 @@ impl World {
     }
 
     fn stored_files(&self) -> usize {
-        self.objects()
-            .iter()
-            .filter(|name| name.contains("/files/"))
-            .count()
+        self.objects().iter().filter(|name| name.contains("/files/")).count()
     }
 }
 
@@ -94,51 +84,25 @@ async fn only_new_files_are_uploaded_and_unused_ones_are_deleted() {
     let snapshots = world.snapshots();
     assert_eq!(snapshots.pointer().await.unwrap(), None);
     let first = world.snapshot(10, 1, &["a", "b"]);
-    let first = snapshots
-        .publish(first, &world.known, 1, true)
-        .await
-        .unwrap();
+    let first = snapshots.publish(first, &world.known, 1, true).await.unwrap();
     assert_eq!((first.sent_bytes, first.snapshot.bytes), (2000, 2000));
     assert_eq!(first.snapshot_lsn, Lsn(10));
 
     let second = world.snapshot(20, 1, &["b", "c"]);
-    let second = snapshots
-        .publish(second, &world.known, 1, true)
-        .await
-        .unwrap();
+    let second = snapshots.publish(second, &world.known, 1, true).await.unwrap();
     assert_eq!((second.sent_bytes, second.snapshot.bytes), (1000, 2000));
     assert_eq!(second.snapshot_lsn, Lsn(20));
     assert_eq!(world.stored_files(), 2, "{:?}", world.objects());
     let pointer = snapshots.pointer().await.unwrap().unwrap();
     assert_eq!(pointer.retained, std::slice::from_ref(&second.snapshot));
     let name = "3/lsn_00000000000000000020-snap_";
-    assert_eq!(
-        world
-            .objects()
-            .iter()
-            .filter(|object| object.starts_with(name))
-            .count(),
-        1
-    );
-    assert_eq!(
-        world
-            .objects()
-            .iter()
-            .filter(|object| object.contains("/lsn_"))
-            .count(),
-        1
-    );
+    assert_eq!(world.objects().iter().filter(|object| object.starts_with(name)).count(), 1);
+    assert_eq!(world.objects().iter().filter(|object| object.contains("/lsn_")).count(), 1);
 
     let to = TempDir::new().unwrap();
-    let fetched = snapshots
-        .fetch(&second.snapshot, to.path(), &crate::unlimited())
-        .await
-        .unwrap();
+    let fetched = snapshots.fetch(&second.snapshot, to.path(), &crate::unlimited()).await.unwrap();
     assert_eq!((fetched.lsn, fetched.partitions), (20, 4));
-    assert_eq!(
-        fs::read_to_string(to.path().join("c.sst")).unwrap(),
-        "c".repeat(1000)
-    );
+    assert_eq!(fs::read_to_string(to.path().join("c.sst")).unwrap(), "c".repeat(1000));
     assert_eq!(snapshots.verify(&second.snapshot).await.unwrap(), 2000);
 }
 
@@ -149,14 +113,7 @@ async fn the_configured_number_of_snapshots_is_retained() {
     let mut snapshot_lsn = Vec::new();
     for lsn in [10, 20, 30, 40] {
         let new = world.snapshot(lsn, 1, &["a"]);
-        snapshot_lsn.push(
-            snapshots
-                .publish(new, &world.known, 3, true)
-                .await
-                .unwrap()
-                .snapshot_lsn
-                .0,
-        );
+        snapshot_lsn.push(snapshots.publish(new, &world.known, 3, true).await.unwrap().snapshot_lsn.0);
     }
     assert_eq!(snapshot_lsn, [10, 10, 10, 20]);
     let pointer = snapshots.pointer().await.unwrap().unwrap();
@@ -170,10 +127,7 @@ async fn without_cleanup_nothing_is_deleted() {
     let snapshots = world.snapshots();
     for (lsn, content) in [(10, "a"), (20, "b")] {
         let new = world.snapshot(lsn, 1, &[content]);
-        snapshots
-            .publish(new, &world.known, 1, false)
-            .await
-            .unwrap();
+        snapshots.publish(new, &world.known, 1, false).await.unwrap();
     }
     assert_eq!(world.stored_files(), 2);
 }
@@ -185,42 +139,16 @@ async fn a_former_leader_cannot_publish_or_delete() {
     let new = world.snapshot(30, 7, &["a"]);
     snapshots.publish(new, &world.known, 1, true).await.unwrap();
     let late = world.snapshot(20, 6, &["b"]);
-    let refused = snapshots
-        .publish(late, &world.known, 1, true)
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(
-            refused,
-            RepositoryError::Superseded {
-                epoch: Epoch(7),
-                ..
-            }
-        ),
-        "{refused}"
-    );
-    assert_eq!(
-        snapshots
-            .pointer()
-            .await
-            .unwrap()
-            .unwrap()
-            .latest()
-            .unwrap()
-            .lsn,
-        30
-    );
+    let refused = snapshots.publish(late, &world.known, 1, true).await.unwrap_err();
+    assert!(matches!(refused, RepositoryError::Superseded { epoch: Epoch(7), .. }), "{refused}");
+    assert_eq!(snapshots.pointer().await.unwrap().unwrap().latest().unwrap().lsn, 30);
     // Files of a leader with a higher epoch are kept, regardless of which leader deletes.
     let files = world.directory.path().join("below/3/files");
     fs::write(files.join(format!("{:020}-beef", 9)), "later").unwrap();
     fs::write(files.join(format!("{:020}-beef", 5)), "earlier").unwrap();
     let new = world.snapshot(40, 8, &["a"]);
     snapshots.publish(new, &world.known, 1, true).await.unwrap();
-    let left: Vec<_> = world
-        .objects()
-        .into_iter()
-        .filter(|name| name.ends_with("beef"))
-        .collect();
+    let left: Vec<_> = world.objects().into_iter().filter(|name| name.ends_with("beef")).collect();
     assert_eq!(left, [format!("3/files/{:020}-beef", 9)]);
 }
 
@@ -231,9 +159,7 @@ async fn concurrent_publications_are_serialized() {
     for lsn in 1..=8 {
         let (snapshots, known) = (world.snapshots(), Arc::clone(&world.known));
         let new = world.snapshot(lsn, 1, &["a"]);
-        tasks.push(tokio::spawn(async move {
-            snapshots.publish(new, &known, 100, true).await.is_ok()
-        }));
+        tasks.push(tokio::spawn(async move { snapshots.publish(new, &known, 100, true).await.is_ok() }));
     }
     let mut published = 0;
     for task in tasks {
@@ -248,20 +174,9 @@ async fn concurrent_publications_are_serialized() {
 async fn snapshots_of_another_cluster_are_rejected() {
     let world = World::new();
     let new = world.snapshot(10, 1, &["a"]);
-    world
-        .snapshots()
-        .publish(new.clone(), &world.known, 1, true)
-        .await
-        .unwrap();
-    let other = PartitionSnapshots::new(
-        &world.destination(),
-        ClusterId::new("test", 0xdef),
-        PartitionId(3),
-    );
-    for error in [
-        other.pointer().await.unwrap_err(),
-        other.publish(new, &world.known, 1, true).await.unwrap_err(),
-    ] {
+    world.snapshots().publish(new.clone(), &world.known, 1, true).await.unwrap();
+    let other = PartitionSnapshots::new(&world.destination(), ClusterId::new("test", 0xdef), PartitionId(3));
+    for error in [other.pointer().await.unwrap_err(), other.publish(new, &world.known, 1, true).await.unwrap_err()] {
         let text = error.to_string();
         assert_eq!(
             text,
@@ -275,16 +190,9 @@ async fn damaged_files_are_reported() {
     let world = World::new();
     let snapshots = world.snapshots();
     let new = world.snapshot(10, 1, &["a"]);
-    let saved = snapshots
-        .publish(new, &world.known, 1, true)
-        .await
-        .unwrap()
-        .snapshot;
+    let saved = snapshots.publish(new, &world.known, 1, true).await.unwrap().snapshot;
     let objects = world.objects();
-    let file = objects
-        .iter()
-        .find(|name| name.contains("/files/"))
-        .unwrap();
+    let file = objects.iter().find(|name| name.contains("/files/")).unwrap();
     let path = world.directory.path().join("below").join(file);
     let whole = fs::read(&path).unwrap();
     let to = TempDir::new().unwrap();
@@ -292,34 +200,18 @@ async fn damaged_files_are_reported() {
     let mut flipped = whole.clone();
     flipped[500] ^= 1;
     fs::write(&path, flipped).unwrap();
-    let error = snapshots
-        .fetch(&saved, to.path(), &crate::unlimited())
-        .await
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.starts_with(&format!("{file} is damaged: its SHA-256 is")),
-        "{error}"
-    );
+    let error = snapshots.fetch(&saved, to.path(), &crate::unlimited()).await.unwrap_err().to_string();
+    assert!(error.starts_with(&format!("{file} is damaged: its SHA-256 is")), "{error}");
     fs::write(&path, &whole[..10]).unwrap();
     let error = snapshots.verify(&saved).await.unwrap_err().to_string();
-    assert_eq!(
-        error,
-        format!("{file} is damaged: it has 10 bytes instead of 1000")
-    );
+    assert_eq!(error, format!("{file} is damaged: it has 10 bytes instead of 1000"));
     fs::remove_file(&path).unwrap();
-    let error = snapshots
-        .fetch(&saved, to.path(), &crate::unlimited())
-        .await
-        .unwrap_err();
+    let error = snapshots.fetch(&saved, to.path(), &crate::unlimited()).await.unwrap_err();
     assert!(matches!(error, RepositoryError::Missing { .. }), "{error}");
     fs::write(&path, whole).unwrap();
     snapshots.verify(&saved).await.unwrap();
 
-    let metadata = objects
-        .iter()
-        .find(|name| name.ends_with("metadata.json"))
-        .unwrap();
+    let metadata = objects.iter().find(|name| name.ends_with("metadata.json")).unwrap();
     let path = world.directory.path().join("below").join(metadata);
     let text = fs::read_to_string(&path).unwrap().replace("a.sst", "../a");
     fs::write(&path, text).unwrap();
@@ -334,17 +226,9 @@ async fn damaged_files_are_reported() {
 
 /// Stores a backup of one partition without its manifest. Returns the manifest and the number of
 /// uploaded bytes.
-async fn stored(
-    world: &World,
-    backups: &Backups,
-    id: &str,
-    lsn: u64,
-    contents: &[&str],
-) -> (BackupManifest, u64) {
+async fn stored(world: &World, backups: &Backups, id: &str, lsn: u64, contents: &[&str]) -> (BackupManifest, u64) {
     let new = world.snapshot(lsn, 1, contents);
-    let stored = backups
-        .store(&cluster(), PartitionId(0), new, &world.known)
-        .await;
+    let stored = backups.store(&cluster(), PartitionId(0), new, &world.known).await;
     let (snapshot, sent) = stored.unwrap();
     let manifest = BackupManifest {
         restored_from: None,
@@ -354,10 +238,7 @@ async fn stored(
         partitions: 1,
         version: "0".to_owned(),
         created_at: lsn,
-        snapshots: vec![BackedUpPartition {
-            partition: 0,
-            snapshot,
-        }],
+        snapshots: vec![BackedUpPartition { partition: 0, snapshot }],
         documents: Vec::new(),
         secrets: Vec::new(),
         scheduled: false,
@@ -378,16 +259,10 @@ async fn backups_share_files_and_exist_once_their_manifest_is_written() {
     for (id, lsn, contents) in [("one", 10, ["a", "b"]), ("two", 20, ["b", "c"])] {
         let (manifest, sent) = stored(&world, &backups, id, lsn, &contents).await;
         assert_eq!(sent, if id == "one" { 2000 } else { 1000 });
-        assert!(
-            backups.get(Some(id)).await.is_err(),
-            "there is no manifest yet"
-        );
+        assert!(backups.get(Some(id)).await.is_err(), "there is no manifest yet");
         backups.finish(&manifest).await.unwrap();
         assert_eq!(backups.get(None).await.unwrap().manifest.unwrap(), manifest);
-        assert!(
-            backups.finish(&manifest).await.is_err(),
-            "a backup never changes"
-        );
+        assert!(backups.finish(&manifest).await.is_err(), "a backup never changes");
         ids.push(manifest);
     }
     assert_eq!(listed(&backups).await, ids);
@@ -409,13 +284,8 @@ async fn pruning_keeps_the_latest_backup_and_those_of_operators() {
         backups.finish(&manifest).await.unwrap();
     }
     let _crashed = backups.begin(Some(&cluster()), 1000).await.unwrap();
-    let mut history = History::read(&backups, &cluster(), "latest", &world.known)
-        .await
-        .unwrap();
-    let retention = Retention {
-        keep: 2,
-        every_ms: 0,
-    };
+    let mut history = History::read(&backups, &cluster(), "latest", &world.known).await.unwrap();
+    let retention = Retention { keep: 2, every_ms: 0 };
     assert!(history.prune(&backups, retention, 2000).await.is_err());
     backups.abandon(&cluster(), None).await.unwrap();
     history.prune(&backups, retention, 2000).await.unwrap();
@@ -445,17 +315,7 @@ async fn deleting_a_backup_keeps_shared_files_and_waits_for_running_backups() {
     let marker = backups.begin(None, 2000).await.unwrap();
     backups.abandon(&cluster(), None).await.unwrap();
     let refused = backups.delete("one", 32_000).await.unwrap_err();
-    assert!(
-        matches!(
-            refused,
-            RepositoryError::Busy {
-                what: "making",
-                seconds: 30,
-                ..
-            }
-        ),
-        "{refused}"
-    );
+    assert!(matches!(refused, RepositoryError::Busy { what: "making", seconds: 30, .. }), "{refused}");
     marker.remove().await;
     // The marker of a crashed operation remains until it expires.
     let _crashed = backups.begin(None, 2000).await.unwrap();
@@ -471,20 +331,14 @@ async fn deleting_a_backup_keeps_shared_files_and_waits_for_running_backups() {
 
     assert_eq!(backups.delete("two", 100_000_000).await.unwrap(), 4);
     assert_eq!(world.stored_files(), 0, "{:?}", world.objects());
-    assert!(matches!(
-        backups.delete("two", 100_000_000).await,
-        Err(RepositoryError::Missing { .. })
-    ));
+    assert!(matches!(backups.delete("two", 100_000_000).await, Err(RepositoryError::Missing { .. })));
     for wrong in ["", "../one", "one/x", "."] {
         let refused = backups.delete(wrong, 1).await.unwrap_err();
         assert!(matches!(refused, RepositoryError::Id { .. }), "{refused}");
     }
     // Only the marker of the crashed operation remains.
     let left = world.objects();
-    assert!(
-        matches!(&left[..], [only] if only.starts_with("backup-marks/making-")),
-        "{left:?}"
-    );
+    assert!(matches!(&left[..], [only] if only.starts_with("backup-marks/making-")), "{left:?}");
 }
 
 #[tokio::test]
@@ -498,23 +352,13 @@ async fn a_backup_fails_if_a_leader_has_written_to_another_directory() {
 
 #[test]
 fn invalid_destinations_are_rejected_with_a_hint() {
-    let refuse = |url: &str| {
-        Destination::open(url, &StoreSettings::default())
-            .unwrap_err()
-            .to_string()
-    };
-    assert_eq!(
-        refuse("bucket"),
-        "invalid snapshot destination 'bucket': use file://, s3://, gs:// or az://"
-    );
+    let refuse = |url: &str| Destination::open(url, &StoreSettings::default()).unwrap_err().to_string();
+    assert_eq!(refuse("bucket"), "invalid snapshot destination 'bucket': use file://, s3://, gs:// or az://");
     assert_eq!(
         refuse("file://relative"),
         "invalid snapshot destination 'file://relative': use file:///DIRECTORY with an absolute path"
     );
-    assert_eq!(
-        refuse("s3://"),
-        "invalid snapshot destination 's3://': use s3://BUCKET/PREFIX"
-    );
+    assert_eq!(refuse("s3://"), "invalid snapshot destination 's3://': use s3://BUCKET/PREFIX");
     assert_eq!(
         refuse("ftp://host/x"),
         "invalid snapshot destination 'ftp://host/x': unknown scheme 'ftp', use file, s3, gs or az"

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::{env, fs};
 
 use abide_snapshots::{
-    BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, KnownFiles, LocalFile,
-    NewSnapshot, PartitionSnapshots, RepositoryError, StoreSettings,
+    BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, KnownFiles, LocalFile, NewSnapshot,
+    PartitionSnapshots, RepositoryError, StoreSettings,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use tempfile::TempDir;
@@ -25,11 +25,7 @@ impl Server {
     fn start(kind: &str) -> Server {
         let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores");
         let python = here.join(".venv/bin/python");
-        assert!(
-            python.exists(),
-            "{} is missing: run scripts/bootstrap --tests",
-            python.display()
-        );
+        assert!(python.exists(), "{} is missing: run scripts/bootstrap --tests", python.display());
         let mut process = Command::new(python)
             .arg(here.join("store.py"))
             .arg(kind)
@@ -39,14 +35,9 @@ impl Server {
             .spawn()
             .unwrap();
         let mut url = String::new();
-        BufReader::new(process.stdout.take().unwrap())
-            .read_line(&mut url)
-            .unwrap();
+        BufReader::new(process.stdout.take().unwrap()).read_line(&mut url).unwrap();
         let url = url.trim().to_owned();
-        assert!(
-            url.starts_with("http://"),
-            "cannot start the {kind} emulator"
-        );
+        assert!(url.starts_with("http://"), "cannot start the {kind} emulator");
         Server { process, url }
     }
 }
@@ -77,22 +68,13 @@ async fn s3() {
 async fn azure() {
     let server = Server::start("azure");
     let done = Command::new(env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "stores::azure_by_environment",
-            "--ignored",
-            "--nocapture",
-        ])
+        .args(["--exact", "stores::azure_by_environment", "--ignored", "--nocapture"])
         .env("AZURE_STORAGE_USE_EMULATOR", "true")
         .env("AZURITE_BLOB_STORAGE_URL", &server.url)
         .output()
         .unwrap();
     let stdout = String::from_utf8_lossy(&done.stdout);
-    assert!(
-        done.status.success() && stdout.contains("1 passed"),
-        "{stdout}{}",
-        String::from_utf8_lossy(&done.stderr)
-    );
+    assert!(done.status.success() && stdout.contains("1 passed"), "{stdout}{}", String::from_utf8_lossy(&done.stderr));
 }
 
 #[tokio::test]
@@ -108,10 +90,7 @@ fn snapshot(dir: &Path, lsn: u64, epoch: u64, files: &[(&str, usize)]) -> NewSna
             let content: Vec<u8> = (0..*bytes).map(|at| (at * 31 % 251) as u8).collect();
             fs::write(&path, content).unwrap();
         }
-        LocalFile {
-            name: (*name).to_owned(),
-            path,
-        }
+        LocalFile { name: (*name).to_owned(), path }
     };
     NewSnapshot {
         lsn: Lsn(lsn),
@@ -145,36 +124,25 @@ async fn check_snapshots(destination: &Destination, dir: &Path) {
     assert_eq!(second.sent_bytes, 200);
 
     let to = TempDir::new().unwrap();
-    snapshots
-        .fetch(&second.snapshot, to.path(), &crate::unlimited())
-        .await
-        .unwrap();
+    snapshots.fetch(&second.snapshot, to.path(), &crate::unlimited()).await.unwrap();
     for (name, _) in files {
         let (stored, fetched) = (fs::read(dir.join(name)), fs::read(to.path().join(name)));
         assert!(stored.unwrap() == fetched.unwrap(), "{name} differs");
     }
     assert!(
-        snapshots
-            .fetch(&first.snapshot, to.path(), &crate::unlimited())
-            .await
-            .is_err(),
+        snapshots.fetch(&first.snapshot, to.path(), &crate::unlimited()).await.is_err(),
         "the first snapshot was not deleted"
     );
 
     let late = snapshot(dir, 15, 1, &[("small.sst", 100)]);
     let refused = snapshots.publish(late, &known, 1, true).await.unwrap_err();
-    assert!(
-        matches!(refused, RepositoryError::Superseded { .. }),
-        "{refused}"
-    );
+    assert!(matches!(refused, RepositoryError::Superseded { .. }), "{refused}");
 
     let mut tasks = Vec::new();
     for lsn in 21..=26 {
         let (snapshots, known) = (snapshots.clone(), Arc::clone(&known));
         let new = snapshot(dir, lsn, 2, &[("small.sst", 100)]);
-        tasks.push(tokio::spawn(async move {
-            snapshots.publish(new, &known, 100, false).await.is_ok()
-        }));
+        tasks.push(tokio::spawn(async move { snapshots.publish(new, &known, 100, false).await.is_ok() }));
     }
     let mut published = 1;
     for task in tasks {
@@ -206,10 +174,7 @@ async fn check_backups(destination: Destination, dir: &Path) {
     let second = second.manifest.as_ref().unwrap();
     assert_eq!(second.id, "second");
     let snapshots = backups.shelf(&second.cluster, PartitionId(0));
-    let verified = snapshots
-        .verify(&second.snapshots[0].snapshot)
-        .await
-        .unwrap();
+    let verified = snapshots.verify(&second.snapshots[0].snapshot).await.unwrap();
     assert_eq!(verified, (20 << 20) + 100);
 }
 
@@ -228,10 +193,7 @@ async fn back_up(backups: &Backups, id: &str, new: NewSnapshot) -> u64 {
         partitions: 1,
         version: "0".to_owned(),
         created_at,
-        snapshots: vec![BackedUpPartition {
-            partition: 0,
-            snapshot,
-        }],
+        snapshots: vec![BackedUpPartition { partition: 0, snapshot }],
         documents: Vec::new(),
         secrets: Vec::new(),
         scheduled: false,

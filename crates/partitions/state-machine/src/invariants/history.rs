@@ -27,32 +27,23 @@ impl Check<'_> {
                 unfinished.insert(keys::unfinished(id));
                 continue;
             }
-            *counts
-                .entry(TallyId::of(row, Trouble::of(row).as_ref()))
-                .or_default() += 1;
+            *counts.entry(TallyId::of(row, Trouble::of(row).as_ref())).or_default() += 1;
             let is_due_at = |at| expiring.contains(&(Some(page_time(at)), id.into()));
             ensure!(
-                is_due_at(expires_at(row))
-                    || is_due_at(journal_expires_at(row).min(expires_at(row))),
+                is_due_at(expires_at(row)) || is_due_at(journal_expires_at(row).min(expires_at(row))),
                 "{id} will never expire"
             );
         }
         let mut found = self.rows(Table::Unfinished)?;
         found.remove(&keys::table_start(Table::Unfinished));
         let found: BTreeSet<_> = found.into_keys().collect();
-        ensure!(
-            found == unfinished,
-            "the index has {found:x?} instead of {unfinished:x?}"
-        );
+        ensure!(found == unfinished, "the index has {found:x?} instead of {unfinished:x?}");
         let mut found = BTreeMap::new();
         for (key, row) in self.rows(Table::Tally)? {
             let (id, tally) = decode_tally(&key, row)?;
             found.insert(id, tally.count);
         }
-        ensure!(
-            found == counts,
-            "the tallies are {found:?} instead of {counts:?}"
-        );
+        ensure!(found == counts, "the tallies are {found:?} instead of {counts:?}");
         Ok(())
     }
 }

@@ -9,10 +9,7 @@ impl Check<'_> {
         for (key, row) in self.rows(Table::Stream)? {
             let id = id_in(&key)?;
             let stream = decode_stream(&id, row)?;
-            ensure!(
-                check::is_whole(self.store, &id, &stream)?,
-                "a stream lacks some of its rows: {stream:?}"
-            );
+            ensure!(check::is_whole(self.store, &id, &stream)?, "a stream lacks some of its rows: {stream:?}");
             ensure!(
                 (1..=stream.expires_at.max(1)).contains(&stream.due)
                     && self.store.get(&check::expiry_key(&id, &stream))?.is_some(),
@@ -21,10 +18,7 @@ impl Check<'_> {
         }
         for table in check::PARTS {
             for key in self.rows(table)?.into_keys() {
-                ensure!(
-                    check::has_owner(self.store, &key)?,
-                    "nothing would delete the row {key:x?} of a stream"
-                );
+                ensure!(check::has_owner(self.store, &key)?, "nothing would delete the row {key:x?} of a stream");
             }
         }
         Ok(())

@@ -19,10 +19,7 @@ impl Check<'_> {
         let mut references = BTreeMap::<Bytes, u64>::new();
         for value in self.shared_values()? {
             let size = size_of(&pieces, &value.root);
-            ensure!(
-                size == Some(value.size),
-                "the pieces of {value:?} have the size {size:?}"
-            );
+            ensure!(size == Some(value.size), "the pieces of {value:?} have the size {size:?}");
             *references.entry(value.root).or_default() += 1;
         }
         for child in pieces.iter().flat_map(|(key, it)| children(&key[1..], it)) {
@@ -32,28 +29,14 @@ impl Check<'_> {
         for id in pieces.keys().map(|key| key.slice(1..)) {
             match (Use::read(self.store, &id)?, references.remove(&id)) {
                 (Some(Use::References(counted)), Some(count)) if counted == count => {}
-                (Some(Use::GarbageSince(since)), None) => {
-                    _ = garbage.insert(keys::garbage(since, &id))
-                }
-                (stored, count) => ensure!(
-                    false,
-                    "the piece {id:x?} has {count:?} references, and stores {stored:?}"
-                ),
+                (Some(Use::GarbageSince(since)), None) => _ = garbage.insert(keys::garbage(since, &id)),
+                (stored, count) => ensure!(false, "the piece {id:x?} has {count:?} references, and stores {stored:?}"),
             }
         }
-        ensure!(
-            references.is_empty(),
-            "the pieces {references:x?} are missing"
-        );
-        ensure!(
-            self.rows(Table::PieceUse)?.len() == pieces.len(),
-            "a count has no piece"
-        );
+        ensure!(references.is_empty(), "the pieces {references:x?} are missing");
+        ensure!(self.rows(Table::PieceUse)?.len() == pieces.len(), "a count has no piece");
         let found: BTreeSet<_> = self.rows(Table::Garbage)?.into_keys().collect();
-        ensure!(
-            found == garbage,
-            "the garbage is {found:x?} instead of {garbage:x?}"
-        );
+        ensure!(found == garbage, "the garbage is {found:x?} instead of {garbage:x?}");
         Ok(())
     }
 
@@ -61,35 +44,17 @@ impl Check<'_> {
     fn shared_values(&mut self) -> Result<Vec<SharedValue>, CheckError> {
         let mut values = Vec::new();
         for (key, row) in self.rows(Table::StateValue)? {
-            let entry = self
-                .store
-                .get(&[&[Table::State as u8], &key[1..]].concat())?;
-            ensure!(
-                entry.is_some_and(|it| it.is_empty()),
-                "the reference {key:x?} belongs to no state entry"
-            );
-            values.push(
-                SharedValue::decode(row)
-                    .map_err(|error| CheckError::Violated(error.to_string()))?,
-            );
+            let entry = self.store.get(&[&[Table::State as u8], &key[1..]].concat())?;
+            ensure!(entry.is_some_and(|it| it.is_empty()), "the reference {key:x?} belongs to no state entry");
+            values.push(SharedValue::decode(row).map_err(|error| CheckError::Violated(error.to_string()))?);
         }
         for row in self.rows(Table::Promise)?.into_values() {
-            let promise =
-                Promise::decode(row).map_err(|it| CheckError::Violated(it.to_string()))?;
+            let promise = Promise::decode(row).map_err(|it| CheckError::Violated(it.to_string()))?;
             values.extend(promise.shared_outcome.map(|it| *it));
         }
-        values.extend(
-            self.rows(Table::Outbox)?
-                .values()
-                .filter_map(value_of_message),
-        );
+        values.extend(self.rows(Table::Outbox)?.values().filter_map(value_of_message));
         let inboxes = self.rows(Table::Inbox)?;
-        values.extend(
-            inboxes
-                .values()
-                .filter_map(Waiting::read)
-                .flat_map(Waiting::values),
-        );
+        values.extend(inboxes.values().filter_map(Waiting::read).flat_map(Waiting::values));
         for (id, row) in &self.invocations {
             if let Some(value) = &row.shared_outcome {
                 let outcome = row.outcome.as_ref().and_then(|it| it.outcome.as_ref());
@@ -102,10 +67,8 @@ impl Check<'_> {
             // References that the flag hides would be missing from the counts.
             for index in journal_rows(row).filter(|_| row.shares_values) {
                 let entries = self.store.get(&keys::journal(id, index))?;
-                values.extend(
-                    unpack_entries(id, entries.unwrap_or_default())?
-                        .filter_map(|it| it.shared.map(|it| *it)),
-                );
+                values
+                    .extend(unpack_entries(id, entries.unwrap_or_default())?.filter_map(|it| it.shared.map(|it| *it)));
             }
         }
         Ok(values)

@@ -77,9 +77,7 @@ impl Findings {
         }
         let mut journal = read_entries(store, id, row)?;
         if let Some(entries) = &journal {
-            let values = entries
-                .iter()
-                .filter_map(|it| it.shared.as_deref().cloned());
+            let values = entries.iter().filter_map(|it| it.shared.as_deref().cloned());
             if !self.references.add_all(store, &Vec::from_iter(values))? {
                 journal = None;
             }
@@ -92,12 +90,7 @@ impl Findings {
         // Without the index, a wait reads the journal. Further entries begin a new index.
         row.indexed_from = 0;
         if 0 < row.next_callee {
-            arm(
-                store,
-                id,
-                row,
-                (TimerKind::Kill, Timestamp(row.completed_at), 0),
-            );
+            arm(store, id, row, (TimerKind::Kill, Timestamp(row.completed_at), 0));
         }
         let numbers = row.event_count.saturating_sub(EVENTS_MAX)..row.event_count;
         let events: Vec<_> = numbers.map(|number| keys::event(id, number)).collect();
@@ -122,17 +115,9 @@ impl Findings {
     }
 
     /// Adds an invocation to the indexes, the queues and the locks that its row implies.
-    fn list(
-        &mut self,
-        store: &mut dyn Store,
-        id: &InvocationId,
-        row: &mut Invocation,
-    ) -> Result<(), StoreError> {
+    fn list(&mut self, store: &mut dyn Store, id: &InvocationId, row: &mut Invocation) -> Result<(), StoreError> {
         let names = names_of(row).into_iter().filter(|_| row.is_named);
-        for key in names
-            .map(|it| keys::name(it, id))
-            .chain(restart_key(id, row))
-        {
+        for key in names.map(|it| keys::name(it, id)).chain(restart_key(id, row)) {
             store.put(key, Bytes::new());
         }
         if let Some(deferred) = &row.deferred {
@@ -146,12 +131,7 @@ impl Findings {
         }
         match row.status() {
             Status::Completed => return Ok(()),
-            Status::Scheduled => arm(
-                store,
-                id,
-                row,
-                (TimerKind::Start, Timestamp(row.execute_at), 0),
-            ),
+            Status::Scheduled => arm(store, id, row, (TimerKind::Start, Timestamp(row.execute_at), 0)),
             Status::Invoked if row.deferred.is_none() => store.put(keys::invoked(id), Bytes::new()),
             Status::Invoked | Status::Inboxed | Status::Suspended | Status::Paused => {}
         }
@@ -160,12 +140,8 @@ impl Findings {
         }
         let needs_lock = row.status() != Status::Scheduled;
         if let Some((service, key)) = exclusive_object(row).filter(|_| needs_lock) {
-            let place =
-                (row.inbox.as_ref()).map(|it| keys::inbox(&service, &key, Lsn(it.lsn), it.index));
-            store.put(
-                place.unwrap_or_else(|| keys::lock(&service, &key)),
-                Bytes::from(id),
-            );
+            let place = (row.inbox.as_ref()).map(|it| keys::inbox(&service, &key, Lsn(it.lsn), it.index));
+            store.put(place.unwrap_or_else(|| keys::lock(&service, &key)), Bytes::from(id));
         }
         Ok(())
     }
@@ -188,28 +164,15 @@ fn read_entries(
 }
 
 /// Stores the timer of each sleep that is not completed.
-fn arm_sleeps(
-    store: &mut dyn Store,
-    id: &InvocationId,
-    row: &Invocation,
-    journal: &[JournalEntry],
-) {
+fn arm_sleeps(store: &mut dyn Store, id: &InvocationId, row: &Invocation, journal: &[JournalEntry]) {
     let mut sleeps = BTreeMap::new();
     for entry in journal.iter().filter(|entry| entry.shared.is_none()) {
-        let entry = RawEntry {
-            ty: entry.ty as u16,
-            payload: entry.payload.clone(),
-        };
+        let entry = RawEntry { ty: entry.ty as u16, payload: entry.payload.clone() };
         if entry.is_notification() {
-            if let Ok(NotificationId::Completion(id)) = Notification::decode(&entry).map(|it| it.id)
-            {
+            if let Ok(NotificationId::Completion(id)) = Notification::decode(&entry).map(|it| it.id) {
                 sleeps.remove(&id);
             }
-        } else if let Ok(Command::Sleep {
-            wake_up_at,
-            completion,
-        }) = Command::decode(&entry)
-        {
+        } else if let Ok(Command::Sleep { wake_up_at, completion }) = Command::decode(&entry) {
             sleeps.insert(completion, wake_up_at);
         }
     }
@@ -224,12 +187,7 @@ fn arm(
     row: &Invocation,
     (kind, due, completion_id): (TimerKind, Timestamp, u32),
 ) {
-    let key = keys::timer(&TimerKey {
-        due,
-        kind,
-        invocation: *id,
-        completion_id,
-    });
+    let key = keys::timer(&TimerKey { due, kind, invocation: *id, completion_id });
     let incarnation = row.incarnation;
     store.put(key, Timer { incarnation }.encode_to_vec().into());
 }

@@ -84,7 +84,8 @@ impl Loss {
         Self { kind, name }
     }
 
-    /// What is lost with the row that had this key. `None` if other rows determine it, or if it is only a part of something.
+    /// What is lost with the row that had this key. `None` if other rows determine it, or if it is only a part of
+    /// something.
     pub(super) fn of_row(key: &[u8]) -> Option<Self> {
         let is = |table: Table| key.first() == Some(&(table as u8));
         let id = || Some(InvocationId::from_bytes(key.get(1..=InvocationId::LENGTH)?)?.to_string());
@@ -97,23 +98,12 @@ impl Loss {
             () if is(Table::State) || is(Table::StateValue) => (LossKind::State, entry()?),
             () if is(Table::Invocation) => (LossKind::Invocation, id()?),
             () if is(Table::Promise) => (LossKind::Promise, entry()?),
-            () if is(Table::PromiseWaiter) => {
-                (LossKind::Waiter, format!("a promise of {}", object()?))
-            }
+            () if is(Table::PromiseWaiter) => (LossKind::Waiter, format!("a promise of {}", object()?)),
             () if is(Table::Sink) => (LossKind::Waiter, id()?),
             () if is(Table::Inbox) => (LossKind::StateChange, object()?),
-            () if is(Table::Outbox) => (
-                LossKind::Message,
-                format!("to partition {}", keys::parse_outbox(key)?.0),
-            ),
-            () if is(Table::Inbound) => (
-                LossKind::Position,
-                format!("partition {}", keys::parse_inbound(key)?),
-            ),
-            () if is(Table::Producer) => (
-                LossKind::Position,
-                format!("producer {}", key[1..].escape_ascii()),
-            ),
+            () if is(Table::Outbox) => (LossKind::Message, format!("to partition {}", keys::parse_outbox(key)?.0)),
+            () if is(Table::Inbound) => (LossKind::Position, format!("partition {}", keys::parse_inbound(key)?)),
+            () if is(Table::Producer) => (LossKind::Position, format!("producer {}", key[1..].escape_ascii())),
             () if is(Table::Schedule) => (LossKind::Schedule, id()?),
             () if is(Table::Instance) => {
                 let (service, id) = keys::parse_instance(key)?;

@@ -18,11 +18,7 @@ pub(super) struct References(BTreeMap<Bytes, u64>);
 
 impl References {
     /// Counts a reference to each of the values if all of them are complete, and returns whether they are.
-    pub(super) fn add_all(
-        &mut self,
-        store: &dyn Store,
-        values: &[SharedValue],
-    ) -> Result<bool, StoreError> {
+    pub(super) fn add_all(&mut self, store: &dyn Store, values: &[SharedValue]) -> Result<bool, StoreError> {
         for value in values {
             if !self.is_complete(store, &value.root)? {
                 return Ok(false);

@@ -18,8 +18,8 @@ use crate::store::{Store, StoreError, decode_row};
 use crate::streams::{check, decode_stream};
 use crate::term::Term;
 
-/// The tables whose rows all follow from those of invocations. The next leader fills the last three again, in the same way as
-/// after an upgrade from a version without them; see [`crate::history`].
+/// The tables whose rows all follow from those of invocations. The next leader fills the last three again, in the same
+/// way as after an upgrade from a version without them; see [`crate::history`].
 const DERIVED: [Table; 8] = [
     Table::Notification,
     Table::Invoked,
@@ -40,8 +40,8 @@ pub struct Salvage<'a> {
     pub applied: Lsn,
     /// The time at which invocations fail.
     pub now: Timestamp,
-    /// Takes the place of the last leader's announcement, if that is lost. Its epoch must be the number of that leader's
-    /// term or higher, because other partitions ignore the messages of earlier terms.
+    /// Takes the place of the last leader's announcement, if that is lost. Its epoch must be the number of that
+    /// leader's term or higher, because other partitions ignore the messages of earlier terms.
     pub announcement: Option<AnnounceLeader>,
 }
 
@@ -107,20 +107,12 @@ fn clear_derived_rows(store: &mut dyn Store) -> Result<(), StoreError> {
     for table in DERIVED {
         delete_rows(store, table, |_, _, _| Ok(true))?;
     }
-    delete_rows(store, Table::Name, |_, key, _| {
-        Ok(keys::parse_name(key).is_some())
-    })?;
-    delete_rows(store, Table::Inbox, |_, _, value| {
-        Ok(matches!(Waiting::read(value), Some(Waiting::Invocation(_))))
-    })?;
-    delete_rows(
-        store,
-        Table::Timer,
-        |store, key, _| match keys::parse_timer(key) {
-            Some(timer) if timer.kind == TimerKind::Expire => is_lost(store, &timer.invocation),
-            _ => Ok(true),
-        },
-    )
+    delete_rows(store, Table::Name, |_, key, _| Ok(keys::parse_name(key).is_some()))?;
+    delete_rows(store, Table::Inbox, |_, _, value| Ok(matches!(Waiting::read(value), Some(Waiting::Invocation(_)))))?;
+    delete_rows(store, Table::Timer, |store, key, _| match keys::parse_timer(key) {
+        Some(timer) if timer.kind == TimerKind::Expire => is_lost(store, &timer.invocation),
+        _ => Ok(true),
+    })
 }
 
 /// Deletes the state entries that lack their reference or a piece of their value.
@@ -129,16 +121,10 @@ fn check_states(
     unreadable: &BTreeSet<Bytes>,
     findings: &mut Findings,
 ) -> Result<(), StoreError> {
-    let entry_of =
-        |reference: &[u8]| Bytes::from([&[Table::State as u8], &reference[1..]].concat());
-    for reference in
-        unreadable.range(keys::table_start(Table::StateValue)..keys::table_end(Table::StateValue))
-    {
+    let entry_of = |reference: &[u8]| Bytes::from([&[Table::State as u8], &reference[1..]].concat());
+    for reference in unreadable.range(keys::table_start(Table::StateValue)..keys::table_end(Table::StateValue)) {
         // Without its reference, the entry would appear to have an empty value.
-        if store
-            .get(&entry_of(reference))?
-            .is_some_and(|row| row.is_empty())
-        {
+        if store.get(&entry_of(reference))?.is_some_and(|row| row.is_empty()) {
             store.delete(entry_of(reference));
         }
     }
@@ -162,9 +148,7 @@ fn check_other_values(store: &mut dyn Store, findings: &mut Findings) -> Result<
     let mut check = |table, values_in: fn(&Bytes) -> Vec<SharedValue>| {
         delete_rows(store, table, |store, key, row| {
             let is_lost = !findings.references.add_all(store, &values_in(row))?;
-            findings
-                .losses
-                .extend(Loss::of_row(key).filter(|_| is_lost));
+            findings.losses.extend(Loss::of_row(key).filter(|_| is_lost));
             Ok(is_lost)
         })
     };
@@ -173,9 +157,7 @@ fn check_other_values(store: &mut dyn Store, findings: &mut Findings) -> Result<
         Vec::from_iter(promise.shared_outcome.map(|it| *it))
     })?;
     check(Table::Outbox, |row| Vec::from_iter(value_of_message(row)))?;
-    check(Table::Inbox, |row| {
-        Waiting::read(row).map(Waiting::values).unwrap_or_default()
-    })
+    check(Table::Inbox, |row| Waiting::read(row).map(Waiting::values).unwrap_or_default())
 }
 
 /// Deletes the journals, the events and the waiters of lost invocations.
@@ -183,8 +165,7 @@ fn delete_orphans(store: &mut dyn Store) -> Result<(), StoreError> {
     for table in [Table::Journal, Table::Event, Table::Sink] {
         delete_rows(store, table, |store, key, _| {
             let id = key.get(1..=InvocationId::LENGTH);
-            id.and_then(InvocationId::from_bytes)
-                .map_or(Ok(true), |id| is_lost(store, &id))
+            id.and_then(InvocationId::from_bytes).map_or(Ok(true), |id| is_lost(store, &id))
         })?;
     }
     Ok(())
@@ -200,12 +181,8 @@ fn arm_schedules(store: &mut dyn Store) -> Result<(), StoreError> {
             return Ok(());
         };
         let schedule: Schedule = decode_row("decode schedule", &id, value)?;
-        let timer = TimerKey {
-            due: Timestamp(schedule.due),
-            kind: TimerKind::Schedule,
-            invocation: id,
-            completion_id: 0,
-        };
+        let timer =
+            TimerKey { due: Timestamp(schedule.due), kind: TimerKind::Schedule, invocation: id, completion_id: 0 };
         if 0 < schedule.due {
             store.put(keys::timer(&timer), Bytes::new());
         }
@@ -223,19 +200,14 @@ fn check_streams(store: &mut dyn Store, findings: &mut Findings) -> Result<(), S
         if check::is_whole(store, &id, &stream)? {
             store.put(check::expiry_key(&id, &stream), Bytes::new());
         } else {
-            let (kind, name) = (
-                LossKind::Stream,
-                stream.path.unwrap_or_default().to_string(),
-            );
+            let (kind, name) = (LossKind::Stream, stream.path.unwrap_or_default().to_string());
             findings.losses.insert(Loss { kind, name });
             store.delete(key);
         }
         Ok(())
     })?;
     for table in check::PARTS {
-        delete_rows(store, table, |store, key, _| {
-            Ok(!check::has_owner(store, key)?)
-        })?;
+        delete_rows(store, table, |store, key, _| Ok(!check::has_owner(store, key)?))?;
     }
     Ok(())
 }
@@ -248,9 +220,7 @@ fn unserved_inboxes(
     let mut unserved = BTreeSet::new();
     for_each_row(store, Table::Inbox, |store, key, _| {
         if let Some(object) = keys::parse_object(&key)
-            && store
-                .get(&keys::lock(object.service, object.key))?
-                .is_none()
+            && store.get(&keys::lock(object.service, object.key))?.is_none()
         {
             unserved.insert((object.service.to_owned(), object.key.to_owned()));
         }

@@ -43,12 +43,7 @@ impl Schedule {
             last.skipped_until = until;
             return;
         }
-        self.remember(ScheduleRun {
-            nominal,
-            skip_reason: reason.into(),
-            skipped_until: until,
-            ..Default::default()
-        });
+        self.remember(ScheduleRun { nominal, skip_reason: reason.into(), skipped_until: until, ..Default::default() });
     }
 
     /// Makes the times after `done_until` due again.

@@ -1,7 +1,8 @@
 //! Lets handlers write to streams between their steps. Start at [`Transaction::call_stream`].
 //!
-//! A call of the built-in object is an entry of the caller's journal, so it happens once. It creates no invocation, and becomes a
-//! message to the stream's partition instead. The end of an owner follows its appends through the same outbox.
+//! A call of the built-in object is an entry of the caller's journal, so it happens once. It creates no invocation, and
+//! becomes a message to the stream's partition instead. The end of an owner follows its appends through the same
+//! outbox.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -12,8 +13,8 @@ use super::{JSON, StreamId};
 use crate::action::Action;
 use crate::apply::Transaction;
 use crate::proto::{
-    ChangeStream, Invocation, Outcome, Sink, SinkKind, StreamCall, StreamHandler, StreamOwner,
-    StreamPath, message, outcome,
+    ChangeStream, Invocation, Outcome, Sink, SinkKind, StreamCall, StreamHandler, StreamOwner, StreamPath, message,
+    outcome,
 };
 use crate::store::StoreError;
 
@@ -30,10 +31,8 @@ impl Transaction<'_> {
             return self.reject_call(sink, rejection.code, &rejection.message);
         }
         let handler = call.handler();
-        let path = StreamPath {
-            scope: caller.flow.as_ref().map(|flow| flow.scope.clone()),
-            ..call.path.unwrap_or_default()
-        };
+        let path =
+            StreamPath { scope: caller.flow.as_ref().map(|flow| flow.scope.clone()), ..call.path.unwrap_or_default() };
         let id = path.id();
         let mut change = ChangeStream {
             id: Bytes::from(id),
@@ -63,7 +62,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Applies a handler's call in the stream's partition. The result of an awaited one is the end of the stream, as JSON.
+    /// Applies a handler's call in the stream's partition. The result of an awaited one is the end of the stream, as
+    /// JSON.
     pub(crate) fn on_stream_message(&mut self, mut change: ChangeStream) -> Result<(), StoreError> {
         let sink = change.sink.take();
         let reply = self.change_stream(change)?;
@@ -78,12 +78,7 @@ impl Transaction<'_> {
         }
     }
 
-    fn reject_call(
-        &mut self,
-        sink: Option<Sink>,
-        code: u32,
-        message: &str,
-    ) -> Result<(), StoreError> {
+    fn reject_call(&mut self, sink: Option<Sink>, code: u32, message: &str) -> Result<(), StoreError> {
         match sink {
             Some(sink) => self.respond(sink, Some(Outcome::failed(code, message).into())),
             None => {
@@ -97,10 +92,7 @@ impl Transaction<'_> {
     pub(crate) fn close_for_owner(&mut self, id: &StreamId, token: u64) -> Result<(), StoreError> {
         if let Some(mut stream) = self.load_stream(id)?
             && !stream.is_closed
-            && stream
-                .owner
-                .as_ref()
-                .is_some_and(|owner| owner.token == token)
+            && stream.owner.as_ref().is_some_and(|owner| owner.token == token)
         {
             stream.is_closed = true;
             self.save_changed_stream(id, &mut stream);

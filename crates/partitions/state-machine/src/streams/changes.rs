@@ -1,7 +1,8 @@
 //! Creates, extends, closes and deletes streams. Start at [`Transaction::change_stream`].
 //!
-//! An ingress repeats a command after a failover, and the first try may have been committed. The sequence numbers of a producer
-//! expose such a retry. Other commands carry the id of their request, and its reply is stored until the ingress has given up.
+//! An ingress repeats a command after a failover, and the first try may have been committed. The sequence numbers of a
+//! producer expose such a retry. Other commands carry the id of their request, and its reply is stored until the
+//! ingress has given up.
 
 use abide_types::Feature;
 use bytes::Bytes;
@@ -14,8 +15,7 @@ use super::{StreamId, is_same_type};
 use crate::action::Action;
 use crate::apply::Transaction;
 use crate::proto::{
-    ChangeStream, Stream, StreamChunk, StreamOffset, StreamOperation, StreamProducer, StreamReply,
-    StreamStatus,
+    ChangeStream, Stream, StreamChunk, StreamOffset, StreamOperation, StreamProducer, StreamReply, StreamStatus,
 };
 use crate::store::{StoreError, decode_row};
 
@@ -24,12 +24,8 @@ pub(super) const PRODUCERS_MAX: u32 = 10_000;
 
 impl Transaction<'_> {
     /// Applies a command, unless it is the retry of one that was applied.
-    pub(crate) fn change_stream(
-        &mut self,
-        change: ChangeStream,
-    ) -> Result<StreamReply, StoreError> {
-        let Some(id) = StreamId::from_bytes(&change.id).filter(|_| self.has(Feature::Streams))
-        else {
+    pub(crate) fn change_stream(&mut self, change: ChangeStream) -> Result<StreamReply, StoreError> {
+        let Some(id) = StreamId::from_bytes(&change.id).filter(|_| self.has(Feature::Streams)) else {
             return Ok(reply(StreamStatus::Unsupported, None));
         };
         let Some(request) = &change.request else {
@@ -50,11 +46,7 @@ impl Transaction<'_> {
         Ok(reply)
     }
 
-    fn change_once(
-        &mut self,
-        id: &StreamId,
-        change: &ChangeStream,
-    ) -> Result<StreamReply, StoreError> {
+    fn change_once(&mut self, id: &StreamId, change: &ChangeStream) -> Result<StreamReply, StoreError> {
         let Some(mut stream) = self.load_stream(id)? else {
             return match change.path {
                 Some(_) => self.create_stream(id, change),
@@ -83,11 +75,7 @@ impl Transaction<'_> {
         Ok(reply(status, Some(&stream)))
     }
 
-    fn create_stream(
-        &mut self,
-        id: &StreamId,
-        change: &ChangeStream,
-    ) -> Result<StreamReply, StoreError> {
+    fn create_stream(&mut self, id: &StreamId, change: &ChangeStream) -> Result<StreamReply, StoreError> {
         let (id, number) = (*id, self.incarnation());
         let mut incarnation = Incarnation { id, number };
         // One record can delete a stream and create it again.
@@ -120,21 +108,12 @@ impl Transaction<'_> {
     ) -> Result<StreamReply, StoreError> {
         let incarnation = Incarnation::of(id, &stream);
         let key = (change.producer.as_ref()).map(|it| incarnation.producer(&it.id));
-        let row = key
-            .as_ref()
-            .map(|key| self.store.get(key))
-            .transpose()?
-            .flatten();
-        let mut last = row
-            .map(|row| decode_row("decode a producer", id, row))
-            .transpose()?;
+        let row = key.as_ref().map(|key| self.store.get(key)).transpose()?.flatten();
+        let mut last = row.map(|row| decode_row("decode a producer", id, row)).transpose()?;
         let status = judge(&stream, change, last.as_ref());
         if status == StreamStatus::Done {
             if let Some((key, producer)) = key.zip(change.producer.as_ref()) {
-                let accepted = StreamProducer {
-                    id: String::new(),
-                    ..*producer
-                };
+                let accepted = StreamProducer { id: String::new(), ..*producer };
                 self.store.put(key, accepted.encode_to_vec().into());
                 if last.replace(accepted).is_none() {
                     stream.producers += 1;
@@ -149,10 +128,7 @@ impl Transaction<'_> {
             (stream.is_closed, stream.limits) = (change.closes, change.limits);
             self.save_changed_stream(id, &mut stream);
         }
-        Ok(StreamReply {
-            producer: last,
-            ..reply(status, Some(&stream).filter(|it| 0 < it.due))
-        })
+        Ok(StreamReply { producer: last, ..reply(status, Some(&stream).filter(|it| 0 < it.due)) })
     }
 
     fn add_chunk(&mut self, incarnation: Incarnation, stream: &mut Stream, change: &ChangeStream) {
@@ -192,25 +168,19 @@ impl Transaction<'_> {
 ///
 /// A repeated append is recognized first, also after a close. Its writer must not hear that it has failed.
 fn judge(stream: &Stream, change: &ChangeStream, last: Option<&StreamProducer>) -> StreamStatus {
-    let of_producer = (change.producer.as_ref())
-        .map_or(StreamStatus::Done, |it| judge_producer(it, last, stream));
+    let of_producer = (change.producer.as_ref()).map_or(StreamStatus::Done, |it| judge_producer(it, last, stream));
     let only_closes = change.closes && change.data.is_empty();
     let size_max = change.limits.unwrap_or_default().size_max;
     match of_producer {
         StreamStatus::Repeated => StreamStatus::Repeated,
         _ if stream.is_closed && only_closes => StreamStatus::Repeated,
         _ if stream.is_closed => StreamStatus::Closed,
-        _ if !change.data.is_empty()
-            && !is_same_type(&stream.content_type, &change.content_type) =>
-        {
+        _ if !change.data.is_empty() && !is_same_type(&stream.content_type, &change.content_type) => {
             StreamStatus::OtherContentType
         }
-        StreamStatus::Done if change.seq.is_some() && change.seq <= stream.seq => {
-            StreamStatus::OldSeq
-        }
+        StreamStatus::Done if change.seq.is_some() && change.seq <= stream.seq => StreamStatus::OldSeq,
         StreamStatus::Done
-            if !change.data.is_empty()
-                && (1..stream.size + change.data.len() as u64).contains(&size_max) =>
+            if !change.data.is_empty() && (1..stream.size + change.data.len() as u64).contains(&size_max) =>
         {
             StreamStatus::Full
         }
@@ -218,20 +188,14 @@ fn judge(stream: &Stream, change: &ChangeStream, last: Option<&StreamProducer>) 
     }
 }
 
-fn judge_producer(
-    next: &StreamProducer,
-    last: Option<&StreamProducer>,
-    stream: &Stream,
-) -> StreamStatus {
+fn judge_producer(next: &StreamProducer, last: Option<&StreamProducer>, stream: &Stream) -> StreamStatus {
     match last {
         None if 0 < next.seq => StreamStatus::ProducerGap,
         None if PRODUCERS_MAX <= stream.producers => StreamStatus::TooManyProducers,
         Some(last) if next.epoch < last.epoch => StreamStatus::OldEpoch,
         Some(last) if last.epoch < next.epoch && 0 < next.seq => StreamStatus::EpochNotStarted,
         Some(last) if last.epoch == next.epoch && next.seq <= last.seq => StreamStatus::Repeated,
-        Some(last) if last.epoch == next.epoch && last.seq < next.seq - 1 => {
-            StreamStatus::ProducerGap
-        }
+        Some(last) if last.epoch == next.epoch && last.seq < next.seq - 1 => StreamStatus::ProducerGap,
         _ => StreamStatus::Done,
     }
 }

@@ -15,11 +15,7 @@ use crate::store::{Store, StoreError};
 pub(crate) const PARTS: [Table; 3] = [Table::StreamPart, Table::StreamData, Table::StreamExpiry];
 
 /// Whether a stream has all its appends, each beginning where the former one ends, and all its producers.
-pub(crate) fn is_whole(
-    store: &dyn Store,
-    id: &StreamId,
-    stream: &Stream,
-) -> Result<bool, StoreError> {
+pub(crate) fn is_whole(store: &dyn Store, id: &StreamId, stream: &Stream) -> Result<bool, StoreError> {
     let parts = Incarnation::of(id, stream).parts();
     let (mut end, mut size, mut producers) = (None, 0, 0);
     let (mut is_gapless, mut large) = (true, Vec::new());
@@ -37,9 +33,7 @@ pub(crate) fn is_whole(
     for key in large {
         is_gapless &= store.get(&key)?.is_some();
     }
-    Ok(is_gapless
-        && (end.is_none() || end == stream.end)
-        && (size, producers) == (stream.size, stream.producers))
+    Ok(is_gapless && (end.is_none() || end == stream.end) && (size, producers) == (stream.size, stream.producers))
 }
 
 /// The key of a stream's row in the queue of expiries.
@@ -50,22 +44,16 @@ pub(crate) fn expiry_key(id: &StreamId, stream: &Stream) -> Bytes {
 /// Whether a row of one of the [`PARTS`] belongs to a stream, or is waiting for the upkeep.
 pub(crate) fn has_owner(store: &dyn Store, key: &[u8]) -> Result<bool, StoreError> {
     let is_expiry = key.first() == Some(&(Table::StreamExpiry as u8));
-    let incarnation = if is_expiry {
-        Incarnation::of_expiry(key)
-    } else {
-        Incarnation::of_part(key)
-    };
+    let incarnation = if is_expiry { Incarnation::of_expiry(key) } else { Incarnation::of_part(key) };
     let Some(incarnation) = incarnation else {
         return Ok(false);
     };
     let stream = rows::load(store, &incarnation.id)?;
     let part = [&[Table::StreamPart as u8], &key[1..]].concat();
-    Ok(
-        match stream.filter(|it| Incarnation::of(&incarnation.id, it) == incarnation) {
-            Some(stream) => !is_expiry || key == incarnation.expiry(stream.due),
-            None if is_expiry => key == incarnation.expiry(0),
-            // The upkeep finds large data through its chunk.
-            None => store.get(&incarnation.expiry(0))?.is_some() && store.get(&part)?.is_some(),
-        },
-    )
+    Ok(match stream.filter(|it| Incarnation::of(&incarnation.id, it) == incarnation) {
+        Some(stream) => !is_expiry || key == incarnation.expiry(stream.due),
+        None if is_expiry => key == incarnation.expiry(0),
+        // The upkeep finds large data through its chunk.
+        None => store.get(&incarnation.expiry(0))?.is_some() && store.get(&part)?.is_some(),
+    })
 }

@@ -1,7 +1,9 @@
-//! Decides when a stream expires, and deletes the rows of those that are gone. Start at [`Transaction::expire_streams`].
+//! Decides when a stream expires, and deletes the rows of those that are gone. Start at
+//! [`Transaction::expire_streams`].
 //!
-//! Each use of a stream postpones its expiry, but moving its row in the queue each time would double the cost of an append. The
-//! row therefore stays until it is due, and moves only then. For example, a stream that is used all day long moves once a day.
+//! Each use of a stream postpones its expiry, but moving its row in the queue each time would double the cost of an
+//! append. The row therefore stays until it is due, and moves only then. For example, a stream that is used all day
+//! long moves once a day.
 
 use std::ops::ControlFlow;
 
@@ -35,10 +37,7 @@ impl Stream {
             Some(stream_expiry::Kind::At(_)) => None,
             // Its owner can wait for days between two appends.
             None if self.owner.is_some() && !self.is_closed => None,
-            None => self
-                .limits
-                .map(|it| it.retention_ms)
-                .filter(|idle| 0 < *idle),
+            None => self.limits.map(|it| it.retention_ms).filter(|idle| 0 < *idle),
         }
     }
 
@@ -79,18 +78,13 @@ impl Transaction<'_> {
         if stream.due == 0 || stream.expires_at < stream.due {
             self.queue_stream(id, stream);
         }
-        self.store
-            .put(rows::stream_key(id), stream.encode_to_vec().into());
+        self.store.put(rows::stream_key(id), stream.encode_to_vec().into());
     }
 
     /// Moves the stream's row in the queue to its expiry. The caller stores the stream.
     fn queue_stream(&mut self, id: &StreamId, stream: &mut Stream) {
         let due = stream.expires_at.max(1);
-        self.move_in_queue(
-            Incarnation::of(id, stream),
-            std::mem::replace(&mut stream.due, due),
-            due,
-        );
+        self.move_in_queue(Incarnation::of(id, stream), std::mem::replace(&mut stream.due, due), due);
     }
 
     /// Deletes the row of a stream, and leaves its parts to the upkeep.
@@ -124,8 +118,8 @@ impl Transaction<'_> {
         {
             rows -= 1;
             let incarnation = Incarnation::of_expiry(&key);
-            let incarnation = incarnation
-                .ok_or_else(|| StoreError::contradiction("read the expiry of a stream", &key))?;
+            let incarnation =
+                incarnation.ok_or_else(|| StoreError::contradiction("read the expiry of a stream", &key))?;
             if keys::number_in(&key) == Some(0) {
                 match self.delete_parts(incarnation, position, &mut rows)? {
                     Some(next) => self.store.put(key, next),
@@ -133,10 +127,7 @@ impl Transaction<'_> {
                 }
             } else if let Some(mut stream) = self.load_stream(&incarnation.id)? {
                 self.queue_stream(&incarnation.id, &mut stream);
-                (self.store).put(
-                    rows::stream_key(&incarnation.id),
-                    stream.encode_to_vec().into(),
-                );
+                (self.store).put(rows::stream_key(&incarnation.id), stream.encode_to_vec().into());
             }
         }
         Ok(())
@@ -151,24 +142,18 @@ impl Transaction<'_> {
     ) -> Result<Option<Bytes>, StoreError> {
         let parts = incarnation.parts();
         let (mut doomed, mut next) = (Vec::new(), None);
-        self.store.scan(
-            &position.max(parts.clone()),
-            &keys::prefix_end(&parts),
-            &mut |key, row| {
-                if *rows == 0 && !doomed.is_empty() {
-                    next = Some(Bytes::copy_from_slice(key));
-                    return ControlFlow::Break(());
-                }
-                *rows = rows.saturating_sub(1 + row.len() / BYTES_A_ROW);
-                if rows::is_chunk(key)
-                    && StreamChunk::decode(row.clone()).is_ok_and(|it| it.data.is_empty())
-                {
-                    doomed.push(rows::data_of(key));
-                }
-                doomed.push(Bytes::copy_from_slice(key));
-                ControlFlow::Continue(())
-            },
-        )?;
+        self.store.scan(&position.max(parts.clone()), &keys::prefix_end(&parts), &mut |key, row| {
+            if *rows == 0 && !doomed.is_empty() {
+                next = Some(Bytes::copy_from_slice(key));
+                return ControlFlow::Break(());
+            }
+            *rows = rows.saturating_sub(1 + row.len() / BYTES_A_ROW);
+            if rows::is_chunk(key) && StreamChunk::decode(row.clone()).is_ok_and(|it| it.data.is_empty()) {
+                doomed.push(rows::data_of(key));
+            }
+            doomed.push(Bytes::copy_from_slice(key));
+            ControlFlow::Continue(())
+        })?;
         doomed.into_iter().for_each(|key| self.store.delete(key));
         Ok(next)
     }

@@ -1,8 +1,8 @@
 //! Streams: named sequences of messages that only grow. See `docs/streams.md`.
 //!
-//! A stream has one row, and one *chunk* for each append. A path can be used again while the chunks of an earlier stream are still
-//! being deleted, so each stream has an incarnation, which its chunks and offsets contain. Start at `changes` for writes and at
-//! [`read`] for reads.
+//! A stream has one row, and one *chunk* for each append. A path can be used again while the chunks of an earlier
+//! stream are still being deleted, so each stream has an incarnation, which its chunks and offsets contain. Start at
+//! `changes` for writes and at [`read`] for reads.
 //!
 //! - `path`, `status`: the names of streams, the text of offsets, and what a reply means
 //! - `rows`: the keys of the five tables

@@ -6,9 +6,7 @@ use abide_types::Timestamp;
 
 use super::StreamId;
 use super::rows::{self, Incarnation};
-use crate::proto::{
-    ReadStream, Stream, StreamChunk, StreamOffset, StreamPage, StreamStatus, read_stream::From,
-};
+use crate::proto::{ReadStream, Stream, StreamChunk, StreamOffset, StreamPage, StreamStatus, read_stream::From};
 use crate::store::{Store, StoreError, decode_row};
 
 /// The size of a page. A larger append is alone on its page, without its data; see [`super::data_key`].
@@ -36,12 +34,7 @@ pub fn fits_page(bytes: &mut usize, chunk: &StreamChunk) -> bool {
 ///
 /// # Errors
 /// A row cannot be read.
-pub fn read(
-    store: &dyn Store,
-    id: &StreamId,
-    request: &ReadStream,
-    time: Timestamp,
-) -> Result<Read, StoreError> {
+pub fn read(store: &dyn Store, id: &StreamId, request: &ReadStream, time: Timestamp) -> Result<Read, StoreError> {
     let stream = rows::load(store, id)?.filter(|it| time.0 < it.expires_at);
     let page = match &stream {
         Some(stream) => page_of(store, id, stream, request.from)?,
@@ -50,12 +43,7 @@ pub fn read(
     Ok(Read { page, stream })
 }
 
-fn page_of(
-    store: &dyn Store,
-    id: &StreamId,
-    stream: &Stream,
-    from: Option<From>,
-) -> Result<StreamPage, StoreError> {
+fn page_of(store: &dyn Store, id: &StreamId, stream: &Stream, from: Option<From>) -> Result<StreamPage, StoreError> {
     let end = stream.end.unwrap_or_default();
     let message = match from {
         None => 0,
@@ -84,37 +72,22 @@ fn page_of(
 }
 
 /// A page of chunks. The first one contains the message with this index.
-fn chunks_from(
-    store: &dyn Store,
-    incarnation: Incarnation,
-    message: u64,
-) -> Result<Vec<StreamChunk>, StoreError> {
+fn chunks_from(store: &dyn Store, incarnation: Incarnation, message: u64) -> Result<Vec<StreamChunk>, StoreError> {
     let (mut chunks, mut bytes) = (Vec::new(), 0);
-    store.scan(
-        &incarnation.chunk(message + 1),
-        &incarnation.producer(""),
-        &mut |_, row| {
-            let chunk = decode_row("decode an append", &incarnation.id, row.clone());
-            if chunk.as_ref().is_ok_and(|it| !fits_page(&mut bytes, it)) {
-                return ControlFlow::Break(());
-            }
-            let is_damaged = chunk.is_err();
-            chunks.push(chunk);
-            if is_damaged {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
-        },
-    )?;
+    store.scan(&incarnation.chunk(message + 1), &incarnation.producer(""), &mut |_, row| {
+        let chunk = decode_row("decode an append", &incarnation.id, row.clone());
+        if chunk.as_ref().is_ok_and(|it| !fits_page(&mut bytes, it)) {
+            return ControlFlow::Break(());
+        }
+        let is_damaged = chunk.is_err();
+        chunks.push(chunk);
+        if is_damaged { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
     chunks.into_iter().collect()
 }
 
 fn failed(status: StreamStatus) -> StreamPage {
-    StreamPage {
-        status: status as i32,
-        ..StreamPage::default()
-    }
+    StreamPage { status: status as i32, ..StreamPage::default() }
 }
 
 impl StreamPage {

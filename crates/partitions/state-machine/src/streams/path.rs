@@ -16,11 +16,7 @@ pub type StreamId = InvocationId;
 pub const PATH_BYTES_MAX: usize = 1024;
 
 /// The characters that a segment of a URL encodes.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const SEGMENTS: &AsciiSet = &SEGMENT.remove(b'/');
 
 /// Why a text is not the path of a stream.
@@ -52,11 +48,7 @@ impl StreamPath {
     /// # Errors
     /// The path or the scope is invalid.
     pub fn parse(scope: Option<&str>, text: &str) -> Result<Self, PathError> {
-        let decode = |part| {
-            percent_decode_str(part)
-                .decode_utf8()
-                .map_err(|_| PathError::Encoding)
-        };
+        let decode = |part| percent_decode_str(part).decode_utf8().map_err(|_| PathError::Encoding);
         let mut parts = text.splitn(3, '/').filter(|part| !part.is_empty());
         let mut next = || decode(parts.next().ok_or(PathError::Incomplete)?).map(String::from);
         let path = Self {
@@ -69,34 +61,25 @@ impl StreamPath {
             return Err(PathError::TooLong);
         }
         let name = || path.name.split('/');
-        if name()
-            .chain([&*path.key])
-            .any(|it| matches!(it, "." | ".."))
-        {
+        if name().chain([&*path.key]).any(|it| matches!(it, "." | "..")) {
             return Err(PathError::Dots);
         }
         if name().any(|it| it == "__ds") {
             return Err(PathError::Reserved);
         }
-        (path.scope.as_deref())
-            .map_or(Ok(()), check_name)
-            .map_err(PathError::Scope)?;
+        (path.scope.as_deref()).map_or(Ok(()), check_name).map_err(PathError::Scope)?;
         Ok(path)
     }
 
     /// The scope selects the partition, or else the key, as for a workflow.
     pub fn partition_key(&self) -> PartitionKey {
-        (self.scope.as_deref())
-            .map_or_else(|| PartitionKey::of_key(&self.key), PartitionKey::of_scope)
+        (self.scope.as_deref()).map_or_else(|| PartitionKey::of_key(&self.key), PartitionKey::of_scope)
     }
 
     /// The id. Its hash is cryptographic, because one tenant must not be able to find a path with the id of another's.
     pub fn id(&self) -> StreamId {
         let hash = Sha256::digest(self.encode_to_vec());
-        StreamId::new(
-            self.partition_key(),
-            std::array::from_fn(|index| hash[index]),
-        )
+        StreamId::new(self.partition_key(), std::array::from_fn(|index| hash[index]))
     }
 }
 
@@ -104,11 +87,7 @@ impl StreamPath {
 impl fmt::Display for StreamPath {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [service, key] = [&self.service, &self.key].map(|it| utf8_percent_encode(it, SEGMENT));
-        write!(
-            formatter,
-            "{service}/{key}/{}",
-            utf8_percent_encode(&self.name, SEGMENTS)
-        )
+        write!(formatter, "{service}/{key}/{}", utf8_percent_encode(&self.name, SEGMENTS))
     }
 }
 
@@ -119,11 +98,7 @@ impl StreamOffset {
             let is_hex = number.len() == 16 && number.bytes().all(|it| it.is_ascii_hexdigit());
             u64::from_str_radix(number, 16).ok().filter(|_| is_hex)
         });
-        let offset = Self {
-            incarnation: numbers.next()??,
-            messages: numbers.next()??,
-            hash: numbers.next()??,
-        };
+        let offset = Self { incarnation: numbers.next()??, messages: numbers.next()??, hash: numbers.next()?? };
         numbers.next().is_none().then_some(offset)
     }
 }
@@ -131,11 +106,7 @@ impl StreamOffset {
 /// The numbers have a fixed width, so that offsets sort as texts.
 impl fmt::Display for StreamOffset {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            formatter,
-            "{:016x}_{:016x}_{:016x}",
-            self.incarnation, self.messages, self.hash
-        )
+        write!(formatter, "{:016x}_{:016x}_{:016x}", self.incarnation, self.messages, self.hash)
     }
 }
 
@@ -148,39 +119,19 @@ mod tests {
 
     #[test]
     fn a_path_needs_three_parts_and_has_a_limit() {
-        for text in [
-            "",
-            "Chat",
-            "Chat/ada",
-            "Chat/ada/",
-            "Chat//answer",
-            "/ada/answer",
-            "Chat//ada/answer",
-        ] {
-            assert_eq!(
-                StreamPath::parse(None, text),
-                Err(PathError::Incomplete),
-                "{text}"
-            );
+        for text in ["", "Chat", "Chat/ada", "Chat/ada/", "Chat//answer", "/ada/answer", "Chat//ada/answer"] {
+            assert_eq!(StreamPath::parse(None, text), Err(PathError::Incomplete), "{text}");
         }
         let with_name = |bytes| StreamPath::parse(None, &format!("S/k/{}", "n".repeat(bytes)));
         assert!(with_name(1020).is_ok());
         assert_eq!(with_name(1021), Err(PathError::TooLong));
         assert_eq!(StreamPath::parse(None, "S/%ff/n"), Err(PathError::Encoding));
-        assert!(matches!(
-            StreamPath::parse(Some("a b"), "S/k/n"),
-            Err(PathError::Scope(_))
-        ));
+        assert!(matches!(StreamPath::parse(Some("a b"), "S/k/n"), Err(PathError::Scope(_))));
     }
 
     #[test]
     fn each_part_of_a_path_belongs_to_its_id() {
-        let paths = [
-            (None, "S/a/b/c"),
-            (None, "S/a%2Fb/c"),
-            (None, "T/a/b/c"),
-            (Some("a"), "S/a/b/c"),
-        ];
+        let paths = [(None, "S/a/b/c"), (None, "S/a%2Fb/c"), (None, "T/a/b/c"), (Some("a"), "S/a/b/c")];
         let ids = paths.map(|(scope, text)| StreamPath::parse(scope, text).unwrap().id());
         assert_eq!(std::collections::BTreeSet::from(ids).len(), ids.len());
         assert_eq!(ids[0].partition_key(), PartitionKey::of_key("a"));

@@ -22,10 +22,7 @@ pub(super) struct Incarnation {
 
 impl Incarnation {
     pub(super) fn of(id: &StreamId, stream: &Stream) -> Self {
-        Self {
-            id: *id,
-            number: stream.end.unwrap_or_default().incarnation,
-        }
+        Self { id: *id, number: stream.end.unwrap_or_default().incarnation }
     }
 
     /// Reads a key of [`Table::StreamPart`] or [`Table::StreamData`].
@@ -40,22 +37,11 @@ impl Incarnation {
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (id, number) = bytes.split_last_chunk()?;
-        Some(Self {
-            id: StreamId::from_bytes(id)?,
-            number: u64::from_be_bytes(*number),
-        })
+        Some(Self { id: StreamId::from_bytes(id)?, number: u64::from_be_bytes(*number) })
     }
 
     fn key(self, start: &[u8], kind: &[u8], end: &[u8]) -> Bytes {
-        [
-            start,
-            &self.id.to_bytes(),
-            &self.number.to_be_bytes(),
-            kind,
-            end,
-        ]
-        .concat()
-        .into()
+        [start, &self.id.to_bytes(), &self.number.to_be_bytes(), kind, end].concat().into()
     }
 
     /// The prefix of its chunks and producers.
@@ -65,11 +51,7 @@ impl Incarnation {
 
     /// The key of the chunk that ends after this number of messages.
     pub(super) fn chunk(self, messages: u64) -> Bytes {
-        self.key(
-            &[Table::StreamPart as u8],
-            &[CHUNK],
-            &messages.to_be_bytes(),
-        )
+        self.key(&[Table::StreamPart as u8], &[CHUNK], &messages.to_be_bytes())
     }
 
     /// The key of a producer. That of an empty id is the first one after the chunks.
@@ -78,11 +60,7 @@ impl Incarnation {
     }
 
     pub(super) fn expiry(self, due: u64) -> Bytes {
-        self.key(
-            &[&[Table::StreamExpiry as u8][..], &due.to_be_bytes()].concat(),
-            &[],
-            &[],
-        )
+        self.key(&[&[Table::StreamExpiry as u8][..], &due.to_be_bytes()].concat(), &[], &[])
     }
 }
 
@@ -106,20 +84,12 @@ pub(super) fn stream_key(id: &StreamId) -> Bytes {
 }
 
 pub(super) fn request_key(request: &StreamRequest) -> Bytes {
-    [
-        &[Table::StreamRequest as u8][..],
-        &request.deadline.to_be_bytes(),
-        &request.id,
-    ]
-    .concat()
-    .into()
+    [&[Table::StreamRequest as u8][..], &request.deadline.to_be_bytes(), &request.id].concat().into()
 }
 
 /// The row of a stream, also if it has expired.
 pub(super) fn load(store: &dyn Store, id: &StreamId) -> Result<Option<Stream>, StoreError> {
-    (store.get(&stream_key(id))?)
-        .map(|row| decode_stream(id, row))
-        .transpose()
+    (store.get(&stream_key(id))?).map(|row| decode_stream(id, row)).transpose()
 }
 
 /// Decodes a row of [`Table::Stream`].
@@ -140,22 +110,11 @@ mod tests {
     fn keys_have_pinned_bytes() {
         let id = StreamId::new(PartitionKey(1), [2; 16]);
         let stream = Incarnation { id, number: 3 };
-        let name = [
-            &[0, 0, 0, 0, 0, 0, 0, 1][..],
-            &[2; 16],
-            &[0, 0, 0, 0, 0, 0, 0, 3],
-        ]
-        .concat();
+        let name = [&[0, 0, 0, 0, 0, 0, 0, 1][..], &[2; 16], &[0, 0, 0, 0, 0, 0, 0, 3]].concat();
         assert_eq!(stream.chunk(4), [&[31], &name[..], &[0; 8], &[4]].concat());
         assert_eq!(stream.producer("p"), [&[31], &name[..], b"\x01p"].concat());
-        assert_eq!(
-            stream.expiry(5),
-            [&[34, 0, 0, 0, 0, 0, 0, 0, 5], &name[..]].concat()
-        );
+        assert_eq!(stream.expiry(5), [&[34, 0, 0, 0, 0, 0, 0, 0, 5], &name[..]].concat());
         assert_eq!(Incarnation::of_expiry(&stream.expiry(5)), Some(stream));
-        assert_eq!(
-            Incarnation::of_part(&data_of(&stream.chunk(4))),
-            Some(stream)
-        );
+        assert_eq!(Incarnation::of_part(&data_of(&stream.chunk(4))), Some(stream));
     }
 }

@@ -35,20 +35,10 @@ fn a_request_joins_the_existing_invocation_and_only_a_retry_counts_as_new() {
     let svc = target("Svc", None, "go");
     let (id, _) = world.invoke_as(&svc, 7, 0, 1000);
     let (_, again) = world.invoke_as(&svc, 7, 0, 1000);
-    assert_eq!(
-        again,
-        Reply::Invoked(Invoked {
-            new: true,
-            is_created: false,
-            execute_at: None,
-            finished: None
-        })
-    );
+    assert_eq!(again, Reply::Invoked(Invoked { new: true, is_created: false, execute_at: None, finished: None }));
     world.effects(&id, vec![output("done"), end()]);
     let (_, late) = world.invoke_as(&svc, 7, 0, 1000);
-    let Reply::Invoked(late) = late else {
-        panic!("{late:?}")
-    };
+    let Reply::Invoked(late) = late else { panic!("{late:?}") };
     assert!(late.new && late.finished.is_some());
     check(
         &mut world,
@@ -68,10 +58,7 @@ fn exclusive_handlers_of_a_key_run_one_after_the_other() {
     world.invoke("Obj", Some("k"), "get");
     world.invoke("Obj", Some("other"), "add");
     world.effects(&first, vec![set("n", "1"), get("n", 1), output("1"), end()]);
-    assert_eq!(
-        world.operate(&third, state::Operation::Cancel),
-        Reply::OperateOutcome(OperateOutcome::Done)
-    );
+    assert_eq!(world.operate(&third, state::Operation::Cancel), Reply::OperateOutcome(OperateOutcome::Done));
     world.effects(&second, vec![get("n", 1), output("2"), end()]);
     check(
         &mut world,
@@ -95,10 +82,7 @@ fn exclusive_handlers_of_a_key_run_one_after_the_other() {
 fn a_suspended_caller_resumes_once_with_the_result_of_another_partition() {
     let mut world = World::new(64);
     let caller = world.invoke("Svc", None, "go");
-    world.effects(
-        &caller,
-        vec![call("Obj", Some("k"), "add", 1), suspend(&[2])],
-    );
+    world.effects(&caller, vec![call("Obj", Some("k"), "add", 1), suspend(&[2])]);
     world.deliver(3);
     let callee = world.id("inv2");
     assert_ne!(world.partition(&caller), world.partition(&callee));
@@ -139,14 +123,7 @@ fn a_suspension_after_its_completion_resumes_immediately() {
 fn sleeps_complete_and_delayed_sends_start_when_due() {
     let mut world = World::new(1);
     let id = world.invoke("Svc", None, "go");
-    world.effects(
-        &id,
-        vec![
-            sleep(2_000, 1),
-            send("Svc", None, "later", 3_000, 2),
-            suspend(&[1]),
-        ],
-    );
+    world.effects(&id, vec![sleep(2_000, 1), send("Svc", None, "later", 3_000, 2), suspend(&[1])]);
     world.pass_time(1_999);
     world.pass_time(2_000);
     world.effects(&id, vec![output("ok"), end()]);
@@ -190,20 +167,10 @@ fn workflows_run_once_and_promises_resume_their_waiters() {
     let run = world.invoke("Wf", Some("w"), "run");
     world.effects(&run, vec![get_promise("p", 1), suspend(&[1])]);
     let (_, again) = world.invoke_as(&target("Wf", Some("w"), "run"), 99, 0, 1000);
-    let Reply::Invoked(again) = again else {
-        panic!("{again:?}")
-    };
+    let Reply::Invoked(again) = again else { panic!("{again:?}") };
     assert!(!again.new);
     let shared = world.invoke("Wf", Some("w"), "signal");
-    world.effects(
-        &shared,
-        vec![
-            complete_promise("p", "go", 1),
-            complete_promise("p", "no", 2),
-            output(""),
-            end(),
-        ],
-    );
+    world.effects(&shared, vec![complete_promise("p", "go", 1), complete_promise("p", "no", 2), output(""), end()]);
     world.effects(&run, vec![output("signed"), end()]);
     check(
         &mut world,
@@ -228,10 +195,7 @@ fn cancel_notifies_a_running_handler_and_resumes_a_suspended_one() {
     let suspended = world.invoke("Svc", None, "go");
     world.effects(&suspended, vec![sleep(9_000, 1), suspend(&[1])]);
     for id in [&running, &suspended] {
-        assert_eq!(
-            world.operate(id, state::Operation::Cancel),
-            Reply::OperateOutcome(OperateOutcome::Appended)
-        );
+        assert_eq!(world.operate(id, state::Operation::Cancel), Reply::OperateOutcome(OperateOutcome::Appended));
     }
     check(
         &mut world,
@@ -306,14 +270,8 @@ fn purge_deletes_all_rows() {
     let mut world = World::new(1);
     let before = world.stores[0].clone();
     let run = world.invoke("Wf", Some("w"), "run");
-    world.effects(
-        &run,
-        vec![set("s", "1"), get_promise("p", 1), output(""), end()],
-    );
-    assert_eq!(
-        world.operate(&run, state::Operation::Purge),
-        Reply::OperateOutcome(OperateOutcome::Done)
-    );
+    world.effects(&run, vec![set("s", "1"), get_promise("p", 1), output(""), end()]);
+    assert_eq!(world.operate(&run, state::Operation::Purge), Reply::OperateOutcome(OperateOutcome::Done));
     // Its id stays on two pages until its journal and its row would have expired.
     world.now += 60_000;
     world.upkeep(2);
@@ -329,9 +287,7 @@ fn invalid_commands_change_nothing() {
     for kind in [
         Kind::Invoke(state::Invoke::default()),
         Kind::AttemptEffects(state::AttemptEffects::default()),
-        Kind::FireTimer(state::FireTimer {
-            key: bytes::Bytes::from_static(b"invalid"),
-        }),
+        Kind::FireTimer(state::FireTimer { key: bytes::Bytes::from_static(b"invalid") }),
         Kind::Signal(state::Signal::default()),
         Kind::Operate(state::Operate::default()),
         Kind::OutboxAcked(state::OutboxAcked {
@@ -339,17 +295,10 @@ fn invalid_commands_change_nothing() {
             positions: vec![state::OutboxPosition::default()],
             with_values: vec![state::OutboxPosition::default()],
         }),
-        Kind::Delivery(state::Delivery {
-            from_partition: 1 << 20,
-            ..Default::default()
-        }),
+        Kind::Delivery(state::Delivery { from_partition: 1 << 20, ..Default::default() }),
         Kind::Pause(state::Pause::default()),
         Kind::Fail(state::Fail::default()),
-        Kind::Purge(state::Purge {
-            expired: vec![state::Expired::default()],
-            rows_max: 0,
-            ..Default::default()
-        }),
+        Kind::Purge(state::Purge { expired: vec![state::Expired::default()], rows_max: 0, ..Default::default() }),
     ] {
         world.apply(partition, kind);
     }
@@ -362,9 +311,7 @@ fn a_producer_position_is_accepted_once_and_in_order() {
     let mut world = World::new(1);
     let mut take = |producer: &str, position: u64, random: u128| {
         let reply = world.produce(&target("Obj", Some("k"), "get"), producer, position, random);
-        let Reply::Invoked(invoked) = reply else {
-            panic!("{reply:?}")
-        };
+        let Reply::Invoked(invoked) = reply else { panic!("{reply:?}") };
         invoked.new
     };
     assert!(take("topic/0", 1, 1));
@@ -394,10 +341,7 @@ fn a_position_is_stored_even_if_the_workflow_already_ran() {
         world.produce(&run, "topic/0", 2, 2),
         world.produce(&run, "topic/0", 2, 3),
     ];
-    let new: Vec<_> = replies
-        .iter()
-        .map(|reply| matches!(reply, Reply::Invoked(invoked) if invoked.new))
-        .collect();
+    let new: Vec<_> = replies.iter().map(|reply| matches!(reply, Reply::Invoked(invoked) if invoked.new)).collect();
     assert_eq!(new, [true, false, false]);
     assert_eq!(world.rows(Table::Invocation), 1);
 }

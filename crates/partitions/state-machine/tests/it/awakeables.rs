@@ -13,11 +13,7 @@ use crate::harness::effect::*;
 /// The id that the handler computes for its first awakeable.
 fn awakeable(world: &World, id: &InvocationId) -> AwakeableId {
     let (invocation, run) = awakeable_owner(id, &world.invocation(id).unwrap());
-    AwakeableId {
-        invocation,
-        run,
-        signal: 17,
-    }
+    AwakeableId { invocation, run, signal: 17 }
 }
 
 /// Sends a request twice, as after a failover.
@@ -38,9 +34,7 @@ fn answer(world: &mut World, awakeable: AwakeableId, text: &'static str) {
 /// The answers in a journal.
 fn answers(world: &World, id: &InvocationId) -> Vec<Bytes> {
     let journal = world.entries(id);
-    let signals = journal
-        .iter()
-        .filter(|it| it.ty == MessageType::Signal.code());
+    let signals = journal.iter().filter(|it| it.ty == MessageType::Signal.code());
     let values = signals.map(|entry| match Notification::decode(entry).unwrap().result {
         NotificationResult::Value(value) => value,
         other => panic!("{other:?}"),
@@ -167,21 +161,15 @@ fn a_restart_and_the_next_run_of_its_key_have_separate_answers() {
 
 #[test]
 fn a_late_answer_is_not_stored_if_no_restart_can_use_it() {
-    for (version, service, handler, wait) in [
-        (7, "Order", "place", 0),
-        (8, "Wf", "run", 0),
-        (8, "Order", "place", 1000),
-    ] {
+    for (version, service, handler, wait) in
+        [(7, "Order", "place", 0), (8, "Wf", "run", 0), (8, "Order", "place", 1000)]
+    {
         let mut world = World::at_version(1, version);
         let id = world.invoke(service, Some("k"), handler);
         play(&mut world, &id, "ro");
         world.now += wait;
         play(&mut world, &id, "a");
-        assert_eq!(
-            world.journal(&id).last(),
-            Some(&"Output"),
-            "{version} {service}"
-        );
+        assert_eq!(world.journal(&id).last(), Some(&"Output"), "{version} {service}");
     }
 }
 

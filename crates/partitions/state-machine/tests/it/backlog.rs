@@ -13,10 +13,7 @@ fn command(world: &World, id: &InvocationId, retries: bool) -> Kind {
         id: Bytes::from(id),
         incarnation: world.incarnation(id),
         start: world.start(id),
-        lane: Some(state::Lane {
-            retries,
-            ..Default::default()
-        }),
+        lane: Some(state::Lane { retries, ..Default::default() }),
         ..Default::default()
     }))
 }
@@ -104,11 +101,7 @@ fn failed_attempts_outlast_the_backlog_and_end_with_their_start() {
     let Kind::Defer(mut defer) = command(&world, &id, true) else {
         panic!("it is a deferral");
     };
-    defer.attempts = Some(state::PastAttempts {
-        failures: 2,
-        retry_count: 2,
-        ..Default::default()
-    });
+    defer.attempts = Some(state::PastAttempts { failures: 2, retry_count: 2, ..Default::default() });
     world.command(&id, Kind::Defer(defer));
     let counts = |world: &World| {
         let past = world.invocation(&id)?.retry?.attempts?;

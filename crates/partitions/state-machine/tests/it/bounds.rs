@@ -2,13 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_service_protocol::{
-    MessageType, Notification, NotificationResult, Outcome, proto as wire,
-};
+use abide_service_protocol::{MessageType, Notification, NotificationResult, Outcome, proto as wire};
 use abide_state_machine::keys::Table;
-use abide_state_machine::proto::{
-    self as state, AttemptEffect, Operation, attempt_effect, command::Kind,
-};
+use abide_state_machine::proto::{self as state, AttemptEffect, Operation, attempt_effect, command::Kind};
 use abide_state_machine::{RestartOutcome, StateMachine, VERSION};
 use abide_types::{InvocationId, Lsn, PartitionId};
 use bytes::Bytes;
@@ -31,28 +27,17 @@ struct Measured {
 }
 
 /// Applies records as a replica does.
-fn replay(
-    partitions: u16,
-    log: impl IntoIterator<Item = (PartitionId, Lsn, Bytes)>,
-) -> Vec<Measured> {
+fn replay(partitions: u16, log: impl IntoIterator<Item = (PartitionId, Lsn, Bytes)>) -> Vec<Measured> {
     let mut replicas = BTreeMap::new();
     let measure = |(partition, lsn, record): (PartitionId, Lsn, Bytes)| {
-        let (machine, store) = (replicas.entry(partition)).or_insert_with(|| {
-            (
-                StateMachine::new(partition, partitions),
-                MapStore::default(),
-            )
-        });
+        let (machine, store) = (replicas.entry(partition))
+            .or_insert_with(|| (StateMachine::new(partition, partitions), MapStore::default()));
         let (bytes, batch) = (record.len(), StateMachine::decode(lsn, record).unwrap());
         let commands = Vec::from_iter(batch.commands.iter().filter_map(|it| it.kind.clone()));
         count_costs();
         machine.apply(store, lsn, batch).unwrap();
         let costs = take_costs();
-        let measured = |command| Measured {
-            command,
-            bytes,
-            costs: costs.clone(),
-        };
+        let measured = |command| Measured { command, bytes, costs: costs.clone() };
         Vec::from_iter(commands.into_iter().map(measured))
     };
     log.into_iter().flat_map(measure).collect()
@@ -70,23 +55,11 @@ fn assert_bounded(mut world: World) {
     let partitions = world.stores.len() as u16;
     for partition in (0..partitions).flat_map(|it| [PartitionId(it); 4]) {
         let seen = world.log.iter().filter(|it| it.0 == partition).count() as u64;
-        let purge = state::Purge {
-            rows_max: 1000,
-            seen,
-            ..Default::default()
-        };
+        let purge = state::Purge { rows_max: 1000, seen, ..Default::default() };
         world.apply(partition, Kind::Purge(purge));
     }
-    assert_eq!(
-        (world.rows(Table::Invocation), world.rows(Table::Piece)),
-        (0, 0)
-    );
-    for Measured {
-        command,
-        bytes,
-        costs,
-    } in replay(partitions, world.log)
-    {
+    assert_eq!((world.rows(Table::Invocation), world.rows(Table::Piece)), (0, 0));
+    for Measured { command, bytes, costs } in replay(partitions, world.log) {
         // A value can go into a journal, and also into a promise, a state or a message.
         assert!(
             costs.read_bytes <= SLACK_BYTES && costs.written_bytes <= 2 * bytes + SLACK_BYTES,
@@ -99,16 +72,12 @@ fn assert_bounded(mut world: World) {
 }
 
 fn large(letter: char) -> String {
-    (0..LARGE / 10)
-        .map(|number| format!("{letter}{number:09}"))
-        .collect()
+    (0..LARGE / 10).map(|number| format!("{letter}{number:09}")).collect()
 }
 
 fn start(world: &mut World, service: &str, key: Option<&str>, handler: &str) -> InvocationId {
     let random = (world.log.len() as u128) << 64 | world.log.len() as u128;
-    world
-        .invoke_as(&target(service, key, handler), random, 0, HOUR)
-        .0
+    world.invoke_as(&target(service, key, handler), random, 0, HOUR).0
 }
 
 fn finish(world: &mut World, id: &InvocationId, mut effects: Vec<AttemptEffect>) {
@@ -129,10 +98,7 @@ fn output_of(outcome: &Outcome) -> AttemptEffect {
         Outcome::Value(content) => wire::output_command::Result::Value(wire::Value { content }),
         Outcome::Failure(failure) => wire::output_command::Result::Failure(failure.into()),
     };
-    let message = wire::OutputCommand {
-        result: Some(result),
-        ..Default::default()
-    };
+    let message = wire::OutputCommand { result: Some(result), ..Default::default() };
     command(MessageType::Output, &message)
 }
 
@@ -144,21 +110,16 @@ fn waiters_and_repeated_requests_get_references_to_a_large_result() {
         let mut world = World::new(2);
         let report = target("Report", None, "make");
         let (id, _) = world.invoke_as(&report, 1, 0, HOUR);
-        let waiters: Vec<_> = (0..6)
-            .map(|key| start(&mut world, "Obj", Some(&key.to_string()), "go"))
-            .collect();
+        let waiters: Vec<_> = (0..6).map(|key| start(&mut world, "Obj", Some(&key.to_string()), "go")).collect();
         let partitions: BTreeSet<_> = waiters.iter().map(|it| world.partition(it)).collect();
         assert_eq!(partitions.len(), 2);
         let (early, late) = waiters.split_at(3);
-        early
-            .iter()
-            .for_each(|it| world.effects(it, vec![attach(&id, 1)]));
+        early.iter().for_each(|it| world.effects(it, vec![attach(&id, 1)]));
         world.deliver(1);
         let effects = world.share(&id, vec![output_of(&outcome)]);
         world.effects(&id, effects);
         world.effects(&id, vec![end()]);
-        late.iter()
-            .for_each(|it| world.effects(it, vec![attach(&id, 1)]));
+        late.iter().for_each(|it| world.effects(it, vec![attach(&id, 1)]));
         world.deliver(2);
         world.invoke_as(&report, 1, 0, HOUR);
         world.operate(&id, Operation::Purge);
@@ -175,19 +136,13 @@ fn a_large_promise_is_stored_once_for_all_its_readers() {
     let (mut world, text) = (World::new(1), large('p'));
     let run = start(&mut world, "Wf", Some("k"), "run");
     let readers = [(); 3].map(|()| start(&mut world, "Wf", Some("k"), "getResult"));
-    let peek = wire::PeekPromiseCommand {
-        key: "p".to_owned(),
-        result_completion_id: 1,
-        ..Default::default()
-    };
+    let peek = wire::PeekPromiseCommand { key: "p".to_owned(), result_completion_id: 1, ..Default::default() };
     world.effects(&readers[0], vec![get_promise("p", 1), suspend(&[1])]);
     world.effects(&run, vec![complete_promise("p", &text, 1)]);
     world.effects(&readers[1], vec![get_promise("p", 1)]);
     world.effects(&readers[2], vec![command(MessageType::PeekPromise, &peek)]);
     for id in readers.iter().chain([&run]) {
-        assert!(
-            *id == run || received(&world, id) == NotificationResult::Value(text.clone().into())
-        );
+        assert!(*id == run || received(&world, id) == NotificationResult::Value(text.clone().into()));
         finish(&mut world, id, vec![output("")]);
     }
     assert_bounded(world);
@@ -208,10 +163,8 @@ fn a_call_refers_to_the_parameter_that_its_caller_has_stored() {
             result_completion_id: 2,
             ..Default::default()
         };
-        let effect = AttemptEffect {
-            callee: call("Obj", Some(&key), "take", 1).callee,
-            ..command(MessageType::Call, &message)
-        };
+        let effect =
+            AttemptEffect { callee: call("Obj", Some(&key), "take", 1).callee, ..command(MessageType::Call, &message) };
         world.effects(&caller, vec![effect]);
         let partition = world.partition(&caller);
         let NotificationResult::InvocationId(callee) = received(&world, &caller) else {
@@ -256,23 +209,14 @@ fn operations_on_a_journal_read_none_of_its_values() {
     };
     world.command(&id, Kind::Invoke(invoke));
     world.effects(&id, vec![pin(6), run("fetch", 1), ran(1, &large('r'))]);
-    world.effects(
-        &id,
-        vec![get("v", 2), get("v", 3), sleep(5000, 4), suspend(&[4])],
-    );
+    world.effects(&id, vec![get("v", 2), get("v", 3), sleep(5000, 4), suspend(&[4])]);
     world.pass_time(5000);
     world.operate(&id, Operation::Pause);
     world.operate(&id, Operation::Resume);
     world.operate(&id, Operation::Cancel);
     world.operate(&id, Operation::Kill);
     let journal = world.entries(&id);
-    assert_eq!(
-        journal
-            .iter()
-            .filter(|it| LARGE <= it.payload.len())
-            .count(),
-        4
-    );
+    assert_eq!(journal.iter().filter(|it| LARGE <= it.payload.len()).count(), 4);
     for from in [0, 6] {
         let new = world.id_beside(&id, from as u8 + 1);
         assert_eq!(world.restart(&id, &new, from, false), RestartOutcome::Done);
@@ -297,11 +241,7 @@ fn a_large_result_of_version_7_is_read_only_once_more() {
     world.invoke_as(&report, 1, 0, HOUR);
     world.effects(&waiter, vec![attach(&id, 1)]);
     assert!(received(&world, &waiter) == NotificationResult::Value(text.into()));
-    assert!(
-        replay(1, world.log)[before..]
-            .iter()
-            .all(|it| it.costs.read_bytes <= SLACK_BYTES)
-    );
+    assert!(replay(1, world.log)[before..].iter().all(|it| it.costs.read_bytes <= SLACK_BYTES));
 }
 
 /// The costs of the records that wait for, kill and delete invocations with journals of this length.
@@ -330,18 +270,13 @@ fn costs_with_journals(entries: u32) -> BTreeMap<String, (usize, usize)> {
     for Measured { command, costs, .. } in &replay(1, world.log)[before..] {
         let label = match command {
             Kind::Operate(operate) => format!("{:?}", operate.operation()),
-            Kind::AttemptEffects(it)
-                if matches!(it.effects[0].kind, Some(attempt_effect::Kind::Suspended(_))) =>
-            {
+            Kind::AttemptEffects(it) if matches!(it.effects[0].kind, Some(attempt_effect::Kind::Suspended(_))) => {
                 "Suspend".to_owned()
             }
             other => name(other),
         };
         let (reads, writes) = most.entry(label).or_default();
-        (*reads, *writes) = (
-            (costs.reads + costs.scanned).max(*reads),
-            costs.writes.max(*writes),
-        );
+        (*reads, *writes) = ((costs.reads + costs.scanned).max(*reads), costs.writes.max(*writes));
     }
     most
 }
@@ -352,44 +287,25 @@ fn no_record_costs_more_with_a_journal_of_twice_the_length() {
     assert_eq!(short.len(), 7, "{short:?}");
     for (command, (reads, writes)) in &long {
         let (short_reads, short_writes) = short[command];
-        assert!(
-            *reads <= short_reads + 10 && *writes <= short_writes + 10,
-            "{command}: {short:?} and {long:?}"
-        );
+        assert!(*reads <= short_reads + 10 && *writes <= short_writes + 10, "{command}: {short:?} and {long:?}");
     }
 }
 
-/// The values of the random commands have up to 11 kB. The state machine itself asserts that it reads none of their pieces.
+/// The values of the random commands have up to 11 kB. The state machine itself asserts that it reads none of their
+/// pieces.
 #[test]
 fn no_kind_of_command_reads_a_large_row() {
     let logs = (3..6).map(|seed| recorder::record(seed, &[VERSION; 3]));
     let mut kinds = BTreeSet::new();
     for (partition, records) in logs.flat_map(|logs| (0..).map(PartitionId).zip(logs)) {
-        let log = (1..)
-            .map(Lsn)
-            .zip(records)
-            .map(|(lsn, record)| (partition, lsn, record));
+        let log = (1..).map(Lsn).zip(records).map(|(lsn, record)| (partition, lsn, record));
         for it in replay(2, log) {
-            assert!(
-                it.costs.largest_read < 4500,
-                "{} has read {} bytes",
-                name(&it.command),
-                it.costs.largest_read
-            );
+            assert!(it.costs.largest_read < 4500, "{} has read {} bytes", name(&it.command), it.costs.largest_read);
             kinds.insert(name(&it.command));
         }
     }
     let proto = include_str!("../../proto/state.proto");
-    let declared = proto
-        .split_once("message Command {")
-        .unwrap()
-        .1
-        .split_once('}')
-        .unwrap()
-        .0;
-    let declared = declared
-        .lines()
-        .filter(|it| it.contains('='))
-        .filter_map(|it| it.split_whitespace().next());
+    let declared = proto.split_once("message Command {").unwrap().1.split_once('}').unwrap().0;
+    let declared = declared.lines().filter(|it| it.contains('=')).filter_map(|it| it.split_whitespace().next());
     assert_eq!(kinds, declared.map(str::to_owned).collect());
 }

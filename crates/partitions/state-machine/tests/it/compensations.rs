@@ -8,11 +8,7 @@ use crate::harness::World;
 use crate::harness::effect::*;
 
 fn cancel_in_bulk(world: &mut World, id: &InvocationId) -> OperateOutcome {
-    let cancel = state::Operate {
-        id: id.into(),
-        is_bulk: true,
-        ..Default::default()
-    };
+    let cancel = state::Operate { id: id.into(), is_bulk: true, ..Default::default() };
     match world.command(id, Kind::Operate(cancel)) {
         Reply::OperateOutcome(outcome) => outcome,
         other => panic!("{other:?}"),
@@ -26,12 +22,7 @@ fn act(world: &mut World, id: &InvocationId, effects: Vec<state::AttemptEffect>)
 }
 
 /// Lets `caller` make a call or a send. Returns the callee, which has this name in the transcript.
-fn callee(
-    world: &mut World,
-    caller: &InvocationId,
-    effect: state::AttemptEffect,
-    name: &str,
-) -> InvocationId {
+fn callee(world: &mut World, caller: &InvocationId, effect: state::AttemptEffect, name: &str) -> InvocationId {
     act(world, caller, vec![pin(6), effect]);
     world.id(name)
 }
@@ -57,16 +48,10 @@ fn a_repeated_bulk_cancellation_spares_all_that_a_compensation_has_called() {
     let queued = callee(&mut world, &booking, queued, "inv4");
     let delayed = send("Mail", None, "sorry", 50_000, 1);
     let delayed = callee(&mut world, &nested, delayed, "inv5");
-    assert_eq!(
-        cancel_in_bulk(&mut world, &booking),
-        OperateOutcome::Appended
-    );
-    for (id, status) in [
-        (refund, Status::Invoked),
-        (nested, Status::Invoked),
-        (queued, Status::Inboxed),
-        (delayed, Status::Scheduled),
-    ] {
+    assert_eq!(cancel_in_bulk(&mut world, &booking), OperateOutcome::Appended);
+    for (id, status) in
+        [(refund, Status::Invoked), (nested, Status::Invoked), (queued, Status::Inboxed), (delayed, Status::Scheduled)]
+    {
         assert_eq!(cancel_in_bulk(&mut world, &id), OperateOutcome::Spared);
         let row = world.invocation(&id).unwrap();
         assert_eq!((row.status(), row.cancelled), (status, false));
@@ -77,10 +62,7 @@ fn a_repeated_bulk_cancellation_spares_all_that_a_compensation_has_called() {
 fn version_7_cancels_a_refund_in_bulk() {
     let mut world = World::at_version(4, 7);
     let (_, refund) = refunding(&mut world);
-    assert_eq!(
-        cancel_in_bulk(&mut world, &refund),
-        OperateOutcome::Appended
-    );
+    assert_eq!(cancel_in_bulk(&mut world, &refund), OperateOutcome::Appended);
     assert!(is_cancelled(&world, &refund));
 }
 
@@ -127,29 +109,14 @@ fn callers_that_compensate_for_an_interrupted_callee_are_spared() {
     for operation in [None, Some(Operation::Cancel), Some(Operation::Kill)] {
         let mut world = World::new(4);
         let agency = world.invoke("Agency", None, "sell");
-        let trip = callee(
-            &mut world,
-            &agency,
-            call("Trip", Some("a"), "book", 1),
-            "inv2",
-        );
-        let hotel = callee(
-            &mut world,
-            &trip,
-            call("Hotel", Some("b"), "book", 1),
-            "inv3",
-        );
+        let trip = callee(&mut world, &agency, call("Trip", Some("a"), "book", 1), "inv2");
+        let hotel = callee(&mut world, &trip, call("Hotel", Some("b"), "book", 1), "inv3");
         match operation {
             None => assert_eq!(cancel_in_bulk(&mut world, &hotel), OperateOutcome::Appended),
             Some(operation) => drop(world.operate(&hotel, operation)),
         }
         act(&mut world, &hotel, vec![failure(), end()]);
-        let refund = callee(
-            &mut world,
-            &trip,
-            call("Hotel", Some("b"), "undo", 3),
-            "inv4",
-        );
+        let refund = callee(&mut world, &trip, call("Hotel", Some("b"), "undo", 3), "inv4");
         for id in [trip, refund] {
             assert_eq!(cancel_in_bulk(&mut world, &id), OperateOutcome::Spared);
         }
@@ -176,25 +143,12 @@ fn a_caller_passes_only_a_cancellation_by_id_on_to_a_compensation() {
     for is_bulk in [true, false] {
         let mut world = World::new(4);
         let agency = world.invoke("Agency", None, "sell");
-        let trip = callee(
-            &mut world,
-            &agency,
-            call("Trip", Some("a"), "book", 1),
-            "inv2",
-        );
-        let hotel = callee(
-            &mut world,
-            &trip,
-            call("Hotel", Some("b"), "book", 1),
-            "inv3",
-        );
+        let trip = callee(&mut world, &agency, call("Trip", Some("a"), "book", 1), "inv2");
+        let hotel = callee(&mut world, &trip, call("Hotel", Some("b"), "book", 1), "inv3");
         cancel_in_bulk(&mut world, &hotel);
         act(&mut world, &hotel, vec![failure(), end()]);
         match is_bulk {
-            true => assert_eq!(
-                cancel_in_bulk(&mut world, &agency),
-                OperateOutcome::Appended
-            ),
+            true => assert_eq!(cancel_in_bulk(&mut world, &agency), OperateOutcome::Appended),
             false => drop(world.operate(&agency, Operation::Cancel)),
         }
         act(&mut world, &agency, vec![cancel(&trip)]);
@@ -216,10 +170,7 @@ fn ordinary_work_is_still_cancelled_in_bulk() {
     cancel_in_bulk(&mut world, &firm);
     act(&mut world, &firm, vec![output("done"), end()]);
     let open = callee(&mut world, &caller, call("D", Some("d"), "go", 7), "inv5");
-    assert_eq!(
-        cancel_in_bulk(&mut world, &caller),
-        OperateOutcome::Appended
-    );
+    assert_eq!(cancel_in_bulk(&mut world, &caller), OperateOutcome::Appended);
     act(&mut world, &caller, vec![cancel(&open)]);
     assert!(is_cancelled(&world, &caller) && is_cancelled(&world, &open));
 }

@@ -24,13 +24,9 @@ fn the_history_costs_an_invocation_three_shared_rows() {
     for (service, key) in [("Svc", None), ("Obj", Some("k"))] {
         let (reads, writes) = operations(5, service, key);
         // Each of the three later entries reads the row that it is packed into.
-        assert_eq!(
-            operations(6, service, key),
-            (reads + 3, writes),
-            "{service}"
-        );
-        // It reads and writes its tally, its page and that of its journal, which expires earlier here. It is listed while it
-        // is unfinished. The first records of a partition look for the heads of its queues, with five reads.
+        assert_eq!(operations(6, service, key), (reads + 3, writes), "{service}");
+        // It reads and writes its tally, its page and that of its journal, which expires earlier here. It is listed
+        // while it is unfinished. The first records of a partition look for the heads of its queues, with five reads.
         let now = operations(VERSION, service, key);
         assert_eq!(now, (reads + 3 + 3 + 5, writes + 5), "{service}");
     }
@@ -57,9 +53,7 @@ fn awaiting_many_results_reads_each_journal_entry_about_once() {
 fn a_handler_that_waits_for_a_promise_does_not_rewrite_the_others() {
     let mut world = World::new(1);
     let run = world.invoke("Wf", Some("k"), "run");
-    let waiters: Vec<_> = (0..MANY)
-        .map(|_| world.invoke("Wf", Some("k"), "getResult"))
-        .collect();
+    let waiters: Vec<_> = (0..MANY).map(|_| world.invoke("Wf", Some("k"), "getResult")).collect();
     count_costs();
     for waiter in &waiters {
         world.effects(waiter, vec![get_promise("p", 1)]);
@@ -94,9 +88,7 @@ fn a_handler_that_waits_for_an_invocation_does_not_rewrite_the_others() {
 #[test]
 fn the_next_in_an_inbox_is_found_without_stepping_over_the_former_ones() {
     let mut world = World::new(1);
-    let calls: Vec<_> = (0..MANY)
-        .map(|_| world.invoke("Obj", Some("k"), "add"))
-        .collect();
+    let calls: Vec<_> = (0..MANY).map(|_| world.invoke("Obj", Some("k"), "add")).collect();
     count_costs();
     for call in &calls {
         world.effects(call, vec![output(""), end()]);

@@ -11,11 +11,7 @@ use expect_test::expect;
 
 fn failure(message: &str) -> state::AttemptFailure {
     state::AttemptFailure {
-        failure: Some(state::Failure {
-            code: 500,
-            message: message.to_owned(),
-            ..Default::default()
-        }),
+        failure: Some(state::Failure { code: 500, message: message.to_owned(), ..Default::default() }),
         documented_code: "RT0007".to_owned(),
         ..Default::default()
     }

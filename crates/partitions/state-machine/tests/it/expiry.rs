@@ -20,10 +20,7 @@ fn complete(world: &mut World, number: u128, retention: u64) -> InvocationId {
 /// Only the rows that mark the tables are left.
 fn assert_empty(world: &World) {
     let tables: Vec<_> = world.stores[0].0.keys().map(|key| key.to_vec()).collect();
-    assert_eq!(
-        tables,
-        [Table::Term, Table::Name, Table::Unfinished].map(|it| vec![it as u8])
-    );
+    assert_eq!(tables, [Table::Term, Table::Name, Table::Unfinished].map(|it| vec![it as u8]));
 }
 
 #[test]
@@ -82,10 +79,7 @@ fn a_result_outlives_its_journal_also_if_an_operator_has_deleted_that() {
     world.operate(&ids[0], Operation::PurgeJournal);
     world.now += 5000;
     world.upkeep(1000);
-    assert_eq!(
-        [Table::Invocation, Table::Journal].map(|it| world.rows(it)),
-        [2, 0]
-    );
+    assert_eq!([Table::Invocation, Table::Journal].map(|it| world.rows(it)), [2, 0]);
     world.now += 55_000;
     world.upkeep(1000);
     assert_empty(&world);
@@ -132,11 +126,7 @@ fn the_expiry_of_a_deleted_invocation_spares_the_next_one_with_its_id() {
 fn invocations_of_a_release_are_indexed_in_steps_while_calls_continue() {
     for release in [2, 5, 6] {
         let mut world = World::at_version(1, release);
-        let ids = (0..60).map(|number| {
-            world
-                .invoke_as(&target("Svc", None, "go"), number, 0, HOUR)
-                .0
-        });
+        let ids = (0..60).map(|number| world.invoke_as(&target("Svc", None, "go"), number, 0, HOUR).0);
         let mut ids: Vec<_> = ids.collect();
         for id in ids.split_off(20) {
             world.effects(&id, vec![output("x"), end()]);
@@ -155,16 +145,10 @@ fn invocations_of_a_release_are_indexed_in_steps_while_calls_continue() {
             steps += 1;
         }
         assert!(5 < steps, "{steps}");
-        assert_eq!(
-            world.stores[0].0[&keys::table_start(Table::Name)],
-            NAMES_COMPLETE
-        );
+        assert_eq!(world.stores[0].0[&keys::table_start(Table::Name)], NAMES_COMPLETE);
         world.now += HOUR;
         world.upkeep(1000);
         assert_eq!(world.rows(Table::Invocation), ids.len());
-        assert!(
-            ids.iter()
-                .all(|id| world.invocation(id).unwrap().status() == Status::Invoked)
-        );
+        assert!(ids.iter().all(|id| world.invocation(id).unwrap().status() == Status::Invoked));
     }
 }

@@ -10,12 +10,10 @@ use std::fmt::Write as _;
 use abide_service_protocol::{MessageType, Notification, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{
-    Action, Reply, RestartOutcome, Sharer, StateMachine, Store, Trouble, VERSION, keys,
-    whole_message,
+    Action, Reply, RestartOutcome, Sharer, StateMachine, Store, Trouble, VERSION, keys, whole_message,
 };
 use abide_types::{
-    ConcurrencyScope, HandlerKind, InvocationId, InvocationTarget, Lsn, PartitionId, ServiceKind,
-    partition_of,
+    ConcurrencyScope, HandlerKind, InvocationId, InvocationTarget, Lsn, PartitionId, ServiceKind, partition_of,
 };
 use bytes::Bytes;
 use prost::Message as _;
@@ -65,9 +63,7 @@ pub fn target(service: &str, key: Option<&str>, handler: &str) -> InvocationTarg
     let handler_kind = match (key, handler) {
         (None, _) => HandlerKind::Plain,
         (_, "run") => HandlerKind::Workflow,
-        (_, shared) if shared.starts_with("get") || service.starts_with("Wf") => {
-            HandlerKind::Shared
-        }
+        (_, shared) if shared.starts_with("get") || service.starts_with("Wf") => HandlerKind::Shared,
         _ => HandlerKind::Exclusive,
     };
     InvocationTarget {
@@ -125,11 +121,8 @@ impl World {
     /// The next leader of a partition announces itself.
     pub fn announce(&mut self, partition: PartitionId, version: u32) {
         self.epoch += 1;
-        let announce = state::AnnounceLeader {
-            epoch: self.epoch,
-            state_machine_version: version,
-            ..Default::default()
-        };
+        let announce =
+            state::AnnounceLeader { epoch: self.epoch, state_machine_version: version, ..Default::default() };
         self.apply(partition, Kind::AnnounceLeader(announce));
     }
 
@@ -161,7 +154,8 @@ impl World {
         partition_of(id.partition_key(), self.partitions)
     }
 
-    /// Applies one command as a separate record and appends its actions to the transcript. Repeats it as the leader does.
+    /// Applies one command as a separate record and appends its actions to the transcript. Repeats it as the leader
+    /// does.
     pub fn apply(&mut self, partition: PartitionId, kind: Kind) -> Reply {
         let index = usize::from(partition.0);
         let lsn = Lsn(self.next_lsn[index]);
@@ -176,9 +170,7 @@ impl World {
         let payload = Bytes::from(batch.encode_to_vec());
         self.log.push((partition, lsn, payload.clone()));
         let batch = StateMachine::decode(lsn, payload).expect("decodes");
-        let applied = self.machines[index]
-            .apply(&mut self.stores[index], lsn, batch)
-            .expect("applies");
+        let applied = self.machines[index].apply(&mut self.stores[index], lsn, batch).expect("applies");
         assert_eq!(self.stores[index].check(), Ok(()), "after record {lsn}");
         for action in applied.actions {
             self.write_down(partition, action);
@@ -195,12 +187,7 @@ impl World {
             Action::PauseQueue { queue, paused } => {
                 format!("{} {queue}", if paused { "pause" } else { "resume" })
             }
-            Action::Start {
-                id,
-                incarnation,
-                start,
-                ..
-            } => {
+            Action::Start { id, incarnation, start, .. } => {
                 self.starts.insert(id, (incarnation, start));
                 self.started.push(id);
                 format!("start {}", self.name(&id))
@@ -222,11 +209,7 @@ impl World {
                     "" => String::new(),
                     linked => format!(" linked to {linked}"),
                 };
-                format!(
-                    "trace {} below {}{linked}",
-                    self.name(&id),
-                    trace.traceparent
-                )
+                format!("trace {} below {}{linked}", self.name(&id), trace.traceparent)
             }
             Action::StatusChanged { id, from, to, .. } => {
                 let listed = match to {
@@ -267,11 +250,7 @@ impl World {
                 self.timers.remove(&key);
                 format!("no timer at {}", due.0)
             }
-            Action::Send {
-                to,
-                position,
-                message,
-            } => {
+            Action::Send { to, position, message } => {
                 let message = whole_message(store, &message).expect("the value is stored");
                 self.undelivered.push((
                     to,
@@ -310,21 +289,13 @@ impl World {
     /// Delivers the first pending message to one of the partitions `times` times. Returns false if
     /// none is pending.
     pub fn deliver_one(&mut self, choice: usize, times: usize) -> bool {
-        let waiting: std::collections::BTreeSet<_> = self
-            .undelivered
-            .iter()
-            .map(|(to, delivery)| (*to, delivery.from_partition))
-            .collect();
+        let waiting: std::collections::BTreeSet<_> =
+            self.undelivered.iter().map(|(to, delivery)| (*to, delivery.from_partition)).collect();
         let Some(link) = waiting.iter().nth(choice % waiting.len().max(1)) else {
             return false;
         };
-        let first = self
-            .undelivered
-            .iter()
-            .position(|(to, delivery)| (*to, delivery.from_partition) == *link);
-        let (to, delivery) = self
-            .undelivered
-            .remove(first.expect("a message is pending"));
+        let first = self.undelivered.iter().position(|(to, delivery)| (*to, delivery.from_partition) == *link);
+        let (to, delivery) = self.undelivered.remove(first.expect("a message is pending"));
         for _ in 0..times {
             self.apply(to, Kind::Delivery(delivery.clone()));
         }
@@ -345,8 +316,7 @@ impl World {
     pub fn invoke(&mut self, service: &str, key: Option<&str>, handler: &str) -> InvocationId {
         self.random += 1;
         let random = self.random;
-        self.invoke_as(&target(service, key, handler), random, 0, 1000)
-            .0
+        self.invoke_as(&target(service, key, handler), random, 0, 1000).0
     }
 
     pub fn invoke_as(
@@ -380,10 +350,7 @@ impl World {
         let target = target("Svc", None, "go");
         let id = target.scoped_id(Some(scope), None, self.random);
         self.name(&id);
-        let flow = ConcurrencyScope {
-            scope: scope.to_owned(),
-            limit_key: None,
-        };
+        let flow = ConcurrencyScope { scope: scope.to_owned(), limit_key: None };
         let invoke = state::Invoke {
             id: Bytes::copy_from_slice(&id.to_bytes()),
             target: Some(state::Target::from(&target)),
@@ -399,13 +366,7 @@ impl World {
     }
 
     /// Invokes a handler with a record of an external producer.
-    pub fn produce(
-        &mut self,
-        target: &InvocationTarget,
-        producer: &str,
-        position: u64,
-        random: u128,
-    ) -> Reply {
+    pub fn produce(&mut self, target: &InvocationTarget, producer: &str, position: u64, random: u128) -> Reply {
         let id = target.invocation_id(None, random);
         self.name(&id);
         let invoke = state::Invoke {
@@ -429,12 +390,7 @@ impl World {
     }
 
     /// Applies the effects of an attempt of the given start.
-    pub fn effects_of(
-        &mut self,
-        id: &InvocationId,
-        start: u32,
-        effects: Vec<state::AttemptEffect>,
-    ) {
+    pub fn effects_of(&mut self, id: &InvocationId, start: u32, effects: Vec<state::AttemptEffect>) {
         let command = Kind::AttemptEffects(state::AttemptEffects {
             id: Bytes::copy_from_slice(&id.to_bytes()),
             incarnation: self.incarnation(id),
@@ -448,11 +404,7 @@ impl World {
     }
 
     /// The effects as the leader proposes them now.
-    pub fn share(
-        &self,
-        id: &InvocationId,
-        mut effects: Vec<state::AttemptEffect>,
-    ) -> Vec<state::AttemptEffect> {
+    pub fn share(&self, id: &InvocationId, mut effects: Vec<state::AttemptEffect>) -> Vec<state::AttemptEffect> {
         let index = usize::from(self.partition(id).0);
         let is_keyed = self.invocation(id).unwrap().target.unwrap().key.is_some();
         let applied = Lsn(self.next_lsn[index] - 1);
@@ -465,11 +417,7 @@ impl World {
 
     /// The command with which the idle leader of the first partition orders upkeep now.
     pub fn purge(&self, rows_max: u32) -> Kind {
-        Kind::Purge(state::Purge {
-            rows_max,
-            seen: self.next_lsn[0] - 1,
-            ..Default::default()
-        })
+        Kind::Purge(state::Purge { rows_max, seen: self.next_lsn[0] - 1, ..Default::default() })
     }
 
     /// Applies [`Self::purge`].
@@ -485,9 +433,7 @@ impl World {
     /// The stored row of an invocation.
     pub fn invocation(&self, id: &InvocationId) -> Option<state::Invocation> {
         let store = &self.stores[usize::from(self.partition(id).0)];
-        let row = store
-            .get(&keys::invocation(id))
-            .expect("a map cannot fail")?;
+        let row = store.get(&keys::invocation(id)).expect("a map cannot fail")?;
         Some(state::Invocation::decode(row).expect("rows are valid"))
     }
 
@@ -512,10 +458,10 @@ impl World {
         let prefix = keys::events_of(id);
         let mut lines = String::new();
         let show = |failure: &state::AttemptFailure| {
-            let failure_text = failure.failure.as_ref().map_or_else(
-                || "no failure".to_owned(),
-                |failure| format!("[{}] {}", failure.code, failure.message),
-            );
+            let failure_text = failure
+                .failure
+                .as_ref()
+                .map_or_else(|| "no failure".to_owned(), |failure| format!("[{}] {}", failure.code, failure.message));
             format!("{failure_text} {}", failure.documented_code)
         };
         for (_, row) in store.0.range(prefix.clone()..keys::prefix_end(&prefix)) {
@@ -526,8 +472,7 @@ impl World {
                 Some(Kind::Suspended(_)) => "suspended".to_owned(),
                 None => "nothing".to_owned(),
             };
-            writeln!(lines, "#{} {}", event.after_index, text.trim_end())
-                .expect("writing to a string cannot fail");
+            writeln!(lines, "#{} {}", event.after_index, text.trim_end()).expect("writing to a string cannot fail");
         }
         lines
     }
@@ -562,13 +507,7 @@ impl World {
     }
 
     /// Restarts an invocation as `new` on the same deployment, with its entries up to `from`.
-    pub fn restart(
-        &mut self,
-        id: &InvocationId,
-        new: &InvocationId,
-        from: u32,
-        force: bool,
-    ) -> RestartOutcome {
+    pub fn restart(&mut self, id: &InvocationId, new: &InvocationId, from: u32, force: bool) -> RestartOutcome {
         let restart = state::RestartAsNew {
             id: id.into(),
             new_id: new.into(),
@@ -589,12 +528,7 @@ impl World {
 
     /// Applies an operation as the leader proposes it. `waits` is set if the invocation waits for
     /// capacity in its scope.
-    pub fn operate_waiting(
-        &mut self,
-        id: &InvocationId,
-        operation: state::Operation,
-        waits: bool,
-    ) -> Reply {
+    pub fn operate_waiting(&mut self, id: &InvocationId, operation: state::Operation, waits: bool) -> Reply {
         let command = Kind::Operate(state::Operate {
             id: Bytes::copy_from_slice(&id.to_bytes()),
             operation: operation as i32,
@@ -628,10 +562,7 @@ impl World {
     pub fn rows(&self, table: keys::Table) -> usize {
         let from = keys::table_start(table);
         let to = keys::table_end(table);
-        self.stores
-            .iter()
-            .map(|store| store.0.range(from.clone()..to.clone()).count())
-            .sum()
+        self.stores.iter().map(|store| store.0.range(from.clone()..to.clone()).count()).sum()
     }
 
     pub fn take_transcript(&mut self) -> String {
@@ -641,9 +572,7 @@ impl World {
 
 fn show_outcome(outcome: &state::Outcome) -> String {
     match &outcome.outcome {
-        Some(state::outcome::Outcome::Success(value)) => {
-            String::from_utf8_lossy(value).into_owned()
-        }
+        Some(state::outcome::Outcome::Success(value)) => String::from_utf8_lossy(value).into_owned(),
         Some(state::outcome::Outcome::Failure(failure)) => {
             format!("[{}] {}", failure.code, failure.message)
         }

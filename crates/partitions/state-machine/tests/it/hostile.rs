@@ -54,12 +54,7 @@ fn log() -> &'static [(PartitionId, Lsn, Bytes)] {
 fn stores_after(records: usize) -> Vec<MapStore> {
     let mut stores = vec![MapStore::default(); usize::from(PARTITIONS)];
     for (partition, lsn, payload) in &log()[..records] {
-        apply(
-            &mut stores[usize::from(partition.0)],
-            *partition,
-            *lsn,
-            payload.clone(),
-        );
+        apply(&mut stores[usize::from(partition.0)], *partition, *lsn, payload.clone());
     }
     stores
 }

@@ -49,11 +49,7 @@ fn invocations_of_one_key_and_millisecond_have_different_random_seeds() {
     let target = target("Obj", Some("k"), "add");
     let seeds = [1, 2].map(|last_bits| {
         let id = target.invocation_id(None, 7 << 80 | last_bits);
-        let invoke = state::Invoke {
-            id: Bytes::from(id),
-            target: Some((&target).into()),
-            ..Default::default()
-        };
+        let invoke = state::Invoke { id: Bytes::from(id), target: Some((&target).into()), ..Default::default() };
         world.command(&id, Kind::Invoke(invoke));
         world.invocation(&id).unwrap().random_seed
     });

@@ -9,27 +9,14 @@ use prost::Message as _;
 use crate::harness::World;
 
 fn change(world: &mut World, change: state::ChangeInstances) {
-    let change = state::ChangeInstances {
-        service: "payments".to_owned(),
-        ..change
-    };
+    let change = state::ChangeInstances { service: "payments".to_owned(), ..change };
     world.apply(PartitionId(0), Kind::ChangeInstances(Box::new(change)));
 }
 
 fn register(world: &mut World, port: u32) -> state::Instance {
-    let instance = state::Instance {
-        id: "a".to_owned(),
-        port,
-        ..Default::default()
-    };
+    let instance = state::Instance { id: "a".to_owned(), port, ..Default::default() };
     let register = Some(instance);
-    change(
-        world,
-        state::ChangeInstances {
-            register,
-            ..Default::default()
-        },
-    );
+    change(world, state::ChangeInstances { register, ..Default::default() });
     let row = world.stores[0].get(&keys::instance("payments", "a"));
     state::Instance::decode(row.unwrap().unwrap()).unwrap()
 }
@@ -40,10 +27,7 @@ fn an_expired_lease_does_not_remove_an_instance_that_has_registered_again() {
     let first = register(&mut world, 1);
     let second = register(&mut world, 2);
     let expire = |instance: &state::Instance| state::ChangeInstances {
-        remove: vec![state::RemovedInstance {
-            id: instance.id.clone(),
-            position: instance.position,
-        }],
+        remove: vec![state::RemovedInstance { id: instance.id.clone(), position: instance.position }],
         ..Default::default()
     };
     change(&mut world, expire(&first));

@@ -26,15 +26,8 @@ fn the_loss_of_any_row_of_an_invocation_is_noticed() {
         tables.push(key[0]);
     }
     tables.dedup();
-    let expected = [
-        Table::Invocation,
-        Table::Journal,
-        Table::Invoked,
-        Table::Lock,
-        Table::Inbox,
-        Table::Timer,
-        Table::Unfinished,
-    ];
+    let expected =
+        [Table::Invocation, Table::Journal, Table::Invoked, Table::Lock, Table::Inbox, Table::Timer, Table::Unfinished];
     assert_eq!(tables, expected.map(|table| table as u8));
 }
 
@@ -47,10 +40,7 @@ fn a_row_that_outlives_its_invocation_is_noticed() {
         world.operate(&id, abide_state_machine::proto::Operation::Kill);
     }
     let after = &world.stores[0];
-    let deleted = before
-        .0
-        .iter()
-        .filter(|(key, _)| !after.0.contains_key(*key));
+    let deleted = before.0.iter().filter(|(key, _)| !after.0.contains_key(*key));
     let mut tables = Vec::new();
     for (key, value) in deleted {
         let mut damaged = after.clone();

@@ -1,9 +1,7 @@
 //! Work on a long journal spans several records, and has the same result as on a short one.
 
 use abide_state_machine::keys::Table;
-use abide_state_machine::proto::{
-    self as state, AttemptEffect, Operation, Status, attempt_effect, command::Kind,
-};
+use abide_state_machine::proto::{self as state, AttemptEffect, Operation, Status, attempt_effect, command::Kind};
 use abide_state_machine::{JOURNAL_ROWS_MAX, OperateOutcome, Reply, RestartOutcome, StateMachine};
 use abide_types::{InvocationId, Lsn, PartitionId};
 use proptest::prelude::*;
@@ -19,13 +17,9 @@ fn steps(numbers: std::ops::Range<u32>) -> impl Iterator<Item = AttemptEffect> {
 
 /// An invocation that has a callee at each end of a long journal.
 fn caller(world: &mut World, number: u128, retention: u64) -> (InvocationId, Vec<InvocationId>) {
-    let id = world
-        .invoke_as(&target("Svc", None, "go"), number, 0, retention)
-        .0;
+    let id = world.invoke_as(&target("Svc", None, "go"), number, 0, retention).0;
     let calls = |completion| [call("Mail", None, "send", completion)].into_iter();
-    let effects = calls(1)
-        .chain(steps(10..10 + JOURNAL_ROWS_MAX as u32))
-        .chain(calls(3));
+    let effects = calls(1).chain(steps(10..10 + JOURNAL_ROWS_MAX as u32)).chain(calls(3));
     world.started.clear();
     world.effects(&id, [pin(6)].into_iter().chain(effects).collect());
     (id, std::mem::take(&mut world.started))
@@ -50,10 +44,7 @@ fn a_kill_reaches_the_last_callee_whatever_happens_to_the_journal() {
         let mut world = World::new(1);
         let (id, callees) = caller(&mut world, 1, HOUR);
         world.operate(&id, Operation::Kill);
-        assert_eq!(
-            statuses(&world, &callees),
-            [Status::Completed, Status::Invoked]
-        );
+        assert_eq!(statuses(&world, &callees), [Status::Completed, Status::Invoked]);
         continue_kill(&mut world, &id);
         assert_eq!(statuses(&world, &callees[1..]), [Status::Completed]);
     }
@@ -87,15 +78,9 @@ fn a_purge_is_answered_when_the_last_row_is_gone() {
     let (id, _) = caller(&mut world, 1, HOUR);
     world.effects(&id, vec![output(""), end()]);
     let records = world.log.len();
-    assert_eq!(
-        world.operate(&id, Operation::Purge),
-        Reply::OperateOutcome(OperateOutcome::Done)
-    );
+    assert_eq!(world.operate(&id, Operation::Purge), Reply::OperateOutcome(OperateOutcome::Done));
     assert_eq!(world.log.len() - records, 3);
-    assert_eq!(
-        (world.invocation(&id), world.rows(Table::Notification)),
-        (None, 0)
-    );
+    assert_eq!((world.invocation(&id), world.rows(Table::Notification)), (None, 0));
 }
 
 #[test]
@@ -145,17 +130,10 @@ fn arrive(world: &mut World, id: &InvocationId, kind: u32) {
 fn suspensions(padding: u32, [seen, unseen, later]: &[Vec<u32>; 3], needs_all: bool) -> Vec<bool> {
     let mut world = World::new(1);
     let id = world.invoke("Svc", None, "go");
-    world.effects(
-        &id,
-        steps(10..10 + padding)
-            .chain([sleep(2002, 2), sleep(2003, 3)])
-            .collect(),
-    );
+    world.effects(&id, steps(10..10 + padding).chain([sleep(2002, 2), sleep(2003, 3)]).collect());
     seen.iter().for_each(|kind| arrive(&mut world, &id, *kind));
     world.replayed = world.invocation(&id).unwrap().journal_length;
-    unseen
-        .iter()
-        .for_each(|kind| arrive(&mut world, &id, *kind));
+    unseen.iter().for_each(|kind| arrive(&mut world, &id, *kind));
     let tree = abide_service_protocol::proto::Future {
         waiting_completions: vec![3],
         waiting_named_signals: vec!["a".to_owned()],
@@ -163,10 +141,7 @@ fn suspensions(padding: u32, [seen, unseen, later]: &[Vec<u32>; 3], needs_all: b
         ..Default::default()
     };
     let awaiting = prost::Message::encode_to_vec(&tree).into();
-    let suspend = AttemptEffect {
-        kind: Some(attempt_effect::Kind::Suspended(awaiting)),
-        ..Default::default()
-    };
+    let suspend = AttemptEffect { kind: Some(attempt_effect::Kind::Suspended(awaiting)), ..Default::default() };
     world.effects(&id, steps(1000..1000 + padding).chain([suspend]).collect());
     let is_suspended = |world: &World| world.invocation(&id).unwrap().status() == Status::Suspended;
     let mut states = vec![is_suspended(&world)];

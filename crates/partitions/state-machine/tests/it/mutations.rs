@@ -38,10 +38,7 @@ fn mutate(
 
 fn pairs(entries: &[(&str, &str)]) -> Vec<(String, String)> {
     let text = |text: &str| text.to_owned();
-    entries
-        .iter()
-        .map(|(key, value)| (text(key), text(value)))
-        .collect()
+    entries.iter().map(|(key, value)| (text(key), text(value))).collect()
 }
 
 #[test]
@@ -78,13 +75,7 @@ fn a_mutation_waits_in_the_inbox_of_a_locked_key() {
 fn killing_the_lock_holder_applies_waiting_mutations() {
     let mut world = World::new(1);
     let first = world.invoke("Obj", Some("k"), "add");
-    mutate(
-        &mut world,
-        &first,
-        ServiceKind::VirtualObject,
-        &[("n", "10")],
-        None,
-    );
+    mutate(&mut world, &first, ServiceKind::VirtualObject, &[("n", "10")], None);
     world.operate(&first, Operation::Kill);
     assert_eq!(world.state("Obj", "k"), pairs(&[("n", "10")]));
 }
@@ -122,22 +113,10 @@ fn a_mutation_of_a_workflow_waits_for_its_run() {
 fn stored_state_does_not_keep_its_record_in_memory() {
     let mut world = World::new(1);
     let large = "x".repeat(1 << 20);
-    let (handled, mutated) = (
-        world.invoke("Obj", Some("a"), "add"),
-        world.invoke("Obj", Some("b"), "add"),
-    );
-    world.effects(
-        &handled,
-        vec![set("large", &large), set("small", "6"), output(""), end()],
-    );
+    let (handled, mutated) = (world.invoke("Obj", Some("a"), "add"), world.invoke("Obj", Some("b"), "add"));
+    world.effects(&handled, vec![set("large", &large), set("small", "6"), output(""), end()]);
     world.effects(&mutated, vec![output(""), end()]);
-    mutate(
-        &mut world,
-        &mutated,
-        ServiceKind::VirtualObject,
-        &[("large", &large), ("small", "6")],
-        None,
-    );
+    mutate(&mut world, &mutated, ServiceKind::VirtualObject, &[("large", &large), ("small", "6")], None);
     assert_eq!(world.rows(Table::State), 4);
     for (_, lsn, record) in &world.log {
         assert!(record.is_unique(), "a row is a slice of record {lsn}");

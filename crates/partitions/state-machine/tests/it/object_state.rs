@@ -6,22 +6,11 @@ use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{self as state, command::Kind, outcome::Outcome};
 use abide_types::{InvocationId, PartitionId};
 
-const EXPIRES: state::StateLimits = state::StateLimits {
-    expires: true,
-    size_max: 0,
-};
+const EXPIRES: state::StateLimits = state::StateLimits { expires: true, size_max: 0 };
 
 fn expire(world: &mut World, key: &str, used_before: u64, rows_max: u32) {
-    let unused = state::UnusedObject {
-        service: "Obj".to_owned(),
-        key: key.to_owned(),
-        used_before,
-    };
-    let expire = state::ExpireState {
-        objects: vec![unused],
-        rows_max,
-        ..Default::default()
-    };
+    let unused = state::UnusedObject { service: "Obj".to_owned(), key: key.to_owned(), used_before };
+    let expire = state::ExpireState { objects: vec![unused], rows_max, ..Default::default() };
     world.apply(PartitionId(0), Kind::ExpireState(expire));
 }
 
@@ -53,10 +42,7 @@ fn only_the_state_of_unused_and_unlocked_objects_expires() {
     assert_eq!(world.rows(Table::State), 1, "it was used again");
     let last_use = world.now;
     expire(&mut world, "k", last_use, 100);
-    assert_eq!(
-        (world.rows(Table::State), world.rows(Table::StateUse)),
-        (0, 0)
-    );
+    assert_eq!((world.rows(Table::State), world.rows(Table::StateUse)), (0, 0));
     assert!(world.take_transcript().ends_with("state expired\n"));
 }
 
@@ -64,11 +50,7 @@ fn only_the_state_of_unused_and_unlocked_objects_expires() {
 fn large_state_expires_in_steps() {
     let mut world = World::new(1);
     let entries = (0..25).map(|number| set(&number.to_string(), ""));
-    call(
-        &mut world,
-        "k",
-        entries.chain([output(""), end()]).collect(),
-    );
+    call(&mut world, "k", entries.chain([output(""), end()]).collect());
     let mut left = Vec::new();
     for _ in 0..3 {
         let now = world.now;
@@ -91,10 +73,7 @@ fn objects_without_state_leave_no_rows() {
 #[test]
 fn a_handler_that_exceeds_the_size_limit_fails_and_the_next_one_can_shrink_the_state() {
     let mut world = World::new(1);
-    world.state_limits = Some(state::StateLimits {
-        expires: false,
-        size_max: 10,
-    });
+    world.state_limits = Some(state::StateLimits { expires: false, size_max: 10 });
     let fits = vec![set("a", "1234"), set("b", "1234"), output(""), end()];
     let id = call(&mut world, "k", fits);
     assert_eq!(failure(&world, &id), None);
@@ -104,15 +83,8 @@ fn a_handler_that_exceeds_the_size_limit_fails_and_the_next_one_can_shrink_the_s
     assert_eq!(failure(&world, &id), Some((413, message.to_owned())));
 
     // A lower limit allows changes that do not enlarge the state.
-    world.state_limits = Some(state::StateLimits {
-        expires: false,
-        size_max: 2,
-    });
-    let id = call(
-        &mut world,
-        "k",
-        vec![set("b", "123"), clear("a"), output(""), end()],
-    );
+    world.state_limits = Some(state::StateLimits { expires: false, size_max: 2 });
+    let id = call(&mut world, "k", vec![set("b", "123"), clear("a"), output(""), end()]);
     assert_eq!(failure(&world, &id), None);
     let entries = world.state("Obj", "k");
     assert_eq!(entries, [("b".to_owned(), "123".to_owned())]);
@@ -121,17 +93,11 @@ fn a_handler_that_exceeds_the_size_limit_fails_and_the_next_one_can_shrink_the_s
 #[test]
 fn limits_have_no_effect_before_all_nodes_support_them() {
     let mut world = World::at_version(1, 4);
-    world.state_limits = Some(state::StateLimits {
-        expires: true,
-        size_max: 1,
-    });
+    world.state_limits = Some(state::StateLimits { expires: true, size_max: 1 });
     call(&mut world, "k", vec![set("a", "1234"), output(""), end()]);
     let now = world.now;
     expire(&mut world, "k", now, 100);
-    assert_eq!(
-        (world.rows(Table::State), world.rows(Table::StateUse)),
-        (1, 0)
-    );
+    assert_eq!((world.rows(Table::State), world.rows(Table::StateUse)), (1, 0));
 }
 
 #[test]

@@ -36,10 +36,7 @@ fn the_output_after_a_long_wait_has_its_own_row() {
 #[test]
 fn a_journal_of_an_earlier_version_continues_in_rows() {
     let mut world = World::at_version(1, 5);
-    let (started, waiting) = (
-        world.invoke("Svc", None, "go"),
-        world.invoke("Svc", None, "go"),
-    );
+    let (started, waiting) = (world.invoke("Svc", None, "go"), world.invoke("Svc", None, "go"));
     world.effects(&started, vec![run("a", 1)]);
     world.announce(PartitionId(0), VERSION);
     for id in [&started, &waiting] {
@@ -72,11 +69,7 @@ fn an_idempotency_key_is_a_name_until_its_invocation_is_deleted() {
     world.announce(PartitionId(0), VERSION);
     let id = invoke_with_key(&mut world, "new");
     invoke_with_key(&mut world, "01KD000000abde000000000000");
-    assert_eq!(
-        world.rows(Table::Name),
-        1 + 2,
-        "its state, and the old name too"
-    );
+    assert_eq!(world.rows(Table::Name), 1 + 2, "its state, and the old name too");
     assert_eq!(keys::parse_name(&keys::name("new", &id)), Some(id));
     world.effects(&id, vec![output(""), end()]);
     world.operate(&id, Operation::Purge);

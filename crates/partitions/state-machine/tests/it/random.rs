@@ -35,18 +35,11 @@ fn counter(world: &World, key: &str) -> u64 {
     let partition = abide_types::partition_of(abide_types::PartitionKey::of_key(key), PARTITIONS);
     let store = &world.stores[usize::from(partition.0)];
     let value = store.get(&keys::state("Obj", key, b"n")).unwrap();
-    value.map_or(0, |value| {
-        std::str::from_utf8(&value).unwrap().parse().unwrap()
-    })
+    value.map_or(0, |value| std::str::from_utf8(&value).unwrap().parse().unwrap())
 }
 
 /// Runs one attempt for at most `steps` steps, after which it crashes.
-fn attempt(
-    world: &mut World,
-    id: &InvocationId,
-    programs: &[(InvocationId, Program)],
-    steps: usize,
-) {
+fn attempt(world: &mut World, id: &InvocationId, programs: &[(InvocationId, Program)], steps: usize) {
     let Some(invocation) = row(world, id) else {
         return;
     };
@@ -59,9 +52,7 @@ fn attempt(
         journal
             .iter()
             .filter(|entry| entry.is_notification())
-            .any(|entry| {
-                Notification::decode(entry).unwrap().id == NotificationId::Completion(wanted)
-            })
+            .any(|entry| Notification::decode(entry).unwrap().id == NotificationId::Completion(wanted))
     };
     let target = invocation.target.unwrap();
     let key = target.key.clone();
@@ -81,21 +72,12 @@ fn attempt(
         }
         None => {
             let next = counter(world, key.as_deref().unwrap()) + 1;
-            vec![
-                effect::set("n", &next.to_string()),
-                effect::output("ok"),
-                effect::end(),
-            ]
+            vec![effect::set("n", &next.to_string()), effect::output("ok"), effect::end()]
         }
     };
-    let output = journal
-        .iter()
-        .any(|entry| entry.ty == MessageType::Output.code());
+    let output = journal.iter().any(|entry| entry.ty == MessageType::Output.code());
     let from = if output { script.len() - 1 } else { done };
-    let script: Vec<_> = script
-        .drain(from.min(script.len() - 1)..)
-        .take(steps)
-        .collect();
+    let script: Vec<_> = script.drain(from.min(script.len() - 1)..).take(steps).collect();
     if !script.is_empty() {
         world.effects(id, script);
     }
@@ -103,10 +85,7 @@ fn attempt(
 
 /// Creates programs from pairs of callee and receiver.
 pub fn programs(pairs: &[(usize, usize)]) -> Vec<Program> {
-    pairs
-        .iter()
-        .map(|&(called, sent)| Program { called, sent })
-        .collect()
+    pairs.iter().map(|&(called, sent)| Program { called, sent }).collect()
 }
 
 /// Runs the programs and checks the results.
@@ -115,12 +94,7 @@ pub fn run(programs: Vec<Program>, choices: Vec<u8>) -> World {
 }
 
 /// Runs the programs. After `upgrade` steps, the leaders announce the latest version.
-fn run_in(
-    mut world: World,
-    programs: Vec<Program>,
-    choices: Vec<u8>,
-    upgrade: Option<usize>,
-) -> World {
+fn run_in(mut world: World, programs: Vec<Program>, choices: Vec<u8>, upgrade: Option<usize>) -> World {
     let mut known = Vec::new();
     let mut expected = [0u64; KEYS.len()];
     for program in programs {
@@ -138,8 +112,7 @@ fn run_in(
             }
         }
         active.append(&mut world.started);
-        active
-            .retain(|id| row(&world, id).is_some_and(|row| row.status() == state::Status::Invoked));
+        active.retain(|id| row(&world, id).is_some_and(|row| row.status() == state::Status::Invoked));
         active.dedup();
         // Without further choices, all steps succeed.
         let choice = choices.next();
@@ -148,10 +121,7 @@ fn run_in(
         if delivered {
             continue;
         }
-        let Some(id) = active
-            .get(choice.unwrap_or(0) % active.len().max(1))
-            .copied()
-        else {
+        let Some(id) = active.get(choice.unwrap_or(0) % active.len().max(1)).copied() else {
             if choice.is_none() {
                 break;
             }
@@ -175,22 +145,13 @@ fn check(world: &World, invocations: &[InvocationId], expected: [u64; KEYS.len()
         let mut seen = std::collections::BTreeSet::new();
         for entry in journal.iter().filter(|entry| entry.is_notification()) {
             let notification = Notification::decode(entry).unwrap().id;
-            assert!(
-                seen.insert(notification.clone()),
-                "{notification} was appended twice"
-            );
+            assert!(seen.insert(notification.clone()), "{notification} was appended twice");
         }
     }
     for (key, expected) in KEYS.iter().zip(expected) {
         assert_eq!(counter(world, key), expected, "counter {key}");
     }
-    for table in [
-        Table::Invoked,
-        Table::Lock,
-        Table::Inbox,
-        Table::Outbox,
-        Table::Timer,
-    ] {
+    for table in [Table::Invoked, Table::Lock, Table::Inbox, Table::Outbox, Table::Timer] {
         assert_eq!(world.rows(table), 0, "{table:?}");
     }
     for (id, status) in &world.listed {
@@ -201,14 +162,9 @@ fn check(world: &World, invocations: &[InvocationId], expected: [u64; KEYS.len()
     for (partition, lsn, payload) in &world.log {
         let batch = StateMachine::decode(*lsn, payload.clone()).unwrap();
         let replica = &mut replicas[usize::from(partition.0)];
-        StateMachine::new(*partition, PARTITIONS)
-            .apply(replica, *lsn, batch)
-            .unwrap();
+        StateMachine::new(*partition, PARTITIONS).apply(replica, *lsn, batch).unwrap();
     }
-    assert!(
-        replicas == world.stores,
-        "a replica that replayed the log has different rows"
-    );
+    assert!(replicas == world.stores, "a replica that replayed the log has different rows");
 }
 
 proptest! {

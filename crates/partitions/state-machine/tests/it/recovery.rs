@@ -29,11 +29,7 @@ fn a_retried_cancellation_does_not_interrupt_the_compensation() {
     }
     assert_eq!(world.journal(&id), ["Input", "Run", "Signal"]);
     cancel(&mut world, &id, b"two");
-    assert_eq!(
-        world.journal(&id).len(),
-        4,
-        "another request is another signal"
-    );
+    assert_eq!(world.journal(&id).len(), 4, "another request is another signal");
 }
 
 #[test]

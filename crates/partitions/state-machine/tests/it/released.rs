@@ -1,7 +1,7 @@
 //! A released version never changes its meaning: replicas with different programs apply the same log.
 //!
-//! `tests/released/VERSION.bin` has logs that end in this version, and `VERSION.txt` has digests of the rows after each of
-//! their records. Never change these files. If the test fails, put the new behaviour behind a new version.
+//! `tests/released/VERSION.bin` has logs that end in this version, and `VERSION.txt` has digests of the rows after each
+//! of their records. Never change these files. If the test fails, put the new behaviour behind a new version.
 #![allow(clippy::needless_update, reason = "commands gain fields")]
 
 mod commands;
@@ -72,11 +72,8 @@ fn file(version: u32, extension: &str) -> PathBuf {
 fn record(version: u32) -> Logs {
     let earlier = RELEASED.into_iter().filter(|first| *first < version);
     let clusters = (u64::from(version) << 8..).zip([version; 2].into_iter().chain(earlier));
-    let logs =
-        clusters.flat_map(|(seed, first)| recorder::record(seed, &[first, version, version]));
-    Logs {
-        logs: logs.map(|records| Log { records }).collect(),
-    }
+    let logs = clusters.flat_map(|(seed, first)| recorder::record(seed, &[first, version, version]));
+    Logs { logs: logs.map(|records| Log { records }).collect() }
 }
 
 /// A line for each log and table. It also covers rows that a later record has changed or deleted.

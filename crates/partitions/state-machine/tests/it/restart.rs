@@ -16,10 +16,7 @@ fn resume_at(world: &mut World, id: &InvocationId, deployment: Bytes) -> Reply {
     let resume = state::Operate {
         id: Bytes::copy_from_slice(&id.to_bytes()),
         operation: Operation::Resume as i32,
-        deployment: Some(Box::new(state::Pinned {
-            deployment,
-            protocol: 6,
-        })),
+        deployment: Some(Box::new(state::Pinned { deployment, protocol: 6 })),
         ..Default::default()
     };
     world.command(id, Kind::Operate(resume))
@@ -55,17 +52,7 @@ fn a_prefix_includes_only_the_completions_of_its_commands() {
     let mut world = World::new(1);
     let id = completed(&mut world);
     let whole = world.journal(&id);
-    assert_eq!(
-        whole,
-        [
-            "Input",
-            "Run",
-            "Sleep",
-            "RunCompletion",
-            "SleepCompletion",
-            "Output"
-        ]
-    );
+    assert_eq!(whole, ["Input", "Run", "Sleep", "RunCompletion", "SleepCompletion", "Output"]);
     assert_eq!(restart(&mut world, &id, 1, 1), RestartOutcome::Done);
     let new = world.id_beside(&id, 1);
     assert_eq!(world.journal(&new), ["Input", "Run", "RunCompletion"]);
@@ -80,12 +67,7 @@ fn a_prefix_includes_only_the_completions_of_its_commands() {
     world.effects(&copy, vec![end()]);
     let copy = world.invocation(&copy).expect("the invocation exists");
     let outcome = copy.outcome.and_then(|outcome| outcome.outcome);
-    assert_eq!(
-        outcome,
-        Some(state::outcome::Outcome::Success(Bytes::from_static(
-            b"done"
-        )))
-    );
+    assert_eq!(outcome, Some(state::outcome::Outcome::Success(Bytes::from_static(b"done"))));
 }
 
 #[test]
@@ -94,39 +76,24 @@ fn a_rejected_restart_returns_the_reason() {
     let id = completed(&mut world);
     assert_eq!(restart(&mut world, &id, 1, 6), RestartOutcome::Incomplete);
     let unknown = InvocationId::new(id.partition_key(), [9; 16]);
-    assert_eq!(
-        restart(&mut world, &unknown, 1, 0),
-        RestartOutcome::NotFound
-    );
+    assert_eq!(restart(&mut world, &unknown, 1, 0), RestartOutcome::NotFound);
     world.operate(&id, Operation::PurgeJournal);
     assert_eq!(restart(&mut world, &id, 1, 0), RestartOutcome::NoInput);
 
     let running = world.invoke("Svc", None, "go");
-    assert_eq!(
-        restart(&mut world, &running, 1, 0),
-        RestartOutcome::StillRunning
-    );
+    assert_eq!(restart(&mut world, &running, 1, 0), RestartOutcome::StillRunning);
     world.effects(&running, vec![pin(6), sleep(9_000, 1)]);
     world.operate(&running, Operation::Kill);
-    assert_eq!(
-        restart(&mut world, &running, 1, 1),
-        RestartOutcome::Incomplete
-    );
+    assert_eq!(restart(&mut world, &running, 1, 1), RestartOutcome::Incomplete);
     assert_eq!(restart(&mut world, &running, 1, 0), RestartOutcome::Done);
 
     let unbound = world.invoke("Svc", None, "go");
     world.operate(&unbound, Operation::Kill);
-    assert_eq!(
-        restart(&mut world, &unbound, 2, 1),
-        RestartOutcome::Unsupported
-    );
+    assert_eq!(restart(&mut world, &unbound, 2, 1), RestartOutcome::Unsupported);
 
     world.invoke("Obj", Some("k"), "add");
     let waiting = world.invoke("Obj", Some("k"), "add");
-    assert_eq!(
-        restart(&mut world, &waiting, 3, 0),
-        RestartOutcome::NotStarted
-    );
+    assert_eq!(restart(&mut world, &waiting, 3, 0), RestartOutcome::NotStarted);
 
     let run = world.invoke("Wf", Some("w"), "run");
     world.effects(&run, vec![output(""), end()]);

@@ -13,15 +13,7 @@ use expect_test::expect;
 fn a_workflow_may_run_again_after_its_retention_without_its_old_state() {
     let mut world = World::new(1);
     let run = world.invoke("Wf", Some("k"), "run");
-    world.effects(
-        &run,
-        vec![
-            set("a", "1"),
-            complete_promise("p", "v", 1),
-            output("one"),
-            end(),
-        ],
-    );
+    world.effects(&run, vec![set("a", "1"), complete_promise("p", "v", 1), output("one"), end()]);
     let wf = target("Wf", Some("k"), "run");
     world.now += 999;
     let (_, Reply::Invoked(early)) = world.invoke_as(&wf, 50, 0, 1000) else {
@@ -89,11 +81,7 @@ fn a_command_deletes_a_limited_number_of_rows() {
             incarnation: world.incarnation(call),
             journal_only: false,
         });
-        let purge = state::Purge {
-            expired: expired.collect(),
-            rows_max: 25,
-            ..Default::default()
-        };
+        let purge = state::Purge { expired: expired.collect(), rows_max: 25, ..Default::default() };
         world.apply(PartitionId(0), Kind::Purge(purge));
         counts.push(rows(&world));
     }
@@ -144,19 +132,13 @@ fn rows_contain_the_times_of_status_changes_and_the_caller() {
     world.now = 4_000;
     world.effects(&holder, vec![output(""), end()]);
     let row = world.invocation(&later).expect("the invocation exists");
-    assert_eq!(
-        (row.scheduled_at, row.inboxed_at, row.running_at),
-        (1_000, 3_000, 4_000)
-    );
+    assert_eq!((row.scheduled_at, row.inboxed_at, row.running_at), (1_000, 3_000, 4_000));
     assert_eq!(row.status(), Status::Invoked);
     world.effects(&later, vec![call("Svc", None, "go", 1)]);
     let callee = world.id("inv3");
     let callee = world.invocation(&callee).expect("the invocation exists");
     let caller = callee.invoked_by_target.expect("the caller is a service");
-    assert_eq!(
-        (caller.service.as_str(), caller.handler.as_str()),
-        ("Obj", "add")
-    );
+    assert_eq!((caller.service.as_str(), caller.handler.as_str()), ("Obj", "add"));
 }
 
 #[test]
@@ -165,16 +147,9 @@ fn nothing_expires_by_a_clock_that_is_in_doubt_since_version_6() {
         let mut world = World::at_version(1, version);
         let run = world.invoke("Wf", Some("k"), "run");
         world.effects(&run, vec![set("a", "1"), output("one"), end()]);
-        let expired = state::Expired {
-            id: Bytes::from(run),
-            incarnation: world.incarnation(&run),
-            journal_only: false,
-        };
-        let purge = Kind::Purge(state::Purge {
-            expired: vec![expired],
-            rows_max: 0,
-            ..Default::default()
-        });
+        let expired =
+            state::Expired { id: Bytes::from(run), incarnation: world.incarnation(&run), journal_only: false };
+        let purge = Kind::Purge(state::Purge { expired: vec![expired], rows_max: 0, ..Default::default() });
         world.expiry = Some(world.now + 1);
         world.pass_time(world.now + 365 * 24 * 3_600_000);
         world.apply(PartitionId(0), purge.clone());
@@ -195,10 +170,7 @@ fn what_is_written_while_the_clock_is_behind_survives_its_correction() {
     let mut world = World::new(1);
     let corrected = world.now + 365 * 24 * 3_600_000;
     world.latest = Some(corrected);
-    world.state_limits = Some(state::StateLimits {
-        expires: true,
-        size_max: 0,
-    });
+    world.state_limits = Some(state::StateLimits { expires: true, size_max: 0 });
     let run = world.invoke("Wf", Some("k"), "run");
     world.effects(&run, vec![set("a", "1"), output("one"), end()]);
     world.latest = None;

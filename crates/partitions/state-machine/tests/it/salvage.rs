@@ -32,48 +32,24 @@ struct Shop {
 /// A partition with state, completed calls, a queue, timers, a promise and calls between handlers.
 fn shop() -> Shop {
     let mut world = World::new(1);
-    for (number, (key, value)) in [("cart", "1".to_owned()), ("doc", noise(30_000))]
-        .iter()
-        .enumerate()
-    {
-        let (id, _) = world.invoke_as(
-            &target("Obj", Some(key), "put"),
-            100 + number as u128,
-            0,
-            HOUR,
-        );
+    for (number, (key, value)) in [("cart", "1".to_owned()), ("doc", noise(30_000))].iter().enumerate() {
+        let (id, _) = world.invoke_as(&target("Obj", Some(key), "put"), 100 + number as u128, 0, HOUR);
         let effects = world.share(&id, vec![set("v", value), output(value), end()]);
         world.effects(&id, effects);
     }
     let holder = world.invoke("Obj", Some("busy"), "hold");
     world.started.clear();
-    let effects = vec![
-        sleep(HOUR, 1),
-        call("Mail", None, "send", 2),
-        suspend_all(&[1, 3]),
-    ];
+    let effects = vec![sleep(HOUR, 1), call("Mail", None, "send", 2), suspend_all(&[1, 3])];
     world.effects(&holder, effects);
     world.deliver(1);
     let callee = world.started[0];
     let waiter = world.invoke("Obj", Some("busy"), "wait");
     world.invoke_as(&target("Mail", None, "later"), 200, HOUR, HOUR);
     let flow = world.invoke("Wf", Some("order"), "run");
-    let steps = [
-        run("scan", 3),
-        ran(3, &noise(5000)),
-        complete_promise("scanned", &noise(6000), 4),
-    ];
+    let steps = [run("scan", 3), ran(3, &noise(5000)), complete_promise("scanned", &noise(6000), 4)];
     world.effects(&flow, steps.into());
-    world.effects(
-        &flow,
-        vec![complete_promise("paid", "yes", 1), get_promise("sent", 2)],
-    );
-    Shop {
-        world,
-        holder,
-        waiter,
-        callee,
-    }
+    world.effects(&flow, vec![complete_promise("paid", "yes", 1), get_promise("sent", 2)]);
+    Shop { world, holder, waiter, callee }
 }
 
 /// Removes rows, salvages the rest, and returns the losses.
@@ -83,24 +59,16 @@ pub fn lose(store: &mut MapStore, unreadable: &BTreeSet<Bytes>) -> Vec<String> {
         unreadable,
         applied: Lsn(1_000),
         now: Timestamp(2_000),
-        announcement: Some(AnnounceLeader {
-            epoch: 1,
-            state_machine_version: VERSION,
-            ..AnnounceLeader::default()
-        }),
+        announcement: Some(AnnounceLeader { epoch: 1, state_machine_version: VERSION, ..AnnounceLeader::default() }),
     };
     let losses = salvage(&mut StateMachine::new(PartitionId(0), 1), store, &order).unwrap();
     assert_eq!(store.check(), Ok(()), "without {unreadable:x?}");
-    let losses = losses
-        .iter()
-        .map(|it| format!("{} {}", it.kind.name(), it.name));
+    let losses = losses.iter().map(|it| format!("{} {}", it.kind.name(), it.name));
     losses.collect()
 }
 
 fn rows(store: &MapStore, table: Table) -> BTreeSet<Bytes> {
-    let rows = store
-        .0
-        .range(keys::table_start(table)..keys::table_end(table));
+    let rows = store.0.range(keys::table_start(table)..keys::table_end(table));
     rows.map(|(key, _)| key.clone()).collect()
 }
 
@@ -126,14 +94,7 @@ proptest! {
 #[test]
 fn indexes_locks_timers_and_counts_are_computed_again() {
     let store = &shop().world.stores[0];
-    for table in [
-        Table::Invoked,
-        Table::Lock,
-        Table::Inbox,
-        Table::Timer,
-        Table::PieceUse,
-        Table::Term,
-    ] {
+    for table in [Table::Invoked, Table::Lock, Table::Inbox, Table::Timer, Table::PieceUse, Table::Term] {
         let (mut salvaged, lost) = (store.clone(), rows(store, table));
         assert!(!lost.is_empty(), "{table:?}");
         assert_eq!(lose(&mut salvaged, &lost), [""; 0], "{table:?}");
@@ -167,10 +128,7 @@ fn a_lost_piece_costs_the_value_that_it_belongs_to() {
 fn an_invocation_without_its_journal_fails_and_its_caller_hears_of_it() {
     let mut shop = shop();
     let before = shop.world.journal(&shop.holder).len();
-    let losses = lose(
-        &mut shop.world.stores[0],
-        &[keys::journal(&shop.callee, 0)].into(),
-    );
+    let losses = lose(&mut shop.world.stores[0], &[keys::journal(&shop.callee, 0)].into());
     assert_eq!(losses, [format!("progress {} of Mail/send", shop.callee)]);
     let callee = shop.world.invocation(&shop.callee).unwrap();
     assert_eq!(callee.status(), Status::Completed);

@@ -15,12 +15,8 @@ use crate::harness::{World, target};
 const PARTITION: PartitionId = PartitionId(0);
 
 fn change(world: &mut World, expected_version: Option<u64>, change: Change) -> ScheduleOutcome {
-    let command = state::ChangeSchedule {
-        name: "tick".to_owned(),
-        expected_version,
-        change: Some(change),
-        ..Default::default()
-    };
+    let command =
+        state::ChangeSchedule { name: "tick".to_owned(), expected_version, change: Some(change), ..Default::default() };
     match world.apply(PARTITION, Kind::ChangeSchedule(Box::new(command))) {
         Reply::ScheduleOutcome(outcome) => outcome,
         other => panic!("{other:?}"),
@@ -87,10 +83,7 @@ fn a_time_runs_once_although_two_leaders_propose_it() {
     step(&mut world, proposed.clone());
     step(&mut world, proposed);
     let schedule = row(&world).unwrap();
-    assert_eq!(
-        (schedule.runs, schedule.done_until, schedule.next),
-        (1, 2_000, 3_000)
-    );
+    assert_eq!((schedule.runs, schedule.done_until, schedule.next), (1, 2_000, 3_000));
     let id = world.started.pop().unwrap();
     assert!(world.started.is_empty());
     assert!(row(&world).unwrap().last_run().unwrap().running);
@@ -124,10 +117,7 @@ fn an_edit_while_a_run_starts_does_not_lose_its_time() {
     let overtaken = run_at(&world, 2_000);
     put(&mut world, definition(Overlap::Skip));
     step(&mut world, overtaken);
-    assert!(
-        world.started.is_empty(),
-        "the step was for the former definition"
-    );
+    assert!(world.started.is_empty(), "the step was for the former definition");
     let schedule = row(&world).unwrap();
     assert_eq!((schedule.done_until, schedule.due), (1_999, 2_005));
     let again = run_at(&world, 2_000);
@@ -155,11 +145,7 @@ fn the_policy_decides_about_overlapping_runs() {
         let skipped = schedule.last_skipped().map_or(0, |last| last.skipped_until);
         assert_eq!(skipped, skipped_at, "{overlap:?}");
         let cancelled = world.take_transcript().matches("notify").count();
-        let expected = if overlap == Overlap::CancelPrevious {
-            2
-        } else {
-            0
-        };
+        let expected = if overlap == Overlap::CancelPrevious { 2 } else { 0 };
         assert_eq!(cancelled, expected, "{overlap:?}");
 
         let first = world.started[0];
@@ -254,11 +240,7 @@ fn a_backfill_runs_one_time_after_the_other_beside_regular_runs() {
     let mut world = World::new(1);
     world.now = 9_000;
     put(&mut world, definition(Overlap::Skip));
-    let wanted = Change::Backfill(state::Backfill {
-        done_until: 999,
-        until: 2_000,
-        running: 0,
-    });
+    let wanted = Change::Backfill(state::Backfill { done_until: 999, until: 2_000, running: 0 });
     assert_eq!(change(&mut world, None, wanted), ScheduleOutcome::Done);
     let first = backfill_at(&world, 1_000);
     step(&mut world, first.clone());
@@ -300,10 +282,7 @@ fn a_backfill_reports_the_result_of_a_workflow_that_already_ran_since_version_7(
             completion_retention_ms: 60_000,
             ..Default::default()
         });
-        let regular = state::StepSchedule {
-            run: run.clone(),
-            ..run_at(&world, 2_000)
-        };
+        let regular = state::StepSchedule { run: run.clone(), ..run_at(&world, 2_000) };
         step(&mut world, regular);
         if has_ended {
             finish(&mut world, &id);
@@ -319,20 +298,14 @@ fn a_backfill_reports_the_result_of_a_workflow_that_already_ran_since_version_7(
         assert_eq!(world.started, [id]);
         let schedule = row(&world).unwrap();
         let history = schedule.history.iter();
-        let results: Vec<_> = history
-            .map(|run| (run.running, run.failure.as_ref().map(|it| it.code)))
-            .collect();
+        let results: Vec<_> = history.map(|run| (run.running, run.failure.as_ref().map(|it| it.code))).collect();
         assert_eq!(results, [(false, None), (false, failure)]);
         assert_eq!(schedule.backfill.unwrap().running, 0);
     }
 }
 
 fn range(from: u64, until: u64) -> Change {
-    Change::Backfill(state::Backfill {
-        done_until: from - 1,
-        until,
-        running: 0,
-    })
+    Change::Backfill(state::Backfill { done_until: from - 1, until, running: 0 })
 }
 
 /// Leads while the schedule is due now, and ends each run. Returns the times that backfills have run.
@@ -352,10 +325,7 @@ fn run_backfills(world: &mut World) -> Vec<u64> {
 
 #[test]
 fn a_second_backfill_waits_for_the_first_since_version_6() {
-    for (version, expected) in [
-        (6, &[1_000, 2_000, 3_000, 6_000, 7_000][..]),
-        (5, &[6_000, 7_000][..]),
-    ] {
+    for (version, expected) in [(6, &[1_000, 2_000, 3_000, 6_000, 7_000][..]), (5, &[6_000, 7_000][..])] {
         let mut world = World::at_version(1, version);
         world.now = 9_000;
         put(&mut world, definition(Overlap::Skip));
@@ -386,11 +356,8 @@ fn the_backfill_of_an_ended_schedule_waits_for_its_service() {
     let only = run_at(&world, 2_000);
     step(&mut world, only);
     change(&mut world, None, range(1_000, 1_000));
-    let postponed = state::StepSchedule {
-        backfill: None,
-        problem: "unknown service".to_owned(),
-        ..backfill_at(&world, 0)
-    };
+    let postponed =
+        state::StepSchedule { backfill: None, problem: "unknown service".to_owned(), ..backfill_at(&world, 0) };
     step(&mut world, postponed);
     assert_eq!(row(&world).unwrap().due, 10_000);
 }
@@ -400,18 +367,9 @@ fn a_rewound_schedule_forgets_the_times_that_a_wrong_clock_has_skipped() {
     for (version, done_until) in [(6, 5_000), (5, 900_000)] {
         let mut world = World::at_version(1, version);
         put(&mut world, definition(Overlap::Skip));
-        let missed = state::StepSchedule {
-            run: None,
-            nominal: 2_000,
-            ..run_at(&world, 900_000)
-        };
+        let missed = state::StepSchedule { run: None, nominal: 2_000, ..run_at(&world, 900_000) };
         step(&mut world, missed);
-        let rewind = state::StepSchedule {
-            run: None,
-            nominal: 0,
-            rewinds: true,
-            ..run_at(&world, 5_000)
-        };
+        let rewind = state::StepSchedule { run: None, nominal: 0, rewinds: true, ..run_at(&world, 5_000) };
         step(&mut world, rewind);
         let schedule = row(&world).unwrap();
         assert_eq!(schedule.done_until, done_until);

@@ -56,11 +56,7 @@ fn cancellations(version: u32, origins: &str) -> usize {
                 is_inherited: true,
                 ..Default::default()
             }),
-            _ => Kind::Operate(state::Operate {
-                id: id.into(),
-                is_bulk: origin == 'b',
-                ..Default::default()
-            }),
+            _ => Kind::Operate(state::Operate { id: id.into(), is_bulk: origin == 'b', ..Default::default() }),
         };
         world.command(&id, command);
     }
@@ -69,16 +65,9 @@ fn cancellations(version: u32, origins: &str) -> usize {
 
 #[test]
 fn only_an_invocation_that_is_named_again_is_cancelled_again() {
-    for (origins, expected) in [
-        ("di", 1),
-        ("id", 1),
-        ("bi", 1),
-        ("ibb", 1),
-        ("iidb", 1),
-        ("dd", 2),
-        ("bd", 2),
-        ("idd", 2),
-    ] {
+    for (origins, expected) in
+        [("di", 1), ("id", 1), ("bi", 1), ("ibb", 1), ("iidb", 1), ("dd", 2), ("bd", 2), ("idd", 2)]
+    {
         assert_eq!(cancellations(7, origins), expected, "{origins}");
         assert_eq!(cancellations(6, origins), origins.len(), "{origins}");
     }
@@ -114,16 +103,9 @@ fn a_handler_can_suspend_until_a_named_signal_arrives_again() {
     });
     world.command(&id, signal.clone());
     world.replayed = 2;
-    let tree =
-        Await::any_of([NotificationId::NamedSignal("next".to_owned())]).expect("it has a leaf");
+    let tree = Await::any_of([NotificationId::NamedSignal("next".to_owned())]).expect("it has a leaf");
     let kind = Some(state::attempt_effect::Kind::Suspended(tree.into_bytes()));
-    world.effects(
-        &id,
-        vec![state::AttemptEffect {
-            kind,
-            ..Default::default()
-        }],
-    );
+    world.effects(&id, vec![state::AttemptEffect { kind, ..Default::default() }]);
     assert_eq!(status(&world, &id), Status::Suspended);
     world.command(&id, signal);
     assert_eq!(status(&world, &id), Status::Invoked);
@@ -133,13 +115,7 @@ fn a_handler_can_suspend_until_a_named_signal_arrives_again() {
 fn a_kill_spares_a_later_run_of_a_called_workflow() {
     let mut world = World::new(4);
     let caller = world.invoke("Svc", None, "go");
-    world.effects(
-        &caller,
-        vec![
-            call("Wf", Some("a"), "run", 1),
-            call("Wf", Some("b"), "run", 3),
-        ],
-    );
+    world.effects(&caller, vec![call("Wf", Some("a"), "run", 1), call("Wf", Some("b"), "run", 3)]);
     world.deliver(1);
     let (ended, open) = (world.id("inv2"), world.id("inv3"));
     world.effects(&ended, vec![output(""), end()]);
@@ -147,8 +123,5 @@ fn a_kill_spares_a_later_run_of_a_called_workflow() {
     assert_eq!(world.invoke("Wf", Some("a"), "run"), ended);
     world.operate(&caller, Operation::Kill);
     world.deliver(1);
-    assert_eq!(
-        [ended, open].map(|id| status(&world, &id)),
-        [Status::Invoked, Status::Completed]
-    );
+    assert_eq!([ended, open].map(|id| status(&world, &id)), [Status::Invoked, Status::Completed]);
 }

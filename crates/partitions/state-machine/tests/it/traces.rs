@@ -23,28 +23,15 @@ fn a_call_continues_the_trace_of_the_attempt_and_a_send_starts_a_new_one() {
         linked: String::new(),
     });
     let caller = world.invoke("Svc", None, "go");
-    assert_eq!(
-        world.invocation(&caller).unwrap().trace,
-        world.trace.clone().map(Box::new)
-    );
+    assert_eq!(world.invocation(&caller).unwrap().trace, world.trace.clone().map(Box::new));
     assert_eq!(traced(&world, CLIENT).len(), 1);
     world.span = 0x1234;
     world.take_transcript();
-    world.effects(
-        &caller,
-        vec![
-            call("Svc", None, "called", 1),
-            send("Svc", None, "sent", 0, 3),
-        ],
-    );
+    world.effects(&caller, vec![call("Svc", None, "called", 1), send("Svc", None, "sent", 0, 3)]);
     let attempt = "00-0af7651916cd43dd8448eb211c80319c-0000000000001234-01";
     let starts = traced(&world, "below");
     assert_eq!(starts.len(), 2, "{}", world.transcript);
-    assert!(
-        starts[0].ends_with(&format!("below {attempt}")),
-        "{}",
-        starts[0]
-    );
+    assert!(starts[0].ends_with(&format!("below {attempt}")), "{}", starts[0]);
     let ending = format!("-0000000000000000-01 linked to {attempt}");
     assert!(starts[1].ends_with(&ending), "{}", starts[1]);
     assert!(!starts[1].contains("below 00-0af7651916cd43dd8448eb211c80319c"));

@@ -2,9 +2,7 @@
 
 use abide_service_protocol::{MessageType, Notification, RawEntry};
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::proto::{
-    self as state, AttemptEffect, Operation, attempt_effect, command::Kind,
-};
+use abide_state_machine::proto::{self as state, AttemptEffect, Operation, attempt_effect, command::Kind};
 use abide_state_machine::{Contradiction, Reply, VERSION, read_state, state_version};
 use abide_types::{InvocationId, PartitionId};
 use bytes::Bytes;
@@ -17,21 +15,14 @@ const HOUR: u64 = 3_600_000;
 
 /// Text that does not compress.
 fn noise(seed: u64, bytes: usize) -> String {
-    let word = |number: u64| {
-        format!(
-            "{:016x}",
-            xxhash_rust::xxh3::xxh3_64_with_seed(&number.to_be_bytes(), seed)
-        )
-    };
+    let word = |number: u64| format!("{:016x}", xxhash_rust::xxh3::xxh3_64_with_seed(&number.to_be_bytes(), seed));
     let words: String = (0..bytes.div_ceil(16) as u64).map(word).collect();
     words[..bytes].to_owned()
 }
 
 fn call(world: &mut World, handler: &str, retention: u64) -> InvocationId {
     let random = world.log.len() as u128;
-    world
-        .invoke_as(&target("Obj", Some("k"), handler), random, 0, retention)
-        .0
+    world.invoke_as(&target("Obj", Some("k"), handler), random, 0, retention).0
 }
 
 /// A whole call that ends with these effects.
@@ -56,10 +47,7 @@ fn entry_of(effect: &AttemptEffect) -> RawEntry {
     let Some(attempt_effect::Kind::Command(entry)) = effect.kind.clone() else {
         panic!("expected a command");
     };
-    RawEntry {
-        ty: entry.ty as u16,
-        payload: entry.payload,
-    }
+    RawEntry { ty: entry.ty as u16, payload: entry.payload }
 }
 
 fn log_bytes(world: &World) -> usize {
@@ -67,9 +55,7 @@ fn log_bytes(world: &World) -> usize {
 }
 
 fn stored_bytes(world: &World) -> usize {
-    (world.stores[0].0.iter())
-        .map(|(key, row)| key.len() + row.len())
-        .sum()
+    (world.stores[0].0.iter()).map(|(key, row)| key.len() + row.len()).sum()
 }
 
 /// Lets all journals expire, and deletes the garbage.
@@ -85,10 +71,7 @@ fn clean_up(world: &mut World) {
 fn a_call_that_reads_and_returns_a_large_state_writes_no_copy() {
     let (mut world, text) = (World::new(1), noise(1, 100_000));
     run_call(&mut world, HOUR, vec![set("v", &text), output(&text)]);
-    assert!(
-        log_bytes(&world) < 105_000,
-        "the result equals a value that is not applied yet"
-    );
+    assert!(log_bytes(&world) < 105_000, "the result equals a value that is not applied yet");
     for read in [got("v", &text), get("v", 1)] {
         let before = log_bytes(&world);
         count_costs();
@@ -96,10 +79,7 @@ fn a_call_that_reads_and_returns_a_large_state_writes_no_copy() {
         assert!(take_costs().written_bytes + log_bytes(&world) - before < 2000);
         let mut expected = vec![entry_of(&read), entry_of(&output(&text))];
         if expected[0].message_type() == Some(MessageType::GetLazyState) {
-            expected.insert(
-                1,
-                Notification::state(1, Some(text.clone().into())).into_entry(),
-            );
+            expected.insert(1, Notification::state(1, Some(text.clone().into())).into_entry());
         }
         assert_eq!(entries(&world, &id), expected);
         assert!(world.take_transcript().ends_with(&format!(" {text}\n")));
@@ -119,16 +99,8 @@ fn a_chat_costs_a_few_times_its_history_wherever_it_grows() {
             let effects = vec![read, set("v", &history), output(&history)];
             ids.push((run_call(&mut world, HOUR, effects.clone()), effects));
         }
-        assert!(
-            log_bytes(&world) < 3 * history.len(),
-            "{}",
-            log_bytes(&world)
-        );
-        assert!(
-            stored_bytes(&world) < 3 * history.len(),
-            "{}",
-            stored_bytes(&world)
-        );
+        assert!(log_bytes(&world) < 3 * history.len(), "{}", log_bytes(&world));
+        assert!(stored_bytes(&world) < 3 * history.len(), "{}", stored_bytes(&world));
         for (id, effects) in &ids {
             assert!(entries(&world, id) == effects.iter().map(entry_of).collect::<Vec<_>>());
         }
@@ -144,11 +116,7 @@ fn reading_a_value_costs_the_same_after_many_versions() {
     let reads = [0, 30].map(|versions| {
         let mut world = World::new(1);
         for version in (0..=versions).rev() {
-            run_call(
-                &mut world,
-                HOUR,
-                vec![set("v", &text[version * 3000..]), output("")],
-            );
+            run_call(&mut world, HOUR, vec![set("v", &text[version * 3000..]), output("")]);
         }
         count_costs();
         assert_eq!(value(&world).unwrap(), text);
@@ -163,10 +131,7 @@ fn a_value_that_is_replaced_while_a_shared_handler_reads_it_stays() {
     run_call(&mut world, 0, vec![set("v", &old), output("")]);
     let (reader, writer) = (call(&mut world, "get", HOUR), call(&mut world, "go", 0));
     // The leader has proposed all three before it applies the first.
-    let write = world.share(
-        &writer,
-        vec![set("v", &noise(2, 100_000)), output(""), end()],
-    );
+    let write = world.share(&writer, vec![set("v", &noise(2, 100_000)), output(""), end()]);
     let purge = world.purge(1000);
     let read = world.share(&reader, vec![got("v", &old)]);
     assert_eq!(read[0].sharing.as_ref().unwrap().pieces, []);
@@ -218,10 +183,7 @@ fn a_result_outlives_its_journal_and_reaches_those_who_ask() {
 #[test]
 fn limits_and_versions_of_a_state_see_the_whole_value() {
     let (mut world, text) = (World::new(1), noise(1, 50_000));
-    world.state_limits = Some(state::StateLimits {
-        expires: false,
-        size_max: 60_000,
-    });
+    world.state_limits = Some(state::StateLimits { expires: false, size_max: 60_000 });
     run_call(&mut world, HOUR, vec![set("v", &text), output("")]);
     run_call(&mut world, HOUR, vec![set("w", &text), output("")]);
     assert!(world.take_transcript().contains("would have 100002 bytes"));
@@ -245,11 +207,7 @@ fn a_value_of_a_release_is_copied_at_most_once() {
     world.effects(&id, vec![set("v", &text), output(""), end()]);
     world.announce(PartitionId(0), VERSION);
     for _ in 0..10 {
-        run_call(
-            &mut world,
-            HOUR,
-            vec![get("v", 1), got("v", &text), output(&text)],
-        );
+        run_call(&mut world, HOUR, vec![get("v", 1), got("v", &text), output(&text)]);
     }
     assert!(stored_bytes(&world) < 215_000);
     assert_eq!(value(&world).unwrap(), text);
@@ -258,14 +216,8 @@ fn a_value_of_a_release_is_copied_at_most_once() {
 #[test]
 fn a_missing_or_short_piece_is_a_contradiction() {
     let mut world = World::new(1);
-    run_call(
-        &mut world,
-        HOUR,
-        vec![set("v", &noise(1, 50_000)), output("")],
-    );
-    let pieces = world.stores[0]
-        .0
-        .range(keys::table_start(Table::Piece)..keys::table_end(Table::Piece));
+    run_call(&mut world, HOUR, vec![set("v", &noise(1, 50_000)), output("")]);
+    let pieces = world.stores[0].0.range(keys::table_start(Table::Piece)..keys::table_end(Table::Piece));
     for (key, content) in pieces {
         for replacement in [None, Some(content.slice(24..))] {
             let mut store = world.stores[0].clone();

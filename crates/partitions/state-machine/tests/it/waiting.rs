@@ -14,9 +14,7 @@ fn cancel_and_kill_complete_it_immediately_without_retention() {
         let id = world.invoke_in_scope("tenant");
         let reply = world.operate_waiting(&id, operation, true);
         assert_eq!(reply, Reply::OperateOutcome(OperateOutcome::Done));
-        let row = world
-            .invocation(&id)
-            .expect("the row exists until it is cleaned up");
+        let row = world.invocation(&id).expect("the row exists until it is cleaned up");
         assert_eq!(row.status(), state::Status::Completed);
         assert_eq!(row.completion_retention_ms, 0);
         assert_eq!(world.rows(abide_state_machine::keys::Table::Invoked), 0);

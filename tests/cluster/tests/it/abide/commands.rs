@@ -32,10 +32,7 @@ fn fails(command: &mut Command, code: i32, words: &str) {
     let output = command.output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{stderr}");
-    assert!(
-        stderr.contains(words) && stderr.contains("hint: "),
-        "{stderr}"
-    );
+    assert!(stderr.contains(words) && stderr.contains("hint: "), "{stderr}");
 }
 
 #[tokio::test]
@@ -44,19 +41,14 @@ async fn two_tests_run_at_once_and_clean_up_also_after_a_signal() {
     let folder = folder.path();
     let test = |script: &str| {
         let script = format!("echo ${{ABIDE_ADMIN_URL##*:}} >> ports; {script}");
-        abide(
-            folder,
-            &["test", "--service", SERVICE, "--", "sh", "-ec", &script],
-        )
+        abide(folder, &["test", "--service", SERVICE, "--", "sh", "-ec", &script])
     };
     let mut waiting = test("echo begun; sleep 600");
     let mut waiting = Process::start("abide test", &mut waiting, &folder.join("log")).unwrap();
     let has_begun = |line: &str| line.contains("begun").then_some(());
     waiting.wait_for_line("begun", has_begun).await;
 
-    let output = test(r#""$ABIDE" call RustStore/a/add 2; exit 7"#)
-        .output()
-        .unwrap();
+    let output = test(r#""$ABIDE" call RustStore/a/add 2; exit 7"#).output().unwrap();
     assert_eq!(output.status.code(), Some(7), "{output:?}");
     assert_eq!(output.stdout, b"2\n", "only the tests write to stdout");
 
@@ -66,10 +58,7 @@ async fn two_tests_run_at_once_and_clean_up_also_after_a_signal() {
     let ports = fs::read_to_string(folder.join("ports")).unwrap();
     assert_eq!(ports.lines().count(), 4);
     for port in ports.lines() {
-        assert!(
-            TcpStream::connect(format!("127.0.0.1:{port}")).is_err(),
-            "{port}"
-        );
+        assert!(TcpStream::connect(format!("127.0.0.1:{port}")).is_err(), "{port}");
     }
 }
 
@@ -79,17 +68,9 @@ fn a_command_that_cannot_start_is_reported() {
     let abide = |arguments: &[&str]| abide(folder.path(), arguments);
     let exits = ["test", "--service", "exit 3", "--", "true"];
     fails(&mut abide(&exits), 1, "`exit 3` exited with code 3");
-    fails(
-        &mut abide(&["test", "--repeat-steps", "--", "true"]),
-        2,
-        "needs a service",
-    );
+    fails(&mut abide(&["test", "--repeat-steps", "--", "true"]), 2, "needs a service");
     fs::write(folder.path().join("abide-test.toml"), "service = 1").unwrap();
-    fails(
-        &mut abide(&["test", "--", "true"]),
-        2,
-        "invalid abide-test.toml",
-    );
+    fails(&mut abide(&["test", "--", "true"]), 2, "invalid abide-test.toml");
 
     let first = free_ports(4);
     let [service, ingress, admin, node] = [0, 1, 2, 3].map(|index| (first + index).to_string());
@@ -110,30 +91,11 @@ fn a_command_that_cannot_start_is_reported() {
 #[tokio::test]
 async fn a_test_keeps_waiting_for_a_service_behind_another_port() {
     let folder = tempfile::tempdir().unwrap();
-    let service = format!(
-        r#"PORT={} "$SERVICES" & until [ -e go ]; do sleep 0.1; done; "$SERVICES""#,
-        free_ports(1)
-    );
-    let mut test = abide(
-        folder.path(),
-        &[
-            "test",
-            "--service",
-            &service,
-            "--",
-            "echo",
-            "tests have run",
-        ],
-    );
+    let service = format!(r#"PORT={} "$SERVICES" & until [ -e go ]; do sleep 0.1; done; "$SERVICES""#, free_ports(1));
+    let mut test = abide(folder.path(), &["test", "--service", &service, "--", "echo", "tests have run"]);
     let mut test = Process::start("abide test", &mut test, &folder.path().join("log")).unwrap();
-    test.wait_for_line("a warning", |line| {
-        line.contains("still waiting").then_some(())
-    })
-    .await;
+    test.wait_for_line("a warning", |line| line.contains("still waiting").then_some(())).await;
     fs::write(folder.path().join("go"), "").unwrap();
-    test.wait_for_line("the tests", |line| {
-        line.contains("tests have run").then_some(())
-    })
-    .await;
+    test.wait_for_line("the tests", |line| line.contains("tests have run").then_some(())).await;
     assert!(test.wait_for_exit(WITHIN).await);
 }

@@ -16,10 +16,7 @@ async fn ordinary_input_is_accepted_and_shown() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
     let schedule = ["backup", "schedule", "--every", "1h", "--to", folder];
-    assert_eq!(
-        cluster.operator(&schedule).await[0]["to"],
-        format!("file://{folder}")
-    );
+    assert_eq!(cluster.operator(&schedule).await[0]["to"], format!("file://{folder}"));
 }
 
 async fn limits(abide: &Abide) {
@@ -28,18 +25,11 @@ async fn limits(abide: &Abide) {
     abide.succeeds(set).await;
     let set = abide.run(set);
     assert_eq!(set.stdout, "scope t changed: 1200 at once, 1/second\n");
-    assert!(
-        set.stderr.contains("warning: the rate is 1/second"),
-        "{}",
-        set.stderr
-    );
+    assert!(set.stderr.contains("warning: the rate is 1/second"), "{}", set.stderr);
     let pause = |until| abide.run(&["limits", "pause", "t", "--until", until]);
     assert!(pause("2h ago").stderr.contains("is in the past"));
     let paused = pause("tomorrow 9:00").stdout;
-    assert!(
-        paused.contains(" 09:00 ") && paused.contains(", in "),
-        "{paused}"
-    );
+    assert!(paused.contains(" 09:00 ") && paused.contains(", in "), "{paused}");
 }
 
 fn names(abide: &Abide) {
@@ -54,9 +44,6 @@ fn names(abide: &Abide) {
     for (command, lines) in [("invocations list", 5), ("state get TsStore", 4)] {
         let listed = abide.prints(command);
         assert_eq!(listed.lines().count(), lines, "{listed}");
-        assert!(
-            listed.contains(r"b\nc\u202e") && listed.len() < 2000,
-            "{listed}"
-        );
+        assert!(listed.contains(r"b\nc\u202e") && listed.len() < 2000, "{listed}");
     }
 }

@@ -50,17 +50,10 @@ async fn many_entries(cluster: &Cluster, abide: &Abide) {
     assert_eq!(abide.json(&get).len(), ENTRIES - 1);
     assert_eq!(
         abide.json(&[&get[..], &["--prefix", "e5", "--limit", "2"]].concat()),
-        [
-            json!({"name": "e5000", "value": 2}),
-            json!({"name": "e5002", "value": 1})
-        ]
+        [json!({"name": "e5000", "value": 2}), json!({"name": "e5002", "value": 1})]
     );
     let cleared = abide.run("state clear TsStore many --yes");
-    assert!(
-        cleared.code == Some(0) && cleared.stderr.len() < 200,
-        "{}",
-        cleared.stderr
-    );
+    assert!(cleared.code == Some(0) && cleared.stderr.len() < 200, "{}", cleared.stderr);
 }
 
 async fn held_key(cluster: &Cluster, abide: &Abide) {
@@ -76,16 +69,8 @@ async fn held_key(cluster: &Cluster, abide: &Abide) {
     }
     let get = "state get TsStore held";
     assert_eq!(abide.json(get), [json!({"name": "count", "value": 5})]);
-    abide
-        .succeeds(&["invocations", "wake", &holder, "--yes"])
-        .await;
+    abide.succeeds(&["invocations", "wake", &holder, "--yes"]).await;
     abide.until(&holder, "succeeded").await;
     // The handler has written `count`, so only the other change applies.
-    assert_eq!(
-        abide.json(get),
-        [
-            json!({"name": "count", "value": 6}),
-            json!({"name": "other", "value": 100})
-        ]
-    );
+    assert_eq!(abide.json(get), [json!({"name": "count", "value": 6}), json!({"name": "other", "value": 100})]);
 }

@@ -31,14 +31,8 @@ async fn lists_are_complete_and_names_have_one_meaning() {
 async fn names(abide: &Abide) {
     let ended = abide.prints("call TsStore/7/add 1 --send");
     abide.until(&ended, "succeeded").await;
-    let labels = [
-        "-H",
-        "x-abide-label-after: TsStore/7",
-        "-H",
-        "x-abide-label-floor: 7",
-    ];
-    let other =
-        abide.prints(&[&["call", "TsStore/8/slowAdd", SLOW, "--send"], &labels[..]].concat());
+    let labels = ["-H", "x-abide-label-after: TsStore/7", "-H", "x-abide-label-floor: 7"];
+    let other = abide.prints(&[&["call", "TsStore/8/slowAdd", SLOW, "--send"], &labels[..]].concat());
     let kill = |name| ["invocations", "kill", name, "--yes"];
     abide.rejects(&kill("TsStore/7"), 1, &ended);
     abide.rejects(&kill("7"), 2, "several invocations");
@@ -51,35 +45,18 @@ async fn names(abide: &Abide) {
 
 async fn lists(cluster: &Cluster, abide: &Abide) {
     let url = format!("{}/TsBasics/echo/send?delay=1h", cluster.ingress(0));
-    let headers = [
-        ("x-abide-label-tenant", "acme"),
-        ("content-type", "application/json"),
-    ];
+    let headers = [("x-abide-label-tenant", "acme"), ("content-type", "application/json")];
     let sends = stream::iter(0..MANY).map(async |_| {
-        let sent = cluster
-            .api()
-            .request(Method::POST, &url, &headers, "1")
-            .await;
+        let sent = cluster.api().request(Method::POST, &url, &headers, "1").await;
         sent.unwrap().expect_success();
     });
     sends.buffer_unordered(16).count().await;
     for _ in 0..5 {
-        let id = abide.prints(&[
-            "call",
-            "TsStore/9/slowAdd",
-            SLOW,
-            "--send",
-            "-H",
-            "x-abide-label-tenant: acme",
-        ]);
+        let id = abide.prints(&["call", "TsStore/9/slowAdd", SLOW, "--send", "-H", "x-abide-label-tenant: acme"]);
         abide.until(&id, "running").await;
         abide.prints(&["invocations", "kill", &id, "--yes"]);
     }
-    let count = |conditions: &[&str]| {
-        abide
-            .json(&[&["invocations", "list"], conditions].concat())
-            .len()
-    };
+    let count = |conditions: &[&str]| abide.json(&[&["invocations", "list"], conditions].concat()).len();
     assert_eq!(count(&["acme", "--status", "failed"]), 5);
     assert_eq!(count(&["acme", "--limit", "2000"]), MANY + 5);
     assert_eq!(count(&["--status", "scheduled", "--limit", "2000"]), MANY);

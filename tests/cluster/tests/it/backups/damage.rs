@@ -48,10 +48,7 @@ pub(super) async fn add(cluster: &Cluster) -> Value {
 
 /// Why a new invocation does not start.
 async fn reason_of_a_send(cluster: &Cluster) -> Value {
-    let sent = format!(
-        "{}/DrillCounter/other/add/send",
-        open_ingress(cluster).await
-    );
+    let sent = format!("{}/DrillCounter/other/add/send", open_ingress(cluster).await);
     let sent = cluster.api().post_empty(&sent).await.expect_success();
     let id = sent["invocationId"].as_str().unwrap();
     let why = format!("{}/api/v1/invocations/{id}/why", cluster.admin(0));
@@ -66,10 +63,7 @@ pub(super) async fn back_up(cluster: &Cluster, url: &str) -> String {
 }
 
 fn entries(folder: &Path) -> Vec<PathBuf> {
-    fs::read_dir(folder)
-        .unwrap()
-        .map(|it| it.unwrap().path())
-        .collect()
+    fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).collect()
 }
 
 fn files(place: &TempDir) -> Vec<PathBuf> {
@@ -83,23 +77,12 @@ fn flip(file: &Path) {
 
 /// Runs the first command about backups in `text` in a shell. Returns whether it has succeeded, and its messages.
 pub(super) async fn follow_advice(cluster: &Cluster, text: &str) -> (bool, String) {
-    let command = text
-        .split('`')
-        .find_map(|it| it.strip_prefix("abidectl backup "))
-        .expect(text);
+    let command = text.split('`').find_map(|it| it.strip_prefix("abidectl backup ")).expect(text);
     let mut shell = tokio::process::Command::new("sh");
-    shell.args([
-        "-c",
-        &format!("\"$0\" --address \"$1\" --yes backup {command}"),
-    ]);
-    shell
-        .arg(beside_the_test("abidectl"))
-        .arg(cluster.node_address(0));
+    shell.args(["-c", &format!("\"$0\" --address \"$1\" --yes backup {command}")]);
+    shell.arg(beside_the_test("abidectl")).arg(cluster.node_address(0));
     let output = shell.output().await.unwrap();
-    (
-        output.status.success(),
-        String::from_utf8(output.stderr).unwrap(),
-    )
+    (output.status.success(), String::from_utf8(output.stderr).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,17 +94,8 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
     let shared = files(&place);
     back_up(&old, &url).await;
     old.kill(0);
-    fs::write(
-        place
-            .path()
-            .join(format!("backups/{unreadable}/manifest.json")),
-        "{",
-    )
-    .unwrap();
-    let file = files(&place)
-        .into_iter()
-        .find(|it| !shared.contains(it))
-        .unwrap();
+    fs::write(place.path().join(format!("backups/{unreadable}/manifest.json")), "{").unwrap();
+    let file = files(&place).into_iter().find(|it| !shared.contains(it)).unwrap();
     let name = file.file_name().unwrap().to_str().unwrap();
     flip(&file);
 
@@ -129,19 +103,13 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
     let restore = ["backup", "restore", "--from", &url, "--yes"];
     let paused = [&restore[..], &["--before", "now", "--paused"]].concat();
     let refused = new.tool(0, &paused).await;
-    assert!(
-        refused.code == Some(1) && refused.stderr.contains(name),
-        "{refused:?}"
-    );
+    assert!(refused.code == Some(1) && refused.stderr.contains(name), "{refused:?}");
     let listed = new.operator(&["backup", "list", "--at", &url]).await;
     let problems: Vec<_> = listed.iter().map(|it| it["problem"].is_string()).collect();
     assert_eq!(problems, [false, true, true]);
     assert!(follow_advice(&new, &refused.stderr).await.0);
     let paused = status(&new, |it| it.contains("[cluster-paused]")).await;
-    assert!(
-        paused.contains("[backups-off]") && paused.contains("last backup "),
-        "{paused}"
-    );
+    assert!(paused.contains("[backups-off]") && paused.contains("last backup "), "{paused}");
     assert_eq!(reason_of_a_send(&new).await, "cluster-paused");
     let (_, reminder) = follow_advice(&new, &paused).await;
     status(&new, |it| it.contains("is healthy")).await;
@@ -150,30 +118,18 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
     let hasty = empty_cluster().await;
     let unverified = [&restore[..], &["--no-verify"]].concat();
     hasty.operator(&unverified).await;
-    let failed = status(&hasty, |it| {
-        it.contains("[restore-failed]") && it.contains(name)
-    })
-    .await;
+    let failed = status(&hasty, |it| it.contains("[restore-failed]") && it.contains(name)).await;
     let (_, verified) = follow_advice(&hasty, &failed).await;
-    assert!(
-        verified.contains(&format!("use the intact backup {intact}")),
-        "{verified}"
-    );
+    assert!(verified.contains(&format!("use the intact backup {intact}")), "{verified}");
     flip(&file);
     hasty.operator("backup schedule --off").await;
-    status(&hasty, |it| {
-        it.contains("is healthy") && !it.contains("[backups-off]")
-    })
-    .await;
+    status(&hasty, |it| it.contains("is healthy") && !it.contains("[backups-off]")).await;
     assert_eq!(add(&hasty).await, 4);
 
     assert!(follow_advice(&new, &reminder).await.0);
     let damaged = status(&new, |it| it.contains("[backup-damaged]")).await;
     assert!(follow_advice(&new, &damaged).await.0);
-    status(&new, |it| {
-        it.contains("is healthy") && !it.contains("[backups-off]")
-    })
-    .await;
+    status(&new, |it| it.contains("is healthy") && !it.contains("[backups-off]")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,27 +140,17 @@ async fn damaged_files_are_uploaded_again_and_the_schedule_replaces_a_damaged_ba
     back_up(&cluster, &url).await;
     status(&cluster, |it| it.contains("last backup ")).await;
     files(&place).iter().for_each(|file| flip(file));
-    cluster
-        .operator(&[
-            "backup", "schedule", "--every", "1d", "--keep", "1", "--to", &url,
-        ])
-        .await;
+    cluster.operator(&["backup", "schedule", "--every", "1d", "--keep", "1", "--to", &url]).await;
     let first = next_backup(&cluster, &Value::Null).await;
     let verify = ["backup", "verify", "--at", &url];
     cluster.operator(&verify).await;
 
-    files(&place)
-        .iter()
-        .for_each(|file| fs::write(file, "short").unwrap());
+    files(&place).iter().for_each(|file| fs::write(file, "short").unwrap());
     // Finds the damage, unless a check of the schedule was faster.
     cluster.tool(0, &verify).await;
-    let is_new =
-        |it: &Value| it["last_backup"].is_string() && it["last_backup"] != first["last_backup"];
+    let is_new = |it: &Value| it["last_backup"].is_string() && it["last_backup"] != first["last_backup"];
     let second = printed(&cluster, "backup schedule", is_new).await;
-    assert_eq!(
-        cluster.operator(&verify).await[0]["id"],
-        second["last_backup"]
-    );
+    assert_eq!(cluster.operator(&verify).await[0]["id"], second["last_backup"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -218,10 +164,7 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
     let mut cluster = counting_cluster(config).await;
     add(&cluster).await;
     cluster.operator("snapshots create --trim-log").await;
-    printed(&cluster, "logs describe", |it| {
-        Some(0) < it["trimmed"].as_u64()
-    })
-    .await;
+    printed(&cluster, "logs describe", |it| Some(0) < it["trimmed"].as_u64()).await;
     add(&cluster).await;
     cluster.operator("snapshots create").await;
     cluster.terminate(0).await;
@@ -235,16 +178,10 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
 
     cluster.terminate(0).await;
     flip(&place.path().join("0/latest.json"));
-    let interval = (
-        "ABIDE_WORKER__SNAPSHOTS__SNAPSHOT_INTERVAL".to_owned(),
-        "1s".to_owned(),
-    );
+    let interval = ("ABIDE_WORKER__SNAPSHOTS__SNAPSHOT_INTERVAL".to_owned(), "1s".to_owned());
     cluster.set_environment(0, vec![interval]);
     cluster.start_node(0);
-    printed(&cluster, "snapshots list", |it| {
-        it["snapshots"][0].is_object() && it["problem"].is_null()
-    })
-    .await;
+    printed(&cluster, "snapshots list", |it| it["snapshots"][0].is_object() && it["problem"].is_null()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -253,30 +190,19 @@ async fn a_backup_fails_if_the_disk_of_the_leader_has_damaged_a_file() {
     let cluster = counting_cluster(String::new()).await;
     // Fills several blocks, of which opening the store reads only the first.
     for _ in 0..100 {
-        let key: String = (0..50)
-            .map(|_| format!("{:x}", rand::random::<u64>()))
-            .collect();
+        let key: String = (0..50).map(|_| format!("{:x}", rand::random::<u64>())).collect();
         let target = format!("{}/DrillCounter/{key}/add", cluster.ingress(0));
         cluster.api().post_empty(&target).await.expect_success();
     }
     let intact = back_up(&cluster, &url).await;
     let tables = entries(&cluster.data(0).join("partitions")).into_iter();
     let tables = tables.filter(|it| it.extension().is_some_and(|it| it == "sst"));
-    let table = tables
-        .max_by_key(|it| it.metadata().unwrap().len())
-        .unwrap();
+    let table = tables.max_by_key(|it| it.metadata().unwrap().len()).unwrap();
     let file = fs::File::options().write(true).open(table).unwrap();
-    file.write_all_at(b"damage", file.metadata().unwrap().len() / 2)
-        .unwrap();
+    file.write_all_at(b"damage", file.metadata().unwrap().len() / 2).unwrap();
 
-    let failed = cluster
-        .try_operator(&["backup", "create", "--to", &url])
-        .await
-        .unwrap_err();
-    assert!(
-        failed.contains("check its disk") && failed.contains(".sst"),
-        "{failed}"
-    );
+    let failed = cluster.try_operator(&["backup", "create", "--to", &url]).await.unwrap_err();
+    assert!(failed.contains("check its disk") && failed.contains(".sst"), "{failed}");
     let latest = cluster.operator(&["backup", "verify", "--at", &url]).await;
     assert_eq!(latest[0]["id"], intact);
 }

@@ -53,10 +53,7 @@ async fn a_restore_does_not_take_the_backup_of_a_test_in_silence() {
 
     let mut new = empty_cluster().await;
     let refused = new.tool(0, &restore).await;
-    assert!(
-        refused.code == Some(1) && refused.stderr.contains(&wanted),
-        "{refused:?}"
-    );
+    assert!(refused.code == Some(1) && refused.stderr.contains(&wanted), "{refused:?}");
     status(&new, |it| it.contains("has not joined")).await;
     let chosen = new.tool(0, &[&restore[..], &[&wanted]].concat()).await;
     assert_eq!(chosen.code, Some(0), "{chosen:?}");

@@ -27,19 +27,13 @@ enum Link {
 
 /// Returns the server, which stops when it is dropped, and the URL of a proxy.
 async fn start_store(link: Arc<Mutex<Link>>) -> (Child, String) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../crates/partitions/snapshots/tests/stores");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/partitions/snapshots/tests/stores");
     let mut command = Command::new(folder.join(".venv/bin/python"));
     command.arg(folder.join("store.py")).arg("s3");
     let server = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut server = server.expect("run scripts/bootstrap stores");
     let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
-    let address = lines
-        .next_line()
-        .await
-        .unwrap()
-        .unwrap()
-        .replace("http://", "");
+    let address = lines.next_line().await.unwrap().unwrap().replace("http://", "");
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -74,20 +68,14 @@ async fn forward(mut client: TcpStream, address: String, link: Arc<Mutex<Link>>)
 
 /// Makes the next backup due, as if a day had passed.
 async fn make_due(cluster: &Cluster) {
-    let patch =
-        ["/good_at", "/tried_at"].map(|path| json!({ "op": "add", "path": path, "value": 0 }));
+    let patch = ["/good_at", "/tried_at"].map(|path| json!({ "op": "add", "path": path, "value": 0 }));
     let patch = json!(patch).to_string();
-    cluster
-        .operator(&["metadata", "patch", "-k", "backups", "-p", &patch, "--yes"])
-        .await;
+    cluster.operator(&["metadata", "patch", "-k", "backups", "-p", &patch, "--yes"]).await;
 }
 
 /// Waits until the current run has ended.
 async fn idle(cluster: &Cluster) {
-    printed(cluster, "metadata get backups", |it| {
-        it.to_string().contains("\"claim\":null")
-    })
-    .await;
+    printed(cluster, "metadata get backups", |it| it.to_string().contains("\"claim\":null")).await;
 }
 
 /// Returns the schedule during the outage and after it.
@@ -104,11 +92,7 @@ async fn outage_after(request: &'static str) -> (Value, Value) {
     );
     let options = Options::small().with_config(config);
     let cluster = Cluster::start(1, options).await;
-    cluster
-        .operator(&[
-            "backup", "schedule", "--every", "1d", "--keep", "3", "--to", URL,
-        ])
-        .await;
+    cluster.operator(&["backup", "schedule", "--every", "1d", "--keep", "3", "--to", URL]).await;
     let (mut schedule, mut old) = (Value::Null, Vec::new());
     while old.len() < 3 {
         schedule = next_backup(&cluster, &schedule).await;
@@ -128,15 +112,10 @@ async fn outage_after(request: &'static str) -> (Value, Value) {
     let listed = cluster.operator(&["backup", "list", "--at", URL]).await;
     let ids: Vec<_> = listed.iter().map(|it| &it["id"]).collect();
     // The oldest one stays, because the others are younger than two days.
-    assert_eq!(
-        (ids.len(), ids[0], ids[2]),
-        (3, &old[0], &after["last_backup"])
-    );
+    assert_eq!((ids.len(), ids[0], ids[2]), (3, &old[0], &after["last_backup"]));
     for id in ids {
         let id = id.as_str().unwrap();
-        cluster
-            .operator(&["backup", "verify", id, "--at", URL])
-            .await;
+        cluster.operator(&["backup", "verify", id, "--at", URL]).await;
     }
     (during, after)
 }

@@ -27,10 +27,7 @@ fn document() -> String {
 }
 
 fn document_url(cluster: &Cluster, node: usize) -> String {
-    format!(
-        "{}/api/v1/state/DrillCounter/large/document",
-        cluster.admin(node)
-    )
+    format!("{}/api/v1/state/DrillCounter/large/document", cluster.admin(node))
 }
 
 /// A cluster with one partition, in which the counter `cart` is 1.
@@ -47,19 +44,11 @@ async fn store_document(cluster: &Cluster, node: usize) -> PathBuf {
     let (url, mut number) = (document_url(cluster, 0), 0);
     // Blob files are allowed shortly after the start.
     let blob = eventually("the document is in a blob file", async || {
-        let set = cluster
-            .api()
-            .request(Method::PUT, &url, &[], document())
-            .await;
+        let set = cluster.api().request(Method::PUT, &url, &[], document()).await;
         require(set.is_ok_and(|it| it.status == 200), "not stored")?;
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        let blobs = files(&cluster.data(node).join("partitions"), |it| {
-            it.ends_with(".blob")
-        });
-        blobs
-            .into_iter()
-            .max()
-            .ok_or_else(|| "no blob file".to_owned())
+        let blobs = files(&cluster.data(node).join("partitions"), |it| it.ends_with(".blob"));
+        blobs.into_iter().max().ok_or_else(|| "no blob file".to_owned())
     });
     blob.await;
     let tail = cluster.operator("partitions list").await[0]["applied"].as_u64();
@@ -70,9 +59,7 @@ async fn store_document(cluster: &Cluster, node: usize) -> PathBuf {
         require(tail < observe::trimmed_everywhere(&logs[0]), &logs)
     })
     .await;
-    let blobs = files(&cluster.data(node).join("partitions"), |it| {
-        it.ends_with(".blob")
-    });
+    let blobs = files(&cluster.data(node).join("partitions"), |it| it.ends_with(".blob"));
     blobs.into_iter().max().unwrap()
 }
 
@@ -108,9 +95,7 @@ async fn the_damaged_last_copy_serves_its_intact_objects_and_is_salvaged() {
     assert_eq!([&planned[0]["losses"], &salvaged[0]["losses"]], [&lost; 2]);
 
     observe::healthy(&cluster).await;
-    let answer = cluster
-        .attach(0, waiting["invocationId"].as_str().unwrap())
-        .await;
+    let answer = cluster.attach(0, waiting["invocationId"].as_str().unwrap()).await;
     assert_eq!(answer.expect_success(), 1);
     cluster.kill_and_restart(0).await;
     assert_eq!(drill::add(&cluster, 0, "cart", 2).await, 2, "a repetition");
@@ -123,9 +108,7 @@ async fn a_last_copy_that_cannot_start_keeps_its_files_and_is_salvaged() {
     store_document(&cluster, 0).await;
     cluster.terminate(0).await;
     // The first block of the latest file has the position of the store, followed by rows of invocations.
-    let tables = files(&cluster.data(0).join("partitions"), |it| {
-        it.ends_with(".sst")
-    });
+    let tables = files(&cluster.data(0).join("partitions"), |it| it.ends_with(".sst"));
     let latest = tables.iter().max().unwrap();
     let file = File::options().write(true).open(latest).unwrap();
     file.write_all_at(b"8 bytes!", 64).unwrap();
@@ -137,9 +120,7 @@ async fn a_last_copy_that_cannot_start_keeps_its_files_and_is_salvaged() {
     assert_eq!(salvaged[0]["may_lose_more"], true);
     observe::healthy(&cluster).await;
     let stored = cluster.api().get(&document_url(&cluster, 0)).await;
-    let is_named = salvaged[0]["losses"]
-        .to_string()
-        .contains("large: document");
+    let is_named = salvaged[0]["losses"].to_string().contains("large: document");
     assert_eq!(stored.text() == document(), !is_named, "{salvaged:?}");
     assert_eq!(drill::add(&cluster, 0, "cart", 2).await, 2);
 }
@@ -149,14 +130,8 @@ async fn a_salvage_names_a_table_file_that_has_lost_its_end_and_keeps_the_old_fi
     let mut cluster = start(1, "").await;
     store_document(&cluster, 0).await;
     cluster.terminate(0).await;
-    let old = files(&cluster.data(0).join("partitions"), |it| {
-        it.ends_with(".sst") || it.ends_with(".blob")
-    });
-    let table = old
-        .iter()
-        .filter(|it| it.extension().unwrap() == "sst")
-        .min()
-        .unwrap();
+    let old = files(&cluster.data(0).join("partitions"), |it| it.ends_with(".sst") || it.ends_with(".blob"));
+    let table = old.iter().filter(|it| it.extension().unwrap() == "sst").min().unwrap();
     // A later file has the position of the store.
     cluster.start_nodes().await;
     assert_eq!(drill::add(&cluster, 0, "other", 1).await, 1);
@@ -172,10 +147,7 @@ async fn a_salvage_names_a_table_file_that_has_lost_its_end_and_keeps_the_old_fi
     assert!(table.ends_with(first["name"].as_str().unwrap()), "{first}");
     observe::healthy(&cluster).await;
     let aside = files(&cluster.data(0), |it| it.contains("partitions.salvaged-"));
-    assert!(
-        old.iter()
-            .all(|it| aside[0].join(it.file_name().unwrap()).exists())
-    );
+    assert!(old.iter().all(|it| aside[0].join(it.file_name().unwrap()).exists()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -194,12 +166,7 @@ async fn a_snapshot_replaces_a_damaged_store_only_if_the_log_continues_it() {
     // The damaged files must not displace the old snapshot either.
     assert!(cluster.try_operator("snapshots create").await.is_err());
     let listed = cluster.operator("snapshots list").await;
-    assert!(
-        listed[0]
-            .to_string()
-            .contains(old[0]["id"].as_str().unwrap()),
-        "{listed:?}"
-    );
+    assert!(listed[0].to_string().contains(old[0]["id"].as_str().unwrap()), "{listed:?}");
     // A salvage begins with another attempt to rebuild the store.
     let planned = cluster.operator("storage salvage 0 --dry-run").await;
     assert_eq!(planned[0]["loss_count"], 1);
@@ -212,12 +179,7 @@ async fn damage_that_nothing_reads_is_repaired_from_another_replica() {
     let leader = cluster.leader_of(0).await.node;
     let victim = (leader + 1) % 3;
     damage(&store_document(&cluster, victim).await);
-    observe::logged(
-        &cluster,
-        victim,
-        "partition store rebuilt from another replica",
-    )
-    .await;
+    observe::logged(&cluster, victim, "partition store rebuilt from another replica").await;
     observe::healthy(&cluster).await;
 
     // Only the repaired store is left.

@@ -35,7 +35,8 @@ struct Disks {
 }
 
 impl Disks {
-    /// Stores invocations with this retention, and then fills the disks of the nodes `full` to 10 MiB below their limit.
+    /// Stores invocations with this retention, and then fills the disks of the nodes `full` to 10 MiB below their
+    /// limit.
     async fn filled(nodes: usize, full: &'static [usize], retention: &str) -> Self {
         let services = Services::start(Language::Chats).await;
         let mut cluster = Cluster::prepare(nodes, Options::small().with_partitions(1));
@@ -54,14 +55,12 @@ impl Disks {
             cluster.attach(0, &id).await.expect_success();
             invocations.push(id);
         }
-        // Afterwards, only the deletion of the invocations can free space. The last few small records are never trimmed.
+        // Afterwards, only the deletion of the invocations can free space. The last few small records are never
+        // trimmed.
         eventually("the log is trimmed", async || {
             let logs = cluster.operator("logs describe").await;
             let trimmed = observe::trimmed_everywhere(&logs[0]);
-            require(
-                before_last.is_some() && before_last < trimmed,
-                (before_last, trimmed),
-            )
+            require(before_last.is_some() && before_last < trimmed, (before_last, trimmed))
         })
         .await;
         cluster.operator("storage compact").await;
@@ -69,21 +68,12 @@ impl Disks {
             disk.fill(RESERVE - 10 * MIB).unwrap();
             observe::logged(&cluster, *node, "disk nearly full").await;
         }
-        Self {
-            cluster,
-            disks,
-            full,
-            invocations,
-            _services: services,
-        }
+        Self { cluster, disks, full, invocations, _services: services }
     }
 
     async fn purge(&self) {
         for id in &self.invocations {
-            self.cluster
-                .operate(0, id, "purge")
-                .await
-                .expect_status(200);
+            self.cluster.operate(0, id, "purge").await.expect_status(200);
         }
     }
 
@@ -99,8 +89,7 @@ impl Disks {
         eventually("no other problem is left", async || {
             let problems = observe::status(&self.cluster, 0).await?["problems"].take();
             let mut all = problems.as_array().into_iter().flatten();
-            let is_minor =
-                |it: &Value| it["code"] == "disk-nearly-full" || it["severity"] == "notice";
+            let is_minor = |it: &Value| it["code"] == "disk-nearly-full" || it["severity"] == "notice";
             require(all.all(is_minor), &problems)
         })
         .await;
@@ -134,10 +123,7 @@ async fn a_follower_with_a_full_disk_recovers_after_a_purge() {
     let leader = disks.cluster.leader_of(0).await.node;
     disks.disks[usize::from(leader == 2)].make_room().unwrap();
     for call in CALLS..CALLS + 5 {
-        let id = disks
-            .cluster
-            .send(0, "Brief/k/echo", &json!(text(call)))
-            .await;
+        let id = disks.cluster.send(0, "Brief/k/echo", &json!(text(call))).await;
         disks.cluster.attach(0, &id).await.expect_success();
     }
     disks.purge().await;
@@ -156,22 +142,14 @@ async fn a_deleted_file_of_the_log_is_restored() {
         call += 1;
         let echo = cluster.call(0, "Brief/k/echo", &json!(text(call))).await;
         echo.expect_success();
-        let mut files = std::fs::read_dir(&journal)
-            .unwrap()
-            .map(|it| it.unwrap().path());
+        let mut files = std::fs::read_dir(&journal).unwrap().map(|it| it.unwrap().path());
         let sealed = files.find(|path| path.extension().is_some_and(|it| it == "sealed"));
         sealed.ok_or_else(|| "none".to_owned())
     })
     .await;
     std::fs::remove_file(sealed).unwrap();
     let problem = observe::problem(&cluster, 0, "log-copies-restored").await;
-    assert!(
-        problem["message"]
-            .as_str()
-            .unwrap()
-            .contains(cluster.name(2)),
-        "{problem}"
-    );
+    assert!(problem["message"].as_str().unwrap().contains(cluster.name(2)), "{problem}");
     assert!(0.0 < metric(&cluster, 2, "abide_log_server_restored_records_total").await);
     observe::healthy(&cluster).await;
 }

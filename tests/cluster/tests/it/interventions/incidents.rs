@@ -14,11 +14,9 @@ impl Node {
     async fn incidents(&self, expected: &[(&str, usize)]) -> Vec<Value> {
         eventually("the incidents", async || {
             let found = self.abide.json("incidents");
-            let is_expected = |(it, (cause, count)): (&Value, &(&str, usize))| {
-                it["cause"] == *cause && it["count"] == *count
-            };
-            let are_expected =
-                found.len() == expected.len() && found.iter().zip(expected).all(is_expected);
+            let is_expected =
+                |(it, (cause, count)): (&Value, &(&str, usize))| it["cause"] == *cause && it["count"] == *count;
+            let are_expected = found.len() == expected.len() && found.iter().zip(expected).all(is_expected);
             require(are_expected, Value::from(found.clone())).map(|()| found)
         })
         .await
@@ -44,25 +42,15 @@ async fn the_advised_command_repairs_exactly_its_incident() {
     for (key, message) in [("a", "card 1 expired"), ("b", "card 22 expired")] {
         node.send(&format!("Bank/{key}/refuse"), message).await;
     }
-    let expected = [
-        ("[500] account * is locked", LOCKED),
-        ("[500] HTTP 503", 1),
-        ("[500] card * expired", 2),
-    ];
+    let expected = [("[500] account * is locked", LOCKED), ("[500] HTTP 503", 1), ("[500] card * expired", 2)];
     node.incidents(&expected).await;
     node.operate(&locked[0], "pause").await;
     node.cluster.kill_and_restart(0).await;
     let found = node.incidents(&expected).await;
-    assert_eq!(
-        (&found[0]["paused"], &found[0]["advice"]),
-        (&1.into(), &"release".into())
-    );
+    assert_eq!((&found[0]["paused"], &found[0]["advice"]), (&1.into(), &"release".into()));
     let (first, changed) = (node.url("first"), node.url("changed"));
     let shown = node.abide.prints("incidents");
-    assert!(
-        shown.starts_with("Bank/pay: 299 retrying, 1 paused;") && shown.contains(&first),
-        "{shown}"
-    );
+    assert!(shown.starts_with("Bank/pay: 299 retrying, 1 paused;") && shown.contains(&first), "{shown}");
 
     node.abide.prints(&["services", "register", &changed]);
     let found = node.incidents(&expected).await;
@@ -78,9 +66,7 @@ async fn the_advised_command_repairs_exactly_its_incident() {
     assert_eq!(abide.json("invocations why inv_2026_001")[0]["id"], other);
     abide.rejects("invocations --service bank", 1, "did you mean Bank?");
     abide.rejects("invocations kill --handler Pay", 1, "did you mean pay?");
-    abide.prints(&format!(
-        "invocations resume inv_2026_001 --deployment {changed}"
-    ));
+    abide.prints(&format!("invocations resume inv_2026_001 --deployment {changed}"));
     node.incidents(&[]).await;
 
     // A new leader does not count the restarted ones either.
@@ -122,8 +108,7 @@ async fn values_and_bytes_are_shown() {
     assert!(shown.lines().any(is_awakeable), "{shown}");
 
     for _ in 0..2 {
-        node.result(&node.send("Bank/big/fill", 300_000).await)
-            .await;
+        node.result(&node.send("Bank/big/fill", 300_000).await).await;
     }
     let failing = node.send("Bank/small/pay", "down").await;
     node.has(&failing, "retry_count", 1).await;
@@ -134,15 +119,9 @@ async fn values_and_bytes_are_shown() {
     let figures = node.shows(path, "/totals/1/failed_attempts", 2).await;
     let number = |handler: usize, field: &str| figures["totals"][handler][field].as_u64().unwrap();
     let state = ("history".len() + 300_002) as u64;
-    assert_eq!(
-        ["attempts", "replays", "state_bytes"].map(|it| number(0, it)),
-        [2, 0, state]
-    );
+    assert_eq!(["attempts", "replays", "state_bytes"].map(|it| number(0, it)), [2, 0, state]);
     for field in ["sent_bytes", "largest_journal_bytes"] {
-        assert!(
-            (state..state + 2000).contains(&number(0, field)),
-            "{figures}"
-        );
+        assert!((state..state + 2000).contains(&number(0, field)), "{figures}");
     }
     assert_eq!(["attempts", "replays"].map(|it| number(1, it)), [2, 1]);
     for field in ["replayed_bytes", "largest_journal_bytes"] {

@@ -1,4 +1,5 @@
-//! What operators and failures do to invocations of the TypeScript SDK. `tests/differential` combines operations at random.
+//! What operators and failures do to invocations of the TypeScript SDK. `tests/differential` combines operations at
+//! random.
 
 mod incidents;
 mod once;
@@ -25,11 +26,7 @@ impl Node {
         let cluster = Cluster::start(1, Options::small()).await;
         cluster.register(&format!("{}/first", services.uri())).await;
         let abide = Abide::at(&cluster, 0);
-        Node {
-            cluster,
-            services,
-            abide,
-        }
+        Node { cluster, services, abide }
     }
 
     fn url(&self, path: &str) -> String {
@@ -43,20 +40,14 @@ impl Node {
     /// Sends a request with an idempotency key, which is always the same.
     async fn send_once(&self, path: &str, input: &str) -> String {
         let url = format!("{}/{path}", self.cluster.ingress(0));
-        let headers = [
-            ("content-type", "application/json"),
-            ("idempotency-key", "key"),
-        ];
+        let headers = [("content-type", "application/json"), ("idempotency-key", "key")];
         let sent = (self.cluster.api()).request(Method::POST, &url, &headers, format!("{input:?}"));
         let accepted = sent.await.unwrap().expect_success();
         accepted["invocationId"].as_str().unwrap().to_owned()
     }
 
     async fn operate(&self, id: &str, operation: &str) {
-        self.cluster
-            .operate(0, id, operation)
-            .await
-            .expect_success();
+        self.cluster.operate(0, id, operation).await.expect_success();
     }
 
     async fn result(&self, id: &str) -> Value {
@@ -71,18 +62,12 @@ impl Node {
     }
 
     async fn has(&self, id: &str, field: &str, value: impl Into<Value>) {
-        self.shows(&format!("invocations/{id}"), &format!("/{field}"), value)
-            .await;
+        self.shows(&format!("invocations/{id}"), &format!("/{field}"), value).await;
     }
 
     /// Returns the answer of `why`.
     async fn waits_for(&self, id: &str, cause: &str) -> Value {
-        self.shows(
-            &format!("api/v1/invocations/{id}/why"),
-            "/links/0/waits_for",
-            cause,
-        )
-        .await
+        self.shows(&format!("api/v1/invocations/{id}/why"), "/links/0/waits_for", cause).await
     }
 
     /// The values that the services have noted under a name, once there is one.

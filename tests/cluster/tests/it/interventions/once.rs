@@ -9,8 +9,7 @@ use super::Node;
 async fn a_key_that_is_used_again_gets_new_random_values_and_awakeables() {
     let node = Node::start().await;
     for kind in ["workflow", "request"] {
-        let (mut ids, mut awakeables, mut payment_keys) =
-            (Vec::new(), Vec::<String>::new(), Vec::new());
+        let (mut ids, mut awakeables, mut payment_keys) = (Vec::new(), Vec::<String>::new(), Vec::new());
         for month in ["January", "February"] {
             let name = format!("{kind}-{month}");
             let id = match kind {
@@ -20,12 +19,8 @@ async fn a_key_that_is_used_again_gets_new_random_values_and_awakeables() {
             let own = node.notes(&name).await.remove(0);
             for earlier in &awakeables {
                 let path = format!("restate/awakeables/{earlier}/resolve");
-                node.cluster
-                    .call(0, &path, &json!("late"))
-                    .await
-                    .expect_success();
-                node.result(&node.send("Order/approve", json!([earlier, "late"])).await)
-                    .await;
+                node.cluster.call(0, &path, &json!("late")).await.expect_success();
+                node.result(&node.send("Order/approve", json!([earlier, "late"])).await).await;
                 let refused = node.abide.run(&["invocations", "complete", earlier, "1"]);
                 assert!(refused.stderr.contains("earlier run"), "{}", refused.stderr);
             }
@@ -80,16 +75,9 @@ async fn callers_are_cancelled_before_the_failures_of_their_callees_reach_them()
         let why = node.shows(&path, "/links/1/waits_for", "sleep").await;
         callees.push(why["links"][1]["id"].as_str().unwrap().to_owned());
     }
-    let url = format!(
-        "{}/internal/invocations_batch_operations/cancel",
-        node.cluster.admin(0)
-    );
+    let url = format!("{}/internal/invocations_batch_operations/cancel", node.cluster.admin(0));
     let ids = [&callees[..], &callers].concat();
-    let answer = node
-        .cluster
-        .api()
-        .post(&url, &json!({ "invocation_ids": ids }))
-        .await;
+    let answer = node.cluster.api().post(&url, &json!({ "invocation_ids": ids })).await;
     assert_eq!(answer.expect_success()["failed"], json!([]));
     for id in &callers {
         node.has(id, "journal_size", 7).await;
@@ -123,18 +111,12 @@ async fn many_callers_are_cancelled_before_their_callees() {
 #[tokio::test(flavor = "multi_thread")]
 async fn attempts_and_back_offs_continue_after_a_kill() {
     let mut node = Node::start().await;
-    let (handler, step) = (
-        node.send("Mail/deliver", ()).await,
-        node.send("Mail/step", ()).await,
-    );
+    let (handler, step) = (node.send("Mail/deliver", ()).await, node.send("Mail/step", ()).await);
     node.has(&handler, "status", "backing-off").await;
     node.has(&step, "status", "backing-off").await;
     // A command that is committed after the failure, in the same partition.
     for id in [&handler, &step] {
-        node.cluster
-            .operate(0, id, "purge")
-            .await
-            .expect_status(409);
+        node.cluster.operate(0, id, "purge").await.expect_status(409);
     }
     node.cluster.kill_and_restart(0).await;
     node.has(&handler, "status", "paused").await;
@@ -143,10 +125,7 @@ async fn attempts_and_back_offs_continue_after_a_kill() {
         let times = node.notes(name).await;
         let times: Vec<u64> = times.iter().map(|it| it.parse().unwrap()).collect();
         assert_eq!(times.len(), 3, "{name}: {times:?}");
-        assert!(
-            times.is_sorted_by(|a, b| a + 2000 <= *b),
-            "{name}: {times:?}"
-        );
+        assert!(times.is_sorted_by(|a, b| a + 2000 <= *b), "{name}: {times:?}");
     }
 }
 

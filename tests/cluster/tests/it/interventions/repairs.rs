@@ -45,17 +45,8 @@ async fn a_restart_receives_the_approval_that_its_original_has_asked_for() {
     let why = node.waits_for(&late, "signal").await;
     assert_eq!(why["links"][0]["awakeables"], json!([asked[1]]));
     // The replay of a check has the same ids of awakeables.
-    let check = [
-        "deployments",
-        "check",
-        &node.url("changed"),
-        "--unfinished-only",
-    ];
-    assert!(
-        node.abide
-            .prints(&check)
-            .ends_with("0 incompatible, 0 unknown")
-    );
+    let check = ["deployments", "check", &node.url("changed"), "--unfinished-only"];
+    assert!(node.abide.prints(&check).ends_with("0 incompatible, 0 unknown"));
     node.operate(&ids[1], "purge").await;
     approve(&asked[1]).await;
     for id in [early, late] {
@@ -63,11 +54,7 @@ async fn a_restart_receives_the_approval_that_its_original_has_asked_for() {
     }
     let repeated = node.abide.run("invocations restart --service Bank --yes");
     assert_eq!(repeated.stdout, "0 invocations restarted\n");
-    assert!(
-        repeated.stderr.contains("skipped 1 invocation"),
-        "{}",
-        repeated.stderr
-    );
+    assert!(repeated.stderr.contains("skipped 1 invocation"), "{}", repeated.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,22 +63,13 @@ async fn invocations_move_from_a_deleted_deployment_with_a_warning_about_random_
     let id = node.send("Bank/ada/pay", "down").await;
     let why = node.waits_for(&id, "retry").await;
     node.operate(&id, "pause").await;
-    let (old, new) = (
-        why["links"][0]["deployment"].as_str().unwrap(),
-        node.url("changed"),
-    );
+    let (old, new) = (why["links"][0]["deployment"].as_str().unwrap(), node.url("changed"));
     node.abide.prints(&["services", "register", &new]);
     (node.abide).prints(&["deployments", "remove", old, "--force", "--yes"]);
-    let moved = node
-        .abide
-        .run(&["deployments", "move", old, "--to", &new, "--resume"]);
+    let moved = node.abide.run(&["deployments", "move", old, "--to", &new, "--resume"]);
     assert_eq!(moved.stdout, "1 of 1 moved\n", "{}", moved.stderr);
     assert!(moved.stderr.contains("ctx.rand"), "{}", moved.stderr);
     node.result(&id).await;
     // Without invocations, the id is as unknown as a mistyped one.
-    (node.abide).rejects(
-        &["deployments", "move", old, "--to", &new],
-        1,
-        "does not exist",
-    );
+    (node.abide).rejects(&["deployments", "move", old, "--to", &new], 1, "does not exist");
 }

@@ -14,9 +14,7 @@ async fn start() -> Cluster {
 /// The arguments of the commands that the status at `node` advises for a problem.
 async fn advised(cluster: &Cluster, node: usize, code: &str) -> Vec<String> {
     let advice = super::text(&observe::problem(cluster, node, code).await["advice"]);
-    let commands = advice
-        .split('`')
-        .filter_map(|it| it.strip_prefix("abidectl "));
+    let commands = advice.split('`').filter_map(|it| it.strip_prefix("abidectl "));
     commands.map(str::to_owned).collect()
 }
 
@@ -58,13 +56,7 @@ async fn a_leader_without_a_quorum_answers_503_and_advises_a_recovery() {
     let leader = cluster.leader_of(0).await.node;
     cluster.kill((leader + 1) % 3);
     cluster.kill((leader + 2) % 3);
-    cluster
-        .call(leader, "RustBasics/echo", &json!("a"))
-        .await
-        .expect_status(503);
+    cluster.call(leader, "RustBasics/echo", &json!("a")).await.expect_status(503);
     assert_eq!(advised(&cluster, leader, "node-dead").await, [""; 0]);
-    assert_eq!(
-        advised(&cluster, leader, "metadata-quorum-lost").await,
-        ["recover metadata"]
-    );
+    assert_eq!(advised(&cluster, leader, "metadata-quorum-lost").await, ["recover metadata"]);
 }

@@ -21,29 +21,19 @@ use serde_json::Value;
 async fn under_load(ingresses: usize, config: &str) -> UnderLoad {
     let config = format!("default-num-partitions = 6\n{config}");
     let options = Options::default().with_config(config);
-    let load = Load {
-        ingresses: Some(ingresses),
-        clients: 2,
-        progress: 30,
-        ..Load::default()
-    };
+    let load = Load { ingresses: Some(ingresses), clients: 2, progress: 30, ..Load::default() };
     UnderLoad::with(Cluster::prepare(3, options), load).await
 }
 
 /// The id of each node by its name. Ids depend on the order in which the nodes joined.
 async fn ids(cluster: &Cluster) -> BTreeMap<String, String> {
     let rows = cluster.operator("nodes list").await;
-    let pairs = rows
-        .iter()
-        .map(|row| (text(&row["name"]), text(&row["node"])));
+    let pairs = rows.iter().map(|row| (text(&row["name"]), text(&row["node"])));
     pairs.collect()
 }
 
 fn text(value: &Value) -> String {
-    value
-        .as_str()
-        .unwrap_or_else(|| panic!("not a string: {value}"))
-        .to_owned()
+    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
 }
 
 fn texts(value: &Value) -> Vec<String> {
@@ -55,11 +45,7 @@ async fn shows(cluster: &Cluster, arguments: impl CommandLine) -> Vec<Value> {
     let shown = cluster.tool(1, arguments).await;
     assert_eq!(shown.code, Some(0), "{arguments:?}: {}", shown.stderr);
     assert!(!shown.stdout.is_empty(), "{arguments:?} printed nothing");
-    assert!(
-        !shown.stdout.starts_with('{'),
-        "{arguments:?}: {}",
-        shown.stdout
-    );
+    assert!(!shown.stdout.starts_with('{'), "{arguments:?}: {}", shown.stdout);
     cluster.operator(arguments).await
 }
 
@@ -70,17 +56,9 @@ async fn rejects(cluster: &Cluster, arguments: impl CommandLine, code: i32, word
         arguments.extend(json.then_some("--json"));
         let output = cluster.tool(0, &arguments).await;
         assert_eq!(output.code, Some(code), "{arguments:?}: {output:?}");
-        assert!(
-            output.stderr.contains(words),
-            "{arguments:?} did not print '{words}': {}",
-            output.stderr
-        );
+        assert!(output.stderr.contains(words), "{arguments:?} did not print '{words}': {}", output.stderr);
         assert_eq!(output.stdout, "", "{arguments:?}");
-        assert!(
-            output.stderr.contains("error:"),
-            "{arguments:?}: {}",
-            output.stderr
-        );
+        assert!(output.stderr.contains("error:"), "{arguments:?}: {}", output.stderr);
     }
 }
 

@@ -27,18 +27,12 @@ async fn a_drain_reports_what_it_waits_for_and_times_out() {
         "timed out after 2 s",
         "partition 0: its placement is frozen: audit",
     ] {
-        assert!(
-            waited.stderr.contains(words),
-            "'{words}': {}",
-            waited.stderr
-        );
+        assert!(waited.stderr.contains(words), "'{words}': {}", waited.stderr);
     }
     // The same as JSON and without waiting. The drain continues.
     let frozen_only = |rows: &[Value]| {
         rows[0]["replicas"] == serde_json::json!([0])
-            && rows[0]["waits"]
-                .as_array()
-                .is_some_and(|waits| waits.iter().any(|wait| wait["partition"] == 0))
+            && rows[0]["waits"].as_array().is_some_and(|waits| waits.iter().any(|wait| wait["partition"] == 0))
     };
     let look = "nodes drain node3 --yes";
     let left = observe::rows(cluster, look, frozen_only).await;
@@ -47,12 +41,7 @@ async fn a_drain_reports_what_it_waits_for_and_times_out() {
     let status = cluster.tool(1, "status --json").await;
     let status: Value = serde_json::from_str(&status.stdout).unwrap();
     let problems = status["problems"].as_array().unwrap();
-    assert!(
-        problems
-            .iter()
-            .any(|problem| problem["code"] == "node-draining"),
-        "{problems:?}"
-    );
+    assert!(problems.iter().any(|problem| problem["code"] == "node-draining"), "{problems:?}");
 
     // Undrain.
     cluster.operator("partitions placement unfreeze 0").await;
@@ -80,8 +69,7 @@ async fn a_dead_node_is_removed_only_if_no_data_is_lost() {
     load.cluster.kill(2);
     let cluster = &load.cluster;
     observe::rows(cluster, "nodes list", |rows| {
-        rows.iter()
-            .any(|row| row["name"] == "node3" && row["liveness"] == "dead")
+        rows.iter().any(|row| row["name"] == "node3" && row["liveness"] == "dead")
     })
     .await;
     let invalid = "nodes remove node3 --yes => 1: still has";
@@ -91,35 +79,15 @@ async fn a_dead_node_is_removed_only_if_no_data_is_lost() {
     let invalid = "nodes drain node2 --yes => 1: only 1 nodes can hold replicas";
     rejects_all(cluster, invalid).await;
     let drained = cluster.operate_until_done("nodes drain node3").await;
-    assert_eq!(
-        (&drained[0]["empty"], &drained[0]["state"]),
-        (&true.into(), &"draining".into())
-    );
+    assert_eq!((&drained[0]["empty"], &drained[0]["state"]), (&true.into(), &"draining".into()));
     let show = cluster.operator("partitions placement show").await;
-    assert!(
-        show.iter()
-            .all(|row| !texts(&row["replicas"]).contains(&ids["node3"])),
-        "{show:?}"
-    );
-    let wrong = cluster
-        .operator_types(0, "nodes remove node3", "node2")
-        .await;
-    assert!(
-        !wrong.is_success() && wrong.stderr.contains("Type node3"),
-        "{wrong:?}"
-    );
-    let removed = cluster
-        .operator_types(0, "nodes remove node3 --json", "node3")
-        .await;
+    assert!(show.iter().all(|row| !texts(&row["replicas"]).contains(&ids["node3"])), "{show:?}");
+    let wrong = cluster.operator_types(0, "nodes remove node3", "node2").await;
+    assert!(!wrong.is_success() && wrong.stderr.contains("Type node3"), "{wrong:?}");
+    let removed = cluster.operator_types(0, "nodes remove node3 --json", "node3").await;
     assert!(removed.is_success(), "{removed:?}");
     assert_eq!(removed.json()[0]["state"], "removed");
-    rejects(
-        cluster,
-        &["nodes", "remove", &ids["node3"], "--yes"],
-        1,
-        "was already removed",
-    )
-    .await;
+    rejects(cluster, &["nodes", "remove", &ids["node3"], "--yes"], 1, "was already removed").await;
     let nodes = cluster.operator("nodes list").await;
     assert_eq!(nodes.len(), 2, "{nodes:?}");
     load.wait_for_progress("without it").await;
@@ -127,9 +95,7 @@ async fn a_dead_node_is_removed_only_if_no_data_is_lost() {
     // A machine with the same name and an empty disk is a new node.
     load.cluster.wipe(2);
     load.cluster.start_node(2);
-    load.cluster
-        .wait_until_node_serves_within(2, Duration::from_secs(120))
-        .await;
+    load.cluster.wait_until_node_serves_within(2, Duration::from_secs(120)).await;
     observe::rows(&load.cluster, "partitions placement show", |rows| {
         rows.iter().all(|row| texts(&row["replicas"]).len() == 3)
     })

@@ -31,10 +31,7 @@ async fn states(cluster: &Cluster) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drain_that_would_stop_the_metadata_plane_is_refused() {
-    let options = Options {
-        replication: "3".to_owned(),
-        ..Options::default()
-    };
+    let options = Options { replication: "3".to_owned(), ..Options::default() };
     let mut cluster = start(5, options).await;
     wait_for_tolerance(&cluster, json!({"nodes": 2, "zones": null})).await;
     observe::problem(&cluster, 0, "locations-unknown").await;
@@ -55,10 +52,8 @@ async fn a_refused_drain_of_two_nodes_changes_neither() {
     rejects_all(&cluster, refused).await;
     assert_eq!(states(&cluster).await, ["active"; 3]);
     // The same holds for two commands at the same time.
-    let (one, other) = tokio::join!(
-        cluster.tool(1, "nodes drain node2 --yes"),
-        cluster.tool(2, "nodes drain node3 --yes")
-    );
+    let (one, other) =
+        tokio::join!(cluster.tool(1, "nodes drain node2 --yes"), cluster.tool(2, "nodes drain node3 --yes"));
     assert_ne!(one.is_success(), other.is_success(), "{one:?} {other:?}");
 }
 
@@ -73,10 +68,7 @@ async fn the_drain_of_the_only_node_of_a_zone_is_reported() {
     wait_for_tolerance(&cluster, json!({"nodes": 1, "zones": 1})).await;
     let drain = cluster.tool(0, "nodes drain node3 --yes --wait").await;
     let warning = "Warning: partition 0 will survive the failure of 0 zones instead of 1.";
-    assert!(
-        drain.is_success() && drain.stderr.contains(warning),
-        "{drain:?}"
-    );
+    assert!(drain.is_success() && drain.stderr.contains(warning), "{drain:?}");
     observe::problem(&cluster, 0, "too-few-zones").await;
     wait_for_tolerance(&cluster, json!({"nodes": 1, "zones": 0})).await;
 }
@@ -122,9 +114,7 @@ async fn the_first_disk_can_be_lost_when_the_wait_for_more_replicas_has_returned
         cluster.wait_until_node_serves(node).await;
         wait_until_known(&cluster, node).await;
     }
-    cluster
-        .operate_until_done("config set --replication 2")
-        .await;
+    cluster.operate_until_done("config set --replication 2").await;
     cluster.kill(0);
     cluster.wipe(0);
     observe::leaders_leave(&cluster, 1, &[0]).await;

@@ -8,21 +8,12 @@ async fn an_invocation_calls_a_handler_of_its_version_after_a_rollback() {
     let (abide, new) = (&shop.abide, shop.url("new"));
     abide.prints(&["services", "register", &new]);
     let id = shop.cluster.send(0, "Cart/1/pay", &json!("waits")).await;
-    shop.until("it waits", || {
-        abide.json("invocations --status suspended").len() == 1
-    })
-    .await;
+    shop.until("it waits", || abide.json("invocations --status suspended").len() == 1).await;
     let queued = shop.cluster.send(0, "Cart/1/ship", &json!("")).await;
     abide.prints(&["deployments", "rollback", &new]);
-    shop.cluster
-        .call(0, "Cart/2/ship", &json!(""))
-        .await
-        .expect_status(404);
+    shop.cluster.call(0, "Cart/2/ship", &json!("")).await.expect_status(404);
     abide.prints(&["invocations", "complete", &id, "true"]);
-    assert_eq!(
-        [shop.result(&id).await, shop.result(&queued).await],
-        ["new"; 2]
-    );
+    assert_eq!([shop.result(&id).await, shop.result(&queued).await], ["new"; 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -39,28 +30,16 @@ async fn a_deployment_stays_for_delayed_and_held_calls_and_for_schedules() {
     let remove = ["deployments", "remove", &shipping];
     abide.rejects(&remove, 1, "schedule 'yearly'");
     abide.prints("schedules trigger yearly");
-    shop.until("the schedule has run", || {
-        abide.json("invocations --status succeeded").len() == 1
-    })
-    .await;
+    shop.until("the schedule has run", || abide.json("invocations --status succeeded").len() == 1).await;
     abide.prints("schedules delete yearly --yes");
 
     let refusal = abide.run(&remove).stderr;
     assert!(refusal.contains("invocations (2)"), "{refusal}");
-    let advice: Vec<_> = refusal
-        .split('`')
-        .nth(1)
-        .unwrap()
-        .split(' ')
-        .skip(1)
-        .collect();
+    let advice: Vec<_> = refusal.split('`').nth(1).unwrap().split(' ').skip(1).collect();
     assert_eq!(abide.json(&advice).len(), 2);
     abide.prints(&["invocations", "wake", &delayed]);
     abide.prints("limits resume key:Cart/held");
-    assert_eq!(
-        [shop.result(&delayed).await, shop.result(&held).await],
-        ["shipping"; 2]
-    );
+    assert_eq!([shop.result(&delayed).await, shop.result(&held).await], ["shipping"; 2]);
 
     abide.prints(&remove);
     abide.prints(&["invocations", "wake", &unaffected]);

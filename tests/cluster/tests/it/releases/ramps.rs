@@ -8,36 +8,21 @@ impl Shop {
     /// Gives the new cart half of the keys.
     fn ramp(&self, options: &[&str]) {
         let url = self.url("new");
-        self.abide
-            .prints(&["services", "register", &url, "--standby"]);
-        self.abide
-            .prints(&[&["deployments", "ramp", &url, "--steps", "50,100"], options].concat());
+        self.abide.prints(&["services", "register", &url, "--standby"]);
+        self.abide.prints(&[&["deployments", "ramp", &url, "--steps", "50,100"], options].concat());
     }
 
     async fn send_many(&self, count: usize, handler: &str, fault: &str) -> Vec<String> {
         let send = |key| async move {
-            self.cluster
-                .send(
-                    self.node,
-                    &format!("Cart/{fault}{key}/{handler}"),
-                    &json!(fault),
-                )
-                .await
+            self.cluster.send(self.node, &format!("Cart/{fault}{key}/{handler}"), &json!(fault)).await
         };
-        stream::iter(0..count)
-            .map(send)
-            .buffered(16)
-            .collect()
-            .await
+        stream::iter(0..count).map(send).buffered(16).collect().await
     }
 
     /// Pays until the candidate has failed `count` times.
     async fn fail(&self, mut count: usize) {
         for key in 0..1000 {
-            let answer = self
-                .cluster
-                .call(self.node, &format!("Cart/{key}/pay"), &json!("fails"))
-                .await;
+            let answer = self.cluster.call(self.node, &format!("Cart/{key}/pay"), &json!("fails")).await;
             count -= usize::from(answer.status == 409);
             if count == 0 {
                 return;
@@ -54,17 +39,14 @@ impl Shop {
         self.until(words, || {
             let candidate = self.candidate();
             assert_eq!(candidate["state"], "candidate", "{candidate}");
-            candidate["ramp"]["held"]
-                .as_str()
-                .is_some_and(|it| it.contains(words))
+            candidate["ramp"]["held"].as_str().is_some_and(|it| it.contains(words))
         })
         .await;
     }
 
     /// Waits for the end of the ramp, and checks what the list says about it.
     async fn expect_verdict(&self, words: &str) {
-        self.until("the ramp ends", || self.candidate()["ramp"].is_null())
-            .await;
+        self.until("the ramp ends", || self.candidate()["ramp"].is_null()).await;
         let list = self.abide.prints("deployments");
         assert!(list.contains(words), "{list}");
     }
@@ -80,8 +62,7 @@ async fn a_rare_handler_and_a_new_service_are_judged_alone() {
 
     shop.ramp(&["--every", "1h"]);
     shop.send_many(100, "look", "audits").await;
-    shop.expect_verdict("was rolled back: Audit/record fails in most")
-        .await;
+    shop.expect_verdict("was rolled back: Audit/record fails in most").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,33 +71,21 @@ async fn cancellations_are_neutral_and_a_promotion_states_its_evidence() {
     let abide = &shop.abide;
     shop.ramp(&["--every", "1s", "--min-invocations", "5"]);
     let ids = shop.send_many(40, "pay", "waits").await;
-    shop.until("all wait", || {
-        abide
-            .json("invocations --status suspended --limit 100")
-            .len()
-            == ids.len()
-    })
-    .await;
+    shop.until("all wait", || abide.json("invocations --status suspended --limit 100").len() == ids.len()).await;
     for (id, operation) in ids.iter().zip(["cancel", "kill"].iter().cycle()) {
         shop.cluster.operate(0, id, operation).await;
     }
     shop.until_held("0 of the required 5").await;
     assert_eq!(shop.candidate()["ramp"]["candidate"]["failing"], 0);
     shop.send_many(50, "pay", "").await;
-    shop.expect_verdict("was promoted by its ramp: candidate: ")
-        .await;
+    shop.expect_verdict("was promoted by its ramp: candidate: ").await;
 
     abide.prints("deployments rollback Cart");
     shop.ramp(&["--every", "1h"]);
     let registered = abide.run(&["services", "register", &shop.url("old"), "--force"]);
-    assert!(
-        registered.stderr.contains("ends the ramp"),
-        "{}",
-        registered.stderr
-    );
+    assert!(registered.stderr.contains("ends the ramp"), "{}", registered.stderr);
     shop.ramp(&["--every", "1s", "--wait"]);
-    shop.expect_verdict("was promoted by its ramp: the candidate has had no invocations")
-        .await;
+    shop.expect_verdict("was promoted by its ramp: the candidate has had no invocations").await;
 }
 
 /// These wait for the timeouts of a ramp, or restart nodes.
@@ -171,16 +140,10 @@ mod drills {
         shop.ramp(&["--every", "1s"]);
         (shop.cluster.operator(&["backup", "create", "--to", &url])).await;
 
-        let options = Options {
-            unprovisioned: true,
-            ..Options::small()
-        };
+        let options = Options { unprovisioned: true, ..Options::small() };
         shop.cluster = Cluster::start(1, options).await;
         let restore = ["backup", "restore", "--from", &url, "--paused", "--yes"];
-        eventually("the node restores", async || {
-            shop.cluster.try_operator(&restore).await
-        })
-        .await;
+        eventually("the node restores", async || shop.cluster.try_operator(&restore).await).await;
         shop.cluster.wait_until_serving().await;
         shop.abide = Abide::at(&shop.cluster, 0);
         shop.abide.prints("limits resume service:Cart");
@@ -200,17 +163,14 @@ mod drills {
         shop.send_many(30, "look", "").await;
         // Several times the duration of the stage.
         tokio::time::sleep(Duration::from_secs(4)).await;
-        shop.until_held("candidate: 0 of 4 succeeded, 4 failed")
-            .await;
+        shop.until_held("candidate: 0 of 4 succeeded, 4 failed").await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn counts_that_cannot_be_recovered_need_new_successes() {
         let mut shop = Shop::with(1, "old").await;
         let retention = json!({"journal_retention": "0s"});
-        shop.cluster
-            .configure(Method::PATCH, "/services/Cart", &retention)
-            .await;
+        shop.cluster.configure(Method::PATCH, "/services/Cart", &retention).await;
         shop.ramp(&["--every", "5s"]);
         shop.cluster.kill_and_restart(0).await;
         tokio::time::sleep(Duration::from_secs(7)).await;
@@ -226,8 +186,7 @@ mod drills {
         shop.send_many(60, "pay", "waits").await;
         shop.until_held("Cart/pay has not succeeded").await;
         shop.send_many(30, "look", "").await;
-        shop.expect_verdict("untested: 1 of the 2 called handlers")
-            .await;
+        shop.expect_verdict("untested: 1 of the 2 called handlers").await;
         assert_eq!(shop.candidate()["state"], "current");
     }
 
@@ -238,24 +197,11 @@ mod drills {
         shop.ramp(&["--every", "5s"]);
         drop(std::mem::replace(&mut shop.services, other));
         let abide = &shop.abide;
-        shop.until("the ramp ends", || {
-            deployment(abide, &url)["ramp"].is_null()
-        })
-        .await;
+        shop.until("the ramp ends", || deployment(abide, &url)["ramp"].is_null()).await;
         let list = abide.prints("deployments");
-        assert!(
-            list.contains("rolled back: the candidate cannot be reached"),
-            "{list}"
-        );
-        abide.rejects(
-            &["deployments", "ramp", &url, "--steps", "100"],
-            1,
-            "cannot be reached",
-        );
+        assert!(list.contains("rolled back: the candidate cannot be reached"), "{list}");
+        abide.rejects(&["deployments", "ramp", &url, "--steps", "100"], 1, "cannot be reached");
         let warning = abide.run(&["deployments", "promote", &url]).stderr;
-        assert!(
-            warning.contains("the traffic has changed, but"),
-            "{warning}"
-        );
+        assert!(warning.contains("the traffic has changed, but"), "{warning}");
     }
 }

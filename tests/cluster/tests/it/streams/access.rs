@@ -18,13 +18,8 @@ struct Guarded {
     _certificates: Certificates,
 }
 
-const GRANTS: [&str; 5] = [
-    "caller on Chat in acme",
-    "caller on Chat/echo",
-    "caller on Other",
-    "viewer on Chat in acme",
-    "viewer on Other",
-];
+const GRANTS: [&str; 5] =
+    ["caller on Chat in acme", "caller on Chat/echo", "caller on Other", "viewer on Chat in acme", "viewer on Other"];
 
 impl Guarded {
     async fn start() -> Self {
@@ -54,12 +49,7 @@ impl Guarded {
             require(created.as_ref().is_ok_and(|it| it.is_success()), created)
         })
         .await;
-        Self {
-            world,
-            tokens,
-            url,
-            _certificates: certificates,
-        }
+        Self { world, tokens, url, _certificates: certificates }
     }
 
     async fn request(&self, method: Method, url: &str, token: &str) -> Answer {
@@ -72,11 +62,8 @@ impl Guarded {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_needs_a_grant_for_its_whole_service_in_its_scope() {
     let node = Guarded::start().await;
-    let Guarded {
-        world, tokens, url, ..
-    } = &node;
-    let status =
-        async |method, url: &str, token: &str| node.request(method, url, token).await.status;
+    let Guarded { world, tokens, url, .. } = &node;
+    let status = async |method, url: &str, token: &str| node.request(method, url, token).await.status;
     for method in [Method::GET, Method::POST, Method::DELETE] {
         assert_eq!(status(method.clone(), url, "").await, 401);
         for token in &tokens[1..] {
@@ -92,21 +79,9 @@ async fn a_stream_needs_a_grant_for_its_whole_service_in_its_scope() {
     for (token, expected, count) in [(&tokens[3], 200, 1), (&tokens[4], 404, 0)] {
         assert_eq!(status(Method::GET, &messages, token).await, expected);
         let query = json!({"query": "select path from sys_stream"}).to_string();
-        let headers = [
-            JSON,
-            ("accept", "application/json"),
-            ("authorization", token),
-        ];
-        let rows = world
-            .cluster
-            .api()
-            .request(Method::POST, &format!("{admin}/query"), &headers, query)
-            .await
-            .unwrap();
-        assert_eq!(
-            rows.expect_success()["rows"].as_array().unwrap().len(),
-            count
-        );
+        let headers = [JSON, ("accept", "application/json"), ("authorization", token)];
+        let rows = world.cluster.api().request(Method::POST, &format!("{admin}/query"), &headers, query).await.unwrap();
+        assert_eq!(rows.expect_success()["rows"].as_array().unwrap().len(), count);
     }
 }
 
@@ -114,40 +89,20 @@ async fn a_stream_needs_a_grant_for_its_whole_service_in_its_scope() {
 async fn a_link_reads_one_stream_until_it_expires() {
     let node = Guarded::start().await;
     let (api, Guarded { tokens, url, .. }) = (node.world.cluster.api(), &node);
-    let status =
-        async |method, url: &str, token: &str| node.request(method, url, token).await.status;
-    let sign = async |query: &str| {
-        node.request(Method::POST, &format!("{url}?{query}"), &tokens[0])
-            .await
-    };
+    let status = async |method, url: &str, token: &str| node.request(method, url, token).await.status;
+    let sign = async |query: &str| node.request(Method::POST, &format!("{url}?{query}"), &tokens[0]).await;
     assert_eq!(status(Method::POST, &format!("{url}?link"), "").await, 401);
     sign("link=8d").await.expect_status(400);
-    let link = sign("link").await.expect_success()["url"]
-        .as_str()
-        .unwrap()
-        .to_owned();
-    assert_eq!(
-        api.get(&format!("{link}&offset=-1")).await.expect_success(),
-        json!([1])
-    );
+    let link = sign("link").await.expect_success()["url"].as_str().unwrap().to_owned();
+    assert_eq!(api.get(&format!("{link}&offset=-1")).await.expect_success(), json!([1]));
     for method in [Method::PUT, Method::POST, Method::DELETE] {
         assert_eq!(status(method, &link, "").await, 403);
     }
-    for forged in [
-        link.replace("ada/a", "ada/b"),
-        link.replace("acme", "bolt"),
-        link.replace("link=", "link=1"),
-    ] {
+    for forged in [link.replace("ada/a", "ada/b"), link.replace("acme", "bolt"), link.replace("link=", "link=1")] {
         api.get(&forged).await.expect_status(403);
     }
-    let brief = sign("link=1s").await.expect_success()["url"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let brief = sign("link=1s").await.expect_success()["url"].as_str().unwrap().to_owned();
     // The events end with the link.
     api.get(&format!("{brief}&offset=-1&live=sse")).await;
-    eventually("the link expires", async || {
-        require(api.get(&brief).await.status == 403, "it works")
-    })
-    .await;
+    eventually("the link expires", async || require(api.get(&brief).await.status == 403, "it works")).await;
 }

@@ -21,8 +21,7 @@ async fn open(world: &World, node: usize, query: &str) -> (TcpStream, u16) {
     socket.set_recv_buffer_size(4096).unwrap();
     let address = world.cluster.ingress(node).replace("http://", "");
     let mut reader = socket.connect(address.parse().unwrap()).await.unwrap();
-    let request =
-        format!("GET /api/v1/streams/{PATH}?{query}&live=sse HTTP/1.1\r\nhost: a\r\n\r\n");
+    let request = format!("GET /api/v1/streams/{PATH}?{query}&live=sse HTTP/1.1\r\nhost: a\r\n\r\n");
     reader.write_all(request.as_bytes()).await.unwrap();
     let mut line = [0; "HTTP/1.1 200".len()];
     reader.read_exact(&mut line).await.unwrap();
@@ -32,10 +31,7 @@ async fn open(world: &World, node: usize, query: &str) -> (TcpStream, u16) {
 async fn read_until(reader: &mut TcpStream, text: &str) {
     let mut received = Vec::new();
     while !String::from_utf8_lossy(&received).contains(text) {
-        assert!(
-            0 < reader.read_buf(&mut received).await.unwrap(),
-            "the events have ended"
-        );
+        assert!(0 < reader.read_buf(&mut received).await.unwrap(), "the events have ended");
     }
 }
 
@@ -47,12 +43,8 @@ async fn a_token_costs_one_small_record_with_a_thousand_readers() {
     let mut readers = join_all((0..READERS).map(|it| open(&world, it % 3, "offset=-1"))).await;
     let leader = world.leader_of(0, PATH).await;
     let costs = async || {
-        let names = ["total", "bytes_total"]
-            .map(|it| format!("restate_bifrost_sequencer_committed_records_{it}"));
-        (
-            metric(&world.cluster, leader, &names[0]).await,
-            metric(&world.cluster, leader, &names[1]).await,
-        )
+        let names = ["total", "bytes_total"].map(|it| format!("restate_bifrost_sequencer_committed_records_{it}"));
+        (metric(&world.cluster, leader, &names[0]).await, metric(&world.cluster, leader, &names[1]).await)
     };
     let before = costs().await;
     for seq in 0..TOKENS {
@@ -63,16 +55,8 @@ async fn a_token_costs_one_small_record_with_a_thousand_readers() {
             ("producer-seq", &seq),
         ];
         let body = json!({"index": 1, "token": token}).to_string();
-        world
-            .request(Method::POST, PATH, &[&producer[..], &[JSON]].concat(), body)
-            .await
-            .expect_status(200);
-        join_all(
-            readers
-                .iter_mut()
-                .map(|(reader, _)| read_until(reader, &token)),
-        )
-        .await;
+        world.request(Method::POST, PATH, &[&producer[..], &[JSON]].concat(), body).await.expect_status(200);
+        join_all(readers.iter_mut().map(|(reader, _)| read_until(reader, &token))).await;
     }
     let after = costs().await;
     let (records, bytes) = (after.0 - before.0, after.1 - before.1);
@@ -83,10 +67,8 @@ async fn a_token_costs_one_small_record_with_a_thousand_readers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_readers_and_a_flood_of_appends_hurt_no_other_party() {
-    let options = Options {
-        ingress: "max-connections = 1400\nmemory-limit = \"64 MiB\"".to_owned(),
-        ..Options::small()
-    };
+    let options =
+        Options { ingress: "max-connections = 1400\nmemory-limit = \"64 MiB\"".to_owned(), ..Options::small() };
     let world = World::start(1, options).await;
     world.create(PATH).await;
     let mut readers = Vec::new();
@@ -99,29 +81,14 @@ async fn stalled_readers_and_a_flood_of_appends_hurt_no_other_party() {
     assert!(READERS < readers.len());
     // Each reader has far more ahead than its connection takes, in small appends and in large ones.
     for bytes in [[60_000; 5], [4_000_000; 5]].concat() {
-        world
-            .append(PATH, json!("x".repeat(bytes)))
-            .await
-            .expect_status(204);
+        world.append(PATH, json!("x".repeat(bytes))).await.expect_status(204);
     }
     let quiet = async |number: usize| {
         let path = format!("Chat/bob/{number}");
         let headers = [JSON, ("stream-closed", "true")];
-        world
-            .request(
-                Method::PUT,
-                &path,
-                &headers,
-                json!("y".repeat(100_000)).to_string(),
-            )
-            .await
-            .expect_status(201);
+        world.request(Method::PUT, &path, &headers, json!("y".repeat(100_000)).to_string()).await.expect_status(201);
         assert_eq!(world.follow(0, &path).await.len(), 1);
-        world
-            .cluster
-            .call(0, "Chat/echo", &json!(1))
-            .await
-            .expect_status(200);
+        world.cluster.call(0, "Chat/echo", &json!(1)).await.expect_status(200);
     };
     for number in 0..20 {
         quiet(number).await;
@@ -134,21 +101,14 @@ async fn stalled_readers_and_a_flood_of_appends_hurt_no_other_party() {
     let flood = join_all((0..800).map(|it| world.append("Chat/ada/flood", it)));
     let (answers, _) = tokio::join!(flood, join_all((20..30).map(quiet)));
     let accepted = answers.iter().filter(|it| it.status == 204).count();
-    assert!(
-        answers.iter().all(
-            |it| it.status == 204 || it.status == 429 && it.headers.contains_key("retry-after")
-        )
-    );
+    assert!(answers.iter().all(|it| it.status == 204 || it.status == 429 && it.headers.contains_key("retry-after")));
     let stored = world.request(Method::HEAD, "Chat/ada/flood", &[], "").await;
     assert_eq!(stored.headers["abide-message-count"], accepted.to_string());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_has_only_64_appends_on_their_way() {
-    let options = Options {
-        failure_timeout: Some(std::time::Duration::from_secs(120)),
-        ..Options::small()
-    };
+    let options = Options { failure_timeout: Some(std::time::Duration::from_secs(120)), ..Options::small() };
     let world = World::start(3, options).await;
     world.create(PATH).await;
     let leader = world.leader_of(0, PATH).await;
@@ -156,14 +116,8 @@ async fn a_stream_has_only_64_appends_on_their_way() {
     followers.iter().for_each(|node| world.cluster.pause(*node));
     let (api, url) = (world.cluster.api(), world.url(leader, PATH));
     let appends = (0..100).map(|it| api.request(Method::POST, &url, &[JSON], format!("{it}")));
-    let mut appends =
-        futures::stream::FuturesUnordered::from_iter(appends).map(|it| it.unwrap().status);
-    assert_eq!(
-        appends.by_ref().take(36).collect::<Vec<_>>().await,
-        [429; 36]
-    );
-    followers
-        .iter()
-        .for_each(|node| world.cluster.resume(*node));
+    let mut appends = futures::stream::FuturesUnordered::from_iter(appends).map(|it| it.unwrap().status);
+    assert_eq!(appends.by_ref().take(36).collect::<Vec<_>>().await, [429; 36]);
+    followers.iter().for_each(|node| world.cluster.resume(*node));
     assert_eq!(appends.collect::<Vec<_>>().await, [204; 64]);
 }

@@ -26,18 +26,11 @@ async fn a_handler_appends_once_across_a_failover_and_its_kill_closes_the_stream
         for command in ["show", "why"] {
             abide.prints(&["invocations", command, &id]);
         }
-        world
-            .cluster
-            .operate(node, &id, "kill")
-            .await
-            .expect_success();
+        world.cluster.operate(node, &id, "kill").await.expect_success();
     };
     let (messages, ()) = tokio::join!(world.follow(node, PATH), kill);
     assert_eq!(messages, numbers(100));
-    let rows = world
-        .cluster
-        .query(node, "select id from sys_invocation")
-        .await;
+    let rows = world.cluster.query(node, "select id from sys_invocation").await;
     assert_eq!(rows, [json!({"id": id})]);
 }
 
@@ -46,16 +39,10 @@ async fn an_invalid_call_fails_with_its_status_and_an_invalid_send_is_counted() 
     let world = World::start(1, Options::small()).await;
     let call = async |target: &str, changes: serde_json::Value| {
         let mut input = json!({"path": PATH, "handler": "append", "text": "1"});
-        input
-            .as_object_mut()
-            .unwrap()
-            .extend(changes.as_object().unwrap().clone());
+        input.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
         world.cluster.call(0, target, &input).await.expect_success()
     };
-    world
-        .request(Method::PUT, "Chat/ada/bytes", &[], "")
-        .await
-        .expect_status(201);
+    world.request(Method::PUT, "Chat/ada/bytes", &[], "").await.expect_status(201);
     for (changes, code) in [
         (json!({"text": "{"}), 400),
         (json!({"text": ""}), 400),
@@ -70,26 +57,13 @@ async fn an_invalid_call_fails_with_its_status_and_an_invalid_send_is_counted() 
     }
     let end = call("Chat/call", json!({"repeat": 4 << 20})).await;
     let read = world.request(Method::GET, PATH, &[], "").await;
-    assert_eq!(
-        (read.body.len(), json!(header(&read, "stream-next-offset"))),
-        ((4 << 20) + 2, end)
-    );
+    assert_eq!((read.body.len(), json!(header(&read, "stream-next-offset"))), ((4 << 20) + 2, end));
 
     call("restate/scope/acme/call/Chat/call", json!({"text": "7"})).await;
-    let scoped = format!(
-        "{}/api/v1/scope/acme/streams/{PATH}",
-        world.cluster.ingress(0)
-    );
-    assert_eq!(
-        world.cluster.api().get(&scoped).await.expect_success(),
-        json!([7])
-    );
+    let scoped = format!("{}/api/v1/scope/acme/streams/{PATH}", world.cluster.ingress(0));
+    assert_eq!(world.cluster.api().get(&scoped).await.expect_success(), json!([7]));
 
-    world
-        .cluster
-        .call(0, "Chat/sendLater", &json!(PATH))
-        .await
-        .expect_status(200);
+    world.cluster.call(0, "Chat/sendLater", &json!(PATH)).await.expect_status(200);
     eventually("the send is counted", async || {
         let count = observe::metric(&world.cluster, 0, "abide_stream_sends_rejected_total").await;
         require(count == 1.0, count)

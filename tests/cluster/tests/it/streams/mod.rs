@@ -25,22 +25,14 @@ impl World {
         let services = Services::start(Language::Streams).await;
         let cluster = Cluster::start(nodes, options).await;
         cluster.register(&services.uri()).await;
-        let world = Self {
-            cluster,
-            _services: services,
-        };
+        let world = Self { cluster, _services: services };
         world.configure(json!({"streams": true})).await;
         world
     }
 
     /// Changes the settings of `Chat`. A new cluster gets streams shortly after it starts.
     async fn configure(&self, settings: Value) {
-        let patch = async || {
-            self.cluster
-                .ask(0, Method::PATCH, "/services/Chat", &settings)
-                .await
-                .success()
-        };
+        let patch = async || self.cluster.ask(0, Method::PATCH, "/services/Chat", &settings).await.success();
         eventually("the settings are accepted", patch).await;
     }
 
@@ -49,29 +41,16 @@ impl World {
     }
 
     /// Sends a request to the first node.
-    async fn request(
-        &self,
-        method: Method,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: impl Into<Bytes>,
-    ) -> Answer {
-        self.cluster
-            .api()
-            .request(method, &self.url(0, path), headers, body)
-            .await
-            .unwrap()
+    async fn request(&self, method: Method, path: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Answer {
+        self.cluster.api().request(method, &self.url(0, path), headers, body).await.unwrap()
     }
 
     async fn create(&self, path: &str) {
-        self.request(Method::PUT, path, &[JSON], "")
-            .await
-            .expect_status(201);
+        self.request(Method::PUT, path, &[JSON], "").await.expect_status(201);
     }
 
     async fn append(&self, path: &str, message: impl ToString) -> Answer {
-        self.request(Method::POST, path, &[JSON], message.to_string())
-            .await
+        self.request(Method::POST, path, &[JSON], message.to_string()).await
     }
 
     /// All messages of a stream, when it is closed.
@@ -93,17 +72,10 @@ impl World {
     /// Waits until a stream has this many messages or more.
     async fn until_messages(&self, node: usize, path: &str, count: u64) {
         eventually("the stream grows", async || {
-            let head = self
-                .cluster
-                .api()
-                .request(Method::HEAD, &self.url(node, path), &[], "")
-                .await;
+            let head = self.cluster.api().request(Method::HEAD, &self.url(node, path), &[], "").await;
             let head = head.map_err(|error| error.to_string())?;
-            let found = (head.headers.get("abide-message-count"))
-                .and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
-            found
-                .filter(|found| count <= *found)
-                .ok_or_else(|| format!("{}: {found:?}", head.status))
+            let found = (head.headers.get("abide-message-count")).and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
+            found.filter(|found| count <= *found).ok_or_else(|| format!("{}: {found:?}", head.status))
         })
         .await;
     }
@@ -122,10 +94,7 @@ impl World {
 #[track_caller]
 fn header<'a>(answer: &'a Answer, name: &str) -> &'a str {
     let value = answer.headers.get(name);
-    value
-        .unwrap_or_else(|| panic!("no header {name} with {}", answer.status))
-        .to_str()
-        .unwrap()
+    value.unwrap_or_else(|| panic!("no header {name} with {}", answer.status)).to_str().unwrap()
 }
 
 fn numbers(count: u64) -> Vec<Value> {

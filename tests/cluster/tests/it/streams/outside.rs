@@ -18,9 +18,7 @@ fn node_for(world: &World) -> Command {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("streams");
     require_installed(&folder.join("node_modules"));
     let mut command = Command::new(node());
-    command
-        .current_dir(folder)
-        .env("INGRESSES", world.cluster.ingresses().join(","));
+    command.current_dir(folder).env("INGRESSES", world.cluster.ingresses().join(","));
     command
 }
 
@@ -36,24 +34,10 @@ async fn check_protocol(nodes: usize) {
         "--testTimeout",
         "60000",
     ]);
-    vitest
-        .args([
-            "--reporter",
-            "default",
-            "--reporter",
-            "json",
-            "--outputFile",
-        ])
-        .arg(&report);
-    let status = tokio::task::spawn_blocking(move || vitest.status())
-        .await
-        .unwrap()
-        .unwrap();
+    vitest.args(["--reporter", "default", "--reporter", "json", "--outputFile"]).arg(&report);
+    let status = tokio::task::spawn_blocking(move || vitest.status()).await.unwrap().unwrap();
     let report: Value = serde_json::from_slice(&std::fs::read(report).unwrap()).unwrap();
-    assert_eq!(
-        (status.success(), &report["numPassedTests"]),
-        (true, &json!(250))
-    );
+    assert_eq!((status.success(), &report["numPassedTests"]), (true, &json!(250)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,12 +53,7 @@ async fn the_tests_of_the_protocol_pass_on_three_nodes() {
 /// Appends the number `seq` as a producer, and tries the nodes in turns.
 async fn append_once(api: &Api, urls: &[String], seq: u64) {
     let (mut turns, seq) = (urls.iter().cycle().skip(seq as usize), seq.to_string());
-    let headers = [
-        JSON,
-        ("producer-id", "p"),
-        ("producer-epoch", "0"),
-        ("producer-seq", &seq),
-    ];
+    let headers = [JSON, ("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", &seq)];
     eventually("an append is accepted", async || {
         let url = turns.next().unwrap();
         let answer = api.request(Method::POST, url, &headers, seq.clone()).await;
@@ -93,10 +72,7 @@ async fn the_client_sees_each_message_once_while_nodes_are_killed_restarted_and_
         let log = world.cluster.folder().join(format!("{live}.log"));
         Process::start(live, node_for(&world).args(["follow.js", PATH, live]), &log).unwrap()
     });
-    let (api, urls) = (
-        world.cluster.api().clone(),
-        [0, 1, 2].map(|node| world.url(node, PATH)),
-    );
+    let (api, urls) = (world.cluster.api().clone(), [0, 1, 2].map(|node| world.url(node, PATH)));
     let (rounds, mut allowed) = tokio::sync::watch::channel(1);
     let writer = async move {
         for seq in 0..7 * A_ROUND {
@@ -129,22 +105,10 @@ async fn the_client_sees_each_message_once_while_nodes_are_killed_restarted_and_
         }
     };
     tokio::join!(writer, faults);
-    world
-        .request(Method::POST, PATH, &[("stream-closed", "true")], "")
-        .await
-        .expect_status(204);
-    let expected = Vec::from_iter(
-        numbers(7 * A_ROUND)
-            .iter()
-            .map(Value::to_string)
-            .chain(["closed".to_owned()]),
-    );
+    world.request(Method::POST, PATH, &[("stream-closed", "true")], "").await.expect_status(204);
+    let expected = Vec::from_iter(numbers(7 * A_ROUND).iter().map(Value::to_string).chain(["closed".to_owned()]));
     for reader in &mut readers {
-        assert!(
-            reader.wait_for_exit(Duration::from_secs(60)).await,
-            "{}",
-            reader.output()
-        );
+        assert!(reader.wait_for_exit(Duration::from_secs(60)).await, "{}", reader.output());
         assert_eq!(Vec::from_iter(reader.output().lines()), expected);
     }
 }

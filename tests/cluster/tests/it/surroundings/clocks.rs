@@ -21,9 +21,7 @@ async fn start(nodes: usize) -> (Cluster, Vec<Clock>) {
     let clocks = Clock::install(&mut cluster);
     counters::start(&mut cluster).await;
     let retention = json!({ "state_retention": "90 days" });
-    cluster
-        .configure(Method::PATCH, "/services/DrillCounter", &retention)
-        .await;
+    cluster.configure(Method::PATCH, "/services/DrillCounter", &retention).await;
     observe::all_nodes_lead(&cluster).await;
     count_to(&cluster, 0, 1).await;
     count_to(&cluster, 0, 2).await;

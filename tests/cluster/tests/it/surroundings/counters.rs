@@ -39,12 +39,7 @@ pub async fn values(cluster: &Cluster, node: usize) -> Vec<u64> {
     answers.iter().map(value).collect()
 }
 
-async fn call_all(
-    cluster: &Cluster,
-    node: usize,
-    handler: &str,
-    headers: &[(&str, &str)],
-) -> Vec<Answer> {
+async fn call_all(cluster: &Cluster, node: usize, handler: &str, headers: &[(&str, &str)]) -> Vec<Answer> {
     let calls = (0..KEYS).map(|key| async move {
         let url = format!("{}/DrillCounter/k{key}/{handler}", cluster.ingress(node));
         let answer = cluster.api().request(Method::POST, &url, headers, "");

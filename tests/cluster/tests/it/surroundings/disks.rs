@@ -45,10 +45,8 @@ async fn node_ids(cluster: &Cluster) -> Vec<Value> {
 
 /// Checks that node 1 has caught up, so that it forms a majority with node 2.
 async fn assert_rejoined(cluster: &mut Cluster) {
-    eventually("the old data is set aside", async || {
-        require(has_set_data_aside(cluster, 1), "no folder outdated-*")
-    })
-    .await;
+    eventually("the old data is set aside", async || require(has_set_data_aside(cluster, 1), "no folder outdated-*"))
+        .await;
     observe::healthy(cluster).await;
     cluster.assert_running();
     let note = cluster.tool(1, "metadata get note").await;
@@ -88,10 +86,7 @@ async fn an_old_copy_forms_no_majority_with_a_node_that_knows_better() {
     for round in 0..15 {
         let ingress = cluster.ingress(1 + round % 2);
         let url = format!("{ingress}/DrillCounter/k{round}/get");
-        let (answer, ()) = tokio::join!(
-            api.request(Method::POST, &url, &[], ""),
-            sleep(Duration::from_secs(1))
-        );
+        let (answer, ()) = tokio::join!(api.request(Method::POST, &url, &[], ""), sleep(Duration::from_secs(1)));
         let served = answer.ok().filter(|answer| answer.status.is_success());
         assert!(served.is_none(), "{served:?}");
     }
@@ -126,10 +121,7 @@ async fn a_majority_of_old_data_is_critical_when_the_third_node_returns() {
 }
 
 fn unprovisioned() -> Options {
-    Options {
-        unprovisioned: true,
-        ..Options::small()
-    }
+    Options { unprovisioned: true, ..Options::small() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

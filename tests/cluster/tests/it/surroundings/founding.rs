@@ -57,20 +57,14 @@ async fn a_second_cluster_that_was_created_after_the_timeout_is_reported() {
     cluster.set_environment(0, waiting_for_others("1s"));
     cluster.start_node(0);
     observe::logged(&cluster, 0, "creating a cluster without the nodes").await;
-    observe::until("node1 is ready", async || {
-        observe::is_ready(&cluster, 0).await
-    })
-    .await;
+    observe::until("node1 is ready", async || observe::is_ready(&cluster, 0).await).await;
 
     (1..3).for_each(|node| cluster.start_node(node));
     first_is_unready(&cluster, "belongs to a second cluster").await;
     // The repair discards what this node accepts, and not each load balancer asks whether it is ready.
     for path in ["restate/health", "Counter/a/add"] {
         observe::until("node1 rejects requests", async || {
-            let reply = cluster
-                .api()
-                .get(&format!("{}/{path}", cluster.ingress(0)))
-                .await;
+            let reply = cluster.api().get(&format!("{}/{path}", cluster.ingress(0))).await;
             reply.text().contains("second cluster")
         })
         .await;
@@ -94,10 +88,7 @@ async fn a_second_cluster_at_the_address_of_a_member_is_not_ready() {
         observe::problem(&cluster, node, "two-clusters").await;
     }
     observe::leaders_leave(&cluster, 1, &[0]).await;
-    observe::until("node2 is ready", async || {
-        observe::is_ready(&cluster, 1).await
-    })
-    .await;
+    observe::until("node2 is ready", async || observe::is_ready(&cluster, 1).await).await;
     count_to(&cluster, 1, 2).await;
 }
 
@@ -129,10 +120,7 @@ async fn a_node_that_has_lost_its_metadata_refuses_to_be_provisioned_and_keeps_i
     let says = async |command: &str, text: &str| {
         observe::eventually(command, async || {
             let said = cluster.tool(0, command).await;
-            assert!(
-                !said.is_success() && !said.stderr.contains("run `abidectl provision`"),
-                "{said:?}"
-            );
+            assert!(!said.is_success() && !said.stderr.contains("run `abidectl provision`"), "{said:?}");
             observe::require(said.stderr.contains(text), said.stderr)
         })
         .await;

@@ -24,12 +24,7 @@ impl Scene {
             replication: (nodes / 2 + 1).to_string(),
             ..Options::default()
         };
-        let load = Load {
-            clients: 1,
-            pause: Duration::from_millis(100),
-            progress: 20,
-            ..Load::default()
-        };
+        let load = Load { clients: 1, pause: Duration::from_millis(100), progress: 20, ..Load::default() };
         let load = UnderLoad::with(Cluster::prepare(nodes, options), load).await;
         observe::healthy(&load.cluster).await;
         Scene { load, network }
@@ -73,9 +68,8 @@ async fn assert_link_reported(cluster: &Cluster, observer: usize, ends: [usize; 
             let subjects = problem["subjects"].as_array().unwrap();
             row.is_some_and(|row| subjects.contains(&row["node"]))
         };
-        let found = rows("problems").any(|problem| {
-            problem["code"] == "link-broken" && ends.iter().all(|node| is_named(problem, node))
-        });
+        let found = rows("problems")
+            .any(|problem| problem["code"] == "link-broken" && ends.iter().all(|node| is_named(problem, node)));
         require(found, status["problems"].to_string())
     })
     .await;
@@ -113,11 +107,7 @@ async fn cut_one_link(cut: impl Fn(&Scene, usize, usize)) {
     let mut scene = Scene::start(3).await;
     // All partitions need the keeper of this rate, wherever it is.
     let rule = json!([{"pattern": "service:DrillCounter", "limits": {"rate": "1000/second"}}]);
-    scene
-        .load
-        .cluster
-        .configure(Method::PATCH, "/limits/rules", &rule)
-        .await;
+    scene.load.cluster.configure(Method::PATCH, "/limits/rules", &rule).await;
     for distance in 0..3 {
         let [one, other, middle] = scene.nodes(distance).await;
         let leader = (one + 3 - distance) % 3;
@@ -204,8 +194,7 @@ async fn the_defaults_work_with_long_round_trips() {
 #[tokio::test(flavor = "multi_thread")]
 async fn five_voters_replace_a_leader_that_reaches_only_one_of_them() {
     let mut scene = Scene::start(5).await;
-    let votes =
-        |row: &Value| row["metadata_server"] == "leader" || row["metadata_server"] == "follower";
+    let votes = |row: &Value| row["metadata_server"] == "leader" || row["metadata_server"] == "follower";
     let cluster = &scene.load.cluster;
     observe::rows(cluster, "nodes list", |rows| rows.iter().all(votes)).await;
     let [leader, dead, reached, one, other] = scene.nodes(0).await;

@@ -22,40 +22,23 @@ struct Kubernetes {
 impl Kubernetes {
     async fn start(cluster: &Cluster) -> Self {
         let folder = PathBuf::from(Certificates::create(cluster).await.folder());
-        let script =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("services/typescript/api-server.js");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/typescript/api-server.js");
         let (mut command, port) = (Command::new(node()), free_ports(1));
-        command
-            .arg(script)
-            .arg(&folder)
-            .args([cluster.name(0), &port.to_string()]);
-        let api_server =
-            Process::start("the API server", &mut command, &folder.join("log")).unwrap();
-        Self {
-            api_server,
-            folder,
-            port,
-        }
+        command.arg(script).arg(&folder).args([cluster.name(0), &port.to_string()]);
+        let api_server = Process::start("the API server", &mut command, &folder.join("log")).unwrap();
+        Self { api_server, folder, port }
     }
 
     fn scale(&self, namespace: &str, start: u32, replicas: u32) {
         let spec = json!({"replicas": replicas, "ordinals": {"start": start}});
-        fs::write(
-            self.folder.join(format!("{namespace}.json")),
-            spec.to_string(),
-        )
-        .unwrap();
+        fs::write(self.folder.join(format!("{namespace}.json")), spec.to_string()).unwrap();
     }
 
     fn start_pod(&self, cluster: &mut Cluster, node: usize, namespace: &str) {
         let authority = self.folder.join("ca.pem").display().to_string();
         let port = format!("KUBERNETES_SERVICE_PORT={}", self.port);
         let shell = ["unshare", "--mount", "sh", "-c", POD, namespace, &authority];
-        let variables = [
-            "KUBERNETES_SERVICE_HOST=127.0.0.1",
-            &port,
-            "ABIDE_KUBERNETES__STATEFUL_SET=abide",
-        ];
+        let variables = ["KUBERNETES_SERVICE_HOST=127.0.0.1", &port, "ABIDE_KUBERNETES__STATEFUL_SET=abide"];
         cluster.set_wrapper(node, &[&shell[..], &variables[..]].concat());
         cluster.rename(node, &format!("abide-{}", node + 1));
         cluster.start_node(node);
@@ -78,10 +61,7 @@ impl Kubernetes {
 async fn kill(cluster: &mut Cluster, node: usize) {
     eventually("the sets are recorded", async || {
         let pods = cluster.tool(0, "metadata get pods").await.stdout;
-        require(
-            pods.matches("statefulsets/abide").count() == cluster.len(),
-            pods,
-        )
+        require(pods.matches("statefulsets/abide").count() == cluster.len(), pods)
     })
     .await;
     cluster.kill(node);

@@ -39,9 +39,7 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
         let url = format!("http://{address}/api/v1/query");
         let url = reqwest::Url::parse_with_params(&url, [("query", query)]).unwrap();
         eventually(&format!("{query} is {expected}"), async || {
-            let answer = Api::default()
-                .json(Method::GET, url.as_str(), &Value::Null)
-                .await;
+            let answer = Api::default().json(Method::GET, url.as_str(), &Value::Null).await;
             let result = &answer.map_err(|error| error.to_string())?.json()["data"]["result"];
             let is_right = result[0]["value"][1] == json!(expected.to_string());
             require(is_right && result[1].is_null(), result)
@@ -72,10 +70,6 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
 
     // The deployment has no instance.
     drop(world.services);
-    shows(
-        r#"sum(abide_service_backlog{service="Job",state="retrying"})"#,
-        500,
-    )
-    .await;
+    shows(r#"sum(abide_service_backlog{service="Job",state="retrying"})"#, 500).await;
     shows(&recipe, 500).await;
 }

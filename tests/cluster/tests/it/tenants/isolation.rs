@@ -1,4 +1,5 @@
-//! The property of isolation: while one party misbehaves, no other is refused, and each of its calls is overtaken by few.
+//! The property of isolation: while one party misbehaves, no other is refused, and each of its calls is overtaken by
+//! few.
 //!
 //! A seed chooses the party, what it does, and its targets. `ABIDE_TEST_SEED=N` repeats one with the test `more_seeds`.
 
@@ -43,47 +44,26 @@ enum Misdeed {
 const PARTIES: [Party; 4] = [Party::Scope, Party::Key, Party::Handler, Party::Deployment];
 const MISDEEDS: [Misdeed; 9] = {
     use Misdeed::*;
-    [
-        Floods,
-        Hangs,
-        Fails,
-        IsLimited,
-        IsPaused,
-        SendsLargeBodies,
-        SendsSlowBodies,
-        SetsTimers,
-        Abandons,
-    ]
+    [Floods, Hangs, Fails, IsLimited, IsPaused, SendsLargeBodies, SendsSlowBodies, SetsTimers, Abandons]
 };
 
 struct Trial {
     world: World,
     party: Party,
     misdeed: Misdeed,
-    /// Whether the party takes its second form: a scope with many handlers, an exclusive key, or a handler with many keys.
+    /// Whether the party takes its second form: a scope with many handlers, an exclusive key, or a handler with many
+    /// keys.
     is_varied: bool,
 }
 
 impl Trial {
     /// Any 36 seeds in a row have each party with each misdeed.
     async fn run(seed: usize) {
-        let (party, misdeed) = (
-            PARTIES[seed % PARTIES.len()],
-            MISDEEDS[seed % MISDEEDS.len()],
-        );
+        let (party, misdeed) = (PARTIES[seed % PARTIES.len()], MISDEEDS[seed % MISDEEDS.len()]);
         let is_varied = StdRng::seed_from_u64(seed as u64).random();
         println!("seed {seed}: {party:?} {misdeed:?}, varied: {is_varied}");
-        let slots = if Self::competes(misdeed) {
-            SLOTS.0
-        } else {
-            SLOTS.1
-        };
-        let trial = Self {
-            world: World::start(slots, LITTLE_ROOM).await,
-            party,
-            misdeed,
-            is_varied,
-        };
+        let slots = if Self::competes(misdeed) { SLOTS.0 } else { SLOTS.1 };
+        let trial = Self { world: World::start(slots, LITTLE_ROOM).await, party, misdeed, is_varied };
         let _noise = trial.misbehave().await;
         trial.until_no_more_start().await;
         let quiet = async {
@@ -96,10 +76,7 @@ impl Trial {
 
     /// Whether the noisy party takes all slots, and frees them one by one.
     fn competes(misdeed: Misdeed) -> bool {
-        matches!(
-            misdeed,
-            Misdeed::Floods | Misdeed::SetsTimers | Misdeed::Abandons
-        )
+        matches!(misdeed, Misdeed::Floods | Misdeed::SetsTimers | Misdeed::Abandons)
     }
 
     fn noisy(&self, count: usize) -> impl Iterator<Item = Target> {
@@ -179,7 +156,8 @@ impl Trial {
         eventually("all that can start have started", async || {
             let before = self.world.starts().await.len();
             tokio::time::sleep(Duration::from_millis(300)).await;
-            let query = "select count(*) as n from sys_invocation where blocked_by in ('capacity', 'service', 'commit')";
+            let query =
+                "select count(*) as n from sys_invocation where blocked_by in ('capacity', 'service', 'commit')";
             let paced = self.world.cluster.query(0, query).await[0]["n"].clone();
             let is_paced = paced != 0 && self.misdeed == Misdeed::Hangs;
             require(!is_paced && before == self.world.starts().await.len(), paced)

@@ -96,10 +96,7 @@ impl World {
     async fn rule(&self, pattern: &str, mut rule: Value) {
         rule["pattern"] = pattern.into();
         let rules = json!([rule]);
-        (self
-            .cluster
-            .configure(Method::PATCH, "/limits/rules", &rules))
-        .await;
+        (self.cluster.configure(Method::PATCH, "/limits/rules", &rules)).await;
         let current = "select count(*) as found from partition_state where effective_mode = 'leader' \
                        and applied_rule_book_version >= (select max(version) from sys_rules)";
         wait_for(&self.cluster, 0, current, PARTITIONS).await;
@@ -145,12 +142,7 @@ impl World {
     }
 
     /// Calls all targets at once, with clients that leave after `patience`.
-    fn flood(
-        &self,
-        targets: impl Iterator<Item = Target>,
-        input: &Value,
-        patience: Duration,
-    ) -> Flood {
+    fn flood(&self, targets: impl Iterator<Item = Target>, input: &Value, patience: Duration) -> Flood {
         let (api, mut flood) = (Api::new(patience), Flood::default());
         for target in targets {
             let url = format!("{}/{}", self.cluster.ingress(0), target.path("call"));

@@ -107,9 +107,7 @@ async fn a_timer_does_not_wait_for_a_flood_of_earlier_ones() {
     // A slow machine needs more time to set all timers before the first is due.
     for lead in [5_000, 15_000, 45_000] {
         let input = json!({"count": 4000, "lead": lead});
-        let due = world
-            .call(&Target::new(format!("Alarm/{lead}/set")), &input)
-            .await;
+        let due = world.call(&Target::new(format!("Alarm/{lead}/set")), &input).await;
         let due = SystemTime::UNIX_EPOCH + Duration::from_millis(due.as_u64().unwrap());
         let Ok(rest) = due.duration_since(SystemTime::now()) else {
             continue;
@@ -133,10 +131,7 @@ async fn under_a_rule_calls_pass_those_whose_clients_have_left() {
     let world = World::start(1024, "").await;
     (world.rule("service:Job", json!({"limits": {"concurrency": 1}}))).await;
     let job = Target::scoped("tenant", "Job/h0");
-    let (slow, calls) = (
-        |who| json!({"who": who, "ms": 20}),
-        |count| repeat_n(job.clone(), count),
-    );
+    let (slow, calls) = (|who| json!({"who": who, "ms": 20}), |count| repeat_n(job.clone(), count));
     world.send(&job, "", &work("first", "hold")).await;
     world.until_starts(1).await;
     let leaving = world.flood(calls(200), &slow("left"), HOUR);

@@ -15,14 +15,9 @@ async fn only_new_calls_of_a_limited_tenant_are_refused() {
     let (noisy, input) = (Target::scoped("noisy", "Job/h0"), work("noisy", "end"));
     let url = format!("{}/{}", world.cluster.ingress(0), noisy.path("call"));
     let call = async |key| {
-        let headers = [
-            ("content-type", "application/json"),
-            ("idempotency-key", key),
-        ];
+        let headers = [("content-type", "application/json"), ("idempotency-key", key)];
         let api = world.cluster.api();
-        (api.request(Method::POST, &url, &headers, input.to_string())
-            .await)
-            .unwrap()
+        (api.request(Method::POST, &url, &headers, input.to_string()).await).unwrap()
     };
     call("old").await.expect_status(200);
     world.rule("noisy", json!({"paused": true})).await;
@@ -139,14 +134,9 @@ async fn attachments_to_a_paused_handler_refuse_no_others() {
         let cluster = &world.cluster;
         attachments.push(async move { cluster.attach(0, &id).await.status });
     }
-    assert_eq!(
-        attachments.by_ref().take(50).collect::<Vec<_>>().await,
-        [503; 50]
-    );
+    assert_eq!(attachments.by_ref().take(50).collect::<Vec<_>>().await, [503; 50]);
     for handler in ["Job/h1", "Calm/work", "Page/a/write"] {
-        let id = world
-            .send(&Target::new(handler), "", &work("quiet", "end"))
-            .await;
+        let id = world.send(&Target::new(handler), "", &work("quiet", "end")).await;
         assert_eq!(world.cluster.attach(0, &id).await.expect_success(), "quiet");
     }
 }
@@ -160,17 +150,12 @@ async fn bodies_that_wait_for_memory_do_not_block_their_http2_connection() {
     for length in [6 << 20, 8 << 20] {
         slow.push(world.upload(&noisy, length, length - (100 << 10)).await);
     }
-    let client = reqwest::Client::builder()
-        .http2_prior_knowledge()
-        .no_proxy();
+    let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy();
     let client = client.build().unwrap();
     let post = |path: String, padding: usize| {
         let request = client.post(format!("{}/{path}", world.cluster.ingress(0)));
         let body = json!({"padding": "x".repeat(padding)}).to_string();
-        let answer = request
-            .header("content-type", "application/json")
-            .body(body)
-            .send();
+        let answer = request.header("content-type", "application/json").body(body).send();
         tokio::spawn(async { answer.await.unwrap().status() })
     };
     let waiting = Vec::from_iter((0..40).map(|_| post(noisy.path("send"), 1 << 20)));
@@ -191,9 +176,7 @@ async fn an_http2_connection_counts_for_its_tenant_until_its_last_call_has_ended
     let url = format!("{}/{noisy}", world.cluster.ingress(0));
     let (mut waiting, mut first_calls) = (JoinSet::new(), JoinSet::new());
     for _ in 0..230 {
-        let client = reqwest::Client::builder()
-            .http2_prior_knowledge()
-            .no_proxy();
+        let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy();
         let client = client.tls_certs_only([]).build().unwrap();
         let first = client.post(&url).json(&json!({"ms": 100})).send();
         let second = client.post(&url).json(&work("noisy", "hold")).send();

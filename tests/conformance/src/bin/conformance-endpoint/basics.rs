@@ -82,10 +82,7 @@ impl Basics {
     async fn steps(&self, ctx: Context<'_>, count: u32) -> HandlerResult<Json<Vec<String>>> {
         let mut done = Vec::new();
         for step in 1..=count {
-            let text = ctx
-                .run(move || async move { Ok(format!("done-{step}")) })
-                .name(format!("step-{step}"))
-                .await?;
+            let text = ctx.run(move || async move { Ok(format!("done-{step}")) }).name(format!("step-{step}")).await?;
             done.push(text);
         }
         Ok(Json(done))
@@ -108,25 +105,13 @@ impl Basics {
 
     #[handler]
     async fn random(&self, mut ctx: Context<'_>) -> HandlerResult<Json<Random>> {
-        let before = draw(
-            restate_sdk::rand::Rng::next_u64(ctx.rand()),
-            &ctx.rand_uuid().to_string(),
-        );
+        let before = draw(restate_sdk::rand::Rng::next_u64(ctx.rand()), &ctx.rand_uuid().to_string());
         let keep = Json(before.clone());
-        let Json(kept) = ctx
-            .run(move || async move { Ok(keep) })
-            .name("kept")
-            .await?;
+        let Json(kept) = ctx.run(move || async move { Ok(keep) }).name("kept").await?;
         ctx.sleep(Duration::from_millis(20)).await?;
-        let again = draw(
-            restate_sdk::rand::Rng::next_u64(ctx.rand()),
-            &ctx.rand_uuid().to_string(),
-        );
+        let again = draw(restate_sdk::rand::Rng::next_u64(ctx.rand()), &ctx.rand_uuid().to_string());
         let keep = Json(again.clone());
-        let Json(kept_again) = ctx
-            .run(move || async move { Ok(keep) })
-            .name("kept again")
-            .await?;
+        let Json(kept_again) = ctx.run(move || async move { Ok(keep) }).name("kept again").await?;
         let same = before == kept && again == kept_again;
         let values = kept.into_iter().chain(kept_again).collect();
         Ok(Json(Random { same, values }))
@@ -148,21 +133,13 @@ impl Basics {
 
     #[handler(name = "callShout")]
     async fn call_shout(&self, ctx: Context<'_>, text: String) -> HandlerResult<String> {
-        Ok(ctx
-            .service_client::<BasicsClient>()
-            .shout(text)
-            .call()
-            .await?)
+        Ok(ctx.service_client::<BasicsClient>().shout(text).call().await?)
     }
 
     #[handler(name = "callWithHeader")]
     async fn call_with_header(&self, ctx: Context<'_>, value: String) -> HandlerResult<String> {
-        let Json(mut seen) = ctx
-            .service_client::<BasicsClient>()
-            .headers()
-            .header("x-passed-on".to_owned(), value)
-            .call()
-            .await?;
+        let Json(mut seen) =
+            ctx.service_client::<BasicsClient>().headers().header("x-passed-on".to_owned(), value).call().await?;
         Ok(seen.remove("x-passed-on").unwrap_or_default())
     }
 

@@ -1,7 +1,7 @@
 //! Runs lists of commands, which cover all combinators.
 //!
-//! This SDK can only select among futures of one type, or among a few that the code names, and never among runs. Cases that
-//! need more are skipped.
+//! This SDK can only select among futures of one type, or among a few that the code names, and never among runs. Cases
+//! that need more are skipped.
 
 use std::env;
 use std::time::Duration;
@@ -54,10 +54,7 @@ fn unsupported() -> TerminalError {
 /// Awaits signals. A macro, because the type of the futures has no name.
 macro_rules! signals {
     ($ctx:expr, $names:expr) => {
-        $names
-            .into_iter()
-            .map(|name| $ctx.signal::<String>(name))
-            .collect::<DurableFuturesUnordered<_>>()
+        $names.into_iter().map(|name| $ctx.signal::<String>(name)).collect::<DurableFuturesUnordered<_>>()
     };
 }
 
@@ -81,15 +78,9 @@ async fn one(ctx: &ObjectContext<'_>, what: Awaitable) -> Result<String, Termina
             ctx.sleep(Duration::from_millis(ms)).await?;
             Ok("slept".to_owned())
         }
-        Awaitable::Run { value } => {
-            ctx.run(move || async move { Ok(value) })
-                .name("returns")
-                .await
-        }
+        Awaitable::Run { value } => ctx.run(move || async move { Ok(value) }).name("returns").await,
         Awaitable::FailingRun { reason } => {
-            ctx.run(move || async move { Err(TerminalError::new(reason).into()) })
-                .name("fails")
-                .await
+            ctx.run(move || async move { Err(TerminalError::new(reason).into()) }).name("fails").await
         }
         Awaitable::Signal { name } => ctx.signal::<String>(&name).await,
     }
@@ -142,19 +133,14 @@ async fn execute(ctx: &ObjectContext<'_>, command: Command) -> Result<String, Te
             }
         }
         Command::Environment { name } => {
-            ctx.run(move || async move { Ok(env::var(&name).unwrap_or_default()) })
-                .name("environment")
-                .await
+            ctx.run(move || async move { Ok(env::var(&name).unwrap_or_default()) }).name("environment").await
         }
     }
 }
 
 async fn settled(ctx: &ObjectContext<'_>, of: Vec<Awaitable>) -> Result<String, TerminalError> {
     let mut outcomes = vec![String::new(); of.len()];
-    if of
-        .iter()
-        .all(|what| matches!(what, Awaitable::Sleep { .. }))
-    {
+    if of.iter().all(|what| matches!(what, Awaitable::Sleep { .. })) {
         let mut sleeps = DurableFuturesUnordered::new();
         for what in &of {
             if let Awaitable::Sleep { ms } = what {
@@ -214,11 +200,7 @@ impl Commands {
     }
 
     #[handler]
-    async fn resolve(
-        &self,
-        ctx: SharedObjectContext<'_>,
-        by: Json<Resolution>,
-    ) -> HandlerResult<()> {
+    async fn resolve(&self, ctx: SharedObjectContext<'_>, by: Json<Resolution>) -> HandlerResult<()> {
         let entry = awakeable(&ctx, &by.0.name).await?;
         let id = ctx.get::<String>(&entry).await?.unwrap_or_default();
         ctx.resolve_awakeable(&id, by.0.value);

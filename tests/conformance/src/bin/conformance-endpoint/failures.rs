@@ -16,10 +16,7 @@ pub(crate) struct Failure {
 
 impl Failure {
     pub(crate) fn new(message: &str, code: u16) -> Self {
-        Failure {
-            message: message.to_owned(),
-            code: Some(code),
-        }
+        Failure { message: message.to_owned(), code: Some(code) }
     }
 }
 
@@ -38,20 +35,12 @@ pub(crate) struct Failures;
 #[object]
 impl Failures {
     #[handler(name = "failTerminal")]
-    async fn fail_terminal(
-        &self,
-        _ctx: ObjectContext<'_>,
-        failure: Json<Failure>,
-    ) -> HandlerResult<()> {
+    async fn fail_terminal(&self, _ctx: ObjectContext<'_>, failure: Json<Failure>) -> HandlerResult<()> {
         Err(TerminalError::from(failure.0).into())
     }
 
     #[handler(name = "callFailing")]
-    async fn call_failing(
-        &self,
-        mut ctx: ObjectContext<'_>,
-        failure: Json<Failure>,
-    ) -> HandlerResult<()> {
+    async fn call_failing(&self, mut ctx: ObjectContext<'_>, failure: Json<Failure>) -> HandlerResult<()> {
         let key = ctx.rand_uuid().to_string();
         let client = ctx.object_client::<FailuresClient>(key);
         client.fail_terminal(failure).call().await?;
@@ -59,11 +48,7 @@ impl Failures {
     }
 
     #[handler(name = "catchFailing")]
-    async fn catch_failing(
-        &self,
-        mut ctx: ObjectContext<'_>,
-        failure: Json<Failure>,
-    ) -> HandlerResult<String> {
+    async fn catch_failing(&self, mut ctx: ObjectContext<'_>, failure: Json<Failure>) -> HandlerResult<String> {
         let key = ctx.rand_uuid().to_string();
         let client = ctx.object_client::<FailuresClient>(key);
         match client.fail_terminal(failure).call().await {
@@ -73,14 +58,8 @@ impl Failures {
     }
 
     #[handler(name = "failInRun")]
-    async fn fail_in_run(
-        &self,
-        ctx: ObjectContext<'_>,
-        failure: Json<Failure>,
-    ) -> HandlerResult<()> {
-        ctx.run(move || async move { Err::<(), _>(TerminalError::from(failure.0).into()) })
-            .name("fails")
-            .await?;
+    async fn fail_in_run(&self, ctx: ObjectContext<'_>, failure: Json<Failure>) -> HandlerResult<()> {
+        ctx.run(move || async move { Err::<(), _>(TerminalError::from(failure.0).into()) }).name("fails").await?;
         Ok(())
     }
 
@@ -92,11 +71,8 @@ impl Failures {
     #[handler(name = "runUntil")]
     async fn run_until(&self, ctx: ObjectContext<'_>, needed: u32) -> HandlerResult<u32> {
         let name = format!("runUntil {}", ctx.key());
-        let attempts = ctx
-            .run(move || async move { fail_until(&name, needed) })
-            .retry_policy(policy())
-            .name("retried")
-            .await?;
+        let attempts =
+            ctx.run(move || async move { fail_until(&name, needed) }).retry_policy(policy()).name("retried").await?;
         Ok(attempts)
     }
 
@@ -112,10 +88,7 @@ impl Failures {
         if outcome.is_ok() {
             return Ok(-1);
         }
-        let attempts = ctx
-            .run(move || async move { Ok(attempts_of(&name)) })
-            .name("attempts")
-            .await?;
+        let attempts = ctx.run(move || async move { Ok(attempts_of(&name)) }).name("attempts").await?;
         Ok(attempts.into())
     }
 }
@@ -131,21 +104,14 @@ fn add(ctx: &ObjectContext<'_>) {
     drop(counter.add(1).send());
 }
 
-#[object(invocation_retry_policy(
-    initial_interval = "1ms",
-    max_attempts = 1,
-    on_max_attempts = "kill"
-))]
+#[object(invocation_retry_policy(initial_interval = "1ms", max_attempts = 1, on_max_attempts = "kill"))]
 impl Drifting {
     #[handler(name = "sleepOrCall")]
     async fn sleep_or_call(&self, ctx: ObjectContext<'_>) -> HandlerResult<()> {
         if is_odd(&ctx, "sleepOrCall") {
             ctx.sleep(Duration::from_millis(100)).await?;
         } else {
-            ctx.object_client::<CounterClient>("drift")
-                .get()
-                .call()
-                .await?;
+            ctx.object_client::<CounterClient>("drift").get().call().await?;
         }
         add(&ctx);
         Ok(())
@@ -178,11 +144,7 @@ impl Drifting {
 
     #[handler(name = "setDifferent")]
     async fn set_different(&self, ctx: ObjectContext<'_>) -> HandlerResult<()> {
-        let name = if is_odd(&ctx, "setDifferent") {
-            "a"
-        } else {
-            "b"
-        };
+        let name = if is_odd(&ctx, "setDifferent") { "a" } else { "b" };
         ctx.set(name, "value".to_owned());
         ctx.sleep(Duration::from_millis(100)).await?;
         add(&ctx);

@@ -49,11 +49,7 @@ pub(crate) struct Dance {
 }
 
 fn check(holds: bool, problem: impl FnOnce() -> String) -> Result<(), TerminalError> {
-    if holds {
-        Ok(())
-    } else {
-        Err(TerminalError::new(problem()))
-    }
+    if holds { Ok(()) } else { Err(TerminalError::new(problem())) }
 }
 
 /// A started operation, with its value as text.
@@ -69,11 +65,7 @@ impl Fuzz {
     }
 
     #[handler]
-    async fn interpret(
-        &self,
-        ctx: ObjectContext<'_>,
-        program: Json<Program>,
-    ) -> HandlerResult<String> {
+    async fn interpret(&self, ctx: ObjectContext<'_>, program: Json<Program>) -> HandlerResult<String> {
         let mut begun: HashMap<usize, (Begun<'_>, Option<String>)> = HashMap::new();
         let echo = |index: usize| format!("echo-{index}");
         for (index, op) in program.0.0.into_iter().enumerate() {
@@ -84,9 +76,7 @@ impl Fuzz {
                     let name = NAMES[key as usize % NAMES.len()];
                     let value = ctx.get::<String>(name).await?;
                     let expected = format!("value-{key}");
-                    check(value.is_none() || value == Some(expected), || {
-                        format!("read {value:?}")
-                    })?;
+                    check(value.is_none() || value == Some(expected), || format!("read {value:?}"))?;
                 }
                 Op::Clear { key } => ctx.clear(&format!("key-{key}")),
                 Op::Increment => {
@@ -99,13 +89,9 @@ impl Fuzz {
                 }
                 Op::Sleep { ms } => ctx.sleep(Duration::from_millis(ms)).await?,
                 Op::Run => {
-                    let value: String = ctx
-                        .run(move || async move { Ok(format!("run-{index}")) })
-                        .name("value")
-                        .await?;
-                    check(value == format!("run-{index}"), || {
-                        "a run changed its result".to_owned()
-                    })?;
+                    let value: String =
+                        ctx.run(move || async move { Ok(format!("run-{index}")) }).name("value").await?;
+                    check(value == format!("run-{index}"), || "a run changed its result".to_owned())?;
                 }
                 Op::SlowRun => {
                     ctx.run(|| async {
@@ -128,19 +114,14 @@ impl Fuzz {
                 Op::CaughtCall => {
                     let outcome = helper.fail().call().await;
                     let failure = outcome.err().map(|failure| failure.message().to_owned());
-                    check(failure.as_deref() == Some("always fails"), || {
-                        format!("{failure:?}")
-                    })?;
+                    check(failure.as_deref() == Some("always fails"), || format!("{failure:?}"))?;
                 }
                 Op::Call => {
                     let call = helper.echo(echo(index)).call();
                     begun.insert(index, (Box::pin(call), Some(echo(index))));
                 }
                 Op::SlowCall { ms } => {
-                    let later = Json(Later {
-                        ms,
-                        text: echo(index),
-                    });
+                    let later = Json(Later { ms, text: echo(index) });
                     let call = helper.echo_later(later).call();
                     begun.insert(index, (Box::pin(call), Some(echo(index))));
                 }
@@ -167,16 +148,12 @@ impl Fuzz {
                     ctx.resolve_awakeable(&theirs, "go".to_owned());
                 }
                 Op::Nested { key, program } => {
-                    let call = ctx
-                        .object_client::<FuzzClient>(key)
-                        .interpret(Json(program))
-                        .call();
+                    let call = ctx.object_client::<FuzzClient>(key).interpret(Json(program)).call();
                     begun.insert(index, (Box::pin(call), Some("done".to_owned())));
                 }
                 Op::Await { index } => {
-                    let (awaited, expected) = begun
-                        .remove(&index)
-                        .ok_or_else(|| TerminalError::new(format!("{index} was not begun")))?;
+                    let (awaited, expected) =
+                        begun.remove(&index).ok_or_else(|| TerminalError::new(format!("{index} was not begun")))?;
                     let outcome = awaited.await;
                     check(outcome.as_ref().ok() == expected.as_ref(), || {
                         format!("command {index}: {outcome:?} instead of {expected:?}")
@@ -241,9 +218,5 @@ impl FuzzHelper {
 
 fn increment(ctx: &Context<'_>, key: String) {
     let program = Json(Program(vec![Op::Increment]));
-    drop(
-        ctx.object_client::<FuzzClient>(key)
-            .interpret(program)
-            .send(),
-    );
+    drop(ctx.object_client::<FuzzClient>(key).interpret(program).send());
 }

@@ -2,10 +2,7 @@
 //!
 //! Listens on `PORT` or a free port, and prints `listening on 127.0.0.1:PORT`.
 
-#![allow(
-    missing_docs,
-    reason = "the SDK's macros generate methods without documentation"
-)]
+#![allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 #![allow(clippy::too_many_lines, reason = "tests")]
 
 mod basics;

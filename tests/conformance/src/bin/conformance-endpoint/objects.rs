@@ -29,11 +29,7 @@ impl Counter {
     }
 
     #[handler(name = "slowAdd")]
-    async fn slow_add(
-        &self,
-        ctx: ObjectContext<'_>,
-        slow: Json<Slow>,
-    ) -> HandlerResult<Json<Change>> {
+    async fn slow_add(&self, ctx: ObjectContext<'_>, slow: Json<Slow>) -> HandlerResult<Json<Change>> {
         let before = ctx.get::<i64>("count").await?.unwrap_or(0);
         ctx.sleep(Duration::from_millis(slow.0.ms)).await?;
         let after = before + slow.0.amount;
@@ -106,10 +102,7 @@ impl Map {
         let mut entries = Vec::new();
         for name in &names {
             let value = ctx.get::<String>(name).await?.unwrap_or_default();
-            entries.push(Entry {
-                name: name.clone(),
-                value,
-            });
+            entries.push(Entry { name: name.clone(), value });
         }
         ctx.clear_all();
         Ok(Json(entries))
@@ -139,10 +132,7 @@ pub(crate) struct List;
 impl List {
     #[handler]
     async fn append(&self, ctx: ObjectContext<'_>, text: String) -> HandlerResult<()> {
-        let mut list = ctx
-            .get::<Json<Vec<String>>>("list")
-            .await?
-            .unwrap_or(Json(Vec::new()));
+        let mut list = ctx.get::<Json<Vec<String>>>("list").await?.unwrap_or(Json(Vec::new()));
         list.0.push(text);
         ctx.set("list", list);
         Ok(())
@@ -228,10 +218,7 @@ impl Gate {
 
     #[handler]
     async fn peek(&self, ctx: SharedWorkflowContext<'_>) -> HandlerResult<String> {
-        Ok(ctx
-            .peek_promise::<String>("gate")
-            .await?
-            .unwrap_or_default())
+        Ok(ctx.peek_promise::<String>("gate").await?.unwrap_or_default())
     }
 
     #[handler]

@@ -37,10 +37,7 @@ impl CancelBlocker {
     #[handler]
     async fn block(&self, ctx: ObjectContext<'_>, operation: String) -> HandlerResult<()> {
         let (id, released) = ctx.awakeable::<String>();
-        ctx.object_client::<HolderClient>(ctx.key())
-            .hold(id)
-            .call()
-            .await?;
+        ctx.object_client::<HolderClient>(ctx.key()).hold(id).call().await?;
         released.await?;
         match operation.as_str() {
             "call" => {
@@ -83,10 +80,7 @@ pub(crate) struct KillRunner;
 impl KillRunner {
     #[handler]
     async fn start(&self, ctx: ObjectContext<'_>) -> HandlerResult<()> {
-        ctx.object_client::<KillChainClient>(ctx.key())
-            .recurse()
-            .call()
-            .await?;
+        ctx.object_client::<KillChainClient>(ctx.key()).recurse().call().await?;
         Ok(())
     }
 }
@@ -100,10 +94,7 @@ impl KillChain {
         let (id, released) = ctx.awakeable::<String>();
         drop(ctx.object_client::<HolderClient>(ctx.key()).hold(id).send());
         released.await?;
-        ctx.object_client::<KillChainClient>(ctx.key())
-            .recurse()
-            .call()
-            .await?;
+        ctx.object_client::<KillChainClient>(ctx.key()).recurse().call().await?;
         Ok(())
     }
 

@@ -24,10 +24,7 @@ impl Versioned {
     async fn spanning(&self, ctx: ObjectContext<'_>) -> HandlerResult<Json<Vec<String>>> {
         let first = own_version();
         let (id, value) = ctx.awakeable::<String>();
-        ctx.object_client::<HolderClient>(ctx.key())
-            .hold(id)
-            .call()
-            .await?;
+        ctx.object_client::<HolderClient>(ctx.key()).hold(id).call().await?;
         let between = value.await?;
         Ok(Json(vec![first, between, own_version()]))
     }
@@ -57,10 +54,7 @@ impl Fragile {
     #[handler(name = "runThenFail")]
     async fn run_then_fail(&self, ctx: ObjectContext<'_>, text: String) -> HandlerResult<String> {
         let value = if is_mended(ctx.key()) { "new" } else { "old" };
-        let value: String = ctx
-            .run(move || async move { Ok(value.to_owned()) })
-            .name("value")
-            .await?;
+        let value: String = ctx.run(move || async move { Ok(value.to_owned()) }).name("value").await?;
         if !is_mended(ctx.key()) {
             return Err(TerminalError::new("broken on purpose").into());
         }
@@ -88,10 +82,8 @@ pub(crate) struct Short;
 impl Short {
     #[handler]
     async fn attempt(&self, ctx: Context<'_>, name: String) -> HandlerResult<u32> {
-        let attempts = ctx
-            .run(move || async move { Ok(count_attempt(&format!("short {name}"))) })
-            .name("count")
-            .await?;
+        let attempts =
+            ctx.run(move || async move { Ok(count_attempt(&format!("short {name}"))) }).name("count").await?;
         Ok(attempts)
     }
 }

@@ -20,10 +20,7 @@ impl Operator {
                 assert!(Instant::now() < deadline, "{}", self.why(id).await);
                 self.follow_advice(id).await;
             }
-            assert!(
-                Instant::now() < deadline,
-                "a compensation was interrupted, or {ids:?} are stuck"
-            );
+            assert!(Instant::now() < deadline, "a compensation was interrupted, or {ids:?} are stuck");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let ids = Vec::from_iter(std::mem::take(&mut self.seen));
@@ -63,8 +60,7 @@ impl Operator {
         let is_done = match (advice, text(&last["waits_for"])) {
             ("wake", _) => self.wake(id).await,
             ("complete-awakeable", _) => {
-                self.abide(&["invocations", "complete", text(&last["awakeables"][0]), "1"])
-                    .await
+                self.abide(&["invocations", "complete", text(&last["awakeables"][0]), "1"]).await
             }
             ("resume", _) => self.resume(id, "keep").await,
             ("release" | "resume-on-latest", _) => {
@@ -82,10 +78,7 @@ impl Operator {
             return assert_ne!(self.row(id).await, before, "{why}");
         }
         self.count(format!("advised {advice}"));
-        if matches!(
-            (advice, text(&last["waits_for"])),
-            ("wake", "sleep") | ("complete-awakeable", _)
-        ) {
+        if matches!((advice, text(&last["waits_for"])), ("wake", "sleep") | ("complete-awakeable", _)) {
             self.assert_continues(id, passed, &before).await;
         }
     }
@@ -94,13 +87,9 @@ impl Operator {
     async fn assert_continues(&self, id: &str, passed: usize, before: &Value) {
         eventually(&format!("{id} continues"), async || {
             let (row, why) = (self.row(id).await, self.why(id).await);
-            let added =
-                row["journal_size"].as_u64().unwrap() - before["journal_size"].as_u64().unwrap();
+            let added = row["journal_size"].as_u64().unwrap() - before["journal_size"].as_u64().unwrap();
             let has_passed = passed < self.ledger.history(id, |it| it.passed.len());
-            require(
-                has_passed || 1 < added || why["advice"] == "change-rule",
-                (row, why),
-            )
+            require(has_passed || 1 < added || why["advice"] == "change-rule", (row, why))
         })
         .await;
     }

@@ -1,7 +1,7 @@
 //! An operator applies random operations to random programs, and then follows `why` until all work is complete.
 //!
-//! The programs wait for hours, so that operations meet them in every kind of wait. [`operator`] checks the effect of each
-//! operation. A seed determines the programs and the choices, but not the timing.
+//! The programs wait for hours, so that operations meet them in every kind of wait. [`operator`] checks the effect of
+//! each operation. A seed determines the programs and the choices, but not the timing.
 
 mod advice;
 mod operator;
@@ -30,10 +30,7 @@ async fn many_operations_have_their_effect_while_nodes_are_killed() {
     let counts = run(3, 100..130).await;
     for wait in ["call", "promise", "retry", "signal", "sleep"] {
         for operation in ["pause", "resume", "cancel", "check", "move"] {
-            assert!(
-                counts.contains_key(&format!("{operation} {wait}")),
-                "no {operation} in {wait}"
-            );
+            assert!(counts.contains_key(&format!("{operation} {wait}")), "no {operation} in {wait}");
         }
     }
     for done in [
@@ -55,8 +52,7 @@ async fn run(nodes: usize, seeds: Range<u64>) -> BTreeMap<String, usize> {
     let config = "worker.invoker.inactivity-timeout = \"300ms\"\n\
         default-retry-policy = { initial-interval = \"1h\", max-interval = \"1h\" }";
     let options = Options::small().with_config(config);
-    let mut operator =
-        Operator::new(Cluster::start(nodes, options).await, Ledger::operated()).await;
+    let mut operator = Operator::new(Cluster::start(nodes, options).await, Ledger::operated()).await;
     for seed in seeds {
         println!("seed {seed}");
         operator.begin(seed);
@@ -72,18 +68,8 @@ async fn run(nodes: usize, seeds: Range<u64>) -> BTreeMap<String, usize> {
     }
     let counts = operator.counts;
     println!("{counts:?}");
-    for done in [
-        "pause",
-        "resume",
-        "cancel",
-        "wake",
-        "check",
-        "move",
-        "rollback",
-        "remove",
-        "advised",
-        "compensation",
-    ] {
+    for done in ["pause", "resume", "cancel", "wake", "check", "move", "rollback", "remove", "advised", "compensation"]
+    {
         assert!(counts.keys().any(|it| it.starts_with(done)), "no {done}");
     }
     counts
@@ -104,34 +90,24 @@ async fn send_programs(cluster: &Cluster, seed: u64) {
             body,
             finale: Finale::Wait(ends[(seed as usize + index) % ends.len()]),
         };
-        let url = format!(
-            "{}/{}/{send}",
-            cluster.ingress(0),
-            world::path(&run, target)
-        );
+        let url = format!("{}/{}/{send}", cluster.ingress(0), world::path(&run, target));
         let accepted = cluster.api().post(&url, &json!(input)).await;
         accepted.expect_success();
     }
 }
 
-/// What generated programs avoid or seldom have: a deadlock beside another call, an open promise, a lasting failure, and a
-/// sleep after a timeout that has lost its race.
+/// What generated programs avoid or seldom have: a deadlock beside another call, an open promise, a lasting failure,
+/// and a sleep after a timeout that has lost its race.
 fn rare_waits() -> [(Target, Vec<Step>); 4] {
     let call = |target, body| Part::Call { target, body };
     let object = Target::Object(150);
     let deadlock = Step::Start {
-        parts: vec![
-            call(Target::Object(151), vec![Step::Sleep(0)]),
-            call(object, Vec::new()),
-        ],
+        parts: vec![call(Target::Object(151), vec![Step::Sleep(0)]), call(object, Vec::new())],
         meanwhile: Vec::new(),
         wait: Wait::AsTheyCome,
         propagate: false,
     };
-    let race = Step::Race {
-        part: call(Target::Service, Vec::new()),
-        never: vec![Never::Sleep],
-    };
+    let race = Step::Race { part: call(Target::Service, Vec::new()), never: vec![Never::Sleep] };
     [
         (object, vec![deadlock]),
         (Target::Workflow(152), vec![Step::Promise(0)]),

@@ -61,14 +61,8 @@ impl Operator {
         let (operation, is_done) = match self.random.random_range(0..40) {
             0..5 => ("pause", self.pause(id).await),
             5..10 => ("resume", self.resume(id, "keep").await),
-            10 | 11 => (
-                "cancel",
-                !self.cancelled.contains(id) && self.cancel(id).await,
-            ),
-            12 => (
-                "cancel",
-                self.cancel_all(&ids[..ids.len().div_ceil(2)]).await,
-            ),
+            10 | 11 => ("cancel", !self.cancelled.contains(id) && self.cancel(id).await),
+            12 => ("cancel", self.cancel_all(&ids[..ids.len().div_ceil(2)]).await),
             13..17 => ("wake", self.wake(id).await),
             17..22 => ("check", self.check(&ids, &deployment).await),
             22..28 => ("move", self.move_to(id, &deployment).await),
@@ -80,20 +74,14 @@ impl Operator {
         };
         println!("{operation} {id} ({deployment}): {is_done}");
         if is_done {
-            self.count(format!(
-                "{operation} {}",
-                text(&why["links"][0]["waits_for"])
-            ));
+            self.count(format!("{operation} {}", text(&why["links"][0]["waits_for"])));
         }
     }
 
     async fn pause(&self, id: &str) -> bool {
         let is_done = accepted(&self.cluster.operate(0, id, "pause").await);
         if is_done && self.row(id).await["status"] != "paused" {
-            assert!(
-                self.is_cancelled(id).await,
-                "only a cancellation resumes {id}"
-            );
+            assert!(self.is_cancelled(id).await, "only a cancellation resumes {id}");
         }
         is_done
     }
@@ -107,8 +95,7 @@ impl Operator {
 
     pub(super) async fn cancel(&mut self, id: &str) -> bool {
         // A counter records compensations.
-        let is_done =
-            !self.is_counter(id).await && accepted(&self.cluster.operate(0, id, "cancel").await);
+        let is_done = !self.is_counter(id).await && accepted(&self.cluster.operate(0, id, "cancel").await);
         if is_done {
             self.assert_cancelled(id).await;
         }
@@ -121,10 +108,7 @@ impl Operator {
             selected.extend((!self.is_counter(id).await).then_some(id));
         }
         let path = "internal/invocations_batch_operations/cancel";
-        let answer = self
-            .post(path, json!({ "invocation_ids": selected }))
-            .await
-            .expect_success();
+        let answer = self.post(path, json!({ "invocation_ids": selected })).await.expect_success();
         let succeeded = answer["succeeded"].as_array().unwrap();
         for id in succeeded {
             self.assert_cancelled(text(id)).await;
@@ -134,10 +118,7 @@ impl Operator {
 
     async fn assert_cancelled(&mut self, id: &str) {
         // One that has not started is deleted.
-        assert!(
-            self.is_cancelled(id).await || self.row(id).await["id"].is_null(),
-            "{id}"
-        );
+        assert!(self.is_cancelled(id).await || self.row(id).await["id"].is_null(), "{id}");
         self.cancelled.insert(id.to_owned());
     }
 
@@ -146,9 +127,7 @@ impl Operator {
         let path = format!("api/v1/invocations/{id}/wake");
         let is_done = accepted(&self.post(&path, Value::Null).await);
         let after = self.row(id).await;
-        let has_changed = ["status", "journal_size"]
-            .iter()
-            .any(|field| before[field] != after[field]);
+        let has_changed = ["status", "journal_size"].iter().any(|field| before[field] != after[field]);
         assert!(!is_done || has_changed, "{after}");
         is_done
     }
@@ -156,10 +135,7 @@ impl Operator {
     pub(super) async fn check(&self, ids: &[String], deployment: &str) -> bool {
         let path = format!("api/v1/deployments/{deployment}/replays");
         for ids in ids.chunks(100) {
-            let answer = self
-                .post(&path, json!({ "invocation_ids": ids }))
-                .await
-                .expect_success();
+            let answer = self.post(&path, json!({ "invocation_ids": ids })).await.expect_success();
             for result in answer["results"].as_array().unwrap() {
                 let is_same = result["verdict"] == "compatible" && result["other_result"] == false;
                 assert!(is_same || result["target"].is_null(), "{result}");
@@ -174,10 +150,7 @@ impl Operator {
         let result = self.post(&path, body).await.expect_success()["results"][0].take();
         assert_ne!(result["verdict"], "incompatible", "{result}");
         let is_done = result["moved"] == true;
-        assert!(
-            !is_done || self.row(id).await["pinned_deployment_id"] == deployment,
-            "{id}"
-        );
+        assert!(!is_done || self.row(id).await["pinned_deployment_id"] == deployment, "{id}");
         is_done
     }
 
@@ -214,12 +187,8 @@ impl Operator {
     }
 
     pub(super) async fn unfinished(&mut self) -> Vec<String> {
-        let found = self
-            .get("api/v1/invocations?status=unfinished&limit=1000")
-            .await;
-        let rows = found["invocations"]
-            .as_array()
-            .unwrap_or_else(|| panic!("{found}"));
+        let found = self.get("api/v1/invocations?status=unfinished&limit=1000").await;
+        let rows = found["invocations"].as_array().unwrap_or_else(|| panic!("{found}"));
         let ids: Vec<_> = rows.iter().map(|it| text(&it["id"]).to_owned()).collect();
         self.seen.extend(ids.clone());
         ids

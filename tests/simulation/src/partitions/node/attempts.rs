@@ -2,7 +2,8 @@
 //!
 //! - A leader retries no sooner and no more often than the policy says, and gives up only after the last attempt.
 //!   [`Visits`] counts the attempts of all leaders together.
-//! - The count of retries that a handler receives begins again when the handler has stored a step, also after a failover.
+//! - The count of retries that a handler receives begins again when the handler has stored a step, also after a
+//!   failover.
 //! - A leader runs no more attempts at once than a rule allows, and all leaders together keep its rate.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -60,26 +61,13 @@ type LeaderId = usize;
 
 impl Attempts {
     pub(crate) fn new(checks: Checks, visits: Visits, settings: &Settings) -> Self {
-        let lost_max = if settings.stores_failures() {
-            1
-        } else {
-            ATTEMPTS_MAX
-        };
-        Self {
-            state: Arc::default(),
-            checks,
-            visits,
-            lost_max,
-        }
+        let lost_max = if settings.stores_failures() { 1 } else { ATTEMPTS_MAX };
+        Self { state: Arc::default(), checks, visits, lost_max }
     }
 
     /// Passes the attempts of a node's leaders to its invoker. The effects of programs arrive after `lag`.
     pub(super) fn watch(&self, invoker: Invoker, lag: Duration) -> Arc<dyn RunAttempts> {
-        Arc::new(Watched {
-            invoker,
-            attempts: self.clone(),
-            lag,
-        })
+        Arc::new(Watched { invoker, attempts: self.clone(), lag })
     }
 
     /// Checks that an invocation has used all of its attempts, and stops counting them.
@@ -97,12 +85,7 @@ impl Attempts {
     fn started(&self, leader: LeaderId, attempt: &Attempt) -> Result<(), String> {
         let (id, service) = (attempt.invocation, &attempt.target.service);
         let mut state = self.state.lock();
-        if always_fails(service)
-            && state
-                .last_leaders
-                .insert(id, leader)
-                .is_some_and(|last| last != leader)
-        {
+        if always_fails(service) && state.last_leaders.insert(id, leader).is_some_and(|last| last != leader) {
             self.visits.excuse(id, self.lost_max);
         }
         if service == "Climber" && CLIMBED_ENTRIES <= attempt.journal.len() {
@@ -111,9 +94,7 @@ impl Attempts {
             *attempts += 1;
             if *attempts < attempt.retry_count {
                 let count = attempt.retry_count;
-                return Err(format!(
-                    "{id} has {count} retries in {attempts} attempts since its step"
-                ));
+                return Err(format!("{id} has {count} retries in {attempts} attempts since its step"));
             }
         } else if let Some((count, at)) = state.failures.get(&(id, leader))
             && !state.released.contains(&id)
@@ -136,10 +117,7 @@ impl Attempts {
             starts.retain(|at| now() - *at < Duration::from_secs(1));
             starts.push_back(now());
             if RATE.0 + RATE.1 < starts.len() as u32 {
-                return Err(format!(
-                    "{} attempts of {service} in a second",
-                    starts.len()
-                ));
+                return Err(format!("{} attempts of {service} in a second", starts.len()));
             }
         }
         Ok(())
@@ -147,9 +125,7 @@ impl Attempts {
 
     fn ended(&self, leader: LeaderId, id: InvocationId, service: &str, last: Option<&Effect>) {
         let mut state = self.state.lock();
-        if matches!(last, Some(Effect::Failed(failure)) if failure.retry == Retry::Policy)
-            && always_fails(service)
-        {
+        if matches!(last, Some(Effect::Failed(failure)) if failure.retry == Retry::Policy) && always_fails(service) {
             let (count, at) = state.failures.entry((id, leader)).or_insert((0, now()));
             (*count, *at) = (*count + 1, now());
         } else if service == "Climber" && matches!(last, Some(Effect::Failed(_))) {
@@ -160,9 +136,7 @@ impl Attempts {
 
     fn leader(&self, effects: &mpsc::Sender<Effects>) -> LeaderId {
         let leaders = &mut self.state.lock().leaders;
-        let is_it = |known: &mpsc::WeakSender<Effects>| {
-            known.upgrade().is_some_and(|it| it.same_channel(effects))
-        };
+        let is_it = |known: &mpsc::WeakSender<Effects>| known.upgrade().is_some_and(|it| it.same_channel(effects));
         leaders.iter().rposition(is_it).unwrap_or_else(|| {
             leaders.push(effects.downgrade());
             leaders.len() - 1
@@ -189,18 +163,11 @@ impl RunAttempts for Watched {
         Box::pin(self.invoker.slot())
     }
 
-    fn start(
-        &self,
-        slot: OwnedSemaphorePermit,
-        attempt: Attempt,
-        effects: mpsc::Sender<Effects>,
-    ) -> AttemptHandle {
+    fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
         let (id, service) = (attempt.invocation, attempt.target.service.clone());
         tracing::debug!(%id, service, journal = attempt.journal.len(), "attempt");
         if service == "Programs" && !self.lag.is_zero() {
-            return self
-                .invoker
-                .start(slot, attempt, delayed(effects, self.lag));
+            return self.invoker.start(slot, attempt, delayed(effects, self.lag));
         }
         let limits = limits(&attempt);
         if limits.is_empty() && !always_fails(&service) {
@@ -238,10 +205,7 @@ fn limits(attempt: &Attempt) -> Vec<(String, u32)> {
     match &*attempt.target.service {
         service @ ("Scoped" | "Limited") => vec![(service.to_owned(), CONCURRENCY)],
         "Nested" => {
-            let token = attempt
-                .idempotency_key
-                .as_ref()
-                .and_then(|it| it.parse().ok());
+            let token = attempt.idempotency_key.as_ref().and_then(|it| it.parse().ok());
             let [team, user] = limit_key(token.expect("the key is the token"));
             let subjects = ["Nested".to_owned(), team.clone(), format!("{team}/{user}")];
             subjects.into_iter().zip(NESTED_CONCURRENCY).collect()

@@ -61,8 +61,8 @@ impl Ingress {
         }
     }
 
-    /// Fails the requests through a node whose process ends, the oldest first. The tasks of a process end in an order that
-    /// depends on former runs, so the clients must be woken before.
+    /// Fails the requests through a node whose process ends, the oldest first. The tasks of a process end in an order
+    /// that depends on former runs, so the clients must be woken before.
     pub(super) fn close(&self, host: HostId) {
         let server = self.0.lock().remove(&host);
         if let Some(server) = server {

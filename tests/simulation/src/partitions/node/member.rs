@@ -132,10 +132,8 @@ impl Composition {
     ) -> Arc<PartitionManager> {
         let surroundings = &self.machine.surroundings;
         let (settings, log_server) = (&surroundings.settings, member.log_server.clone());
-        let options = InvokerOptions {
-            dialer: Some(surroundings.streams.dialer(self.machine.host)),
-            ..settings.invoker.clone()
-        };
+        let options =
+            InvokerOptions { dialer: Some(surroundings.streams.dialer(self.machine.host)), ..settings.invoker.clone() };
         let invoker = Invoker::new(options, schema.clone());
         let dependencies = Dependencies {
             node: member.incarnation(),
@@ -146,19 +144,13 @@ impl Composition {
             schema,
             options: settings.processor.clone(),
             archive: Arc::clone(&self.node.snapshots),
-            disk_full: Arc::new(move || {
-                log_server
-                    .as_ref()
-                    .is_some_and(|it| !it.has_room_to_apply())
-            }),
+            disk_full: Arc::new(move || log_server.as_ref().is_some_and(|it| !it.has_room_to_apply())),
             fatal: Arc::new(move |reason| {
                 tracing::warn!(reason, "fatal error of a partition store");
                 fail();
             }),
         };
-        let attempts = surroundings
-            .attempts
-            .watch(invoker.clone(), settings.effects_lag);
+        let attempts = surroundings.attempts.watch(invoker.clone(), settings.effects_lag);
         let partitions = PartitionManager::start(dependencies, Some((stores, attempts)));
         let directory = InstanceDirectory::new(partitions.router());
         invoker.follow_instances(Arc::new(Instances(directory)));
@@ -166,11 +158,7 @@ impl Composition {
     }
 
     /// Publishes the stored schema, and looks after its ramps.
-    async fn follow_releases(
-        &self,
-        schema: &watch::Sender<Arc<Schema>>,
-        partitions: &PartitionManager,
-    ) {
+    async fn follow_releases(&self, schema: &watch::Sender<Arc<Schema>>, partitions: &PartitionManager) {
         let publish = async {
             let (mut views, mut known) = (self.node.metadata.watch(), None);
             loop {

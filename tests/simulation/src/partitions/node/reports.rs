@@ -31,21 +31,14 @@ pub(super) async fn support(member: &Member, version: u32) {
     let withheld = (Feature::Learners.name()).filter(|_| flaws.into_iter().any(flaw::is_planted));
     let features = Feature::names();
     let features = features.filter(|it| version == STATE_MACHINE_VERSION && Some(*it) != withheld);
-    let supports = Supports {
-        state_machine: version,
-        features: features.map(str::to_owned).collect(),
-        ..Supports::default()
-    };
+    let supports =
+        Supports { state_machine: version, features: features.map(str::to_owned).collect(), ..Supports::default() };
     let announce = |nodes: &mut Nodes| {
         let entry = nodes.nodes.get_mut(&member.joined.node);
         let former = entry.map(|it| std::mem::replace(&mut it.supports, supports.clone()));
         Ok(former.is_some_and(|former| former != supports))
     };
-    while commit::change(&member.metadata, announce)
-        .boxed()
-        .await
-        .is_err()
-    {
+    while commit::change(&member.metadata, announce).boxed().await.is_err() {
         sleep(REPORT_INTERVAL / 5).await;
     }
 }

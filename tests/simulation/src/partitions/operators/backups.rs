@@ -46,10 +46,7 @@ impl Failover {
 }
 
 /// Like [`restore_backup`], but the leaders change between the holds and the cuts of the backup.
-pub(crate) fn restore_backup_of_failover(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-) -> Result<(), Violation> {
+pub(crate) fn restore_backup_of_failover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     let backup = create_backup(cluster, parts, Failover::BeforeCuts)?;
     lose_all_and_restore(cluster, parts, backup)
 }
@@ -68,11 +65,7 @@ pub fn restore_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
     lose_all_and_restore(cluster, parts, backup)
 }
 
-fn lose_all_and_restore(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    backup: String,
-) -> Result<(), Violation> {
+fn lose_all_and_restore(cluster: &mut ControlPlane, parts: &Parts, backup: String) -> Result<(), Violation> {
     let until_loss = cluster.random().millis(0..3000);
     cluster.run_for(until_loss)?;
     cluster.lose_all();
@@ -92,11 +85,7 @@ fn lose_all_and_restore(
 }
 
 /// Returns the ID of the backup.
-fn create_backup(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    failover: Failover,
-) -> Result<String, Violation> {
+fn create_backup(cluster: &mut ControlPlane, parts: &Parts, failover: Failover) -> Result<String, Violation> {
     cluster.settle(RECOVERY_MAX)?;
     let leader = cluster.metadata_leader().unwrap_or(0);
     let host = (leader + 1 + cluster.random().index(cluster.count() - 1)) % cluster.count();
@@ -121,17 +110,15 @@ fn create_backup(
     id.map_err(|error| Violation(format!("no backup: {}", error.message())))
 }
 
-/// Gives the partitions new leaders after their holds, while the answers to `coordinator` are delayed. Then its requests
-/// for the cuts reach one node late, so that the partitions have time to exchange messages between their cuts.
+/// Gives the partitions new leaders after their holds, while the answers to `coordinator` are delayed. Then its
+/// requests for the cuts reach one node late, so that the partitions have time to exchange messages between their cuts.
 fn change_leaders_before_cuts(
     cluster: &mut ControlPlane,
     parts: &Parts,
     coordinator: HostId,
     via: HostId,
 ) -> Result<(), Violation> {
-    let others: Vec<HostId> = (0..cluster.count())
-        .filter(|it| *it != coordinator)
-        .collect();
+    let others: Vec<HostId> = (0..cluster.count()).filter(|it| *it != coordinator).collect();
     let [first, second] = [(); 2].map(|()| cluster.random().millis(DELAY_MS));
     let late = others[cluster.random().index(others.len())];
     for other in &others {
@@ -152,8 +139,8 @@ fn change_leaders_before_cuts(
     Ok(())
 }
 
-/// Lets the leaders on all nodes but `spared` take over again, as the controller does after a failed takeover. The command
-/// for it would wait for the delayed status of the coordinator.
+/// Lets the leaders on all nodes but `spared` take over again, as the controller does after a failed takeover. The
+/// command for it would wait for the delayed status of the coordinator.
 async fn renew_epochs(metadata: Metadata, spared: Option<NodeId>) {
     let renew = |table: &mut PartitionTable| {
         for entry in table.partitions.values_mut() {
@@ -188,19 +175,13 @@ fn restore(cluster: &mut ControlPlane, parts: &Parts, id: String) -> Result<(), 
     tracing::info!(host, "restore the backup");
     cluster.start_all();
     cluster.run_for(STARTED_AFTER)?;
-    let request = PlanRestoreRequest {
-        url: parts.surroundings.url("backups"),
-        id,
-        ..PlanRestoreRequest::default()
-    };
+    let request = PlanRestoreRequest { url: parts.surroundings.url("backups"), id, ..PlanRestoreRequest::default() };
     let ctl = cluster.ctl(host);
     let plan = ctl.call(|to| async { SnapshotsClient::new(to).plan_restore(request).await });
     let plan = cluster.ask(plan)?;
     let plan = plan.map_err(|error| Violation(format!("no restore: {}", error.message())))?;
-    let documents = plan.documents.into_iter().map(|document| FirstDocument {
-        key: document.key,
-        value: document.value,
-    });
+    let documents =
+        plan.documents.into_iter().map(|document| FirstDocument { key: document.key, value: document.value });
     let spec = ProvisionSpec {
         partitions: cluster.partitions().into(),
         replicas: plan.replicas,

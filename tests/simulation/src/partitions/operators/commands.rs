@@ -74,11 +74,7 @@ pub(crate) fn end_drains(cluster: &mut ControlPlane) -> Result<(), Violation> {
 }
 
 /// Deletes the partition stores of a node, which copies them from the others.
-fn rebuild_stores(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    host: HostId,
-) -> Result<(), Violation> {
+fn rebuild_stores(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
     tracing::info!(host, "delete the partition stores");
     cluster.kill(host);
     parts.engines[host].remove_stores();
@@ -90,10 +86,7 @@ fn rebuild_stores(
 ///
 /// # Errors
 /// A rule did not hold, for example because records were lost.
-pub fn recover_outdated_metadata(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-) -> Result<(), Violation> {
+pub fn recover_outdated_metadata(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     let survivor = cluster.random().index(cluster.count());
     tracing::info!(survivor, "the metadata of a server becomes outdated");
@@ -108,11 +101,7 @@ pub fn recover_outdated_metadata(
 }
 
 /// Recovers the metadata after the other servers have lost theirs.
-fn recover_metadata(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    survivor: HostId,
-) -> Result<(), Violation> {
+fn recover_metadata(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId) -> Result<(), Violation> {
     recover_soon(cluster, survivor)?;
     cluster.start_all();
     // An outdated survivor can restore a drain that had ended.
@@ -134,11 +123,7 @@ fn drain(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), 
     wait_until_complete(cluster, parts, MOVED_MAX)
 }
 
-fn change_replication(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    via: HostId,
-) -> Result<(), Violation> {
+fn change_replication(cluster: &mut ControlPlane, parts: &Parts, via: HostId) -> Result<(), Violation> {
     random_replication(cluster).insist(cluster, via)?;
     // A new log server may never overtake busy clients.
     if parts.settings().catches_up_slowly() {

@@ -19,8 +19,9 @@ use crate::world::Violation;
 /// After this time, a node that has started answers an operator.
 const STARTED_AFTER: Duration = Duration::from_secs(1);
 
-/// Recovers the logs of three nodes from one that was cut off. The second node has lost its logs and some partition stores,
-/// so that the other partitions know messages of lost records. The third one returns later, often with all lost records.
+/// Recovers the logs of three nodes from one that was cut off. The second node has lost its logs and some partition
+/// stores, so that the other partitions know messages of lost records. The third one returns later, often with all lost
+/// records.
 ///
 /// Returns the number of lost records. Has no effect unless each log tolerates the loss of a node.
 ///
@@ -29,9 +30,7 @@ const STARTED_AFTER: Duration = Duration::from_secs(1);
 pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u64, Violation> {
     wait_until_idle(cluster, parts)?;
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
-    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| {
-        parts.replicas.unequal(view)
-    })?;
+    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| parts.replicas.unequal(view))?;
     let view = cluster.newest_view().unwrap_or_default();
     let mut entries = view.partition_table.partitions.values();
     if cluster.count() != 3 || entries.any(|it| (it.replicas.len(), it.write_quorum) != (3, 2)) {
@@ -56,10 +55,7 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
     cluster.cut_power(absent);
     damage(cluster, parts, damaged);
     // Otherwise the snapshots would often replace the lost records.
-    parts
-        .durability
-        .repository
-        .set_outage(cluster.random().chance(0.5));
+    parts.durability.repository.set_outage(cluster.random().chance(0.5));
     cluster.set_isolated(survivor, false);
     let kept = recover_from(cluster, parts, [survivor, damaged])?;
     parts.clients.set_pace(Pace::Busy);
@@ -78,11 +74,7 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
     }
     parts.durability.repository.set_outage(false);
     wait_until_complete(cluster, parts, MOVED_MAX)?;
-    Ok(written
-        .iter()
-        .zip(kept)
-        .map(|(written, kept)| written.0.saturating_sub(kept.0))
-        .sum())
+    Ok(written.iter().zip(kept).map(|(written, kept)| written.0.saturating_sub(kept.0)).sum())
 }
 
 /// Lets the partitions exchange messages for some seconds.
@@ -107,38 +99,21 @@ fn damage(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
 }
 
 /// Recovers all logs, and checks that they keep what the stores of these nodes contain. Returns the last kept records.
-fn recover_from(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    hosts: [HostId; 2],
-) -> Result<Vec<Lsn>, Violation> {
+fn recover_from(cluster: &mut ControlPlane, parts: &Parts, hosts: [HostId; 2]) -> Result<Vec<Lsn>, Violation> {
     let engines = hosts.map(|host| &parts.engines[host]);
-    cluster.wait("a node did not start", RECOVERY_MAX, |_| {
-        engines.iter().all(|engine| !engine.statuses().is_empty())
-    })?;
+    cluster
+        .wait("a node did not start", RECOVERY_MAX, |_| engines.iter().all(|engine| !engine.statuses().is_empty()))?;
     cluster.run_for(STARTED_AFTER)?;
     let mut kept = Vec::new();
     for partition in parts.settings().partition_ids() {
-        let recoveries = || {
-            engines[0]
-                .chain(partition)
-                .unwrap_or_default()
-                .salvaged()
-                .to_vec()
-        };
+        let recoveries = || engines[0].chain(partition).unwrap_or_default().salvaged().to_vec();
         let (before, ctl) = (recoveries().len(), cluster.ctl(hosts[0]));
-        let stored = engines[0]
-            .on_disk(partition)
-            .max(engines[1].on_disk(partition));
+        let stored = engines[0].on_disk(partition).max(engines[1].on_disk(partition));
         cluster.ask(async move { recover(&ctl, partition).await })?;
-        cluster.wait("a log was not recovered", RECOVERY_MAX, |_| {
-            before < recoveries().len()
-        })?;
+        cluster.wait("a log was not recovered", RECOVERY_MAX, |_| before < recoveries().len())?;
         let last = recoveries()[before].at.previous();
         if last < stored {
-            return Err(Violation(format!(
-                "log {partition} keeps {last} of {stored} stored records"
-            )));
+            return Err(Violation(format!("log {partition} keeps {last} of {stored} stored records")));
         }
         kept.push(last);
     }
@@ -147,11 +122,7 @@ fn recover_from(
 
 fn applied(parts: &Parts, engine: &Engine) -> Vec<Lsn> {
     let of = |partition: PartitionId| Some(engine.reader(partition)?.view().ok()?.applied());
-    parts
-        .settings()
-        .partition_ids()
-        .map(|it| of(it).unwrap_or_default())
-        .collect()
+    parts.settings().partition_ids().map(|it| of(it).unwrap_or_default()).collect()
 }
 
 /// Waits until the logs have lost the records that exist now.

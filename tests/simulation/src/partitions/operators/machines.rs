@@ -11,11 +11,7 @@ use crate::partitions::parts::Parts;
 use crate::world::Violation;
 
 /// Replaces a node with another machine of the same name, whose disks are empty.
-pub(super) fn replace_machine(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    host: HostId,
-) -> Result<(), Violation> {
+pub(super) fn replace_machine(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
     tracing::info!(host, "replace the machine");
     lose_machine(cluster, parts, host)?;
     let pause = cluster.random().millis(0..3000);
@@ -26,11 +22,7 @@ pub(super) fn replace_machine(
 }
 
 /// Turns a machine off and empties all its disks.
-pub(crate) fn lose_machine(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    host: HostId,
-) -> Result<(), Violation> {
+pub(crate) fn lose_machine(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
     // The disks are the evidence for the last trims.
     parts.durability.check_all().map_err(Violation)?;
     cluster.cut_power(host);
@@ -41,9 +33,5 @@ pub(crate) fn lose_machine(
 
 /// Removes a lost node, so that a new one can have its name.
 pub(crate) fn forced_removal(host: HostId) -> Command {
-    Command::Nodes {
-        change: Change::Remove,
-        nodes: vec![node_name(host)],
-        force: true,
-    }
+    Command::Nodes { change: Change::Remove, nodes: vec![node_name(host)], force: true }
 }

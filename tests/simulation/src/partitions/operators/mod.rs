@@ -1,6 +1,6 @@
 //! What operators do to a cluster while clients call it: [`commands`], [`backups`], [`releases`] and [`recover_logs`],
-//! also after [`losses`].
-//! `requests` sends the commands to the real services of a node. `waits` tells when the cluster is ready for the next step.
+//! also after [`losses`]. `requests` sends the commands to the real services of a node. `waits` tells when the cluster
+//! is ready for the next step.
 
 pub mod backups;
 pub mod commands;

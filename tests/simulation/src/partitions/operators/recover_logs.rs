@@ -40,27 +40,16 @@ pub fn lose_first_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<(
 
 /// Empties the log servers and partition stores of two nodes other than `survivor`, and recovers the logs.
 /// Has no effect if a partition has replicas only there.
-pub(super) fn recover_logs(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    survivor: HostId,
-) -> Result<(), Violation> {
+pub(super) fn recover_logs(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId) -> Result<(), Violation> {
     lose_others(cluster, parts, survivor, false)
 }
 
 /// `moves` is whether the leaders move to empty replicas as soon as the recovery is ordered.
-fn lose_others(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    survivor: HostId,
-    moves: bool,
-) -> Result<(), Violation> {
+fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, moves: bool) -> Result<(), Violation> {
     let victims = [1, 2].map(|distance| (survivor + distance) % cluster.count());
     // No message between partitions may be on its way.
     wait_until_idle(cluster, parts)?;
-    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| {
-        parts.replicas.unequal(view)
-    })?;
+    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| parts.replicas.unequal(view))?;
     let view = cluster.newest_view();
     if !view.is_some_and(|view| is_recoverable(&view, &parts.engines, victims)) {
         parts.clients.set_pace(Pace::Slow);
@@ -73,9 +62,7 @@ fn lose_others(
     }
     cluster.start_all();
     // The recovery would give up the records of a node that has not started yet.
-    cluster.wait("a node did not start", RECOVERY_MAX, |_| {
-        parts.engines.iter().all(|it| it.router().is_some())
-    })?;
+    cluster.wait("a node did not start", RECOVERY_MAX, |_| parts.engines.iter().all(|it| it.router().is_some()))?;
     let (ctl, partitions) = (cluster.ctl(survivor), cluster.partitions());
     cluster.operate(survivor, move |metadata| async move {
         for partition in (0..partitions).map(PartitionId) {
@@ -104,22 +91,16 @@ fn is_recoverable(view: &View, engines: &[Engine], victims: [HostId; 2]) -> bool
     })
 }
 
-/// Confirms what the recovery of a log would lose, until it is ordered. Returns the new leader, or `None` if the log has a
-/// quorum.
+/// Confirms what the recovery of a log would lose, until it is ordered. Returns the new leader, or `None` if the log
+/// has a quorum.
 pub(super) async fn recover(ctl: &Ctl, partition: PartitionId) -> Option<NodeId> {
     loop {
         let ordered = match survey_logs(ctl, vec![partition.0.into()]).await {
             Ok(logs) => {
                 let log = logs.into_iter().find(|log| log.stuck)?;
-                let request = RecoverLog {
-                    partition: log.partition,
-                    version: log.version,
-                    kept: log.kept,
-                };
+                let request = RecoverLog { partition: log.partition, version: log.version, kept: log.kept };
                 tracing::info!(%partition, log.kept, log.known, "order a recovery");
-                let order = ctl.call(move |to| async move {
-                    RecoveryClient::new(to).go_on_with_log(request).await
-                });
+                let order = ctl.call(move |to| async move { RecoveryClient::new(to).go_on_with_log(request).await });
                 order.await
             }
             Err(error) => Err(error),

@@ -48,11 +48,7 @@ pub fn release(cluster: &mut ControlPlane, parts: &Parts) -> Result<Released, Vi
     let is_rolled_back = storm(cluster, parts, broken, None)? == Some(ReleaseKind::RolledBack);
     let sound = start(cluster, parts, "/", &[25, 50, 100])?;
     let is_promoted = storm(cluster, parts, sound, Some(&moves))? == Some(ReleaseKind::Promoted);
-    Ok(Released {
-        is_rolled_back,
-        is_promoted,
-        moves: moves.load(Ordering::Relaxed),
-    })
+    Ok(Released { is_rolled_back, is_promoted, moves: moves.load(Ordering::Relaxed) })
 }
 
 /// Injects faults until a ramp has ended. Returns how it has, or `None` if the operator had to roll it back.
@@ -89,9 +85,7 @@ fn storm(
 }
 
 fn settle(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    cluster.wait("a node did not restart", RECOVERY_MAX, |_| {
-        !parts.engines.iter().any(Engine::is_stopping)
-    })?;
+    cluster.wait("a node did not restart", RECOVERY_MAX, |_| !parts.engines.iter().any(Engine::is_stopping))?;
     cluster.settle(RECOVERY_MAX)?;
     end_drains(cluster)
 }
@@ -111,11 +105,7 @@ fn start(
     settle(cluster, parts)?;
     let (schema, id) = catalogue::with_standby(&stored(cluster, parts), parts.settings(), path);
     store(cluster, parts, move |now| {
-        let plan = RampPlan {
-            steps: steps.to_vec(),
-            every: EVERY,
-            invocations_min: 0,
-        };
+        let plan = RampPlan { steps: steps.to_vec(), every: EVERY, invocations_min: 0 };
         start_ramp(&schema, id, &plan, now)
     })?;
     Ok(id)
@@ -135,17 +125,12 @@ fn store(
         commit.await.expect("the cluster is settled");
     })?;
     let is_stored = |cluster: &ControlPlane| releases < stored(cluster, parts).releases().len();
-    cluster
-        .wait("the schema has not changed", RECOVERY_MAX, is_stored)
-        .map(drop)
+    cluster.wait("the schema has not changed", RECOVERY_MAX, is_stored).map(drop)
 }
 
 /// Moves invocations between the first deployment and the candidate, whatever their status is.
 async fn keep_moving(router: PartitionClient, candidate: DeploymentId, moves: Arc<AtomicUsize>) {
-    let search = Search {
-        status: Some(StatusFilter::Unfinished),
-        ..Search::default()
-    };
+    let search = Search { status: Some(StatusFilter::Unfinished), ..Search::default() };
     loop {
         sleep(Duration::from_millis(50)).await;
         let page: BoxFuture<'_, _> = Box::pin(search_page(&router, &search, &|_| true, None, 20));

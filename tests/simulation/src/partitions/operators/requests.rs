@@ -7,9 +7,7 @@ use abide_clock::now;
 use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 use abide_rpc::proto::operations::change_node::Change;
 use abide_rpc::proto::operations::operations_client::OperationsClient;
-use abide_rpc::proto::operations::{
-    ChangeNode, GetConfig, GetHoldings, Reassign, Replication, SetConfig,
-};
+use abide_rpc::proto::operations::{ChangeNode, GetConfig, GetHoldings, Reassign, Replication, SetConfig};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tonic::{Code, Status};
@@ -29,11 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone)]
 pub(crate) enum Command {
     /// `nodes drain`, `undrain` and `remove`, and `metadata-server remove-node` and `add-node`.
-    Nodes {
-        change: Change,
-        nodes: Vec<String>,
-        force: bool,
-    },
+    Nodes { change: Change, nodes: Vec<String>, force: bool },
     /// `config set`, with the number of replicas and the write quorum. Zero is the default.
     Replication(u32, u32),
     /// `partitions placement set` and `partitions leadership set`. Without arguments, all partitions get a new epoch.
@@ -56,9 +50,7 @@ impl Answer {
         };
         let reason = error.message().to_owned();
         match error.code() {
-            Code::FailedPrecondition | Code::NotFound | Code::InvalidArgument | Code::Aborted => {
-                Self::Refused(reason)
-            }
+            Code::FailedPrecondition | Code::NotFound | Code::InvalidArgument | Code::Aborted => Self::Refused(reason),
             _ => Self::Unknown(reason),
         }
     }
@@ -67,22 +59,14 @@ impl Answer {
 impl Command {
     /// Changes the node on a host, without `--force`.
     pub(crate) fn node(change: Change, host: HostId) -> Self {
-        Self::Nodes {
-            change,
-            nodes: vec![node_name(host)],
-            force: false,
-        }
+        Self::Nodes { change, nodes: vec![node_name(host)], force: false }
     }
 
     /// Sends the command once.
     pub(crate) fn send(&self, ctl: &Ctl) -> BoxFuture<'static, Answer> {
         let command = self.clone();
         let answer = match command.clone() {
-            Self::Nodes {
-                change,
-                mut nodes,
-                force,
-            } => {
+            Self::Nodes { change, mut nodes, force } => {
                 let request = ChangeNode {
                     node: nodes.remove(0),
                     further_nodes: nodes,
@@ -94,24 +78,13 @@ impl Command {
                 call.map(Answer::of).boxed()
             }
             Self::Replication(replicas, write_quorum) => {
-                let replication = Replication {
-                    replicas,
-                    write_quorum,
-                    ..Replication::default()
-                };
-                let request = SetConfig {
-                    replication: Some(replication),
-                    ..SetConfig::default()
-                };
-                let call = ctl.call(move |to| async move {
-                    OperationsClient::new(to).change_config(request).await
-                });
+                let replication = Replication { replicas, write_quorum, ..Replication::default() };
+                let request = SetConfig { replication: Some(replication), ..SetConfig::default() };
+                let call = ctl.call(move |to| async move { OperationsClient::new(to).change_config(request).await });
                 call.map(Answer::of).boxed()
             }
             Self::Reassign(request) => {
-                let call = ctl.call(|to| async {
-                    OperationsClient::new(to).reassign_partitions(request).await
-                });
+                let call = ctl.call(|to| async { OperationsClient::new(to).reassign_partitions(request).await });
                 call.map(Answer::of).boxed()
             }
         };
@@ -137,26 +110,17 @@ impl Command {
 }
 
 /// The `--wait` of `abidectl config set`.
-pub(crate) fn wait_for_replication(
-    cluster: &mut ControlPlane,
-    via: HostId,
-) -> Result<(), Violation> {
+pub(crate) fn wait_for_replication(cluster: &mut ControlPlane, via: HostId) -> Result<(), Violation> {
     let ctl = cluster.ctl(via);
     poll(cluster, "`config set --wait` does not return", || {
         let config = ctl.call(|to| async { OperationsClient::new(to).config(GetConfig {}).await });
-        let left = config.map(|config| {
-            config.map(|it| (!it.unreconciled.is_empty()).then(|| format!("{it:?}")))
-        });
+        let left = config.map(|config| config.map(|it| (!it.unreconciled.is_empty()).then(|| format!("{it:?}"))));
         left.boxed()
     })
 }
 
 /// The `--wait` of `abidectl nodes drain`.
-pub(crate) fn wait_for_drain(
-    cluster: &mut ControlPlane,
-    via: HostId,
-    node: &str,
-) -> Result<(), Violation> {
+pub(crate) fn wait_for_drain(cluster: &mut ControlPlane, via: HostId, node: &str) -> Result<(), Violation> {
     let ctl = cluster.ctl(via);
     poll(cluster, "`nodes drain --wait` does not return", || {
         let node = node.to_owned();
@@ -198,20 +162,13 @@ pub(crate) fn wait_until_healthy(cluster: &mut ControlPlane, via: HostId) -> Res
         let mut problems = status.problems.into_iter();
         let found = problems.find(|problem| problem.severity != "notice");
         let has_spare = status.tolerance.is_some_and(|it| 0 < it.nodes);
-        (found.map(|problem| problem.message))
-            .or_else(|| (!has_spare).then(|| "no node may fail".to_owned()))
+        (found.map(|problem| problem.message)).or_else(|| (!has_spare).then(|| "no node may fail".to_owned()))
     };
-    poll(cluster, "status does not become healthy", || {
-        ctl.status().map(move |status| status.map(find)).boxed()
-    })
+    poll(cluster, "status does not become healthy", || ctl.status().map(move |status| status.map(find)).boxed())
 }
 
 /// Repeats a request until its reply names nothing that is left to do.
-fn poll(
-    cluster: &mut ControlPlane,
-    what: &str,
-    request: impl Fn() -> Call<Option<String>>,
-) -> Result<(), Violation> {
+fn poll(cluster: &mut ControlPlane, what: &str, request: impl Fn() -> Call<Option<String>>) -> Result<(), Violation> {
     let deadline = now() + MOVED_MAX;
     loop {
         let left = match cluster.ask(request())? {

@@ -58,13 +58,9 @@ fn moving(view: &View) -> Option<String> {
 /// Pauses the clients, and waits until their jobs have ended and the partitions have done all work.
 pub(crate) fn wait_until_idle(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     parts.clients.set_pace(Pace::Paused);
-    wait_for(cluster, "jobs did not end", 2 * RECOVERY_MAX, |_| {
-        parts.clients.unfinished(now())
-    })?;
+    wait_for(cluster, "jobs did not end", 2 * RECOVERY_MAX, |_| parts.clients.unfinished(now()))?;
     cluster.settle(RECOVERY_MAX)?;
-    wait_for(cluster, "work was not done", RECOVERY_MAX, |view| {
-        parts.replicas.unfinished(view, false)
-    })
+    wait_for(cluster, "work was not done", RECOVERY_MAX, |view| parts.replicas.unfinished(view, false))
 }
 
 /// Waits until `problem` finds none in the newest metadata. The violation names the last one.

@@ -30,11 +30,7 @@ enum Advised {
 fn advised(problem: &Problem) -> Vec<Advised> {
     let change = |change, node: &str, force| {
         let nodes = vec![node.to_owned()];
-        Some(Advised::Command(Command::Nodes {
-            change,
-            nodes,
-            force,
-        }))
+        Some(Advised::Command(Command::Nodes { change, nodes, force }))
     };
     let parse = |quoted: &str| {
         let words: Vec<&str> = quoted.strip_prefix("abidectl ")?.split(' ').collect();
@@ -73,17 +69,11 @@ pub(super) fn follow_advice(operator: &mut Operator<'_>) -> Result<(), Violation
         return Ok(());
     };
     let ended = problem.clone();
-    wait_for_status(operator.cluster, via, move |it| {
-        (&it.code, &it.subjects) == (&ended.code, &ended.subjects)
-    })
+    wait_for_status(operator.cluster, via, move |it| (&it.code, &it.subjects) == (&ended.code, &ended.subjects))
 }
 
 /// Repeats a step while status advises it. Returns `false` if the advice has changed before the step was accepted.
-fn insist(
-    operator: &mut Operator<'_>,
-    problem: &Problem,
-    step: &Advised,
-) -> Result<bool, Violation> {
+fn insist(operator: &mut Operator<'_>, problem: &Problem, step: &Advised) -> Result<bool, Violation> {
     // Status and the command see the cluster at different moments, so one refusal proves nothing.
     let deadline = now() + RECOVERY_MAX / 3;
     loop {
@@ -99,9 +89,7 @@ fn insist(
         }
         if deadline < now() {
             let Problem { code, advice, .. } = problem;
-            return Err(Violation(format!(
-                "the problem {code} advises '{advice}', but {step:?} ends with {answer:?}"
-            )));
+            return Err(Violation(format!("the problem {code} advises '{advice}', but {step:?} ends with {answer:?}")));
         }
     }
 }

@@ -18,16 +18,7 @@ use crate::random::Random;
 use crate::world::Violation;
 
 /// The numbers of replicas and the write quorums that the operator sets. Zero is the default.
-const REPLICATIONS: [(u32, u32); 8] = [
-    (0, 0),
-    (3, 2),
-    (3, 2),
-    (3, 3),
-    (2, 2),
-    (2, 1),
-    (1, 1),
-    (5, 3),
-];
+const REPLICATIONS: [(u32, u32); 8] = [(0, 0), (3, 2), (3, 2), (3, 3), (2, 2), (2, 1), (1, 1), (5, 3)];
 
 /// Runs a random command, and checks its effect.
 pub(super) fn any_command(operator: &mut Operator<'_>) -> Result<(), Violation> {
@@ -43,10 +34,7 @@ pub(super) fn command_amid_fault(operator: &mut Operator<'_>) -> Result<(), Viol
     };
     let cluster = &mut *operator.cluster;
     let sent = cluster.begin(chosen.send(&cluster.ctl(via)));
-    let (delay, duration) = (
-        cluster.random().millis(0..8),
-        cluster.random().millis(0..2000),
-    );
+    let (delay, duration) = (cluster.random().millis(0..8), cluster.random().millis(0..2000));
     cluster.run_for(delay)?;
     if cluster.random().chance(0.5) {
         cluster.freeze(victim, duration);
@@ -138,11 +126,7 @@ fn random_command(operator: &Operator<'_>) -> Command {
         6 | 7 => nodes(Change::Remove, &[host], true),
         8 => Command::node(Change::TakeVote, host),
         9 => Command::node(Change::GiveVote, host),
-        10 => Command::Reassign(Reassign {
-            partitions,
-            leader: node_name(host),
-            ..Reassign::default()
-        }),
+        10 => Command::Reassign(Reassign { partitions, leader: node_name(host), ..Reassign::default() }),
         11 => Command::Reassign(Reassign {
             partitions,
             replicas: Vec::from_iter(some_hosts(random, count, 3).into_iter().map(node_name)),
@@ -164,10 +148,7 @@ fn some_hosts(random: &Random, count: usize, wanted: usize) -> Vec<HostId> {
 pub(super) fn undo_node_changes(operator: &mut Operator<'_>) -> Result<(), Violation> {
     let (view, via) = (operator.view(), operator.some_entry()?);
     for (node, entry) in view.nodes.members() {
-        let changes = [
-            (entry.state == NodeState::Draining, Change::Activate),
-            (entry.never_votes, Change::GiveVote),
-        ];
+        let changes = [(entry.state == NodeState::Draining, Change::Activate), (entry.never_votes, Change::GiveVote)];
         for (_, change) in changes.into_iter().filter(|(is_due, _)| *is_due) {
             let host = operator.host_of(node).unwrap_or(via);
             Command::node(change, host).insist(operator.cluster, via)?;

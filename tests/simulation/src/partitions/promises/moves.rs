@@ -64,9 +64,7 @@ pub(super) fn fail_successor(operator: &mut Operator<'_>) -> Result<(), Violatio
         let hosts: Vec<_> = hosts.filter(|host| *host != drained).collect();
         if let Some(&successor) = operator.cluster.random().pick(&hosts) {
             operator.fail(&[successor])?;
-            operator.expect_service(&format!(
-                "host {successor} has failed during the drain of host {drained}"
-            ))?;
+            operator.expect_service(&format!("host {successor} has failed during the drain of host {drained}"))?;
             break;
         }
         operator.cluster.run_for(INTERVAL)?;

@@ -49,12 +49,7 @@ enum Service {
 impl<'a> Operator<'a> {
     pub(super) fn new(cluster: &'a mut ControlPlane, parts: &'a Parts) -> Self {
         cluster.list_all_addresses();
-        Self {
-            cluster,
-            parts,
-            is_uncertain: false,
-            retired: BTreeSet::new(),
-        }
+        Self { cluster, parts, is_uncertain: false, retired: BTreeSet::new() }
     }
 
     /// Fails unless the metadata plane and each partition commit a change soon. `after` names what has happened.
@@ -66,9 +61,7 @@ impl<'a> Operator<'a> {
         let problems = self.status()?.unwrap_or_default().problems;
         let problems: Vec<_> = problems.into_iter().map(|it| it.message).collect();
         let state = self.cluster.describe();
-        Err(Violation(format!(
-            "{stopped:?} stopped after {after}\n  status: {problems:?}{state}"
-        )))
+        Err(Violation(format!("{stopped:?} stopped after {after}\n  status: {problems:?}{state}")))
     }
 
     /// Whether the metadata plane and each partition commit a change now.
@@ -151,9 +144,7 @@ impl<'a> Operator<'a> {
     /// The nodes that run and have joined.
     pub(super) fn running(&self) -> Vec<HostId> {
         let hosts = 0..self.cluster.count();
-        hosts
-            .filter(|it| self.cluster.node(*it).is_some())
-            .collect()
+        hosts.filter(|it| self.cluster.node(*it).is_some()).collect()
     }
 
     /// The newest metadata that a node has ever received.
@@ -168,8 +159,8 @@ impl<'a> Operator<'a> {
         (0..self.cluster.count()).find(|host| node_name(*host) == *name)
     }
 
-    /// Kills the process of each node or cuts its power. It stays down until it is repaired. Returns when the others have
-    /// noticed the failure.
+    /// Kills the process of each node or cuts its power. It stays down until it is repaired. Returns when the others
+    /// have noticed the failure.
     pub(super) fn fail(&mut self, hosts: &[HostId]) -> Result<(), Violation> {
         self.begin_failure(hosts);
         self.cluster.run_for(NOTICED_AFTER)

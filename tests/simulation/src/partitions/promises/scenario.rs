@@ -82,8 +82,8 @@ fn random_steps(random: &Random, founders: usize) -> Vec<Step> {
     }
 }
 
-/// Creates a cluster of `founders` nodes and takes the steps while clients call it. In the end, the operator repairs the
-/// cluster, which must have done all work once.
+/// Creates a cluster of `founders` nodes and takes the steps while clients call it. In the end, the operator repairs
+/// the cluster, which must have done all work once.
 ///
 /// # Errors
 /// A promise was broken, another rule did not hold, or code panicked.
@@ -111,9 +111,7 @@ fn take(operator: &mut Operator<'_>, step: Step) -> Result<(), Violation> {
     match step {
         Step::Command => commands::any_command(operator),
         Step::CommandAmidFault => commands::command_amid_fault(operator),
-        Step::Drain(host) => {
-            commands::command(operator, &Command::node(Change::Drain, host)).map(drop)
-        }
+        Step::Drain(host) => commands::command(operator, &Command::node(Change::Drain, host)).map(drop),
         Step::FailAsClaimed => tolerance::fail_as_claimed(operator),
         Step::Fail(host) => operator.fail(&[host]),
         Step::FollowAdvice => advice::follow_advice(operator),
@@ -140,9 +138,7 @@ fn storm(operator: &mut Operator<'_>) -> Result<(), Violation> {
     let parts = operator.parts;
     Faults::new(parts).storm(operator.cluster, parts, 8)?;
     let cluster = &mut *operator.cluster;
-    cluster.wait("a node did not restart", RECOVERY_MAX, |_| {
-        !parts.engines.iter().any(Engine::is_stopping)
-    })?;
+    cluster.wait("a node did not restart", RECOVERY_MAX, |_| !parts.engines.iter().any(Engine::is_stopping))?;
     cluster.finish_commands()?;
     // A frozen node continues within this time.
     cluster.run_for(NOTICED_AFTER)?;

@@ -42,9 +42,7 @@ pub(super) fn fail_as_claimed(operator: &mut Operator<'_>) -> Result<(), Violati
     if is_outdated {
         return Ok(());
     }
-    operator.expect_service(&format!(
-        "the failure of the hosts {victims:?}, although status allowed {allowed} to fail"
-    ))
+    operator.expect_service(&format!("the failure of the hosts {victims:?}, although status allowed {allowed} to fail"))
 }
 
 /// The running nodes in `count` random zones.

@@ -89,8 +89,7 @@ impl State {
             for node in stored.iter().filter(|node| !new.contains(node)) {
                 self.copying.remove(&(*partition, *node));
             }
-            let whole = (entry.replicas.iter())
-                .filter(|node| !self.copying.contains(&(*partition, **node)));
+            let whole = (entry.replicas.iter()).filter(|node| !self.copying.contains(&(*partition, **node)));
             let zones = whole.filter_map(|node| Some(&view.nodes.get(*node)?.location));
             if zones.collect::<BTreeSet<_>>().len() < ZONES.len() {
                 return Err(format!(
@@ -127,9 +126,7 @@ impl State {
         let sender = |partition| last.partition_table.partitions[&partition].leader;
         let copies = || self.copying.iter();
         let received = copies().filter(|it| it.1 == to).count();
-        let sent = copies()
-            .filter(|it| sender(it.0) == sender(partition))
-            .count();
+        let sent = copies().filter(|it| sender(it.0) == sender(partition)).count();
         let most = received.max(sent);
         self.counts.copies_at_once = self.counts.copies_at_once.max(most);
         if MoveLimits::default().copies < most {

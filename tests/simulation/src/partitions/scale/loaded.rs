@@ -58,9 +58,7 @@ impl<'a> Loaded<'a> {
         self.pause()?;
         let (appends, partitions) = (self.appends.clone(), self.parts.settings().partition_ids());
         self.run_all(partitions.map(|partition| appends.clone().check(partition)))?;
-        self.wait("replicas did not catch up", |loaded, view| {
-            loaded.parts.replicas.unequal(view)
-        })?;
+        self.wait("replicas did not catch up", |loaded, view| loaded.parts.replicas.unequal(view))?;
         self.parts.replicas.compare().map_err(Violation)?;
         match self.missed.is_empty() {
             true => Ok(()),
@@ -83,16 +81,11 @@ impl<'a> Loaded<'a> {
     /// Pauses the load, and waits for its calls.
     pub(super) fn pause(&mut self) -> Result<(), Violation> {
         self.appends.set_paused(true);
-        self.wait("calls did not end", |loaded, _| {
-            (!loaded.appends.is_idle()).then(String::new)
-        })
+        self.wait("calls did not end", |loaded, _| (!loaded.appends.is_idle()).then(String::new))
     }
 
     /// Runs clients at the same time, and returns their results.
-    pub(super) fn run_all<F>(
-        &mut self,
-        clients: impl Iterator<Item = F>,
-    ) -> Result<Vec<F::Output>, Violation>
+    pub(super) fn run_all<F>(&mut self, clients: impl Iterator<Item = F>) -> Result<Vec<F::Output>, Violation>
     where
         F: Future<Output: Send> + Send + 'static,
     {
@@ -118,9 +111,7 @@ impl<'a> Loaded<'a> {
 
     /// Waits until all nodes are ready and all replicas have caught up.
     pub(super) fn wait_until_ready(&mut self) -> Result<(), Violation> {
-        self.wait("nodes did not return", |loaded, view| {
-            loaded.hosts().find_map(|host| loaded.unready(view, host))
-        })
+        self.wait("nodes did not return", |loaded, view| loaded.hosts().find_map(|host| loaded.unready(view, host)))
     }
 
     /// Also waits until leaders and replicas each differ by at most one.
@@ -147,17 +138,13 @@ impl<'a> Loaded<'a> {
     pub(super) fn unready(&self, view: &View, host: HostId) -> Option<String> {
         let engine = &self.parts.engines[host];
         let node = self.cluster.node(host);
-        let Some(node) = node.filter(|_| self.cluster.is_ready(host) && !engine.is_stopping())
-        else {
+        let Some(node) = node.filter(|_| self.cluster.is_ready(host) && !engine.is_stopping()) else {
             return Some(format!("host {host} is not ready"));
         };
         let mut entries = view.partition_table.partitions.iter();
-        let (partition, entry) = entries.find(|(partition, entry)| {
-            entry.replicas.contains(&node) && !engine.has_caught_up(**partition)
-        })?;
-        Some(format!(
-            "{node} is behind in partition {partition}: {entry:?}"
-        ))
+        let (partition, entry) =
+            entries.find(|(partition, entry)| entry.replicas.contains(&node) && !engine.has_caught_up(**partition))?;
+        Some(format!("{node} is behind in partition {partition}: {entry:?}"))
     }
 
     /// Waits until `problem` finds none in the newest metadata. The violation names the last one.
@@ -200,14 +187,10 @@ impl<'a> Loaded<'a> {
             let least = counts.values().min().copied().unwrap_or_default();
             counts.values().any(|count| least + 1 < *count)
         };
-        (differ(&leaders) || differ(&replicas))
-            .then(|| format!("leaders {leaders:?}, replicas {replicas:?}"))
+        (differ(&leaders) || differ(&replicas)).then(|| format!("leaders {leaders:?}, replicas {replicas:?}"))
     }
 
-    fn spawn<T: Send + 'static>(
-        &self,
-        client: impl Future<Output = T> + Send + 'static,
-    ) -> JoinHandle<T> {
+    fn spawn<T: Send + 'static>(&self, client: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         let task = self.cluster.spawn(self.cluster.outside(), client);
         task.expect("the host of the clients runs")
     }

@@ -31,20 +31,13 @@ pub(super) struct Failover {
 }
 
 /// Loses nodes until all partitions have answered, and waits until the nodes have returned.
-pub(super) fn lose(
-    loaded: &mut Loaded<'_>,
-    lost: &[HostId],
-    loss: Loss,
-) -> Result<Failover, Violation> {
+pub(super) fn lose(loaded: &mut Loaded<'_>, lost: &[HostId], loss: Loss) -> Result<Failover, Violation> {
     tracing::info!(?lost, ?loss, "nodes are lost");
     let others: Vec<HostId> = loaded.hosts().filter(|it| !lost.contains(it)).collect();
     let leaders = loaded.cluster.leaders().into_values();
     let led = leaders.filter(|host| lost.contains(host)).count();
     let set_cut = |loaded: &mut Loaded<'_>, is_cut| {
-        for (host, other) in lost
-            .iter()
-            .flat_map(|it| others.iter().map(|other| (*it, *other)))
-        {
+        for (host, other) in lost.iter().flat_map(|it| others.iter().map(|other| (*it, *other))) {
             loaded.cluster.set_cut(host, other, is_cut);
             loaded.cluster.set_cut(other, host, is_cut);
         }

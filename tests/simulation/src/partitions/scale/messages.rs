@@ -29,7 +29,8 @@ pub(super) struct Messages {
     idle: Traffic,
 }
 
-/// Pauses the load, and counts in a cluster that is idle and then busy. It makes as many calls as one of `nodes_max` nodes.
+/// Pauses the load, and counts in a cluster that is idle and then busy. It makes as many calls as one of `nodes_max`
+/// nodes.
 pub(super) fn measure(loaded: &mut Loaded<'_>, nodes_max: usize) -> Result<Messages, Violation> {
     loaded.pause()?;
     loaded.cluster.run_for(DELIVERED_AFTER)?;
@@ -47,9 +48,7 @@ pub(super) fn measure(loaded: &mut Loaded<'_>, nodes_max: usize) -> Result<Messa
         loaded.cluster.run_for(DELIVERED_AFTER)?;
     }
     let periods = (now() - begun).div_duration_f64(PERIOD).ceil();
-    loaded
-        .cluster
-        .run_for(begun + PERIOD.mul_f64(periods) - now())?;
+    loaded.cluster.run_for(begun + PERIOD.mul_f64(periods) - now())?;
     appends.set_paused(false);
 
     // Calls replace heartbeats, which would make them look cheaper.
@@ -57,8 +56,7 @@ pub(super) fn measure(loaded: &mut Loaded<'_>, nodes_max: usize) -> Result<Messa
     let (idle, busy) = (between - before, loaded.cluster.traffic() - between);
     Ok(Messages {
         nodes,
-        per_call: (count(busy) - periods * count(idle))
-            / (bursts * clients * CALLS_PER_CLIENT) as f64,
+        per_call: (count(busy) - periods * count(idle)) / (bursts * clients * CALLS_PER_CLIENT) as f64,
         idle,
     })
 }
@@ -67,10 +65,7 @@ impl fmt::Display for Messages {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = |count: u64| count as f64 / PERIOD.as_secs_f64() / self.nodes as f64;
         let (heartbeats, metadata) = (rate(self.idle.heartbeats), rate(self.idle.metadata));
-        let (all, per_call) = (
-            heartbeats + metadata + rate(self.idle.frames),
-            self.per_call,
-        );
+        let (all, per_call) = (heartbeats + metadata + rate(self.idle.frames), self.per_call);
         write!(
             f,
             "{} nodes: {per_call:.2} messages for a call; an idle node sends {all:.0} a second, \

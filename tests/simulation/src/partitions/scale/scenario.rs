@@ -66,9 +66,7 @@ pub fn run(seed: u64, size: Size, print: Print<'_>) -> Result<(), Violation> {
         lose_zone(loaded, Zone::Other, Loss::CutOff, print)?;
         loaded.finish()?;
         let calls = loaded.appends.count();
-        print(&format!(
-            "{calls} acknowledged calls have taken effect once"
-        ));
+        print(&format!("{calls} acknowledged calls have taken effect once"));
         Ok(())
     })
 }
@@ -100,11 +98,7 @@ fn grow(loaded: &mut Loaded<'_>, print: Print<'_>) -> Result<(), Violation> {
     Ok(())
 }
 
-fn count_messages(
-    loaded: &mut Loaded<'_>,
-    size: Size,
-    print: Print<'_>,
-) -> Result<Messages, Violation> {
+fn count_messages(loaded: &mut Loaded<'_>, size: Size, print: Print<'_>) -> Result<Messages, Violation> {
     loaded.wait_until_calm()?;
     let messages = messages::measure(loaded, size.nodes)?;
     print(&messages.to_string());
@@ -123,25 +117,15 @@ fn lose_node(loaded: &mut Loaded<'_>, print: Print<'_>) -> Result<Failover, Viol
     Ok(failover)
 }
 
-fn lose_zone(
-    loaded: &mut Loaded<'_>,
-    zone: Zone,
-    loss: Loss,
-    print: Print<'_>,
-) -> Result<Failover, Violation> {
+fn lose_zone(loaded: &mut Loaded<'_>, zone: Zone, loss: Loss, print: Print<'_>) -> Result<Failover, Violation> {
     loaded.wait_until_balanced()?;
     let locations = &loaded.parts.settings().locations;
     let of_leader = locations[metadata_leader(loaded)?];
     let (name, location) = match zone {
         Zone::OfLeader => ("zone of the metadata leader", Some(of_leader)),
-        Zone::Other => (
-            "another zone",
-            ZONES.into_iter().find(|it| *it != of_leader),
-        ),
+        Zone::Other => ("another zone", ZONES.into_iter().find(|it| *it != of_leader)),
     };
-    let lost = loaded
-        .hosts()
-        .filter(|host| Some(locations[*host]) == location);
+    let lost = loaded.hosts().filter(|host| Some(locations[*host]) == location);
     let failover = lose(loaded, &lost.collect::<Vec<_>>(), loss)?;
     check(loaded, &format!("{name} {}", loss.name()), &failover, print);
     Ok(failover)
@@ -157,10 +141,7 @@ fn check(loaded: &mut Loaded<'_>, name: &str, failover: &Failover, print: Print<
     let moves = counts.leaders.len();
     loaded.expect(moves <= 2 * led, format!("{name}: many other leaders move"));
     let is_local = counts.transactions.max(counts.keys) <= WRITES_PER_MOVE_MAX * moves as u64;
-    loaded.expect(
-        is_local,
-        format!("{name}: more is written than the moves need"),
-    );
+    loaded.expect(is_local, format!("{name}: more is written than the moves need"));
 }
 
 /// Restarts each node when the former one is ready and has caught up.
@@ -172,9 +153,7 @@ fn restart_one_by_one(loaded: &mut Loaded<'_>, print: Print<'_>) -> Result<(), V
     for host in loaded.hosts() {
         appends.enter_through(loaded.hosts().filter(|other| *other != host));
         loaded.parts.engines[host].restart_gracefully();
-        loaded.wait("a node did not return", |loaded, view| {
-            loaded.unready(view, host)
-        })?;
+        loaded.wait("a node did not return", |loaded, view| loaded.unready(view, host))?;
     }
     appends.enter_through(loaded.hosts());
     loaded.wait_until_balanced()?;

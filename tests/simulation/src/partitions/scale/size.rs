@@ -16,17 +16,11 @@ pub struct Size {
 
 impl Size {
     /// The smallest cluster in which the first five nodes have a majority in one zone.
-    pub const SMALL: Self = Self {
-        nodes: 9,
-        partitions: 27,
-    };
+    pub const SMALL: Self = Self { nodes: 9, partitions: 27 };
 
     /// Three nodes that each lead as many partitions as the nodes of this cluster.
     pub(super) fn of_three_nodes(self) -> Self {
-        Self {
-            nodes: ZONES.len(),
-            partitions: (usize::from(self.partitions) * ZONES.len() / self.nodes) as u16,
-        }
+        Self { nodes: ZONES.len(), partitions: (usize::from(self.partitions) * ZONES.len() / self.nodes) as u16 }
     }
 
     /// The cluster begins with one node in each zone. The others join zone by zone.
@@ -44,8 +38,7 @@ impl FromStr for Size {
         let parse = || {
             let (nodes, partitions) = text.split_once('x')?;
             let (nodes, partitions): (usize, u16) = (nodes.parse().ok()?, partitions.parse().ok()?);
-            let fits =
-                (6..=partitions.into()).contains(&nodes) && nodes.is_multiple_of(ZONES.len());
+            let fits = (6..=partitions.into()).contains(&nodes) && nodes.is_multiple_of(ZONES.len());
             fits.then_some(Self { nodes, partitions })
         };
         parse().ok_or("use 6, 9, 12 or more nodes in steps of three, and at least as many partitions, such as 30x240")

@@ -5,8 +5,8 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_schema::{
-    Defaults, Discovered, HttpVersion, Limits, Precondition, RegisterOptions, RetryPolicy,
-    RuleBook, RuleChange, Schema, ServiceChanges, register, register_standby, update_service,
+    Defaults, Discovered, HttpVersion, Limits, Precondition, RegisterOptions, RetryPolicy, RuleBook, RuleChange,
+    Schema, ServiceChanges, register, register_standby, update_service,
 };
 use abide_service_protocol::manifest::{self, Response};
 use abide_types::{DeploymentId, Timestamp};
@@ -47,10 +47,7 @@ pub(crate) fn always_fails(service: &str) -> bool {
 
 /// The two parts of the limit key of the call of `Nested` with this token.
 pub(crate) fn limit_key(token: u32) -> [String; 2] {
-    [
-        format!("team{}", token / 3 % 2),
-        format!("user{}", token % 2),
-    ]
+    [format!("team{}", token / 3 % 2), format!("user{}", token % 2)]
 }
 
 /// The registered services.
@@ -78,10 +75,7 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
     let uri = format!("http://{}:{}/climber/", ADDRESS.0, ADDRESS.1);
     let climber = json!([failing("Climber", BACK_OFF, "KILL")]);
     let schema = with_deployment(&schema, settings, uri, climber);
-    let changes = ServiceChanges {
-        state_retention: Some(Some(RETENTION)),
-        ..ServiceChanges::default()
-    };
+    let changes = ServiceChanges { state_retention: Some(Some(RETENTION)), ..ServiceChanges::default() };
     let schema = update_service(&schema, "Session", &changes).expect("it is a virtual object");
     let changes = ServiceChanges {
         streams: Some(true),
@@ -93,11 +87,7 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
 }
 
 /// Adds a deployment with the services of the first one, at a path of the endpoint.
-pub(crate) fn with_standby(
-    schema: &Schema,
-    settings: &Settings,
-    path: &str,
-) -> (Schema, DeploymentId) {
+pub(crate) fn with_standby(schema: &Schema, settings: &Settings, path: &str) -> (Schema, DeploymentId) {
     let options = options(schema);
     let uri = format!("http://{}:{}/{}{path}", ADDRESS.0, ADDRESS.1, options.id);
     let registered = register_standby(schema, discovered(settings, uri, services()), &options);
@@ -106,23 +96,14 @@ pub(crate) fn with_standby(
 
 /// The rules of `Scoped` and, if all nodes support such rules, of `Limited` and `Nested`.
 pub(crate) fn rules(settings: &Settings) -> RuleBook {
-    let concurrency = Limits {
-        concurrency: NonZeroU32::new(CONCURRENCY),
-        ..Limits::default()
-    };
+    let concurrency = Limits { concurrency: NonZeroU32::new(CONCURRENCY), ..Limits::default() };
     let mut rules = vec![(SCOPE.to_owned(), concurrency.clone())];
     if settings.has_all_jobs() {
-        let limits = Limits {
-            rate: format!("{}/second", RATE.0).parse().ok(),
-            burst: NonZeroU32::new(RATE.1),
-            ..concurrency
-        };
+        let limits =
+            Limits { rate: format!("{}/second", RATE.0).parse().ok(), burst: NonZeroU32::new(RATE.1), ..concurrency };
         rules.push(("service:Limited".to_owned(), limits));
         for (depth, concurrency) in NESTED_CONCURRENCY.into_iter().enumerate() {
-            let limits = Limits {
-                concurrency: NonZeroU32::new(concurrency),
-                ..Limits::default()
-            };
+            let limits = Limits { concurrency: NonZeroU32::new(concurrency), ..Limits::default() };
             rules.push((NESTED_SCOPE.to_owned() + &"/*".repeat(depth), limits));
         }
     }
@@ -177,20 +158,12 @@ fn services() -> Value {
 }
 
 fn with_deployment(schema: &Schema, settings: &Settings, uri: String, services: Value) -> Schema {
-    let registered = register(
-        schema,
-        discovered(settings, uri, services),
-        &options(schema),
-    );
+    let registered = register(schema, discovered(settings, uri, services), &options(schema));
     registered.expect("the services are new").0
 }
 
 fn discovered(settings: &Settings, uri: String, services: Value) -> Discovered {
-    let mode = if settings.is_bidirectional {
-        "BIDI_STREAM"
-    } else {
-        "REQUEST_RESPONSE"
-    };
+    let mode = if settings.is_bidirectional { "BIDI_STREAM" } else { "REQUEST_RESPONSE" };
     let manifest = json!({
         "protocolMode": mode,
         "minProtocolVersion": 5,

@@ -11,9 +11,8 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{Request, Response, header};
 use restate_sdk_shared_core::{
-    AwaitResponse, CoreVM, Error, Input, NonEmptyValue, NotificationHandle, PayloadOptions,
-    RetryPolicy, RunExitResult, Target, TerminalFailure, UnresolvedFuture, VM as _, VMOptions,
-    Value,
+    AwaitResponse, CoreVM, Error, Input, NonEmptyValue, NotificationHandle, PayloadOptions, RetryPolicy, RunExitResult,
+    Target, TerminalFailure, UnresolvedFuture, VM as _, VMOptions, Value,
 };
 
 use crate::partitions::ledger::Ledger;
@@ -44,11 +43,7 @@ impl From<Error> for Stop {
 
 impl Stop {
     pub(super) fn failed(code: u16, message: &str) -> Self {
-        Self::Failed(TerminalFailure {
-            code,
-            message: message.to_owned(),
-            metadata: Vec::new(),
-        })
+        Self::Failed(TerminalFailure { code, message: message.to_owned(), metadata: Vec::new() })
     }
 }
 
@@ -83,14 +78,7 @@ impl Context {
             read(&mut request, &mut vm).await.ok()?;
         }
         let input = vm.sys_input().expect("a journal begins with the input");
-        Some(Self {
-            vm,
-            input,
-            ledger,
-            random,
-            request,
-            response,
-        })
+        Some(Self { vm, input, ledger, random, request, response })
     }
 
     /// Ends the attempt with what the handler has returned.
@@ -125,10 +113,7 @@ impl Context {
     }
 
     /// Waits for the first of some results.
-    pub(super) async fn wait_for_any(
-        &mut self,
-        handles: &[NotificationHandle],
-    ) -> Result<Value, Stop> {
+    pub(super) async fn wait_for_any(&mut self, handles: &[NotificationHandle]) -> Result<Value, Stop> {
         self.drive(handles, None).await
     }
 
@@ -157,9 +142,7 @@ impl Context {
     ) -> Result<Value, Stop> {
         loop {
             let futures = handles.iter().copied().map(UnresolvedFuture::Single);
-            let progress = self
-                .vm
-                .do_await(UnresolvedFuture::FirstCompleted(futures.collect()))?;
+            let progress = self.vm.do_await(UnresolvedFuture::FirstCompleted(futures.collect()))?;
             match (progress, side_effect) {
                 (AwaitResponse::CancelSignalReceived, _) => {
                     return Err(Stop::failed(CANCELLED, "cancelled"));
@@ -184,12 +167,7 @@ impl Context {
         }
     }
 
-    async fn execute(
-        &mut self,
-        handle: NotificationHandle,
-        token: Token,
-        failures: u32,
-    ) -> Result<(), Stop> {
+    async fn execute(&mut self, handle: NotificationHandle, token: Token, failures: u32) -> Result<(), Stop> {
         self.flush()?;
         let execution = self.ledger.execute(token);
         sleep(Duration::from_millis(self.random.one_of([0, 2, 20, 150]))).await;
@@ -197,9 +175,7 @@ impl Context {
             return Err(Stop::Retry);
         }
         let result = RunExitResult::Success(encode(execution));
-        Ok(self
-            .vm
-            .propose_run_completion(handle, result, RetryPolicy::Infinite)?)
+        Ok(self.vm.propose_run_completion(handle, result, RetryPolicy::Infinite)?)
     }
 
     /// Keeps the attempt running for some time, without an entry in the journal.
@@ -231,9 +207,7 @@ impl Context {
 
     /// Calls a handler and waits for its result.
     pub(super) async fn call(&mut self, target: Target, input: Bytes) -> Result<Bytes, Stop> {
-        let call = self
-            .vm
-            .sys_call(target, input, None, PayloadOptions::default())?;
+        let call = self.vm.sys_call(target, input, None, PayloadOptions::default())?;
         self.value(call.call_notification_handle).await
     }
 

@@ -37,10 +37,7 @@ impl Endpoint {
     /// Serves the connections of all nodes.
     pub(crate) async fn serve(self, mut accepted: UnboundedReceiver<End>) {
         while let Some(stream) = accepted.recv().await {
-            let endpoint = Self {
-                ledger: self.ledger.of_this_era(),
-                ..self.clone()
-            };
+            let endpoint = Self { ledger: self.ledger.of_this_era(), ..self.clone() };
             tokio::spawn(endpoint.serve_connection(stream));
         }
     }

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use restate_sdk_shared_core::{
-    AttachInvocationTarget, NonEmptyValue, PayloadOptions, Target, VM as _, Value,
-};
+use restate_sdk_shared_core::{AttachInvocationTarget, NonEmptyValue, PayloadOptions, Target, VM as _, Value};
 
 pub(crate) use super::context::{CANCELLED, decode, encode};
 use super::context::{Context, Stop};
@@ -56,12 +54,10 @@ pub(crate) fn stream_of(token: Token) -> String {
     format!("Programs/{token}/story")
 }
 
-/// Owns a stream and appends the numbers up to [`NARRATED`], around a step. With an even token, it then waits for its kill.
+/// Owns a stream and appends the numbers up to [`NARRATED`], around a step. With an even token, it then waits for its
+/// kill.
 async fn narrate(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
-    let stream = |handler| Target {
-        key: Some(stream_of(token)),
-        ..target(abide_types::STREAMS_SERVICE, handler)
-    };
+    let stream = |handler| Target { key: Some(stream_of(token)), ..target(abide_types::STREAMS_SERVICE, handler) };
     context.send(stream("own"), Bytes::new(), None)?;
     context.call(stream("append"), "0".into()).await?;
     context.run(token | SIDE_EFFECT, 1).await?;
@@ -89,16 +85,8 @@ async fn append(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
 async fn run_scoped(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     if token & CHILD == 0 {
         context.run(token, 0).await?;
-        if let Some(scope) = context
-            .input
-            .scope
-            .clone()
-            .filter(|_| !token.is_multiple_of(4))
-        {
-            let child = Target {
-                scope: Some(scope),
-                ..target("Scoped", "run")
-            };
+        if let Some(scope) = context.input.scope.clone().filter(|_| !token.is_multiple_of(4)) {
+            let child = Target { scope: Some(scope), ..target("Scoped", "run") };
             let result = context.call(child, encode(token | CHILD)).await?;
             expect(context, token | CHILD, &result);
         }
@@ -106,8 +94,8 @@ async fn run_scoped(context: &mut Context, token: Token) -> Result<Bytes, Stop> 
     Ok(encode(token))
 }
 
-/// Fails in its first step until one attempt is left. That attempt completes the step, and fails some time later. A leader
-/// that takes over in between finds both earlier failures and progress.
+/// Fails in its first step until one attempt is left. That attempt completes the step, and fails some time later. A
+/// leader that takes over in between finds both earlier failures and progress.
 async fn climb(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     context.run(token, ATTEMPTS_MAX - 1).await?;
     context.work(Duration::from_millis(600)).await?;
@@ -117,9 +105,7 @@ async fn climb(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
 /// Runs the steps of a program and returns its token.
 async fn run_program(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     context.ledger.happened(token, "the delayed program");
-    context
-        .ledger
-        .received(token | RANDOM, context.input.random_seed);
+    context.ledger.received(token | RANDOM, context.input.random_seed);
     let program = context.ledger.program(token);
     for step in &program.expect("clients add programs first").steps {
         run_step(context, step).await?;
@@ -177,10 +163,7 @@ async fn run_step(context: &mut Context, step: &Step) -> Result<(), Stop> {
         }
         Step::Timeout(token, duration) => {
             context.ledger.delay(*token, *duration);
-            let handles = [
-                context.vm.sys_awakeable()?.handle,
-                context.sleep(*duration)?,
-            ];
+            let handles = [context.vm.sys_awakeable()?.handle, context.sleep(*duration)?];
             context.wait_for_any(&handles).await?;
             context.ledger.happened(*token, "the timeout");
         }
@@ -209,23 +192,15 @@ async fn sleep_all(context: &mut Context, sleeps: &[(Token, Duration)]) -> Resul
 }
 
 async fn call_append(context: &mut Context, item: Item, key: Option<String>) -> Result<(), Stop> {
-    let target = Target {
-        idempotency_key: key,
-        ..list(item)
-    };
+    let target = Target { idempotency_key: key, ..list(item) };
     let position = context.call(target, encode(item.token)).await?;
-    context
-        .ledger
-        .received(item.token, decode(&position).into());
+    context.ledger.received(item.token, decode(&position).into());
     Ok(())
 }
 
 async fn send_and_attach(context: &mut Context, token: Token) -> Result<(), Stop> {
     // The key retains the result.
-    let target = Target {
-        idempotency_key: Some(token.to_string()),
-        ..programs("run")
-    };
+    let target = Target { idempotency_key: Some(token.to_string()), ..programs("run") };
     let sent = context.send(target, encode(token), None)?;
     if let Value::InvocationId(id) = context.wait(sent).await? {
         let target = AttachInvocationTarget::InvocationId(id);
@@ -239,20 +214,14 @@ async fn send_and_attach(context: &mut Context, token: Token) -> Result<(), Stop
 /// Completes the awakeable whose id follows the token in the input.
 fn complete_awakeable(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     let id = String::from_utf8_lossy(&context.input.input[size_of::<Token>()..]).into_owned();
-    let (value, options) = (
-        NonEmptyValue::Success(encode(token)),
-        PayloadOptions::default(),
-    );
+    let (value, options) = (NonEmptyValue::Success(encode(token)), PayloadOptions::default());
     context.vm.sys_complete_awakeable(id, value, options)?;
     Ok(Bytes::new())
 }
 
 /// One run of a schedule. It appends the next of the tokens that follow that of the schedule.
 async fn tick(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
-    let counter = Target {
-        key: Some(ticks(token).to_string()),
-        ..target("List", "append")
-    };
+    let counter = Target { key: Some(ticks(token).to_string()), ..target("List", "append") };
     // An odd token, so that it has no side effect.
     let number = decode(&context.call(counter, encode(SIDE_EFFECT | 1)).await?);
     let token = token + 1 + number;
@@ -264,10 +233,7 @@ async fn tick(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
 /// Sends messages to all partitions. Nothing depends on them, so a recovery may lose or repeat them.
 fn scatter(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     for number in 0..4 {
-        let session = Target {
-            key: Some(format!("{token}-{number}")),
-            ..target("Session", "touch")
-        };
+        let session = Target { key: Some(format!("{token}-{number}")), ..target("Session", "touch") };
         context.send(session, encode(token), None)?;
     }
     Ok(Bytes::new())
@@ -287,10 +253,7 @@ async fn count_vote(context: &mut Context, token: Token) -> Result<Bytes, Stop> 
 
 /// Fails unless it is the first vote.
 async fn cast_vote(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
-    let (value, options) = (
-        NonEmptyValue::Success(encode(token)),
-        PayloadOptions::default(),
-    );
+    let (value, options) = (NonEmptyValue::Success(encode(token)), PayloadOptions::default());
     let name = "vote".to_owned();
     let cast = context.vm.sys_complete_promise(name, value, options)?;
     context.value(cast).await
@@ -303,7 +266,8 @@ async fn swap(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     Ok(former)
 }
 
-/// Replaces a large value with a similar one. Only some calls read it first, so that not all journals keep the former one.
+/// Replaces a large value with a similar one. Only some calls read it first, so that not all journals keep the former
+/// one.
 async fn edit_page(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     let former = match token.is_multiple_of(2) {
         true => context.get("text").await?,
@@ -337,10 +301,7 @@ fn padded(token: Token) -> Bytes {
 }
 
 fn list(item: Item) -> Target {
-    Target {
-        key: Some(item.list.to_string()),
-        ..target("List", "append")
-    }
+    Target { key: Some(item.list.to_string()), ..target("List", "append") }
 }
 
 fn programs(handler: &str) -> Target {

@@ -1,5 +1,5 @@
-//! The services that the nodes call: an HTTP/2 [`endpoint`] whose [`handlers`] use the core of the official SDKs through a
-//! [`context`]. [`catalogue`] describes them to the nodes.
+//! The services that the nodes call: an HTTP/2 [`endpoint`] whose [`handlers`] use the core of the official SDKs
+//! through a [`context`]. [`catalogue`] describes them to the nodes.
 
 pub(super) mod catalogue;
 mod context;

@@ -55,17 +55,14 @@ impl Api {
 
     /// Waits for the result of a new invocation.
     pub(super) async fn call(&self, invocation: &NewInvocation) -> Outcome {
-        let call = |client: PartitionClient, invocation| async move {
-            Some(client.call(invocation).await.ok()?.outcome)
-        };
+        let call =
+            |client: PartitionClient, invocation| async move { Some(client.call(invocation).await.ok()?.outcome) };
         self.request(invocation, call).await
     }
 
     /// Waits until a new invocation is accepted.
     pub(super) async fn send(&self, invocation: &NewInvocation) {
-        let send = |client: PartitionClient, invocation| async move {
-            client.send(invocation).await.ok().map(drop)
-        };
+        let send = |client: PartitionClient, invocation| async move { client.send(invocation).await.ok().map(drop) };
         self.request(invocation, send).await;
     }
 
@@ -109,9 +106,7 @@ impl Api {
     {
         loop {
             let (host, arguments) = (self.random.index(self.nodes), arguments.clone());
-            let answer = self
-                .ingress
-                .run(host, move |client| request(client, arguments));
+            let answer = self.ingress.run(host, move |client| request(client, arguments));
             let patience = Duration::from_millis(self.random.one_of([100, 1000, 3000]));
             if let Ok(Some(Some(answer))) = timeout(patience, answer).await {
                 return answer;

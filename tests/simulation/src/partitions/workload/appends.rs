@@ -55,8 +55,7 @@ impl Appends {
         let (surroundings, settings) = (&parts.surroundings, parts.settings());
         let key_in = |partition| {
             let of = |key: &u32| PartitionKey::of_key(&key.to_string());
-            let key =
-                (0..u32::MAX).find(|key| partition_of(of(key), settings.partitions) == partition);
+            let key = (0..u32::MAX).find(|key| partition_of(of(key), settings.partitions) == partition);
             (partition, key.expect("each partition has keys"))
         };
         Self(Arc::new(Inner {
@@ -148,34 +147,22 @@ impl Appends {
         }
     }
 
-    async fn call(
-        &self,
-        path: &str,
-        partition: PartitionId,
-        token: Token,
-        host: Option<HostId>,
-    ) -> Bytes {
-        let Inner {
-            api,
-            ledger,
-            keys,
-            state,
-        } = &*self.0;
+    async fn call(&self, path: &str, partition: PartitionId, token: Token, host: Option<HostId>) -> Bytes {
+        let Inner { api, ledger, keys, state } = &*self.0;
         let invocation = api.invocation(path, Some(keys[&partition]), token);
         loop {
             let host = host.or_else(|| api.random.pick(&state.lock().entries).copied());
             let (host, invocation) = (host.expect("some node is an entry"), invocation.clone());
-            let call = api.ingress.run(host, |client| async move {
-                client.call(invocation).await.map(|it| it.outcome)
-            });
+            let call =
+                api.ingress.run(host, |client| async move { client.call(invocation).await.map(|it| it.outcome) });
             match call.await {
                 Some(Ok(Outcome::Value(value))) => return value,
                 // The process has ended, or has not started.
                 None => {}
                 Some(Err(_)) if !state.lock().entries.contains(&host) => {}
-                Some(failure) => ledger.fail(format!(
-                    "a call of partition {partition} through host {host} has failed: {failure:?}"
-                )),
+                Some(failure) => {
+                    ledger.fail(format!("a call of partition {partition} through host {host} has failed: {failure:?}"))
+                }
             }
             sleep(RETRY_AFTER).await;
         }

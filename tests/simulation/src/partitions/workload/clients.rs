@@ -73,11 +73,7 @@ impl Clients {
             random: Random::new(settings.seed, "requests"),
         };
         Self(Arc::new(Inner {
-            tools: Tools {
-                api,
-                ledger,
-                attempts,
-            },
+            tools: Tools { api, ledger, attempts },
             random: Random::new(settings.seed, "jobs"),
             has_all_jobs: settings.has_all_jobs(),
             has_streams: settings.old_version.is_none(),
@@ -149,10 +145,7 @@ impl Clients {
             clients.0.tools.api.call(&invocation).await;
         };
         let runtime = self.0.state.lock().runtime.clone();
-        (
-            id,
-            runtime.expect("the clients run").spawn(call).abort_handle(),
-        )
+        (id, runtime.expect("the clients run").spawn(call).abort_handle())
     }
 
     /// Registers the endpoint and an instance that has gone, and keeps the first one registered.
@@ -162,12 +155,8 @@ impl Clients {
             if client.renew_instance(REGISTERED_AS, id).await.ok()? {
                 return Some(());
             }
-            let instance = Instance {
-                id: id.to_owned(),
-                ip: ADDRESS.0.to_owned(),
-                port: port.into(),
-                ..Instance::default()
-            };
+            let instance =
+                Instance { id: id.to_owned(), ip: ADDRESS.0.to_owned(), port: port.into(), ..Instance::default() };
             client.register_instance(REGISTERED_AS, instance).await.ok()
         };
         api.request(&("gone", ADDRESS.1 + 1), keep).await;
@@ -185,10 +174,7 @@ impl Clients {
     /// A job that began until this time and has not ended.
     pub(crate) fn unfinished(&self, until: Instant) -> Option<String> {
         let state = self.0.state.lock();
-        let (index, _) = state
-            .running
-            .iter()
-            .find(|(_, (begun, _))| *begun <= until)?;
+        let (index, _) = state.running.iter().find(|(_, (begun, _))| *begun <= until)?;
         Some(format!("job {index}: {:?}", state.jobs[*index]))
     }
 
@@ -199,7 +185,8 @@ impl Clients {
         state.backed_up = first_running.unwrap_or(state.jobs.len());
     }
 
-    /// Begins programs that call one handler after the other, so that messages between partitions are always on their way.
+    /// Begins programs that call one handler after the other, so that messages between partitions are always on their
+    /// way.
     pub(crate) fn begin_relays(&self) {
         let (random, next_token) = (&self.0.random, &|| self.0.tools.ledger.next_token());
         let author = Author { random, next_token };
@@ -230,19 +217,14 @@ impl Clients {
             let tools = &clients.0.tools;
             for list in tools.ledger.lists() {
                 let items = tools.items(list.into()).await;
-                if let Err(problem) = items.and_then(|items| tools.ledger.check_list(list, &items))
-                {
+                if let Err(problem) = items.and_then(|items| tools.ledger.check_list(list, &items)) {
                     tools.ledger.fail(problem);
                 }
             }
             clients.0.state.lock().is_checked = true;
         };
         let state = self.0.state.lock();
-        state
-            .runtime
-            .as_ref()
-            .expect("the clients run")
-            .spawn(check);
+        state.runtime.as_ref().expect("the clients run").spawn(check);
     }
 
     /// Checks that the results with a long retention still exist.

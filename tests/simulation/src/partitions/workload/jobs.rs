@@ -1,13 +1,12 @@
-//! What a client does, and what it expects. A job can run again after a restore, because all its requests are idempotent.
-//! Start at [`Job::random`] and [`Job::run`].
+//! What a client does, and what it expects. A job can run again after a restore, because all its requests are
+//! idempotent. Start at [`Job::random`] and [`Job::run`].
 
 use std::time::Duration;
 
 use abide_clock::{sleep, time_of_day};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::{
-    AttachOutcome, InvocationStatus, NewInvocation, Operation, Outcome, Produced, Producer,
-    ScheduleOutcome,
+    AttachOutcome, InvocationStatus, NewInvocation, Operation, Outcome, Produced, Producer, ScheduleOutcome,
 };
 use abide_partition_client::schedules::{Change, Overlap, ScheduleDefinition, ScheduleTimes};
 use abide_types::{AwakeableId, InvocationId, Timestamp};
@@ -84,12 +83,7 @@ impl Job {
             5..=11 => Self::Call(Program::random(author, 2)),
             12 => {
                 let list = author.item().list;
-                Self::Produce(
-                    [(); 3]
-                        .map(|()| token())
-                        .map(|token| Item { list, token })
-                        .into(),
-                )
+                Self::Produce([(); 3].map(|()| token()).map(|token| Item { list, token }).into())
             }
             13 => Self::Delay(Program::random(author, 0), random.millis(0..1500)),
             14 => Self::Pause(Program::random(author, 1)),
@@ -100,11 +94,7 @@ impl Job {
             }
             16 | 17 => {
                 let callee = author.program(vec![author.run(), Step::Forever]);
-                let last = if random.chance(0.5) {
-                    Step::Call(callee)
-                } else {
-                    Step::Forever
-                };
+                let last = if random.chance(0.5) { Step::Call(callee) } else { Step::Forever };
                 let operation = random.one_of([Operation::Cancel, Operation::Kill]);
                 Self::Stop(author.program(vec![author.run(), last]), operation)
             }
@@ -156,10 +146,7 @@ impl Job {
                 let invocation = tools.program(program);
                 // After a restore, the note can be older than the invocation, which would then miss the signal.
                 api.send(&invocation).await;
-                returns(
-                    tools.approved(invocation.id, *approval).await?,
-                    program.token,
-                )
+                returns(tools.approved(invocation.id, *approval).await?, program.token)
             }
             Self::Stop(program, operation) => tools.stop(program, *operation).await,
             Self::Vote(tokens) => tools.vote(*tokens).await,
@@ -170,9 +157,7 @@ impl Job {
                 tools.attempts.check_exhausted(invocation.id)
             }
             Self::Crowd(path, tokens) => {
-                let call = async |token: Token| {
-                    returns(api.call(&api.invocation(path, None, token)).await, token)
-                };
+                let call = async |token: Token| returns(api.call(&api.invocation(path, None, token)).await, token);
                 let calls: Vec<_> = tokens.iter().copied().map(call).collect();
                 join_all(calls).await.into_iter().collect()
             }
@@ -217,34 +202,22 @@ impl Tools {
 
     async fn produce(&self, items: &[Item]) -> Result<(), String> {
         self.ledger.expect(items);
-        let producer = Producer {
-            id: encode(items[0].token),
-            subscription: None,
-        };
+        let producer = Producer { id: encode(items[0].token), subscription: None };
         for end in [items.len() - 1, items.len()] {
             let messages = items[..end].iter().map(|item| {
                 let append = self.append(*item);
                 // Only the position identifies a message.
-                let id = append
-                    .target
-                    .invocation_id(None, self.api.random.bits().into());
+                let id = append.target.invocation_id(None, self.api.random.bits().into());
                 Produced {
                     position: item.token.into(),
-                    invocation: NewInvocation {
-                        id,
-                        idempotency_key: None,
-                        ..append
-                    },
+                    invocation: NewInvocation { id, idempotency_key: None, ..append },
                     trace: None,
                 }
             });
             let batch = (producer.clone(), messages.collect::<Vec<_>>());
             let ingest = |client: PartitionClient, (producer, messages): (_, Vec<Produced>)| async move {
                 let partition = client.partition_of(&messages[0].invocation.id);
-                client
-                    .ingest(partition, Some(&producer), messages)
-                    .await
-                    .ok()
+                client.ingest(partition, Some(&producer), messages).await.ok()
             };
             self.api.request(&batch, ingest).await;
         }
@@ -370,20 +343,10 @@ impl Tools {
     /// A request that is repeated can arrive late and purge the second run, so the job ends at the first lost answer.
     async fn reuse(&self, [first, second]: [Token; 2]) -> Result<(), String> {
         let (api, mut short) = (&self.api, self.api.invocation("Echo/run", None, first));
-        let (id, long) = (
-            short.id,
-            NewInvocation {
-                input: encode(second),
-                ..short.clone()
-            },
-        );
+        let (id, long) = (short.id, NewInvocation { input: encode(second), ..short.clone() });
         (short.retention.completion, short.retention.journal) = (RETENTION, RETENTION);
-        let call = |invocation| {
-            api.once(|client| async move { Some(client.call(invocation).await.ok()?.outcome) })
-        };
-        let purge = move |client: PartitionClient| async move {
-            client.operate(id, Operation::Purge).await.ok()
-        };
+        let call = |invocation| api.once(|client| async move { Some(client.call(invocation).await.ok()?.outcome) });
+        let purge = move |client: PartitionClient| async move { client.operate(id, Operation::Purge).await.ok() };
         if call(short).await.is_some()
             && api.once(purge).await.is_some()
             && let Some(outcome) = call(long).await
@@ -398,8 +361,7 @@ impl Tools {
     pub(super) async fn check_retained(&self) -> Result<(), String> {
         for (id, token) in self.ledger.retained() {
             let outcome = self.api.attach(id).await;
-            let lost =
-                || format!("{id} was deleted when an earlier run with its key would have expired");
+            let lost = || format!("{id} was deleted when an earlier run with its key would have expired");
             returns(outcome.ok_or_else(lost)?, token)?;
         }
         Ok(())
@@ -430,15 +392,9 @@ impl Tools {
         let (former, read) = join(call("Page/edit", second), call("Page/read", early)).await;
         let (former, read, last) = (former?, read?, call("Page/read", late).await?);
         let (first, second) = (page(first), page(second));
-        match (former.is_empty() || former == first)
-            && (read == first || read == second)
-            && last == second
-        {
+        match (former.is_empty() || former == first) && (read == first || read == second) && last == second {
             true => Ok(()),
-            false => Err(format!(
-                "the page {} has other bytes than were stored",
-                decode(&first)
-            )),
+            false => Err(format!("the page {} has other bytes than were stored", decode(&first))),
         }
     }
 
@@ -450,10 +406,7 @@ impl Tools {
             self.ledger.delay(token, interval * run);
         }
         let definition = ScheduleDefinition {
-            times: Some(ScheduleTimes {
-                interval_ms: interval.as_millis() as u64,
-                ..ScheduleTimes::default()
-            }),
+            times: Some(ScheduleTimes { interval_ms: interval.as_millis() as u64, ..ScheduleTimes::default() }),
             service: "Programs".to_owned(),
             handler: "tick".to_owned(),
             payload: encode(token),
@@ -497,9 +450,7 @@ fn number(outcome: Outcome) -> Result<u32, String> {
 fn returns(outcome: Outcome, expected: u32) -> Result<(), String> {
     match number(outcome)? {
         number if number == expected => Ok(()),
-        number => Err(format!(
-            "a call has returned {number} instead of {expected}"
-        )),
+        number => Err(format!("a call has returned {number} instead of {expected}")),
     }
 }
 

@@ -12,8 +12,8 @@ use abide_clock::{sleep, timeout};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::Operation;
 use abide_partition_client::streams::{
-    ChangeStream, ExpiryKind, Reader, Start, StreamExpiry, StreamId, StreamLimits, StreamOffset,
-    StreamOperation, StreamPage, StreamPath, StreamProducer, StreamReply, StreamStatus, Tails,
+    ChangeStream, ExpiryKind, Reader, Start, StreamExpiry, StreamId, StreamLimits, StreamOffset, StreamOperation,
+    StreamPage, StreamPath, StreamProducer, StreamReply, StreamStatus, Tails,
 };
 use futures::future::{join, join3};
 
@@ -50,18 +50,11 @@ fn append(text: &str) -> ChangeStream {
 
 fn produced(epoch: u64, seq: u64) -> ChangeStream {
     let id = "writer".to_owned();
-    ChangeStream {
-        producer: Some(StreamProducer { id, epoch, seq }),
-        ..append(&format!("epoch {epoch} seq {seq}"))
-    }
+    ChangeStream { producer: Some(StreamProducer { id, epoch, seq }), ..append(&format!("epoch {epoch} seq {seq}")) }
 }
 
 fn create(token: Token, text: &str) -> ChangeStream {
-    ChangeStream {
-        operation: StreamOperation::Create as i32,
-        path: Some(path_of(token)),
-        ..append(text)
-    }
+    ChangeStream { operation: StreamOperation::Create as i32, path: Some(path_of(token)), ..append(text) }
 }
 
 impl Tools {
@@ -72,42 +65,25 @@ impl Tools {
         let (mut stalled, mut live) = (Seen::default(), Seen::default());
         self.read_on(id, &mut stalled).await?;
         let write = async {
-            let (old, new, plain) = join3(
-                self.write(id, 1),
-                self.write(id, 2),
-                self.write_without_producer(id),
-            )
-            .await;
-            let close = ChangeStream {
-                closes: true,
-                ..append("")
-            };
+            let (old, new, plain) = join3(self.write(id, 1), self.write(id, 2), self.write_without_producer(id)).await;
+            let close = ChangeStream { closes: true, ..append("") };
             let closed = self.change_stream(id, close).await;
             let late = self.change_stream(id, append("late")).await;
             ([old, new, plain].concat(), closed, late.status())
         };
-        let ((acknowledged, closed, late), read) =
-            join(write, self.read_to_end(id, &mut live)).await;
+        let ((acknowledged, closed, late), read) = join(write, self.read_to_end(id, &mut live)).await;
         read?;
         self.read_to_end(id, &mut stalled).await?;
         let texts = Vec::from_iter(live.messages.iter().map(|(text, _)| text));
         let is_there = |(text, end): &Message| {
-            live.messages
-                .iter()
-                .any(|it| it.0 == *text && end.is_none_or(|end| Some(end) == it.1))
+            live.messages.iter().any(|it| it.0 == *text && end.is_none_or(|end| Some(end) == it.1))
         };
         let is_right = live == stalled
             && late == StreamStatus::Closed
-            && live
-                .messages
-                .last()
-                .is_some_and(|(_, end)| *end == closed.end)
+            && live.messages.last().is_some_and(|(_, end)| *end == closed.end)
             && acknowledged.iter().all(is_there)
             && BTreeSet::from_iter(&texts).len() == texts.len()
-            && texts
-                .iter()
-                .filter(|it| it.starts_with("epoch"))
-                .is_sorted();
+            && texts.iter().filter(|it| it.starts_with("epoch")).is_sorted();
         if !is_right {
             return Err(format!(
                 "after {acknowledged:?}, {closed:?} and {late:?}, readers have seen {live:?} and {stalled:?}"
@@ -119,16 +95,10 @@ impl Tools {
 
     /// Deletes a stream and creates one that expires. The scenario checks at its end that their rows are gone.
     async fn leave_rows(&self, id: StreamId) {
-        let delete = ChangeStream {
-            operation: StreamOperation::Delete as i32,
-            ..append("")
-        };
+        let delete = ChangeStream { operation: StreamOperation::Delete as i32, ..append("") };
         self.change_stream(id, delete).await;
         let (token, kind) = (self.ledger.next_token(), Some(ExpiryKind::IdleMs(1500)));
-        let brief = ChangeStream {
-            expiry: Some(StreamExpiry { kind }),
-            ..create(token, "brief")
-        };
+        let brief = ChangeStream { expiry: Some(StreamExpiry { kind }), ..create(token, "brief") };
         self.change_stream(path_of(token).id(), brief).await;
     }
 
@@ -146,11 +116,7 @@ impl Tools {
             self.api.operate(invocation.id, Operation::Kill).await;
         }
         self.read_to_end(id, &mut seen).await?;
-        let count = if is_killed {
-            seen.messages.len().min(NARRATED)
-        } else {
-            NARRATED
-        };
+        let count = if is_killed { seen.messages.len().min(NARRATED) } else { NARRATED };
         let texts = seen.messages.iter().map(|(text, _)| text.clone());
         match texts.eq((0..count).map(|it| it.to_string())) {
             true => Ok(()),
@@ -162,11 +128,7 @@ impl Tools {
     async fn change_stream(&self, id: StreamId, change: ChangeStream) -> StreamReply {
         let send = |client: PartitionClient, (id, change)| async move {
             let reply = client.change_stream(id, change).await.ok()?;
-            (!matches!(
-                reply.status(),
-                StreamStatus::Unsupported | StreamStatus::Late
-            ))
-            .then_some(reply)
+            (!matches!(reply.status(), StreamStatus::Unsupported | StreamStatus::Late)).then_some(reply)
         };
         self.api.request(&(id, change), send).await
     }
@@ -179,16 +141,10 @@ impl Tools {
             let change = produced(epoch, seq);
             let text = String::from_utf8_lossy(&change.data).into_owned();
             match self.change_stream(id, change).await {
-                reply if reply.status() == StreamStatus::Done => {
-                    acknowledged.push((text, reply.end))
-                }
-                reply if reply.status() == StreamStatus::Repeated => {
-                    acknowledged.push((text, None))
-                }
+                reply if reply.status() == StreamStatus::Done => acknowledged.push((text, reply.end)),
+                reply if reply.status() == StreamStatus::Repeated => acknowledged.push((text, None)),
                 reply if reply.status() == StreamStatus::OldEpoch && epoch == 1 => break,
-                reply => self
-                    .ledger
-                    .fail(format!("'{text}' has the reply {reply:?}")),
+                reply => self.ledger.fail(format!("'{text}' has the reply {reply:?}")),
             }
         }
         acknowledged
@@ -200,15 +156,8 @@ impl Tools {
         for number in 0..3 {
             let text = format!("plain {number}");
             let change = append(&text);
-            let reply = self
-                .api
-                .once(move |client| async move { client.change_stream(id, change).await.ok() })
-                .await;
-            acknowledged.extend(
-                reply
-                    .filter(|it| it.status() == StreamStatus::Done)
-                    .map(|it| (text, it.end)),
-            );
+            let reply = self.api.once(move |client| async move { client.change_stream(id, change).await.ok() }).await;
+            acknowledged.extend(reply.filter(|it| it.status() == StreamStatus::Done).map(|it| (text, it.end)));
         }
         acknowledged
     }
@@ -226,8 +175,7 @@ impl Tools {
         let follow = |client: PartitionClient, (id, from)| async move {
             let mut reader = Reader::new(&Tails::new(client), id, from);
             let mut pages = vec![reader.wait().await.ok()?];
-            let goes_on =
-                |page: &StreamPage| page.status() == StreamStatus::Done && !page.is_closed;
+            let goes_on = |page: &StreamPage| page.status() == StreamStatus::Done && !page.is_closed;
             while pages.last().is_some_and(goes_on)
                 && let Ok(Ok(page)) = timeout(PATIENCE, reader.wait()).await
             {
@@ -238,17 +186,12 @@ impl Tools {
         for page in self.api.request(&(id, from), follow).await {
             match page.status() {
                 StreamStatus::Done => {}
-                StreamStatus::UnknownStream if from.is_none() => {
-                    sleep(self.api.random.millis(50..200)).await
-                }
+                StreamStatus::UnknownStream if from.is_none() => sleep(self.api.random.millis(50..200)).await,
                 status => return Err(format!("a reader that has seen {seen:?} gets {status:?}")),
             }
             seen.is_closed = page.is_closed;
-            (seen.messages).extend(
-                page.chunks
-                    .iter()
-                    .map(|it| (String::from_utf8_lossy(&it.data).into_owned(), it.end)),
-            );
+            (seen.messages)
+                .extend(page.chunks.iter().map(|it| (String::from_utf8_lossy(&it.data).into_owned(), it.end)));
         }
         Ok(())
     }

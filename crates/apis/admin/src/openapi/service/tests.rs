@@ -28,13 +28,8 @@ fn service(service: &Value) -> ServiceRevision {
         sdk_version: None,
         manifest: manifest.unwrap(),
     };
-    let options = RegisterOptions {
-        id: DeploymentId(1),
-        at: Timestamp(0),
-        force: false,
-        breaking: false,
-        routing_headers: &[],
-    };
+    let options =
+        RegisterOptions { id: DeploymentId(1), at: Timestamp(0), force: false, breaking: false, routing_headers: &[] };
     let schema = Schema::new([], Defaults::default());
     let (schema, _) = register(&schema, discovered, &options).unwrap();
     let deployment = schema.deployments().next().unwrap();
@@ -49,14 +44,7 @@ fn operations(document: &Value) -> Vec<String> {
             let parameters = operation["parameters"].as_array().unwrap();
             let parameters: Vec<_> = parameters
                 .iter()
-                .map(|parameter| {
-                    parameter["$ref"]
-                        .as_str()
-                        .unwrap()
-                        .rsplit('/')
-                        .next()
-                        .unwrap()
-                })
+                .map(|parameter| parameter["$ref"].as_str().unwrap().rsplit('/').next().unwrap())
                 .collect();
             let statuses: Vec<_> = operation["responses"].as_object().unwrap().keys().collect();
             let name = operation["operationId"].as_str().unwrap();
@@ -68,18 +56,16 @@ fn operations(document: &Value) -> Vec<String> {
 
 #[test]
 fn a_plain_service_is_described() {
-    let service = service(
-        &json!({"name": "greeter", "ty": "SERVICE", "documentation": "Greets.",
-        "metadata": {"team": "x"},
-        "handlers": [
-            {"name": "greet", "documentation": "says hi",
-                "input": {"required": true, "contentType": "application/json",
-                    "jsonSchema": {"type": "object", "$defs": {"Name": {"type": "string"}},
-                        "properties": {"name": {"$ref": "#/$defs/Name"}}}},
-                "output": {"contentType": "application/json", "jsonSchema": true}},
-            {"name": "hidden", "ingressPrivate": true},
-        ]}),
-    );
+    let service = service(&json!({"name": "greeter", "ty": "SERVICE", "documentation": "Greets.",
+    "metadata": {"team": "x"},
+    "handlers": [
+        {"name": "greet", "documentation": "says hi",
+            "input": {"required": true, "contentType": "application/json",
+                "jsonSchema": {"type": "object", "$defs": {"Name": {"type": "string"}},
+                    "properties": {"name": {"$ref": "#/$defs/Name"}}}},
+            "output": {"contentType": "application/json", "jsonSchema": true}},
+        {"name": "hidden", "ingressPrivate": true},
+    ]}));
     let document = service_document(&service, Some("http://ingress:8080/"));
     assert_eq!(
         operations(&document),
@@ -104,10 +90,7 @@ fn a_plain_service_is_described() {
             "content": {"application/json": {"schema": {"$ref": "#/components/schemas/greetRequest"}}}})
     );
     let schemas = &document["components"]["schemas"];
-    assert_eq!(
-        schemas["greetRequest"]["properties"]["name"]["$ref"],
-        "#/components/schemas/greetRequest/$defs/Name"
-    );
+    assert_eq!(schemas["greetRequest"]["properties"]["name"]["$ref"], "#/components/schemas/greetRequest/$defs/Name");
     assert_eq!(schemas["greetResponse"], json!({}));
 }
 

@@ -66,9 +66,7 @@ fn entry(name: &[u8], value: &[u8], bytes_max: usize) -> StatePageEntry {
         size: value.len(),
         version: entry_version(name, Some(value)),
         value: text.map(|text| text[..text.floor_char_boundary(end)].to_owned()),
-        value_base64: text
-            .is_none()
-            .then(|| BASE64_STANDARD.encode(&value[..end])),
+        value_base64: text.is_none().then(|| BASE64_STANDARD.encode(&value[..end])),
         is_cut: end < value.len(),
     }
 }
@@ -104,10 +102,7 @@ pub(super) async fn page(
     let page = partitions.state_page(&service, &key, range).await?;
     let bytes_max = query.value_bytes.unwrap_or(usize::MAX);
     let entries = (page.entries.iter()).map(|(name, value)| entry(name, value, bytes_max));
-    Ok(Json(StatePage {
-        entries: entries.collect(),
-        next: page.next.map(|name| BASE64_URL_SAFE_NO_PAD.encode(name)),
-    }))
+    Ok(Json(StatePage { entries: entries.collect(), next: page.next.map(|name| BASE64_URL_SAFE_NO_PAD.encode(name)) }))
 }
 
 /// Download a value of a key's state
@@ -145,7 +140,8 @@ pub(super) struct ChangeQuery {
 
 /// Set one entry of a key's state
 ///
-/// While an invocation holds the key, the change waits in its queue. It is dropped if the entry then has another version.
+/// While an invocation holds the key, the change waits in its queue. It is dropped if the entry then has another
+/// version.
 #[utoipa::path(
     put, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "set_state_value", tag = "payload",
     params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path), ChangeQuery),
@@ -167,7 +163,8 @@ pub(super) async fn set(
 
 /// Delete one entry of a key's state
 ///
-/// While an invocation holds the key, the change waits in its queue. It is dropped if the entry then has another version.
+/// While an invocation holds the key, the change waits in its queue. It is dropped if the entry then has another
+/// version.
 #[utoipa::path(
     delete, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "delete_state_value", tag = "payload",
     params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path), ChangeQuery),
@@ -216,11 +213,7 @@ async fn change(
 }
 
 /// The kind of a service whose state a request changes.
-pub(super) fn keyed_kind(
-    context: &Context,
-    service: &str,
-    deletes: bool,
-) -> Result<ServiceKind, AdminError> {
+pub(super) fn keyed_kind(context: &Context, service: &str, deletes: bool) -> Result<ServiceKind, AdminError> {
     match context.schema().service(service) {
         Ok(view) if view.kind.is_keyed() => Ok(view.kind),
         Ok(_) => Err(AdminError::NoState("Service")),
@@ -234,11 +227,7 @@ pub(super) fn keyed_kind(
 async fn replace_state(context: &Context, change: EntryChange) -> Result<EntryOutcome, AdminError> {
     let (mut entries, mut next) = (Vec::new(), Some(Bytes::new()));
     while let Some(from) = next {
-        let range = EntryRange {
-            prefix: "",
-            from: &from,
-            limit: LIMIT_MAX,
-        };
+        let range = EntryRange { prefix: "", from: &from, limit: LIMIT_MAX };
         let partitions = context.engine.partitions();
         let page = (partitions.state_page(&change.service, &change.key, range)).await?;
         entries.extend(page.entries);
@@ -247,13 +236,9 @@ async fn replace_state(context: &Context, change: EntryChange) -> Result<EntryOu
     let version = Some(state_version(&entries));
     let named = |(name, value): (Bytes, Bytes)| Some((String::from_utf8(name.into()).ok()?, value));
     let entries: Option<BTreeMap<_, _>> = entries.into_iter().map(named).collect();
-    let mut entries = entries.ok_or(AdminError::NotSupported(
-        "changing a state with names other than UTF-8 during an upgrade",
-    ))?;
-    let current = entry_version(
-        change.name.as_bytes(),
-        entries.remove(&change.name).as_deref(),
-    );
+    let mut entries =
+        entries.ok_or(AdminError::NotSupported("changing a state with names other than UTF-8 during an upgrade"))?;
+    let current = entry_version(change.name.as_bytes(), entries.remove(&change.name).as_deref());
     if change.version.is_some_and(|expected| expected != current) {
         return Ok(EntryOutcome::Conflict);
     }

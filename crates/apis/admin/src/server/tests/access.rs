@@ -42,19 +42,10 @@ async fn tokens(mode: Mode) -> (AccessControl, Vec<Sender>) {
 async fn every_route_has_a_permission_for_each_grant_and_mode() {
     let routes = crate::server::routes(ApiVersion::Current).paths;
     assert!(routes.len() > 30, "{routes:?}");
-    let modes = [
-        tokens(Mode::Off).await,
-        tokens(Mode::Watch).await,
-        tokens(Mode::Required).await,
-    ];
+    let modes = [tokens(Mode::Off).await, tokens(Mode::Watch).await, tokens(Mode::Required).await];
     let mut table = String::new();
-    for (path, method) in routes
-        .iter()
-        .flat_map(|path| [(path, Method::GET), (path, Method::POST)])
-    {
-        let requested = path
-            .replace("{service}", "Checkout")
-            .replace("{handler}", "pay");
+    for (path, method) in routes.iter().flat_map(|path| [(path, Method::GET), (path, Method::POST)]) {
+        let requested = path.replace("{service}", "Checkout").replace("{handler}", "pay");
         let Some(permission) = permission_for(&method, &requested) else {
             panic!("add {path} to crates/apis/admin/src/authorize.rs");
         };
@@ -74,8 +65,7 @@ async fn every_route_has_a_permission_for_each_grant_and_mode() {
         };
         let allowed = modes.each_ref().map(|(access, senders)| {
             let grants = GRANTS.iter().zip(senders);
-            let allowed =
-                grants.filter(|(_, sender)| access.allow(sender, action, &target).is_ok());
+            let allowed = grants.filter(|(_, sender)| access.allow(sender, action, &target).is_ok());
             allowed.map(|(grant, _)| *grant).collect::<Vec<_>>()
         });
         let [off, watch, required] = allowed;
@@ -95,10 +85,7 @@ async fn requests_need_a_token_with_a_suitable_grant() {
     let eve = tokens.create("eve", [grant], 0, None).unwrap();
     let access = AccessControl::new(Mode::Required);
     access.set_tokens(&tokens);
-    let api = with_ports(Ports {
-        access: Some(access),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
     let kill = format!("/invocations/{}/kill", known_id());
     let [alice, bob, eve] = [alice, bob, eve].map(|secret| format!("Bearer {secret}"));
     for (method, path, authorization, status) in [
@@ -114,11 +101,7 @@ async fn requests_need_a_token_with_a_suitable_grant() {
     ] {
         let headers = [("authorization", authorization)];
         let answer = api.raw(method, path, &headers, String::new()).await;
-        assert_eq!(
-            answer.0, status,
-            "{method} {path} {authorization:?}: {}",
-            answer.2
-        );
+        assert_eq!(answer.0, status, "{method} {path} {authorization:?}: {}", answer.2);
     }
 }
 
@@ -126,28 +109,16 @@ async fn requests_need_a_token_with_a_suitable_grant() {
 #[tokio::test]
 async fn lists_contain_only_what_the_grant_covers() {
     let mut tokens = Tokens::default();
-    let secrets = [
-        "admin",
-        "operator on greeter",
-        "operator on counter",
-        "operator on counter/x",
-    ]
-    .map(|grant| {
+    let secrets = ["admin", "operator on greeter", "operator on counter", "operator on counter/x"].map(|grant| {
         let grant: Grant = grant.parse().unwrap();
         let secret = tokens.create(&grant.to_string(), [grant], 0, None);
         format!("Bearer {}", secret.unwrap())
     });
     let access = AccessControl::new(Mode::Required);
     access.set_tokens(&tokens);
-    let api = with_ports(Ports {
-        access: Some(access),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
     let ask = async |authorization: &str, method: &str, path: &str, body: Value| {
-        let headers = [
-            ("authorization", authorization),
-            ("content-type", "application/json"),
-        ];
+        let headers = [("authorization", authorization), ("content-type", "application/json")];
         let (status, _, body) = api.raw(method, path, &headers, body.to_string()).await;
         let body: Value = serde_json::from_str(&body).unwrap_or_else(|_| panic!("{status} {body}"));
         (status, body)
@@ -159,12 +130,7 @@ async fn lists_contain_only_what_the_grant_covers() {
     let batch = "/internal/invocations_batch_operations/cancel";
     let ids = json!({"invocation_ids": [known_id().to_string()]});
     let mut table = String::new();
-    for (name, token) in [
-        ("admin", admin),
-        ("greeter", greeter),
-        ("counter", counter),
-        ("counter/x", handler),
-    ] {
+    for (name, token) in [("admin", admin), ("greeter", greeter), ("counter", counter), ("counter/x", handler)] {
         for (method, path, member) in [
             ("GET", "/services", "services"),
             ("GET", "/deployments", "deployments"),
@@ -221,27 +187,16 @@ fn with_grants<const N: usize>(grants: [&str; N]) -> (Api, Tokens, [String; N]) 
     });
     let access = AccessControl::new(Mode::Required);
     access.set_tokens(&tokens);
-    let api = with_ports(Ports {
-        access: Some(access),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
     (api, tokens, secrets)
 }
 
 #[tokio::test]
 async fn only_clients_that_register_deployments_read_their_credentials() {
-    let (api, _, [developer, others @ ..]) = with_grants([
-        "developer",
-        "viewer",
-        "operator",
-        "viewer on greeter",
-        "developer on greeter",
-    ]);
+    let (api, _, [developer, others @ ..]) =
+        with_grants(["developer", "viewer", "operator", "viewer on greeter", "developer on greeter"]);
     let ask = async |authorization: &str, method: &str, path: &str, body: String| {
-        let headers = [
-            ("authorization", authorization),
-            ("content-type", "application/json"),
-        ];
+        let headers = [("authorization", authorization), ("content-type", "application/json")];
         let (_, _, body) = api.raw(method, path, &headers, body).await;
         serde_json::from_str::<Value>(&body).unwrap()
     };
@@ -301,17 +256,10 @@ async fn changes_and_refusals_are_recorded() {
     let audit = AuditLog::open(folder.path().to_owned()).unwrap();
     let access = AccessControl::new(Mode::Required).with_audit(audit.clone());
     access.set_tokens(&tokens);
-    let api = with_ports(Ports {
-        access: Some(access),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
     let authorization = format!("Bearer {bob}");
     let kill = format!("/invocations/{}/kill", known_id());
-    for (method, path) in [
-        ("GET", "/services"),
-        ("PATCH", kill.as_str()),
-        ("POST", "/deployments"),
-    ] {
+    for (method, path) in [("GET", "/services"), ("PATCH", kill.as_str()), ("POST", "/deployments")] {
         let headers = [("authorization", authorization.as_str())];
         api.raw(method, path, &headers, String::new()).await;
     }
@@ -322,9 +270,6 @@ async fn changes_and_refusals_are_recorded() {
     let refused = "refused: the token 'bob' needs the grant 'developer'";
     assert_eq!(
         recorded.collect::<Vec<_>>(),
-        [
-            format!("token bob PATCH {kill}: 200"),
-            format!("token bob POST /deployments: {refused}"),
-        ]
+        [format!("token bob PATCH {kill}: 200"), format!("token bob POST /deployments: {refused}"),]
     );
 }

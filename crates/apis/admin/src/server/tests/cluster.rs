@@ -42,25 +42,16 @@ impl Observer for FakeObserver {
         match change {
             FilterChange::None => {}
             FilterChange::Reset => "info".clone_into(&mut filter),
-            FilterChange::Set(filter_text) if filter_text == "loud" => {
-                refused = Some("no level".to_owned())
-            }
+            FilterChange::Set(filter_text) if filter_text == "loud" => refused = Some("no level".to_owned()),
             FilterChange::Set(filter_text) => *filter = filter_text,
         }
-        FilterState {
-            filter: filter.clone(),
-            configured: "info".to_owned(),
-            refused,
-        }
+        FilterState { filter: filter.clone(), configured: "info".to_owned(), refused }
     }
 }
 
 fn api_with_observer(has_status: bool) -> Api {
     let filter = Mutex::new("info".to_owned());
-    with_ports(Ports {
-        observer: Some(Arc::new(FakeObserver { has_status, filter })),
-        ..Ports::default()
-    })
+    with_ports(Ports { observer: Some(Arc::new(FakeObserver { has_status, filter })), ..Ports::default() })
 }
 
 #[tokio::test]
@@ -74,9 +65,7 @@ async fn the_cluster_status_or_the_reason_for_its_absence_is_shown() {
         200 {"status":"healthy"}
     "#]],
     );
-    let with_load = api_with_observer(true)
-        .get(&format!("{path}?load=true"))
-        .await;
+    let with_load = api_with_observer(true).get(&format!("{path}?load=true")).await;
     check(
         with_load,
         "ID",

@@ -23,10 +23,7 @@ impl Sql for Rows {
 }
 
 fn api() -> Api {
-    with_ports(Ports {
-        sql: Some(Arc::new(Rows)),
-        ..Ports::default()
-    })
+    with_ports(Ports { sql: Some(Arc::new(Rows)), ..Ports::default() })
 }
 
 impl Api {

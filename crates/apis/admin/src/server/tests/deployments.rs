@@ -7,13 +7,8 @@ async fn an_endpoint_is_registered_and_shown() {
     let api = api();
     let body = json!({"uri": "http://endpoint:9080", "metadata": {"team": "t"}, "additional_headers": {"Authorization": "Bearer x"}});
     let json = [("content-type", "application/json")];
-    let (status, location, answer) = api
-        .raw("POST", "/deployments", &json, body.to_string())
-        .await;
-    let id = serde_json::from_str::<Value>(&answer).unwrap()["id"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let (status, location, answer) = api.raw("POST", "/deployments", &json, body.to_string()).await;
+    let id = serde_json::from_str::<Value>(&answer).unwrap()["id"].as_str().unwrap().to_owned();
     assert_eq!(location, format!("deployments/{id}"));
     check(
         (status, answer),
@@ -32,10 +27,7 @@ async fn an_endpoint_is_registered_and_shown() {
     for version in ["", "/v2", "/v3", "/v4", "/v5"] {
         let (status, body) = api.get(&format!("{version}/deployments/{id}")).await;
         assert_eq!(status, 200);
-        assert!(
-            body.contains("\"input_description\":\"application/json\""),
-            "{body}"
-        );
+        assert!(body.contains("\"input_description\":\"application/json\""), "{body}");
     }
 }
 
@@ -44,9 +36,7 @@ async fn registering_again_changes_nothing_unless_forced() {
     let api = api();
     let body = json!({"uri": "http://endpoint:9080/"});
     let id = api.register(body.clone()).await;
-    let revision = |body: &str| {
-        serde_json::from_str::<Value>(body).unwrap()["services"][0]["revision"].clone()
-    };
+    let revision = |body: &str| serde_json::from_str::<Value>(body).unwrap()["services"][0]["revision"].clone();
     let (status, answer) = api.ask("POST", "/deployments", body.clone()).await;
     assert_eq!((status, revision(&answer)), (200, json!(1)));
     let force = json!({"uri": "http://endpoint:9080/", "force": true});
@@ -58,20 +48,13 @@ async fn registering_again_changes_nothing_unless_forced() {
     assert_eq!((status, revision(&answer)), (201, json!(3)));
     let no_force = json!({"uri": "http://endpoint:9080/", "force": false});
     let refused = api.ask("POST", "/v2/deployments", no_force).await;
-    check_error(
-        refused,
-        409,
-        &format!("Conflict: deployment {id} already exists"),
-    );
+    check_error(refused, 409, &format!("Conflict: deployment {id} already exists"));
 }
 
 #[tokio::test]
 async fn the_registration_of_an_sdk_without_random_seeds_warns() {
     let api = api();
-    for (uri, warns) in [
-        ("http://old-sdk:9080", true),
-        ("http://endpoint:9080", false),
-    ] {
+    for (uri, warns) in [("http://old-sdk:9080", true), ("http://endpoint:9080", false)] {
         let (status, body) = api.ask("POST", "/deployments", json!({ "uri": uri })).await;
         assert_eq!((status, body.contains("ctx.rand")), (201, warns), "{body}");
     }
@@ -80,18 +63,9 @@ async fn the_registration_of_an_sdk_without_random_seeds_warns() {
 #[tokio::test]
 async fn a_dry_run_stores_nothing() {
     let api = api();
-    let (status, _) = api
-        .ask(
-            "POST",
-            "/deployments",
-            json!({"uri": "http://e/", "dry_run": true}),
-        )
-        .await;
+    let (status, _) = api.ask("POST", "/deployments", json!({"uri": "http://e/", "dry_run": true})).await;
     assert_eq!(status, 201);
-    assert_eq!(
-        api.get("/deployments").await,
-        (200, r#"{"deployments":[]}"#.to_owned())
-    );
+    assert_eq!(api.get("/deployments").await, (200, r#"{"deployments":[]}"#.to_owned()));
 }
 
 #[tokio::test]
@@ -102,9 +76,7 @@ async fn a_registration_survives_concurrent_writes_and_lost_acknowledgements() {
     let (_, body) = api.get("/services/greeter").await;
     assert!(body.contains("\"revision\":1"), "{body}");
     *api.write_outcomes.lock().unwrap() = vec![WriteOutcome::Conflict; 100];
-    let (status, body) = api
-        .ask("POST", "/deployments", json!({"uri": "http://other/"}))
-        .await;
+    let (status, body) = api.ask("POST", "/deployments", json!({"uri": "http://other/"})).await;
     assert_eq!(status, 503, "{body}");
 }
 
@@ -159,35 +131,19 @@ async fn invalid_registrations_are_rejected_with_a_reason() {
         assert!(!text.contains(" at line "), "{text}");
     }
     let (status, text) = api.ask("POST", "/deployments", Value::Null).await;
-    assert_eq!(
-        (status, text.as_str()),
-        (
-            415,
-            "Expected request with `Content-Type: application/json`"
-        )
-    );
+    assert_eq!((status, text.as_str()), (415, "Expected request with `Content-Type: application/json`"));
 
     api.register(json!({"uri": "http://x/"})).await;
-    *api.services.lock().unwrap() =
-        json!([{"name": "greeter", "ty": "VIRTUAL_OBJECT", "handlers": []}]);
-    let refused = api
-        .ask("POST", "/deployments", json!({"uri": "http://y/"}))
-        .await;
-    assert!(
-        refused.1.contains("\"restate_code\":\"META0006\""),
-        "{}",
-        refused.1
-    );
+    *api.services.lock().unwrap() = json!([{"name": "greeter", "ty": "VIRTUAL_OBJECT", "handlers": []}]);
+    let refused = api.ask("POST", "/deployments", json!({"uri": "http://y/"})).await;
+    assert!(refused.1.contains("\"restate_code\":\"META0006\""), "{}", refused.1);
     check_error(
         refused,
         409,
         "[META0006] detected a new service revision for 'greeter' changing the service type from previous revision. Service type cannot be changed across revisions.",
     );
-    *api.services.lock().unwrap() =
-        json!([{"name": "restateful", "ty": "SERVICE", "handlers": []}]);
-    let (status, body) = api
-        .ask("POST", "/deployments", json!({"uri": "http://z/"}))
-        .await;
+    *api.services.lock().unwrap() = json!([{"name": "restateful", "ty": "SERVICE", "handlers": []}]);
+    let (status, body) = api.ask("POST", "/deployments", json!({"uri": "http://z/"})).await;
     assert_eq!(status, 400);
     assert!(body.contains("\"restate_code\":\"META0005\""), "{body}");
 }
@@ -200,18 +156,10 @@ async fn a_deployment_is_updated_and_deleted() {
     let (status, body) = api.ask("PATCH", &path, json!({})).await;
     assert_eq!(status, 200);
     assert!(body.contains("http://x/"));
-    let (status, body) = api
-        .ask(
-            "PATCH",
-            &path,
-            json!({"uri": "http://y:1/p", "dry_run": true}),
-        )
-        .await;
+    let (status, body) = api.ask("PATCH", &path, json!({"uri": "http://y:1/p", "dry_run": true})).await;
     assert_eq!((status, body.contains("http://y:1/p")), (200, true));
     assert!(api.get(&path).await.1.contains("http://x/"));
-    let (status, _) = api
-        .ask("PUT", &format!("/v2{path}"), json!({"uri": "http://y:1/p"}))
-        .await;
+    let (status, _) = api.ask("PUT", &format!("/v2{path}"), json!({"uri": "http://y:1/p"})).await;
     assert_eq!(status, 200);
     assert!(api.get(&path).await.1.contains("http://y:1/p"));
     assert_eq!(api.ask("PUT", &path, json!({})).await.0, 405);
@@ -221,29 +169,15 @@ async fn a_deployment_is_updated_and_deleted() {
     assert!(refusal.contains("new invocations"), "{refusal}");
     let forced = format!("{path}?force=true");
     *api.write_outcomes.lock().unwrap() = vec![WriteOutcome::Unknown];
-    assert_eq!(
-        api.ask("DELETE", &forced, Value::Null).await,
-        (202, String::new())
-    );
+    assert_eq!(api.ask("DELETE", &forced, Value::Null).await, (202, String::new()));
     let gone = api.ask("DELETE", &forced, Value::Null).await;
-    check_error(
-        gone,
-        404,
-        &format!("not found in the schema registry: deployment with id '{id}'"),
-    );
-    check_error(
-        api.get(&path).await,
-        404,
-        &format!("The requested deployment '{id}' does not exist"),
-    );
+    check_error(gone, 404, &format!("not found in the schema registry: deployment with id '{id}'"));
+    check_error(api.get(&path).await, 404, &format!("The requested deployment '{id}' does not exist"));
     assert_eq!(api.get("/services").await.1, r#"{"services":[]}"#);
     let (status, text) = api.get("/deployments/rubbish").await;
     assert_eq!(
         (status, text.as_str()),
-        (
-            400,
-            "Invalid URL: Cannot parse `deployment` with value `rubbish`: bad format"
-        )
+        (400, "Invalid URL: Cannot parse `deployment` with value `rubbish`: bad format")
     );
 }
 
@@ -268,10 +202,7 @@ async fn many_deployments_are_deleted_at_once() {
         400,
         "Invalid request body: field `deployment_ids[0]`: bad format",
     );
-    assert_eq!(
-        delete(json!({"deployment_ids": []})).await,
-        (200, r#"{"succeeded":[],"failed":[]}"#.to_owned())
-    );
+    assert_eq!(delete(json!({"deployment_ids": []})).await, (200, r#"{"succeeded":[],"failed":[]}"#.to_owned()));
 
     let unknown = "dp_13unt3m5iEdxEdREQi5W8eZ";
     *api.write_outcomes.lock().unwrap() = vec![WriteOutcome::Unknown];
@@ -297,13 +228,8 @@ async fn many_deployments_are_deleted_at_once() {
 #[tokio::test]
 async fn a_function_is_registered_by_its_arn() {
     let api = api();
-    let (arn, role) = (
-        "arn:aws:lambda:eu-central-1:123:function:f:1",
-        "arn:aws:iam::123:role/r",
-    );
-    let id = api
-        .register(json!({"arn": arn, "assume_role_arn": role}))
-        .await;
+    let (arn, role) = ("arn:aws:lambda:eu-central-1:123:function:f:1", "arn:aws:iam::123:role/r");
+    let id = api.register(json!({"arn": arn, "assume_role_arn": role})).await;
     let shown = async |path: &str| -> Value {
         let mut deployment: Value = serde_json::from_str(&api.get(path).await.1).unwrap();
         for field in ["created_at", "services"] {

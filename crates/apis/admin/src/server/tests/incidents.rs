@@ -9,11 +9,7 @@ fn partitions() -> FakePartitions {
     let partitions = FakePartitions::new(2);
     let paused = [
         (0, ["Shop", "pay"], "order 1 is locked"),
-        (
-            u64::MAX,
-            ["Shop", "pay"],
-            "order ord-22 is locked\n at line 7",
-        ),
+        (u64::MAX, ["Shop", "pay"], "order ord-22 is locked\n at line 7"),
         (1, ["Shop", "pay"], "HTTP 503"),
         (2, ["Shop", "ship"], "order 3 is locked"),
         (3, ["Mail", "send"], "down"),
@@ -35,11 +31,7 @@ async fn incidents_cover_the_grant_and_a_search_finds_their_invocations() {
     });
     let access = AccessControl::new(Mode::Required);
     access.set_tokens(&tokens);
-    let api = with_ports(Ports {
-        partitions: Some(partitions()),
-        access: Some(access),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { partitions: Some(partitions()), access: Some(access), ..Ports::default() });
     let mut table = String::new();
     for (grant, secret) in grants.iter().zip(&secrets) {
         let get = async |path: &str| -> Value {
@@ -75,9 +67,7 @@ async fn incidents_cover_the_grant_and_a_search_finds_their_invocations() {
 #[tokio::test]
 async fn an_invalid_incident_selects_nothing() {
     for id in ["", "inc_", "inc_12", "3fa2c19b07de"] {
-        let (status, _) = api()
-            .get(&format!("/api/v1/invocations?incident={id}"))
-            .await;
+        let (status, _) = api().get(&format!("/api/v1/invocations?incident={id}")).await;
         assert_eq!(status, 400, "{id}");
     }
 }

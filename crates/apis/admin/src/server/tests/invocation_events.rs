@@ -47,9 +47,7 @@ async fn the_number_of_watched_invocations_is_limited() {
 #[tokio::test]
 async fn leaders_are_asked_once_for_all_clients() {
     let api = api();
-    let Context {
-        watches, engine, ..
-    } = &*api.context;
+    let Context { watches, engine, .. } = &*api.context;
     let now = Instant::now();
     let other = InvocationId::new(PartitionKey(9), [0; 16]);
     assert!(watches.add(&[known_id()]) && watches.add(&[known_id(), other]));

@@ -7,16 +7,10 @@ const BROKERS: &str = "bootstrap.servers";
 async fn with_a_cluster() -> Api {
     let api = api();
     api.register(json!({"uri": "http://endpoint:9080/"})).await;
-    let body =
-        json!({"name": "my-cluster", "properties": {BROKERS: "b:9092", "sasl.password": "secret"}});
+    let body = json!({"name": "my-cluster", "properties": {BROKERS: "b:9092", "sasl.password": "secret"}});
     let json = [("content-type", "application/json")];
-    let (status, location, _) = api
-        .raw("POST", "/kafka-clusters", &json, body.to_string())
-        .await;
-    assert_eq!(
-        (status, location.as_str()),
-        (201, "kafka-clusters/my-cluster")
-    );
+    let (status, location, _) = api.raw("POST", "/kafka-clusters", &json, body.to_string()).await;
+    assert_eq!((status, location.as_str()), (201, "kafka-clusters/my-cluster"));
     api
 }
 
@@ -37,8 +31,7 @@ async fn a_kafka_cluster_is_shown_without_its_secrets() {
     );
     let patch = json!({"properties": {"metadata.broker.list": "c:9092"}});
     check(
-        api.ask("PATCH", "/v3/kafka-clusters/my-cluster", patch)
-            .await,
+        api.ask("PATCH", "/v3/kafka-clusters/my-cluster", patch).await,
         "no id",
         expect![[r#"
             200 {"name":"my-cluster","properties":{"metadata.broker.list":"c:9092"},"created_at":"TIME"}
@@ -51,11 +44,7 @@ async fn a_kafka_cluster_is_shown_without_its_secrets() {
             200 {"name":"my-cluster","properties":{"metadata.broker.list":"c:9092"},"created_at":"TIME","subscriptions":[]}
         "#]],
     );
-    assert_eq!(
-        api.ask("DELETE", "/kafka-clusters/my-cluster", Value::Null)
-            .await,
-        (202, String::new())
-    );
+    assert_eq!(api.ask("DELETE", "/kafka-clusters/my-cluster", Value::Null).await, (202, String::new()));
 }
 
 #[tokio::test]
@@ -86,28 +75,15 @@ async fn invalid_kafka_clusters_are_rejected() {
     );
     let (status, text) = post(json!({"name": "no host", "properties": {BROKERS: "x"}})).await;
     assert_eq!(status, 422);
-    assert!(
-        text.starts_with("field `name`: invalid uri character"),
-        "{text}"
-    );
+    assert!(text.starts_with("field `name`: invalid uri character"), "{text}");
+    check_error(api.get("/kafka-clusters/nosuch").await, 404, "The requested Kafka cluster 'nosuch' does not exist");
     check_error(
-        api.get("/kafka-clusters/nosuch").await,
-        404,
-        "The requested Kafka cluster 'nosuch' does not exist",
-    );
-    check_error(
-        api.ask(
-            "PATCH",
-            "/kafka-clusters/nosuch",
-            json!({"properties": {BROKERS: "x"}}),
-        )
-        .await,
+        api.ask("PATCH", "/kafka-clusters/nosuch", json!({"properties": {BROKERS: "x"}})).await,
         404,
         "not found in the schema registry: kafka cluster 'nosuch'",
     );
     check_error(
-        api.ask("DELETE", "/kafka-clusters/nosuch", Value::Null)
-            .await,
+        api.ask("DELETE", "/kafka-clusters/nosuch", Value::Null).await,
         404,
         "not found in the schema registry: kafka cluster named 'nosuch'",
     );
@@ -116,8 +92,7 @@ async fn invalid_kafka_clusters_are_rejected() {
 #[tokio::test]
 async fn a_subscription_is_shown_until_it_is_deleted() {
     let api = with_a_cluster().await;
-    let (status, body) =
-        subscribe(&api, "kafka://my-cluster/orders", "service://greeter/greet").await;
+    let (status, body) = subscribe(&api, "kafka://my-cluster/orders", "service://greeter/greet").await;
     assert_eq!(status, 201, "{body}");
     let made: Value = serde_json::from_str(&body).unwrap();
     let id = made["id"].as_str().unwrap();
@@ -139,55 +114,27 @@ async fn a_subscription_is_shown_until_it_is_deleted() {
     ] {
         assert_eq!(api.get(path).await, (200, listed.clone()), "{path}");
     }
-    assert_eq!(
-        api.get("/subscriptions?sink=service://greeter/other")
-            .await
-            .1,
-        r#"{"subscriptions":[]}"#
-    );
-    let shown = api
-        .get("/kafka-clusters/my-cluster?include_subscriptions=true")
-        .await
-        .1;
+    assert_eq!(api.get("/subscriptions?sink=service://greeter/other").await.1, r#"{"subscriptions":[]}"#);
+    let shown = api.get("/kafka-clusters/my-cluster?include_subscriptions=true").await.1;
     assert!(shown.contains(&body), "{shown}");
     check_error(
-        api.ask("DELETE", "/kafka-clusters/my-cluster", Value::Null)
-            .await,
+        api.ask("DELETE", "/kafka-clusters/my-cluster", Value::Null).await,
         409,
         &format!(
             "Removing the kafka cluster 'my-cluster' leads to subscription '{id}' being orphan. Remove the subscription first, or use the 'force' flag."
         ),
     );
-    assert_eq!(
-        api.ask(
-            "DELETE",
-            "/kafka-clusters/my-cluster?force=true",
-            Value::Null
-        )
-        .await
-        .0,
-        202
-    );
-    assert_eq!(
-        api.ask("DELETE", &one, Value::Null).await,
-        (202, String::new())
-    );
+    assert_eq!(api.ask("DELETE", "/kafka-clusters/my-cluster?force=true", Value::Null).await.0, 202);
+    assert_eq!(api.ask("DELETE", &one, Value::Null).await, (202, String::new()));
     check_error(
         api.ask("DELETE", &one, Value::Null).await,
         404,
         &format!("not found in the schema registry: subscription with id '{id}'"),
     );
-    check_error(
-        api.get(&one).await,
-        404,
-        &format!("The requested subscription '{id}' does not exist"),
-    );
+    check_error(api.get(&one).await, 404, &format!("The requested subscription '{id}' does not exist"));
     assert_eq!(
         api.get("/subscriptions/rubbish").await,
-        (
-            400,
-            "Invalid URL: Cannot parse `subscription` with value `rubbish`: bad format".to_owned()
-        )
+        (400, "Invalid URL: Cannot parse `subscription` with value `rubbish`: bad format".to_owned())
     );
 }
 
@@ -203,12 +150,7 @@ async fn a_lost_acknowledgement_does_not_create_a_second_subscription() {
     let body = json!({"name": "second", "properties": {BROKERS: "b:1"}});
     assert_eq!(api.ask("POST", "/kafka-clusters", body).await.0, 201);
     *api.write_outcomes.lock().unwrap() = vec![WriteOutcome::Unknown];
-    assert_eq!(
-        api.ask("DELETE", "/kafka-clusters/second", Value::Null)
-            .await
-            .0,
-        202
-    );
+    assert_eq!(api.ask("DELETE", "/kafka-clusters/second", Value::Null).await.0, 202);
 }
 
 #[tokio::test]
@@ -216,11 +158,7 @@ async fn invalid_subscriptions_are_rejected() {
     let api = with_a_cluster().await;
     let (good_source, good_sink) = ("kafka://my-cluster/orders", "service://greeter/greet");
     for (source, sink, message) in [
-        (
-            "kafka://nope/orders",
-            good_sink,
-            r#"Kafka cluster 'nope' not found. Available clusters: ["my-cluster"]"#,
-        ),
+        ("kafka://nope/orders", good_sink, r#"Kafka cluster 'nope' not found. Available clusters: ["my-cluster"]"#),
         (
             "http://my-cluster/orders",
             good_sink,
@@ -248,10 +186,7 @@ async fn invalid_subscriptions_are_rejected() {
         ),
     ] {
         let refused = subscribe(&api, source, sink).await;
-        assert_eq!(
-            refused.1.contains("\"restate_code\":\"META0009\""),
-            message.starts_with('[')
-        );
+        assert_eq!(refused.1.contains("\"restate_code\":\"META0009\""), message.starts_with('['));
         check_error(refused, 400, message);
     }
     let (status, text) = subscribe(&api, "not a uri", good_sink).await;
@@ -283,10 +218,7 @@ async fn a_repeated_request_returns_the_existing_subscription() {
     let (second, warning) = create("orders", json!({"group.id": "audit"})).await;
     assert_ne!(second, first);
     assert!(warning.unwrap().contains("a record can run twice"));
-    assert_eq!(
-        create("orders", json!({"group.id": "audit"})).await.0,
-        second
-    );
+    assert_eq!(create("orders", json!({"group.id": "audit"})).await.0, second);
     assert_eq!(create("letters", Value::Null).await.1, None);
     assert_eq!(api.schema().subscriptions().count(), 3);
 }
@@ -295,18 +227,13 @@ async fn a_repeated_request_returns_the_existing_subscription() {
 async fn a_subscription_can_be_created_again_with_its_id() {
     let api = with_a_cluster().await;
     let id = "sub_13unt3m5iEdxEdREQi5W8eZ";
-    let body =
-        json!({"id": id, "source": "kafka://my-cluster/orders", "sink": "service://greeter/greet"});
+    let body = json!({"id": id, "source": "kafka://my-cluster/orders", "sink": "service://greeter/greet"});
     let create = async || api.ask("POST", "/subscriptions", body.clone()).await;
     let (status, created) = create().await;
     assert_eq!(status, 201);
-    assert!(
-        created.contains(&format!("\"group.id\":\"{id}\"")),
-        "{created}"
-    );
+    assert!(created.contains(&format!("\"group.id\":\"{id}\"")), "{created}");
     assert_eq!(create().await, (201, created.clone()));
-    let other =
-        json!({"id": id, "source": "kafka://my-cluster/other", "sink": "service://greeter/greet"});
+    let other = json!({"id": id, "source": "kafka://my-cluster/other", "sink": "service://greeter/greet"});
     check_error(
         api.ask("POST", "/subscriptions", other).await,
         409,
@@ -324,23 +251,12 @@ async fn a_subscription_can_be_created_again_with_its_id() {
 #[tokio::test]
 async fn a_deployment_stays_for_a_subscription_to_a_dropped_handler() {
     let api = with_a_cluster().await;
-    let path = format!(
-        "/deployments/{}",
-        api.schema().service("greeter").unwrap().deployment
-    );
-    assert_eq!(
-        subscribe(&api, "kafka://my-cluster/orders", "service://greeter/greet")
-            .await
-            .0,
-        201
-    );
+    let path = format!("/deployments/{}", api.schema().service("greeter").unwrap().deployment);
+    assert_eq!(subscribe(&api, "kafka://my-cluster/orders", "service://greeter/greet").await.0, 201);
     for service in api.services.lock().unwrap().as_array_mut().unwrap() {
         service["handlers"][0]["name"] = "renamed".into();
     }
     api.register(json!({"uri": "http://second/"})).await;
     let (status, text) = api.ask("DELETE", &path, Value::Null).await;
-    assert!(
-        status == 409 && text.contains("subscription sub_"),
-        "{text}"
-    );
+    assert!(status == 409 && text.contains("subscription sub_"), "{text}");
 }

@@ -23,23 +23,13 @@ async fn state_changes_require_a_keyed_service() {
             r#"StateChange { service: "counter", service_kind: VirtualObject, key: "k", entries: [("n", b"1"), ("t", b"x")], version: Some("v") }"#
         ]
     );
-    check_error(
-        change("greeter", body.clone()).await,
-        400,
-        "Cannot modify state for service type Service",
-    );
-    check_error(
-        change("gone", body).await,
-        404,
-        "The requested service 'gone' does not exist",
-    );
+    check_error(change("greeter", body.clone()).await, 400, "Cannot modify state for service type Service");
+    check_error(change("gone", body).await, 404, "The requested service 'gone' does not exist");
     let clear = json!({"object_key": "k", "new_state": {}});
     assert_eq!(change("gone", clear).await.0, 202);
-    for odd in [
-        json!({"new_state": {}}),
-        json!({"object_key": "k"}),
-        json!({"object_key": "k", "new_state": {"a": [256]}}),
-    ] {
+    for odd in
+        [json!({"new_state": {}}), json!({"object_key": "k"}), json!({"object_key": "k", "new_state": {"a": [256]}})]
+    {
         assert_eq!(change("counter", odd).await.0, 422);
     }
 }
@@ -49,10 +39,7 @@ async fn a_change_of_one_entry_keeps_the_others_while_older_nodes_remain() {
     let partitions = FakePartitions::new(1);
     partitions.insert_entry(["counter", "k", "count"], "1");
     partitions.insert_entry(["counter", "k", "name"], "ada");
-    let api = with_ports(Ports {
-        partitions: Some(partitions),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { partitions: Some(partitions), ..Ports::default() });
     *api.state_machine.lock().unwrap() = 6;
     for (query, status) in [("?version=none", 409), ("", 202)] {
         let path = format!("/api/v1/state/counter/k/count{query}");
@@ -62,8 +49,5 @@ async fn a_change_of_one_entry_keeps_the_others_while_older_nodes_remain() {
     let version = abide_partition_client::state_version(&before);
     let expected = format!(r#"entries: [("name", b"ada")], version: Some("{version}") }}"#);
     let asked = api.asked.lock().unwrap();
-    assert!(
-        asked.len() == 1 && asked[0].ends_with(&expected),
-        "{asked:?}"
-    );
+    assert!(asked.len() == 1 && asked[0].ends_with(&expected), "{asked:?}");
 }

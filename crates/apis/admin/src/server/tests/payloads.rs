@@ -5,10 +5,9 @@ use super::*;
 #[tokio::test]
 async fn payloads_are_downloads_that_browsers_do_not_interpret() {
     let api = api();
-    for path in [
-        format!("/api/v1/invocations/{}/journal/1/input", known_id()),
-        "/api/v1/state/counter/a%2Fb/count".to_owned(),
-    ] {
+    for path in
+        [format!("/api/v1/invocations/{}/journal/1/input", known_id()), "/api/v1/state/counter/a%2Fb/count".to_owned()]
+    {
         let request = http::Request::get(&path).header("accept-encoding", "gzip");
         let request = request.body(Body::empty()).unwrap();
         let response = api.router.clone().oneshot(request).await.unwrap();

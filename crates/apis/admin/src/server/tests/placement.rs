@@ -13,9 +13,7 @@ fn check_node(node: &str) -> Result<(), OperatorError> {
     match node {
         "node1" => Ok(()),
         "node2" => Err(OperatorError::Conflict("N2 is not reachable".to_owned())),
-        _ => Err(OperatorError::NotFound(format!(
-            "node '{node}' does not exist"
-        ))),
+        _ => Err(OperatorError::NotFound(format!("node '{node}' does not exist"))),
     }
 }
 
@@ -42,10 +40,7 @@ impl Operator for FakeOperator {
 
 #[tokio::test]
 async fn a_node_is_preferred_as_the_leader_of_a_partition() {
-    let api = with_ports(Ports {
-        operator: Some(Arc::new(FakeOperator)),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { operator: Some(Arc::new(FakeOperator)), ..Ports::default() });
     let path = "/api/v1/cluster/partitions/3/pin";
     assert_eq!(api.get(path).await, (200, r#"{"node":"N2"}"#.to_owned()));
     let other = api.get("/api/v1/cluster/partitions/4/pin").await;
@@ -60,10 +55,7 @@ async fn a_node_is_preferred_as_the_leader_of_a_partition() {
 
 #[tokio::test]
 async fn nodes_are_drained_and_activated() {
-    let api = with_ports(Ports {
-        operator: Some(Arc::new(FakeOperator)),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { operator: Some(Arc::new(FakeOperator)), ..Ports::default() });
     let change = async |rest: &str| {
         let path = format!("/api/v1/cluster/nodes/{rest}");
         api.ask("POST", &path, Value::Null).await
@@ -73,19 +65,12 @@ async fn nodes_are_drained_and_activated() {
     let dry_run = change("node1/activate?dry_run=true").await;
     assert_eq!(dry_run, effects("Activate (dry run)"));
     check_error(change("node2/drain").await, 409, "N2 is not reachable");
-    check_error(
-        change("node9/drain").await,
-        404,
-        "node 'node9' does not exist",
-    );
+    check_error(change("node9/drain").await, 404, "node 'node9' does not exist");
 }
 
 #[tokio::test]
 async fn a_leader_moves_to_a_named_node() {
-    let api = with_ports(Ports {
-        operator: Some(Arc::new(FakeOperator)),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { operator: Some(Arc::new(FakeOperator)), ..Ports::default() });
     let path = "/api/v1/cluster/partitions/3/move";
     let to = async |node: &str| api.ask("POST", path, json!({ "to": node })).await;
     assert_eq!(to("node1").await, (202, String::new()));

@@ -12,19 +12,14 @@ struct FailingSql;
 #[async_trait]
 impl Sql for FailingSql {
     async fn query(&self, _: String, _: SqlFormat, _: Visible) -> Result<SqlRows, SqlError> {
-        let pieces = [
-            Ok(Bytes::from_static(b"{\"rows\":[{\"a\":1}")),
-            Err(SqlError::Failed("\"b\" is gone".to_owned())),
-        ];
+        let pieces =
+            [Ok(Bytes::from_static(b"{\"rows\":[{\"a\":1}")), Err(SqlError::Failed("\"b\" is gone".to_owned()))];
         Ok(Box::pin(stream::iter(pieces)))
     }
 }
 
 async fn body(accept: &str) -> Option<String> {
-    let api = with_ports(Ports {
-        sql: Some(Arc::new(FailingSql)),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { sql: Some(Arc::new(FailingSql)), ..Ports::default() });
     let request = http::Request::post("/query")
         .header("accept", accept)
         .header("content-type", "application/json")

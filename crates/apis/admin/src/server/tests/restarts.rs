@@ -11,12 +11,7 @@ fn path(route: &str) -> String {
 const OTHER: &str = "dp_15lNk3dHh4I0P0CdYbUf9jr";
 
 fn outside() -> Unsuitable {
-    Unsuitable::Protocol {
-        deployment: OTHER.parse::<DeploymentId>().unwrap(),
-        bound: 6,
-        min: 5,
-        max: 5,
-    }
+    Unsuitable::Protocol { deployment: OTHER.parse::<DeploymentId>().unwrap(), bound: 6, min: 5, max: 5 }
 }
 
 #[tokio::test]
@@ -35,20 +30,13 @@ async fn a_restart_returns_the_new_id_and_accepts_an_index_and_a_deployment() {
         [
             "from 0 Latest".to_owned(),
             "from 3 Keep".to_owned(),
-            format!(
-                "from 0 Deployment({:?})",
-                OTHER.parse::<DeploymentId>().unwrap()
-            ),
+            format!("from 0 Deployment({:?})", OTHER.parse::<DeploymentId>().unwrap()),
         ]
     );
     let odd = path("restart-as-new?from=x");
     assert_eq!(
         api.ask("PATCH", &odd, Value::Null).await,
-        (
-            400,
-            "parameter `from`: invalid number 'x': use a whole number of at least 0, such as 10"
-                .to_owned()
-        )
+        (400, "parameter `from`: invalid number 'x': use a whole number of at least 0, such as 10".to_owned())
     );
     for (text, reason) in [("bad", "bad format"), ("", "bad length")] {
         let odd = path(&format!("restart-as-new?deployment={text}"));
@@ -61,29 +49,12 @@ async fn a_restart_returns_the_new_id_and_accepts_an_index_and_a_deployment() {
 #[tokio::test]
 async fn a_restart_that_is_refused_for_an_answer_names_the_awakeable() {
     let api = api();
-    let awakeable = AwakeableId {
-        invocation: known_id(),
-        run: RunTag::NONE,
-        signal: 17,
-    };
+    let awakeable = AwakeableId { invocation: known_id(), run: RunTag::NONE, signal: 17 };
     *api.restarted.lock().unwrap() = Ok(RestartOutcome::UnclearAnswer(awakeable));
-    let (status, body) = api
-        .ask("PATCH", &path("restart-as-new?from=2"), Value::Null)
-        .await;
-    assert!(
-        status == 400 && body.contains(&format!("awakeable {awakeable}")),
-        "{body}"
-    );
-    api.ask(
-        "PATCH",
-        &path("restart-as-new?from=2&force=true"),
-        Value::Null,
-    )
-    .await;
-    assert_eq!(
-        *api.asked.lock().unwrap(),
-        ["from 2 Latest", "from 2 Latest with force"]
-    );
+    let (status, body) = api.ask("PATCH", &path("restart-as-new?from=2"), Value::Null).await;
+    assert!(status == 400 && body.contains(&format!("awakeable {awakeable}")), "{body}");
+    api.ask("PATCH", &path("restart-as-new?from=2&force=true"), Value::Null).await;
+    assert_eq!(*api.asked.lock().unwrap(), ["from 2 Latest", "from 2 Latest with force"]);
 }
 
 #[tokio::test]
@@ -91,16 +62,8 @@ async fn each_failure_of_a_restart_has_its_status_and_text() {
     let api = api();
     let id = known_id();
     let table = [
-        (
-            Ok(RestartOutcome::NotFound),
-            404,
-            format!("The requested invocation '{id}' does not exist"),
-        ),
-        (
-            Ok(RestartOutcome::StillRunning),
-            409,
-            format!("The invocation '{id}' is still running."),
-        ),
+        (Ok(RestartOutcome::NotFound), 404, format!("The requested invocation '{id}' does not exist")),
+        (Ok(RestartOutcome::StillRunning), 409, format!("The invocation '{id}' is still running.")),
         (
             Ok(RestartOutcome::NotStarted),
             425,
@@ -130,9 +93,7 @@ async fn each_failure_of_a_restart_has_its_status_and_text() {
         (
             Err(Unsuitable::Unknown),
             400,
-            format!(
-                "The given deployment was not found when trying to restart as new the invocation '{id}'."
-            ),
+            format!("The given deployment was not found when trying to restart as new the invocation '{id}'."),
         ),
         (
             Err(outside()),
@@ -169,9 +130,7 @@ async fn resuming_on_another_deployment_succeeds_or_explains_why_not() {
         (
             Err(Unsuitable::Unknown),
             400,
-            format!(
-                "The given deployment was not found when trying to resume the invocation '{id}'."
-            ),
+            format!("The given deployment was not found when trying to resume the invocation '{id}'."),
         ),
         (
             Err(outside()),
@@ -198,42 +157,24 @@ async fn batch_restarts_report_short_errors() {
     let (_, body) = api.ask("POST", &batch("restart-as-new"), ids.clone()).await;
     assert_eq!(
         body,
-        format!(
-            r#"{{"succeeded":[{{"old_invocation_id":"{id}","new_invocation_id":"{new}"}}],"failed":[]}}"#
-        )
+        format!(r#"{{"succeeded":[{{"old_invocation_id":"{id}","new_invocation_id":"{new}"}}],"failed":[]}}"#)
     );
     let table = [
-        (
-            Ok(OperateOutcome::AlreadyCompleted),
-            format!("Invocation '{id}' is completed, cannot be resumed"),
-        ),
-        (
-            Ok(OperateOutcome::CannotMove),
-            format!("Cannot change deployment ID for invocation '{id}'"),
-        ),
-        (
-            Err(Unsuitable::Unknown),
-            format!("Deployment not found when resuming invocation '{id}'"),
-        ),
+        (Ok(OperateOutcome::AlreadyCompleted), format!("Invocation '{id}' is completed, cannot be resumed")),
+        (Ok(OperateOutcome::CannotMove), format!("Cannot change deployment ID for invocation '{id}'")),
+        (Err(Unsuitable::Unknown), format!("Deployment not found when resuming invocation '{id}'")),
     ];
     for (operated, error) in table {
         *api.operated.lock().unwrap() = operated;
         let (status, body) = api.ask("POST", &batch("resume"), ids.clone()).await;
         assert_eq!(status, 200);
         let body: Value = serde_json::from_str(&body).unwrap();
-        assert_eq!(
-            body["failed"],
-            json!([{"invocation_id": id, "error": error}])
-        );
+        assert_eq!(body["failed"], json!([{"invocation_id": id, "error": error}]));
     }
     let bad = json!({"invocation_ids": [id], "deployment": "bad"});
     for name in ["resume", "restart-as-new"] {
         let refused = api.ask("POST", &batch(name), bad.clone()).await;
-        check_error(
-            refused,
-            400,
-            "The request field 'deployment' is invalid. Reason: bad format",
-        );
+        check_error(refused, 400, "The request field 'deployment' is invalid. Reason: bad format");
     }
     assert_eq!(api.ask("POST", &batch("nope"), ids).await.0, 404);
 }

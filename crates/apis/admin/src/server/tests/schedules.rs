@@ -32,47 +32,20 @@ async fn a_schedule_is_written_shown_paused_and_deleted() {
     for (field, value) in expected.as_object().unwrap() {
         assert_eq!(written[field], *value, "{field}");
     }
-    check_error(
-        api.ask("PUT", "/schedules/report", body).await,
-        409,
-        "schedule 'report' has version 1, not 0",
-    );
+    check_error(api.ask("PUT", "/schedules/report", body).await, 409, "schedule 'report' has version 1, not 0");
     let times = json_of(api.get("/schedules/report/times?count=2").await);
-    assert_eq!(
-        times["times"],
-        json!([
-            "2030-01-01T08:00:00.000000000Z",
-            "2030-01-02T08:00:00.000000000Z"
-        ])
-    );
-    let pause = api.ask(
-        "POST",
-        "/schedules/report/pause",
-        json!({"note": "holiday"}),
-    );
+    assert_eq!(times["times"], json!(["2030-01-01T08:00:00.000000000Z", "2030-01-02T08:00:00.000000000Z"]));
+    let pause = api.ask("POST", "/schedules/report/pause", json!({"note": "holiday"}));
     let paused = json_of(pause.await);
-    assert_eq!(
-        (&paused["paused"], &paused["note"]),
-        (&json!(true), &json!("holiday"))
-    );
+    assert_eq!((&paused["paused"], &paused["note"]), (&json!(true), &json!("holiday")));
     assert_eq!(paused.get("next_run_at"), None);
-    let resumed = json_of(
-        api.ask("POST", "/schedules/report/resume", Value::Null)
-            .await,
-    );
+    let resumed = json_of(api.ask("POST", "/schedules/report/resume", Value::Null).await);
     assert_eq!(resumed["paused"], json!(false));
     let listed = json_of(api.get("/schedules").await);
     assert_eq!(listed["schedules"][0]["name"], "report");
     let delete = async |path| api.ask("DELETE", path, Value::Null).await;
-    assert_eq!(
-        delete("/schedules/report?expected_version=3").await,
-        (204, String::new())
-    );
-    check_error(
-        delete("/schedules/report").await,
-        404,
-        "The requested schedule 'report' does not exist",
-    );
+    assert_eq!(delete("/schedules/report?expected_version=3").await, (204, String::new()));
+    check_error(delete("/schedules/report").await, 404, "The requested schedule 'report' does not exist");
 }
 
 #[tokio::test]
@@ -89,14 +62,8 @@ async fn a_backfill_has_times_of_the_past() {
     );
     for (range, reason) in [
         (json!({"from": "2020-01-01T00:00:00Z"}), "more than 1000"),
-        (
-            json!({"from": "2026-01-01T00:10:00Z", "until": "2026-01-01T00:50:00Z"}),
-            "no time in this range",
-        ),
-        (
-            json!({"from": "2026-01-01T00:00:00Z", "until": "2100-01-01T00:00:00Z"}),
-            "in the future",
-        ),
+        (json!({"from": "2026-01-01T00:10:00Z", "until": "2026-01-01T00:50:00Z"}), "no time in this range"),
+        (json!({"from": "2026-01-01T00:00:00Z", "until": "2100-01-01T00:00:00Z"}), "in the future"),
     ] {
         let (status, body) = backfill(range).await;
         assert!(status == 400 && body.contains(reason), "{status} {body}");
@@ -109,10 +76,7 @@ async fn a_dry_run_returns_the_schedule_without_saving_it() {
     let mut body = json!({"service": "greeter", "handler": "greet", "interval": "3600s"});
     body["dry_run"] = json!(true);
     let planned = json_of(api.ask("PUT", "/schedules/hourly", body.clone()).await);
-    assert_eq!(
-        (&planned["interval"], &planned["version"]),
-        (&json!("1h"), &json!(0))
-    );
+    assert_eq!((&planned["interval"], &planned["version"]), (&json!("1h"), &json!(0)));
     let (status, _) = api.get("/schedules/hourly").await;
     assert_eq!(status, 404);
     body["handler"] = json!("other");
@@ -125,17 +89,12 @@ async fn a_trigger_invokes_the_handler_with_the_payload() {
     let api = api_with_service().await;
     let body = json!({"service": "greeter", "handler": "greet", "payload": 7, "interval": "1h"});
     json_of(api.ask("PUT", "/schedules/hourly", body).await);
-    let (status, body) = api
-        .ask("POST", "/schedules/hourly/trigger", Value::Null)
-        .await;
+    let (status, body) = api.ask("POST", "/schedules/hourly/trigger", Value::Null).await;
     assert_eq!(status, 202);
     assert!(body.starts_with(r#"{"invocation_id":"inv_1"#), "{body}");
     let asked = api.asked.lock().unwrap().clone();
     let start = r#"send greeter/greet b"7" [("content-type", "application/json"), ("x-abide-scheduled-at", "20"#;
-    assert!(
-        matches!(&asked[..], [sent] if sent.starts_with(start)),
-        "{asked:?}"
-    );
+    assert!(matches!(&asked[..], [sent] if sent.starts_with(start)), "{asked:?}");
 }
 
 #[tokio::test]
@@ -144,10 +103,7 @@ async fn secret_headers_are_stored_encrypted_and_not_shown() {
     assert!(sealer.set_key(&[7; abide_sealing::KEY_BYTES]));
     sealer.enable();
     let names = ["authorization".to_owned()];
-    let api = with_ports(Ports {
-        secret_headers: SecretHeaders::new(&names, Arc::new(sealer)),
-        ..Ports::default()
-    });
+    let api = with_ports(Ports { secret_headers: SecretHeaders::new(&names, Arc::new(sealer)), ..Ports::default() });
     api.register(json!({"uri": "http://endpoint/"})).await;
     let put = async |value: &str, is_dry: bool| {
         let headers = json!({"Authorization": value, "accept": "*/*"});
@@ -164,18 +120,12 @@ async fn secret_headers_are_stored_encrypted_and_not_shown() {
     assert_eq!(json_of(put("Bearer x", true).await)["headers"], written);
     assert_ne!(json_of(put("Bearer y", true).await)["headers"], written);
     let (status, body) = put(hidden, false).await;
-    assert!(
-        status == 400 && body.contains("enter its value again"),
-        "{body}"
-    );
+    assert!(status == 400 && body.contains("enter its value again"), "{body}");
 
     let trigger = api.ask("POST", "/schedules/hourly/trigger", Value::Null);
     assert_eq!(trigger.await.0, 202);
     let asked = api.asked.lock().unwrap().join(" ");
-    assert!(
-        asked.contains("abide-sealed") && !asked.contains("Bearer"),
-        "{asked}"
-    );
+    assert!(asked.contains("abide-sealed") && !asked.contains("Bearer"), "{asked}");
 }
 
 #[tokio::test]
@@ -225,10 +175,7 @@ async fn a_second_backfill_is_refused_until_all_nodes_can_queue_it() {
     let body = json!({"service": "greeter", "handler": "greet", "interval": "1h"});
     json_of(api.ask("PUT", "/schedules/hourly", body).await);
     let range = json!({"from": "2026-01-01T00:00:00Z", "until": "2026-01-02T00:00:00Z"});
-    let backfill = async || {
-        api.ask("POST", "/schedules/hourly/backfill", range.clone())
-            .await
-    };
+    let backfill = async || api.ask("POST", "/schedules/hourly/backfill", range.clone()).await;
     *api.state_machine.lock().unwrap() = 5;
     json_of(backfill().await);
     assert_eq!(backfill().await.0, 409);
@@ -241,8 +188,7 @@ async fn a_second_backfill_is_refused_until_all_nodes_can_queue_it() {
 async fn a_payload_keeps_its_bytes() {
     let api = api_with_service().await;
     let payload = r#"{"z": 51.248178375505404, "a": [100000000000000000001, 1.10, "\u00e9"]}"#;
-    let body =
-        format!(r#"{{"service":"greeter","handler":"greet","interval":"1h","payload":{payload}}}"#);
+    let body = format!(r#"{{"service":"greeter","handler":"greet","interval":"1h","payload":{payload}}}"#);
     let json = [("content-type", "application/json")];
     let (status, _, shown) = api.raw("PUT", "/schedules/exact", &json, body).await;
     assert!(status == 200 && shown.contains(payload), "{status} {shown}");
@@ -255,18 +201,10 @@ async fn a_schedule_that_has_ended_can_be_declared_again() {
     use abide_partition_client::schedules::{ScheduleDefinition, ScheduleTimes};
     let api = api_with_service().await;
     let ended = Change::Put(ScheduleDefinition {
-        times: Some(ScheduleTimes {
-            interval_ms: 3_600_000,
-            end: 86_400_000,
-            ..Default::default()
-        }),
+        times: Some(ScheduleTimes { interval_ms: 3_600_000, end: 86_400_000, ..Default::default() }),
         ..Default::default()
     });
-    api.context
-        .engine
-        .change_schedule("old", None, ended)
-        .await
-        .unwrap();
+    api.context.engine.change_schedule("old", None, ended).await.unwrap();
     for (end, status) in [("1970-01-02T00:00:00Z", 200), ("1970-01-03T00:00:00Z", 400)] {
         let body = json!({"service": "greeter", "handler": "greet", "interval": "1h", "end": end, "dry_run": true});
         assert_eq!(api.ask("PUT", "/schedules/old", body).await.0, status);

@@ -27,22 +27,12 @@ async fn services_are_shown_and_changed() {
     "#]],
     );
     for bad in ["soon", "-5s", "1 month"] {
-        let (status, text) = api
-            .ask("PATCH", "/services/wf", json!({"abort_timeout": bad}))
-            .await;
+        let (status, text) = api.ask("PATCH", "/services/wf", json!({"abort_timeout": bad})).await;
         assert_eq!(status, 422);
         assert!(text.contains("field `abort_timeout`: "), "{text}");
     }
-    check_error(
-        api.get("/services/x").await,
-        404,
-        "The requested service 'x' does not exist",
-    );
-    check_error(
-        api.ask("PATCH", "/services/x", json!({})).await,
-        404,
-        "The requested service 'x' does not exist",
-    );
+    check_error(api.get("/services/x").await, 404, "The requested service 'x' does not exist");
+    check_error(api.ask("PATCH", "/services/x", json!({})).await, 404, "The requested service 'x' does not exist");
     check_error(
         api.get("/services/wf/handlers/x").await,
         404,
@@ -67,20 +57,12 @@ async fn the_state_of_objects_can_be_limited() {
     ] {
         let (_, body) = api.ask("PATCH", "/services/o", changes).await;
         let service: Value = serde_json::from_str(&body).unwrap();
-        shown.push((
-            service["state_retention"].clone(),
-            service["state_size_limit"].clone(),
-        ));
+        shown.push((service["state_retention"].clone(), service["state_size_limit"].clone()));
     }
-    let expected = [
-        (json!("30d"), json!(1_000_000)),
-        (json!("30d"), Value::Null),
-        (Value::Null, Value::Null),
-    ];
+    let expected = [(json!("30d"), json!(1_000_000)), (json!("30d"), Value::Null), (Value::Null, Value::Null)];
     assert_eq!(shown, expected);
     check_error(
-        api.ask("PATCH", "/services/s", json!({"state_size_limit": 1}))
-            .await,
+        api.ask("PATCH", "/services/s", json!({"state_size_limit": 1})).await,
         400,
         "'state_retention' and 'state_size_limit' can only be set for virtual objects, but 's' is none",
     );
@@ -129,11 +111,7 @@ async fn payloads_are_decoded_by_the_endpoint() {
         500,
         "Internal server error: the endpoint answered with 404 Not Found (its SDK may not decode and encode payloads, or does not know the serializer): no",
     );
-    check_error(
-        post("nope/serdes/decode/json").await,
-        404,
-        "The requested service 'nope' does not exist",
-    );
+    check_error(post("nope/serdes/decode/json").await, 404, "The requested service 'nope' does not exist");
 }
 
 #[tokio::test]
@@ -153,31 +131,21 @@ async fn settings_above_the_server_limit_are_clamped_with_a_note() {
     let service: Value = serde_json::from_str(&body).unwrap();
     let clamped = json!([{"code": "RT0022",
         "message": "The configured journal_retention is clamped to the maximum server limit."}]);
-    assert_eq!(
-        (&service["journal_retention"], &service["info"]),
-        (&json!("1h"), &clamped)
-    );
+    assert_eq!((&service["journal_retention"], &service["info"]), (&json!("1h"), &clamped));
     let handler = &service["handlers"][0];
-    assert_eq!(
-        (&handler["journal_retention"], &handler["info"]),
-        (&json!("1h"), &clamped)
-    );
+    assert_eq!((&handler["journal_retention"], &handler["info"]), (&json!("1h"), &clamped));
 }
 
 /// An API that limits the journal retention to one hour.
 fn limited_api() -> Api {
-    let defaults = Defaults {
-        journal_retention_max: Some(Duration::from_secs(3600)),
-        ..Defaults::default()
-    };
+    let defaults = Defaults { journal_retention_max: Some(Duration::from_secs(3600)), ..Defaults::default() };
     with_defaults(AdminOptions::default(), defaults)
 }
 
 #[tokio::test]
 async fn limits_on_state_are_refused_until_all_nodes_support_them() {
     let api = api();
-    *api.services.lock().unwrap() =
-        json!([{"name": "o", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "h"}]}]);
+    *api.services.lock().unwrap() = json!([{"name": "o", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "h"}]}]);
     api.register(json!({"uri": "http://x/"})).await;
     *api.state_machine.lock().unwrap() = 4;
     for (changes, status) in [

@@ -10,8 +10,7 @@ async fn warnings(api: &Api, method: &str, path: &str, body: Value) -> Vec<Strin
     let response = api.router.clone().oneshot(request).await.unwrap();
     assert!(response.status().is_success(), "{response:?}");
     let all = response.headers().get_all("warning").iter();
-    all.map(|value| value.to_str().unwrap().to_owned())
-        .collect()
+    all.map(|value| value.to_str().unwrap().to_owned()).collect()
 }
 
 async fn json_of(api: &Api, method: &str, path: &str, body: Value) -> Value {
@@ -37,41 +36,14 @@ async fn a_deployment_has_one_address_in_any_spelling() {
 #[tokio::test]
 async fn a_misspelled_or_misplaced_safeguard_changes_nothing() {
     let api = api();
-    for name in [
-        "standy",
-        "stanby",
-        "stnadby",
-        "standbye",
-        "is_standby",
-        "dry_rnu",
-        "dryrn",
-        "dry",
-        "keep_privat",
-    ] {
-        let (status, text) = api
-            .ask(
-                "POST",
-                "/deployments",
-                json!({"uri": "http://endpoint/", name: true}),
-            )
-            .await;
-        assert!(
-            status == 422 && text.contains("did you mean"),
-            "{name}: {text}"
-        );
+    for name in ["standy", "stanby", "stnadby", "standbye", "is_standby", "dry_rnu", "dryrn", "dry", "keep_privat"] {
+        let (status, text) = api.ask("POST", "/deployments", json!({"uri": "http://endpoint/", name: true})).await;
+        assert!(status == 422 && text.contains("did you mean"), "{name}: {text}");
     }
     let body = json!({"uri": "http://endpoint/", "status": "new"});
-    assert_eq!(
-        api.ask("POST", "/deployments?standby=true", body.clone())
-            .await
-            .0,
-        400
-    );
+    assert_eq!(api.ask("POST", "/deployments?standby=true", body.clone()).await.0, 400);
     assert_eq!(api.schema().deployments().count(), 0);
-    let path = format!(
-        "/deployments/{}?force=true&dryRun",
-        api.register(body).await
-    );
+    let path = format!("/deployments/{}?force=true&dryRun", api.register(body).await);
     assert_eq!(api.ask("DELETE", &path, Value::Null).await.0, 400);
     assert_eq!(api.schema().deployments().count(), 1);
 }
@@ -99,13 +71,9 @@ async fn what_has_no_effect_causes_a_warning() {
 
 #[tokio::test]
 async fn limits_can_stand_beside_their_pattern() {
-    let rule =
-        json!([{"pattern": "t", "rate": "100/15m", "concurrency": 1, "closedUntil": "2030-01-31"}]);
+    let rule = json!([{"pattern": "t", "rate": "100/15m", "concurrency": 1, "closedUntil": "2030-01-31"}]);
     let written = json_of(&api(), "PUT", "/limits/rules", rule).await;
-    assert_eq!(
-        written[0]["limits"],
-        json!({"rate": "400/hour", "concurrency": 1})
-    );
+    assert_eq!(written[0]["limits"], json!({"rate": "400/hour", "concurrency": 1}));
     assert_eq!(written[0]["closed_until"], "2030-01-31T00:00:00.000000000Z");
 }
 
@@ -127,8 +95,7 @@ async fn numbers_are_read_in_any_type_and_errors_name_their_field() {
     let api = api();
     api.register(json!({"uri": "http://endpoint/"})).await;
     let put = async |field: &str, value: Value| {
-        let mut body =
-            json!({"service": "greeter", "handler": "greet", "interval": "1h", "dry_run": "true"});
+        let mut body = json!({"service": "greeter", "handler": "greet", "interval": "1h", "dry_run": "true"});
         body[field] = value;
         api.ask("PUT", "/schedules/s", body).await
     };
@@ -137,12 +104,9 @@ async fn numbers_are_read_in_any_type_and_errors_name_their_field() {
         assert!(stored.contains(r#""max_runs":1200,"#), "{stored}");
     }
     let mut errors = String::new();
-    for (field, value) in [
-        ("max_runs", json!(0)),
-        ("max_runs", json!(1.5)),
-        ("interval", json!(10)),
-        ("start", json!("01/02/2030")),
-    ] {
+    for (field, value) in
+        [("max_runs", json!(0)), ("max_runs", json!(1.5)), ("interval", json!(10)), ("start", json!("01/02/2030"))]
+    {
         let (status, text) = put(field, value).await;
         errors += &format!("{status} {text}\n");
     }
@@ -163,9 +127,7 @@ async fn a_schedule_is_stored_in_the_clean_form() {
         (body["service"], body["handler"]) = ("greeter".into(), "greet".into());
         body["payload"] = json!({"timeZone": "kept"});
         let (status, body) = api.ask("PUT", "/schedules/s", body).await;
-        serde_json::from_str::<Value>(&body)
-            .map(|body| (status, body))
-            .unwrap()
+        serde_json::from_str::<Value>(&body).map(|body| (status, body)).unwrap()
     };
     let local = json!({"cron": "0/15 9 * * Monday", "time-zone": "Europe/Berlin", "start": "2030-01-31 09:00", "overlap": "Queue_One"});
     let (_, stored) = put(local).await;
@@ -176,10 +138,7 @@ async fn a_schedule_is_stored_in_the_clean_form() {
     assert_eq!(put(json!({"cron": "@every 5m"})).await.1["interval"], "5m");
     let zoned = put(json!({"cron": "CRON_TZ=Asia/Tokyo 0 22-2 * * FRI-MON"})).await;
     assert_eq!(zoned.1["time_zone"], "Asia/Tokyo");
-    for wrong in [
-        json!("*/90 * * * *"),
-        json!(["TZ=UTC @daily", "TZ=Asia/Tokyo @daily"]),
-    ] {
+    for wrong in [json!("*/90 * * * *"), json!(["TZ=UTC @daily", "TZ=Asia/Tokyo @daily"])] {
         assert_eq!(put(json!({"cron": wrong})).await.0, 400);
     }
 }

@@ -18,9 +18,7 @@ async fn version_health_and_metrics_are_served() {
         r#"{"cluster_name":"test","metadata_cluster_health":{"members":[1,2]}}"#
     );
     assert_eq!(api.get("/metrics").await, (200, "up 1\n".to_owned()));
-    let query = api
-        .ask("POST", "/v4/query", json!({"query": "select 1"}))
-        .await;
+    let query = api.ask("POST", "/v4/query", json!({"query": "select 1"})).await;
     check_error(query, 501, "/query is not available on this node");
     assert_eq!(api.get("/query").await.0, 405);
     assert_eq!(api.get("/nowhere").await.0, 404);
@@ -28,23 +26,15 @@ async fn version_health_and_metrics_are_served() {
     let (status, text) = api.get("/v1/version").await;
     assert_eq!(
         (status, text.as_str()),
-        (
-            400,
-            "Unsupported Admin API version V1. This server supports versions between V2 and V5."
-        )
+        (400, "Unsupported Admin API version V1. This server supports versions between V2 and V5.")
     );
 }
 
 #[tokio::test]
 async fn requests_above_the_limit_are_rejected() {
-    let api = with_options(AdminOptions {
-        concurrent_requests_max: NonZeroUsize::new(1),
-        ..AdminOptions::default()
-    });
+    let api = with_options(AdminOptions { concurrent_requests_max: NonZeroUsize::new(1), ..AdminOptions::default() });
     let held = api.gate.acquire().await.unwrap();
-    let request = http::Request::get("/invocations")
-        .body(Body::empty())
-        .unwrap();
+    let request = http::Request::get("/invocations").body(Body::empty()).unwrap();
     let waiting = tokio::spawn(api.router.clone().oneshot(request));
     while api.get("/version").await.0 == 200 {
         tokio::task::yield_now().await;
@@ -115,22 +105,11 @@ async fn responses_are_compressed_on_request() {
     let api = api();
     let request = |accept| {
         let request = http::Request::get("/version").header("accept-encoding", accept);
-        api.router
-            .clone()
-            .oneshot(request.body(Body::empty()).unwrap())
+        api.router.clone().oneshot(request.body(Body::empty()).unwrap())
     };
-    for (accept, expected) in [
-        ("gzip", Some("gzip")),
-        ("gzip, br, zstd", Some("gzip")),
-        ("identity", None),
-    ] {
+    for (accept, expected) in [("gzip", Some("gzip")), ("gzip, br, zstd", Some("gzip")), ("identity", None)] {
         let answer = request(accept).await.unwrap();
-        let header = |name| {
-            answer
-                .headers()
-                .get(name)
-                .map(|value| value.to_str().unwrap())
-        };
+        let header = |name| answer.headers().get(name).map(|value| value.to_str().unwrap());
         assert_eq!(header("content-encoding"), expected, "{accept}");
         assert_eq!(header("vary"), Some("accept-encoding"));
     }
@@ -147,21 +126,18 @@ async fn only_supported_versions_are_served() {
     for path in ["/v6/version", "/nope", "/deployments/", "/v2/"] {
         let (status, body) = api.get(path).await;
         assert_eq!(status, 404, "{path}");
-        assert!(
-            body.contains("use the ingress at http://ingress:8080/"),
-            "{body}"
-        );
+        assert!(body.contains("use the ingress at http://ingress:8080/"), "{body}");
     }
 }
 
-/// Routes of Abide itself are under `/api/v1` and `/schedules`. The page shortens paths that differ in their last segment.
+/// Routes of Abide itself are under `/api/v1` and `/schedules`. The page shortens paths that differ in their last
+/// segment.
 #[test]
 fn every_compatible_route_is_on_the_page_about_compatibility() {
     const PAGE: &str = include_str!("../../../../../../docs/compatibility.md");
     for path in crate::server::routes(ApiVersion::Current).paths {
         let last = path.rsplit('/').next().unwrap_or_default();
-        let is_listed =
-            PAGE.contains(&format!("`{path}`")) || PAGE.contains(&format!("`…/{last}`"));
+        let is_listed = PAGE.contains(&format!("`{path}`")) || PAGE.contains(&format!("`…/{last}`"));
         let is_own = path.starts_with("/api/v1/") || path.starts_with("/schedules/");
         assert!(is_own || is_listed, "{path} is missing");
     }

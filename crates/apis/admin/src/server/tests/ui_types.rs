@@ -1,4 +1,5 @@
-//! Generates the web UI's types from the OpenAPI document. Run the test with `UPDATE_EXPECT=1` after a change of the API.
+//! Generates the web UI's types from the OpenAPI document. Run the test with `UPDATE_EXPECT=1` after a change of the
+//! API.
 
 use serde_json::Value;
 

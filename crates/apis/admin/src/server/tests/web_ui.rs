@@ -23,10 +23,7 @@ async fn every_path_of_the_ui_returns_the_document() {
         let headers = response.headers();
         assert_eq!(headers["content-type"], "text/html; charset=utf-8");
         let policy = headers["content-security-policy"].to_str().unwrap();
-        assert!(
-            policy.contains("connect-src 'self' http://ingress:8080"),
-            "{policy}"
-        );
+        assert!(policy.contains("connect-src 'self' http://ingress:8080"), "{policy}");
         let body = response.into_body().collect().await.unwrap().to_bytes();
         assert_eq!(body, abide_ui::document());
     }
@@ -49,10 +46,7 @@ async fn a_known_document_is_not_sent_again() {
 
 #[tokio::test]
 async fn the_ui_can_be_disabled() {
-    let api = with_options(AdminOptions {
-        web_ui: false,
-        ..AdminOptions::default()
-    });
+    let api = with_options(AdminOptions { web_ui: false, ..AdminOptions::default() });
     for path in ["/", "/ui", "/ui/"] {
         assert_eq!(api.get(path).await.0, 404, "{path}");
     }

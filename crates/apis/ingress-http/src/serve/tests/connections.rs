@@ -5,10 +5,7 @@ use abide_listener::{ConnectionLimit, Limits};
 use super::*;
 
 /// An ingress in which two calls wait, and their connections.
-async fn with_two_calls(
-    fake: &FakePartitions,
-    options: IngressOptions,
-) -> (Running, Vec<TcpStream>) {
+async fn with_two_calls(fake: &FakePartitions, options: IngressOptions) -> (Running, Vec<TcpStream>) {
     let running = start(fake, options).await;
     let mut streams = Vec::new();
     for count in 1..=2 {
@@ -24,10 +21,7 @@ async fn with_two_calls(
 async fn further_clients_are_told_to_retry_and_probes_succeed() {
     let (fake, limit) = (FakePartitions::new(4), ConnectionLimit::new(2));
     let options = IngressOptions {
-        connections: Limits {
-            connections: limit.clone(),
-            ..Limits::default()
-        },
+        connections: Limits { connections: limit.clone(), ..Limits::default() },
         ..IngressOptions::default()
     };
     let (running, mut waiting) = with_two_calls(&fake, options).await;

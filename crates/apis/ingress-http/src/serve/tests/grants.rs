@@ -18,10 +18,7 @@ impl Client {
         let secret = tokens.create("shop", [grant], 0, None).unwrap();
         let access = AccessControl::new(Mode::Required);
         access.set_tokens(&tokens);
-        let options = IngressOptions {
-            access: Arc::new(access),
-            ..IngressOptions::default()
-        };
+        let options = IngressOptions { access: Arc::new(access), ..IngressOptions::default() };
         let running = start(fake, options).await;
         Self { running, secret }
     }
@@ -53,12 +50,8 @@ fn workflow(key: &str) -> (InvocationId, InvocationTarget) {
 /// Partitions in which the workflow with the key `known` has completed.
 fn with_workflow() -> FakePartitions {
     let (fake, (id, target)) = (FakePartitions::new(4), workflow("known"));
-    let finished = Finished {
-        outcome: Outcome::Value(Bytes::new()),
-        expires_at: None,
-        target,
-        memory: HeldMemory::default(),
-    };
+    let finished =
+        Finished { outcome: Outcome::Value(Bytes::new()), expires_at: None, target, memory: HeldMemory::default() };
     fake.insert_result(id, finished);
     fake
 }
@@ -66,25 +59,15 @@ fn with_workflow() -> FakePartitions {
 /// The paths and bodies of all requests that refer to a workflow.
 fn requests_for(key: &str) -> Vec<(String, String)> {
     let (invocation, _) = workflow(key);
-    let awakeable = AwakeableId {
-        run: RunTag::NONE,
-        invocation,
-        signal: 17,
-    };
+    let awakeable = AwakeableId { run: RunTag::NONE, invocation, signal: 17 };
     let by_key = json!({"target": "workflow", "workflowName": "wf", "workflowKey": key});
     let by_id = json!({"target": "invocation", "invocationId": invocation.to_string()});
-    let mut requests = vec![(
-        format!("/restate/awakeables/{awakeable}/resolve"),
-        "1".to_owned(),
-    )];
+    let mut requests = vec![(format!("/restate/awakeables/{awakeable}/resolve"), "1".to_owned())];
     for verb in ["attach", "output", "status"] {
         requests.extend([
             (format!("/restate/workflow/wf/{key}/{verb}"), String::new()),
             (format!("/restate/{verb}/{invocation}"), String::new()),
-            (
-                format!("/restate/invocation/{invocation}/{verb}"),
-                String::new(),
-            ),
+            (format!("/restate/invocation/{invocation}/{verb}"), String::new()),
             (format!("/restate/{verb}"), by_key.to_string()),
             (format!("/restate/{verb}"), by_id.to_string()),
         ]);
@@ -146,13 +129,9 @@ async fn refusals_do_not_reveal_which_services_of_others_exist() {
 
 #[tokio::test]
 async fn the_status_of_the_cluster_needs_a_viewer_without_limits() {
-    for (grant, expected) in [
-        ("caller on greeter", 403),
-        ("caller", 403),
-        ("admin on greeter", 403),
-        ("viewer", 200),
-        ("admin", 200),
-    ] {
+    for (grant, expected) in
+        [("caller on greeter", 403), ("caller", 403), ("admin on greeter", 403), ("viewer", 200), ("admin", 200)]
+    {
         let client = Client::start(&FakePartitions::new(4), grant).await;
         for path in ["/api/v1/cluster/stats", "/api/v1/cluster/stats/"] {
             assert_eq!(client.ask(path, "").await.0, expected, "{grant}");

@@ -4,8 +4,8 @@ use abide_ingress_grpc::proto::ingestion_request::Payload;
 use abide_ingress_grpc::proto::ingestion_response::Response as Kind;
 use abide_ingress_grpc::proto::ingestion_svc_client::IngestionSvcClient;
 use abide_ingress_grpc::proto::{
-    DeduplicationMode, ErrorKind, IngestionDefaults, IngestionInvocation, IngestionRequest,
-    IngestionResponse, IngestionStart,
+    DeduplicationMode, ErrorKind, IngestionDefaults, IngestionInvocation, IngestionRequest, IngestionResponse,
+    IngestionStart,
 };
 use abide_sealing::{HeaderSealer, SecretHeaders};
 use futures::channel::mpsc;
@@ -31,14 +31,9 @@ impl Producer {
         let (requests, stream) = mpsc::unbounded();
         let mut request = tonic::Request::new(stream);
         let authorization = authorization.parse().unwrap();
-        request
-            .metadata_mut()
-            .insert("authorization", authorization);
+        request.metadata_mut().insert("authorization", authorization);
         let responses = client.ingest(request).await?.into_inner();
-        Ok(Self {
-            requests,
-            responses,
-        })
+        Ok(Self { requests, responses })
     }
 
     async fn start(running: &Running, mode: DeduplicationMode) -> Self {
@@ -82,11 +77,7 @@ fn start(producer: &str, mode: DeduplicationMode) -> Payload {
 }
 
 fn record(offset: u64) -> IngestionInvocation {
-    IngestionInvocation {
-        offset,
-        payload: offset.to_string().into(),
-        ..IngestionInvocation::default()
-    }
+    IngestionInvocation { offset, payload: offset.to_string().into(), ..IngestionInvocation::default() }
 }
 
 #[tokio::test]
@@ -115,52 +106,28 @@ async fn an_invalid_record_ends_the_stream_after_the_earlier_ones_are_accepted()
     let some = |text: &str| Some(text.to_owned());
     let table = [
         (
-            IngestionInvocation {
-                service: some("nope"),
-                ..record(2)
-            },
+            IngestionInvocation { service: some("nope"), ..record(2) },
             expect![
                 "Some(1), NotFound: invalid invocation at offset 2: service 'nope' not found, make sure to register the service before calling it."
             ],
         ),
         (
-            IngestionInvocation {
-                service: some("priv"),
-                handler: some("hi"),
-                ..record(2)
-            },
-            expect![
-                "Some(1), BadRequest: invalid invocation at offset 2: the service is not public"
-            ],
+            IngestionInvocation { service: some("priv"), handler: some("hi"), ..record(2) },
+            expect!["Some(1), BadRequest: invalid invocation at offset 2: the service is not public"],
         ),
         (
-            IngestionInvocation {
-                service: some("counter"),
-                handler: some("add"),
-                ..record(2)
-            },
+            IngestionInvocation { service: some("counter"), handler: some("add"), ..record(2) },
             expect!["Some(1), BadRequest: invalid invocation at offset 2: `key` is missing"],
         ),
         (
-            IngestionInvocation {
-                key: some("k"),
-                ..record(2)
-            },
+            IngestionInvocation { key: some("k"), ..record(2) },
             expect!["Some(1), BadRequest: invalid invocation at offset 2: a service has no `key`"],
         ),
         (
-            IngestionInvocation {
-                limit_key: some("a"),
-                ..record(2)
-            },
-            expect![
-                "Some(1), BadRequest: invalid invocation at offset 2: a `limit_key` requires a `scope`"
-            ],
+            IngestionInvocation { limit_key: some("a"), ..record(2) },
+            expect!["Some(1), BadRequest: invalid invocation at offset 2: a `limit_key` requires a `scope`"],
         ),
-        (
-            record(1),
-            expect!["Some(1), GoAway: protocol violation: offsets must increase"],
-        ),
+        (record(1), expect!["Some(1), GoAway: protocol violation: offsets must increase"]),
     ];
     for (invalid, expected) in table {
         let producer = Producer::start(&running, DeduplicationMode::OffsetBased).await;
@@ -185,10 +152,7 @@ async fn records_need_a_grant_for_their_handler() {
     access.set_tokens(&tokens);
     let access = Arc::new(access);
     let fake = FakePartitions::new(1);
-    let options = IngressOptions {
-        access: Arc::clone(&access),
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { access: Arc::clone(&access), ..IngressOptions::default() };
     let running = super::start(&fake, options).await;
     for authorization in ["", other.as_str()] {
         let rejected = Producer::open_as(&running, authorization).await.err();
@@ -233,16 +197,10 @@ async fn headers_with_secrets_are_encrypted() {
     let running = super::start(&fake, options).await;
     let producer = Producer::start(&running, DeduplicationMode::Disabled).await;
     let headers = ["Cookie", "accept"].map(|name| (name.to_owned(), "x".to_owned()));
-    producer.send(Payload::Invocation(IngestionInvocation {
-        additional_headers: headers.into(),
-        ..record(1)
-    }));
+    producer.send(Payload::Invocation(IngestionInvocation { additional_headers: headers.into(), ..record(1) }));
     assert_eq!(producer.end().await, "Some(1)");
     let stored = fake.headers().remove(0);
-    let stored: Vec<_> = stored
-        .iter()
-        .map(|(name, value)| (name.as_str(), value == "x"))
-        .collect();
+    let stored: Vec<_> = stored.iter().map(|(name, value)| (name.as_str(), value == "x")).collect();
     assert_eq!(stored, [("accept", true), ("cookie", false)]);
 }
 
@@ -260,20 +218,15 @@ async fn a_stream_begins_with_its_start() {
         .assert_eq(&first(start("", DeduplicationMode::OffsetBased)).await);
     let producer = Producer::start(&running, DeduplicationMode::Disabled).await;
     producer.send(start("shop", DeduplicationMode::Disabled));
-    expect!["None, GoAway: protocol violation: `start` was sent twice"]
-        .assert_eq(&producer.end().await);
+    expect!["None, GoAway: protocol violation: `start` was sent twice"].assert_eq(&producer.end().await);
 }
 
 #[tokio::test]
 async fn a_client_can_send_as_much_as_its_window_allows() {
     let fake = FakePartitions::new(1);
     let running = start_ingress(&fake).await;
-    let large = |offset| {
-        Payload::Invocation(IngestionInvocation {
-            payload: vec![b'a'; 1 << 20].into(),
-            ..record(offset)
-        })
-    };
+    let large =
+        |offset| Payload::Invocation(IngestionInvocation { payload: vec![b'a'; 1 << 20].into(), ..record(offset) });
     let mut producer = Producer::start(&running, DeduplicationMode::OffsetBased).await;
     for offset in 0..3 {
         producer.send(large(offset));

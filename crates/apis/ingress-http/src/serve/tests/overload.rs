@@ -8,8 +8,7 @@ use super::*;
 async fn a_refusal_has_the_reason_of_the_leader_and_affects_no_other_key() {
     let running = start(&FakePartitions::new(4), IngressOptions::default()).await;
     let call = async |key: &str, headers: &str| {
-        let request =
-            format!("POST /counter/{key}/get HTTP/1.1\nhost: x\nconnection: close\n{headers}\n");
+        let request = format!("POST /counter/{key}/get HTTP/1.1\nhost: x\nconnection: close\n{headers}\n");
         running.exchange(&request).await
     };
     for headers in ["", "idempotency-key: 1\n"] {

@@ -12,11 +12,7 @@ use super::*;
 type Socket = WebSocketStream<TcpStream>;
 
 const REQUESTS: [(&str, &str, &str); 4] = [
-    (
-        "POST",
-        "/api/v1/registry/instances",
-        r#"{"serviceId":"payments","instanceId":"a","ip":"10.0.0.7","port":9080}"#,
-    ),
+    ("POST", "/api/v1/registry/instances", r#"{"serviceId":"payments","instanceId":"a","ip":"10.0.0.7","port":9080}"#),
     ("PUT", "/api/v1/registry/instances/payments/a", ""),
     ("GET", "/api/v1/discovery/instances/payments", ""),
     ("DELETE", "/api/v1/registry/instances/payments/a", ""),
@@ -25,14 +21,8 @@ const REQUESTS: [(&str, &str, &str); 4] = [
 #[tokio::test]
 async fn instances_need_the_role_developer_and_their_clients_the_role_caller() {
     let mut tokens = Tokens::default();
-    let grants = [
-        "admin",
-        "developer on payments",
-        "developer on carts",
-        "caller on payments",
-        "caller on carts",
-        "viewer",
-    ];
+    let grants =
+        ["admin", "developer on payments", "developer on carts", "caller on payments", "caller on carts", "viewer"];
     let secrets = grants.map(|grant| {
         let parsed: Grant = grant.parse().unwrap();
         let name = grant.replace(' ', "-");
@@ -41,10 +31,7 @@ async fn instances_need_the_role_developer_and_their_clients_the_role_caller() {
     });
     let access = AccessControl::new(Mode::Required);
     access.set_tokens(&tokens);
-    let options = IngressOptions {
-        access: Arc::new(access),
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { access: Arc::new(access), ..IngressOptions::default() };
     let running = start(&FakePartitions::new(4), options).await;
     let mut transcript = String::new();
     for (grant, header) in secrets.into_iter().chain([("no token", String::new())]) {
@@ -95,9 +82,7 @@ async fn received(socket: &mut Socket) -> String {
 
 async fn request(running: &Running, method: &str, path: &str, body: &str) {
     let length = body.len();
-    let request = format!(
-        "{method} {path} HTTP/1.1\nhost: x\ncontent-length: {length}\nconnection: close\n\n{body}"
-    );
+    let request = format!("{method} {path} HTTP/1.1\nhost: x\ncontent-length: {length}\nconnection: close\n\n{body}");
     let response = running.exchange(&request).await;
     assert!(response.starts_with("HTTP/1.1 20"), "{response}");
 }
@@ -130,10 +115,7 @@ async fn a_subscription_ends_when_its_token_is_revoked() {
     let secret = tokens.create("shop", [Role::Caller], 0, None).unwrap();
     let access = Arc::new(AccessControl::new(Mode::Required));
     access.set_tokens(&tokens);
-    let options = IngressOptions {
-        access: Arc::clone(&access),
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { access: Arc::clone(&access), ..IngressOptions::default() };
     let fake = FakePartitions::new(4);
     let running = start(&fake, options).await;
     let header = format!("authorization: Bearer {secret}");
@@ -175,10 +157,7 @@ async fn a_long_snapshot_arrives_as_one_message() {
 
 #[tokio::test]
 async fn other_websites_and_ordinary_requests_cannot_subscribe() {
-    let options = IngressOptions {
-        allowed_origins: vec!["http://o".parse().unwrap()],
-        ..IngressOptions::default()
-    };
+    let options = IngressOptions { allowed_origins: vec!["http://o".parse().unwrap()], ..IngressOptions::default() };
     let running = start(&FakePartitions::new(4), options).await;
     let refused = subscribe(&running, "origin: http://evil").await;
     let Err(Error::Http(response)) = refused else {

@@ -6,22 +6,15 @@ use expect_test::{Expect, expect};
 use super::*;
 
 fn check(ty: MessageType, message: &impl Message, full: Expect, lite: Expect) {
-    let raw = RawEntry {
-        ty: ty.code(),
-        payload: message.encode_to_vec().into(),
-    };
+    let raw = RawEntry { ty: ty.code(), payload: message.encode_to_vec().into() };
     let schema = Schema::new([], Defaults::default());
-    let callee = Callee {
-        invocation_id: Some("inv_1".to_owned()),
-    };
+    let callee = Callee { invocation_id: Some("inv_1".to_owned()) };
     full.assert_eq(&entry(&raw, &schema, &callee).unwrap());
     lite.assert_eq(&super::lite(&raw, &schema, &callee).unwrap());
 }
 
 fn value(text: &'static str) -> sdk::Value {
-    sdk::Value {
-        content: Bytes::from_static(text.as_bytes()),
-    }
+    sdk::Value { content: Bytes::from_static(text.as_bytes()) }
 }
 
 #[test]
@@ -36,28 +29,18 @@ fn commands_have_the_documented_shape() {
                 metadata: vec![],
             })),
         },
-        expect![[
-            r#"{"Command":{"Output":{"result":{"Failure":{"code":422,"message":"no \"way\""}},"name":""}}}"#
-        ]],
+        expect![[r#"{"Command":{"Output":{"result":{"Failure":{"code":422,"message":"no \"way\""}},"name":""}}}"#]],
         expect![[r#"{"Command":{"Output":{"result":"Failure"}}}"#]],
     );
     check(
         MessageType::SetState,
-        &sdk::SetStateCommand {
-            key: Bytes::from_static(b"a"),
-            value: Some(value("1")),
-            name: String::new(),
-        },
+        &sdk::SetStateCommand { key: Bytes::from_static(b"a"), value: Some(value("1")), name: String::new() },
         expect![[r#"{"Command":{"SetState":{"key":"a","value":[49],"name":""}}}"#]],
         expect![[r#"{"Command":{"SetState":{"key":"a"}}}"#]],
     );
     check(
         MessageType::Sleep,
-        &sdk::SleepCommand {
-            wake_up_time: 5,
-            result_completion_id: 4,
-            name: "nap".to_owned(),
-        },
+        &sdk::SleepCommand { wake_up_time: 5, result_completion_id: 4, name: "nap".to_owned() },
         expect![[r#"{"Command":{"Sleep":{"wake_up_time":5,"completion_id":4,"name":"nap"}}}"#]],
         expect![[r#"{"Command":{"Sleep":{"wake_up_time":5,"completion_id":4,"name":"nap"}}}"#]],
     );
@@ -111,15 +94,9 @@ fn notifications_have_the_documented_shape() {
     };
     let text = [
         show(Notification::slept(4)),
-        show(Notification::call(
-            6,
-            Outcome::Value(Bytes::from_static(b"1")),
-        )),
+        show(Notification::call(6, Outcome::Value(Bytes::from_static(b"1")))),
         show(Notification::state_keys(2, vec![Bytes::from_static(b"a")])),
-        show(Notification::signal(
-            NotificationId::Signal(17),
-            NotificationResult::Void,
-        )),
+        show(Notification::signal(NotificationId::Signal(17), NotificationResult::Void)),
     ];
     expect![[r#"
         {"Notification":{"Completion":{"Sleep":{"completion_id":4}}}}

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use abide_log::{
-    AppendOutcome, AppendReply, LogChain, Member, ReplicaLog, Segment, Sequencer, SequencerLimits,
-    Wants,
-};
+use abide_log::{AppendOutcome, AppendReply, LogChain, Member, ReplicaLog, Segment, Sequencer, SequencerLimits, Wants};
 use abide_types::{Epoch, Lsn};
 use stateright::{Model, Property};
 
@@ -21,16 +18,11 @@ impl Model for Space {
             node: node(*replica),
             storage: (!self.unrecorded.contains(replica)).then(|| storage(*replica)),
         });
-        let segment =
-            Segment::open(Epoch(1), Lsn::FIRST, members.collect(), self.write_quorum).unwrap();
+        let segment = Segment::open(Epoch(1), Lsn::FIRST, members.collect(), self.write_quorum).unwrap();
         let mut sequencer = Sequencer::new(LOG, &segment, Vec::new(), SequencerLimits::default());
         let count = self.sets.iter().flatten().max().unwrap() + 1;
         let mut replicas: Vec<Replica> = (0..count)
-            .map(|replica| Replica {
-                log: ReplicaLog::default(),
-                records: BTreeMap::new(),
-                storage: storage(replica),
-            })
+            .map(|replica| Replica { log: ReplicaLog::default(), records: BTreeMap::new(), storage: storage(replica) })
             .collect();
         // The first leader's replicas have created its segment, except those without a recorded
         // storage.
@@ -39,9 +31,7 @@ impl Model for Space {
                 continue;
             }
             let target = &mut replicas[*replica];
-            target
-                .log
-                .append(Epoch(1), Lsn::FIRST, Lsn::FIRST, 0, Lsn::FIRST);
+            target.log.append(Epoch(1), Lsn::FIRST, Lsn::FIRST, 0, Lsn::FIRST);
             let reply = AppendReply {
                 partition: LOG,
                 epoch: Epoch(1),
@@ -52,26 +42,13 @@ impl Model for Space {
             sequencer.on_ack(node(*replica), reply).unwrap();
         }
         sequencer.on_published();
-        let writer = |epoch, phase| {
-            Arc::new(Writer {
-                epoch: Epoch(epoch),
-                proposed: 0,
-                phase,
-            })
-        };
+        let writer = |epoch, phase| Arc::new(Writer { epoch: Epoch(epoch), proposed: 0, phase });
         vec![State {
             replicas: replicas.into_iter().map(Arc::new).collect(),
             writers: vec![
                 writer(1, Phase::Leading(Box::new(sequencer))),
                 writer(2, Phase::Idle),
-                writer(
-                    3,
-                    if self.candidates == 2 {
-                        Phase::Idle
-                    } else {
-                        Phase::Over
-                    },
-                ),
+                writer(3, if self.candidates == 2 { Phase::Idle } else { Phase::Over }),
             ],
             chain: self.first_chain(&segment),
             version: 1,
@@ -172,32 +149,27 @@ impl Model for Space {
                 "each LSN has one committed record, and a deposed leader commits no new one",
                 |_, state: &State| state.violation.is_none(),
             ),
-            Property::always(
-                "no committed record is lost",
-                |space: &Self, state: &State| {
-                    let lost = space.wipes - state.wipes + space.corruptions - state.corruptions;
-                    let mut kept = state.committed.range(state.trimmed..);
-                    kept.all(|(lsn, value)| {
-                        let Some(segment) = state.chain.segment_at(*lsn) else {
-                            return false;
-                        };
-                        let key = (segment.epoch(), *lsn);
-                        let intact = segment.nodes().all(|node| {
-                            let stored = state.replicas[node.0 as usize].records.get(&key);
-                            stored.is_none_or(|stored| stored == value)
-                        });
-                        intact && space.write_quorum <= state.copies(segment, *lsn) + lost
-                    })
-                },
-            ),
-            Property::always(
-                "a learner reads only committed records",
-                |space: &Self, state: &State| space.learners_read_committed(state),
-            ),
-            Property::always(
-                "a new candidate that reaches all replicas takes over",
-                |space: &Self, state: &State| !space.progress || space.can_take_over(state),
-            ),
+            Property::always("no committed record is lost", |space: &Self, state: &State| {
+                let lost = space.wipes - state.wipes + space.corruptions - state.corruptions;
+                let mut kept = state.committed.range(state.trimmed..);
+                kept.all(|(lsn, value)| {
+                    let Some(segment) = state.chain.segment_at(*lsn) else {
+                        return false;
+                    };
+                    let key = (segment.epoch(), *lsn);
+                    let intact = segment.nodes().all(|node| {
+                        let stored = state.replicas[node.0 as usize].records.get(&key);
+                        stored.is_none_or(|stored| stored == value)
+                    });
+                    intact && space.write_quorum <= state.copies(segment, *lsn) + lost
+                })
+            }),
+            Property::always("a learner reads only committed records", |space: &Self, state: &State| {
+                space.learners_read_committed(state)
+            }),
+            Property::always("a new candidate that reaches all replicas takes over", |space: &Self, state: &State| {
+                !space.progress || space.can_take_over(state)
+            }),
             Property::sometimes("every candidate wins", |space: &Self, state: &State| {
                 let second = space.proposals[1] == 0 || state.committed.values().any(|by| *by == 2);
                 let led = |writer: usize| matches!(state.writers[writer].phase, Phase::Leading(_));
@@ -218,8 +190,8 @@ impl Space {
         LogChain::default().extended(published.unwrap())
     }
 
-    /// Whether each record that a replica would send to a reader of an open segment is committed. The chain of the reader can
-    /// be outdated, so this covers all epochs.
+    /// Whether each record that a replica would send to a reader of an open segment is committed. The chain of the
+    /// reader can be outdated, so this covers all epochs.
     fn learners_read_committed(&self, state: &State) -> bool {
         state.replicas.iter().all(|replica| {
             let mut sent = replica.records.iter().filter(|((epoch, lsn), _)| {
@@ -227,9 +199,7 @@ impl Space {
                     || self.mutation == Mutation::LearnerReadsAhead
             });
             sent.all(|((_, lsn), value)| {
-                [&state.committed, &state.discarded]
-                    .iter()
-                    .any(|known| known.get(lsn) == Some(value))
+                [&state.committed, &state.discarded].iter().any(|known| known.get(lsn) == Some(value))
             })
         })
     }

@@ -245,16 +245,9 @@ fn refute(mutation: Mutation, space: Space) {
     let space = Space { mutation, ..space };
     let started = Instant::now();
     let failures = stateright::HasDiscoveries::AnyFailures;
-    let checker = space
-        .checker()
-        .threads(cores())
-        .finish_when(failures)
-        .spawn_bfs()
-        .join();
+    let checker = space.checker().threads(cores()).finish_when(failures).spawn_bfs().join();
     let found = checker.discoveries();
-    let mut failed = found
-        .iter()
-        .filter(|(property, _)| !property.contains("wins"));
+    let mut failed = found.iter().filter(|(property, _)| !property.contains("wins"));
     let (property, path) = failed.next().expect("the mutation must violate a property");
     println!(
         "{mutation:?}: not \"{property}\", found after {} states, {:.1?}:\n  {:?}",
@@ -295,62 +288,28 @@ fn concurrent_takeovers_never_lose_or_fork_the_log() {
 
 #[test]
 fn replicas_may_restart_at_any_time() {
-    check(
-        "one restart",
-        Space {
-            restarts: 1,
-            ..space(1, 0)
-        },
-    );
-    check(
-        "two restarts, one candidate",
-        Space {
-            restarts: 2,
-            candidates: 1,
-            ..space(2, 1)
-        },
-    );
+    check("one restart", Space { restarts: 1, ..space(1, 0) });
+    check("two restarts, one candidate", Space { restarts: 2, candidates: 1, ..space(2, 1) });
 }
 
 #[test]
 fn one_lost_disk_loses_nothing() {
-    check(
-        "one lost disk, one candidate",
-        Space {
-            wipes: 1,
-            candidates: 1,
-            ..space(1, 1)
-        },
-    );
+    check("one lost disk, one candidate", Space { wipes: 1, candidates: 1, ..space(1, 1) });
 }
 
 #[test]
 fn a_salvage_order_keeps_the_records_of_the_last_disk() {
-    check(
-        "two lost disks, one candidate",
-        Space {
-            wipes: 2,
-            orders: 1,
-            candidates: 1,
-            ..space(1, 0)
-        },
-    );
+    check("two lost disks, one candidate", Space { wipes: 2, orders: 1, candidates: 1, ..space(1, 0) });
 }
 
 #[test]
 fn replica_sets_may_change() {
     let sets = [three(), vec![1, 2, 3], vec![0, 2, 3]];
-    check(
-        "changing replicas",
-        Space {
-            sets: sets.clone(),
-            candidates: 1,
-            ..space(1, 1)
-        },
-    );
+    check("changing replicas", Space { sets: sets.clone(), candidates: 1, ..space(1, 1) });
 }
 
-/// A move with a learner replaces a voter in one epoch. An older controller needs two, and a newer one can finish its move.
+/// A move with a learner replaces a voter in one epoch. An older controller needs two, and a newer one can finish its
+/// move.
 #[test]
 fn moves_with_and_without_learners_lose_nothing() {
     let moves = [
@@ -362,13 +321,7 @@ fn moves_with_and_without_learners_lose_nothing() {
     for (write_quorum, sets, candidates) in moves {
         check(
             &format!("a move through {sets:?}"),
-            Space {
-                sets,
-                write_quorum,
-                candidates,
-                progress: true,
-                ..space(1, 1)
-            },
+            Space { sets, write_quorum, candidates, progress: true, ..space(1, 1) },
         );
     }
 }
@@ -376,22 +329,12 @@ fn moves_with_and_without_learners_lose_nothing() {
 #[test]
 fn a_learner_must_not_count_before_the_chain_names_it() {
     let sets = [vec![0, 1, 2, 3], three(), three()];
-    refute(
-        Mutation::LearnerVotes,
-        Space {
-            sets,
-            ..space(1, 0)
-        },
-    );
+    refute(Mutation::LearnerVotes, Space { sets, ..space(1, 0) });
 }
 
 #[test]
 fn a_replica_that_replies_after_the_chain_was_published_must_not_count() {
-    let space = Space {
-        sets: [vec![0], vec![0, 1], vec![1]],
-        write_quorum: 1,
-        ..space(1, 1)
-    };
+    let space = Space { sets: [vec![0], vec![0, 1], vec![1]], write_quorum: 1, ..space(1, 1) };
     refute(Mutation::LateReplicaVotes, space);
 }
 
@@ -402,14 +345,7 @@ fn a_learner_must_read_only_committed_records() {
 
 #[test]
 fn a_promoted_replica_votes() {
-    check(
-        "one replica without a vote, one candidate",
-        Space {
-            unrecorded: vec![2],
-            candidates: 1,
-            ..space(2, 0)
-        },
-    );
+    check("one replica without a vote, one candidate", Space { unrecorded: vec![2], candidates: 1, ..space(2, 0) });
 }
 
 #[test]
@@ -418,13 +354,7 @@ fn any_number_of_replicas_works() {
         let set: Vec<usize> = (0..replicas).collect();
         check(
             &format!("{write_quorum} of {replicas} replicas"),
-            Space {
-                sets: [set.clone(), set.clone(), set],
-                write_quorum,
-                candidates: 1,
-                progress: true,
-                ..space(1, 1)
-            },
+            Space { sets: [set.clone(), set.clone(), set], write_quorum, candidates: 1, progress: true, ..space(1, 1) },
         );
     }
 }
@@ -433,13 +363,7 @@ fn any_number_of_replicas_works() {
 fn committed_records_may_be_trimmed_at_any_time() {
     check(
         "two trims, one candidate",
-        Space {
-            trims: 2,
-            candidates: 1,
-            unreachable: true,
-            progress: true,
-            ..space(2, 0)
-        },
+        Space { trims: 2, candidates: 1, unreachable: true, progress: true, ..space(2, 0) },
     );
 }
 
@@ -447,13 +371,7 @@ fn committed_records_may_be_trimmed_at_any_time() {
 fn unreadable_records_neither_get_lost_nor_stop_a_takeover() {
     check(
         "one unreadable copy, one candidate",
-        Space {
-            corruptions: 1,
-            candidates: 1,
-            unreachable: true,
-            progress: true,
-            ..space(2, 0)
-        },
+        Space { corruptions: 1, candidates: 1, unreachable: true, progress: true, ..space(2, 0) },
     );
 }
 
@@ -469,57 +387,27 @@ fn publishing_needs_the_suffix_on_a_quorum() {
 
 #[test]
 fn a_promise_must_be_durable() {
-    refute(
-        Mutation::PromiseNotDurable,
-        Space {
-            restarts: 1,
-            ..space(1, 1)
-        },
-    );
+    refute(Mutation::PromiseNotDurable, Space { restarts: 1, ..space(1, 1) });
 }
 
 #[test]
 fn an_acknowledged_record_must_be_durable() {
-    refute(
-        Mutation::RecordNotDurable,
-        Space {
-            restarts: 1,
-            ..space(1, 1)
-        },
-    );
+    refute(Mutation::RecordNotDurable, Space { restarts: 1, ..space(1, 1) });
 }
 
 #[test]
 fn only_committed_records_may_be_trimmed() {
-    refute(
-        Mutation::TrimUncommitted,
-        Space {
-            trims: 1,
-            ..space(1, 1)
-        },
-    );
+    refute(Mutation::TrimUncommitted, Space { trims: 1, ..space(1, 1) });
 }
 
 #[test]
 fn an_unreadable_record_must_not_be_dropped_without_proof() {
-    refute(
-        Mutation::UnreadableDropped,
-        Space {
-            unreachable: true,
-            ..space(1, 1)
-        },
-    );
+    refute(Mutation::UnreadableDropped, Space { unreachable: true, ..space(1, 1) });
 }
 
 #[test]
 fn a_wiped_disk_must_not_count() {
-    refute(
-        Mutation::WipeUnnoticed,
-        Space {
-            wipes: 1,
-            ..space(1, 1)
-        },
-    );
+    refute(Mutation::WipeUnnoticed, Space { wipes: 1, ..space(1, 1) });
 }
 
 #[test]

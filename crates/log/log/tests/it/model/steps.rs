@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use abide_log::{
-    Admission, AppendOutcome, AppendReply, FenceOutcome, FenceReply, Record, ReplicaLog, Salvage,
-    SequencerLimits, StorageId, StoredSegment, Takeover, Wants, fence_quorum,
+    Admission, AppendOutcome, AppendReply, FenceOutcome, FenceReply, Record, ReplicaLog, Salvage, SequencerLimits,
+    StorageId, StoredSegment, Takeover, Wants, fence_quorum,
 };
 use abide_types::{Epoch, Lsn, NodeId};
 use bytes::Bytes;
@@ -33,9 +33,7 @@ impl Space {
         // Records that are no longer in memory are read from another replica.
         let mut stored = state.replicas.iter();
         let from_others = stored.find_map(|other| other.records.get(&(epoch, first)).copied());
-        let content = from_memory
-            .or(from_others)
-            .filter(|_| first < next && !notice);
+        let content = from_memory.or(from_others).filter(|_| first < next && !notice);
         // An append without records creates only an empty segment.
         let opens = next == base && !target.log.segments().contains_key(&epoch);
         let news = notice && target.log.committed(epoch) < committed;
@@ -52,8 +50,7 @@ impl Space {
         let announced = if notice { committed } else { base };
         let count = usize::from(content.is_some());
         let target = Arc::make_mut(&mut state.replicas[replica]);
-        let Admission::Store { tail, .. } = target.log.append(epoch, base, first, count, announced)
-        else {
+        let Admission::Store { tail, .. } = target.log.append(epoch, base, first, count, announced) else {
             return None;
         };
         if let Some(content) = content {
@@ -84,17 +81,11 @@ impl Space {
                 self.fail(outcome, found);
             }
             Phase::Leading(sequencer) => {
-                let held: Vec<(Lsn, u8)> = sequencer
-                    .held()
-                    .map(|record| (record.lsn(), value(record)))
-                    .collect();
+                let held: Vec<(Lsn, u8)> = sequencer.held().map(|record| (record.lsn(), value(record))).collect();
                 match sequencer.on_ack(node(replica), reply) {
                     Ok(_) => {
                         let tail = sequencer.committed();
-                        state.mark_committed(
-                            Epoch(writer as u64 + 1),
-                            held.into_iter().filter(|(lsn, _)| *lsn < tail),
-                        );
+                        state.mark_committed(Epoch(writer as u64 + 1), held.into_iter().filter(|(lsn, _)| *lsn < tail));
                     }
                     Err(_) => found.phase = Phase::Over,
                 }
@@ -114,10 +105,7 @@ impl Space {
             takeover.begin_publishing();
         }
         let sequencer = takeover.sequencer().unwrap();
-        let suffix: Vec<(Lsn, u8)> = sequencer
-            .held()
-            .map(|record| (record.lsn(), value(record)))
-            .collect();
+        let suffix: Vec<(Lsn, u8)> = sequencer.held().map(|record| (record.lsn(), value(record))).collect();
         if expected == state.version {
             // The reply is delayed or lost: a retry finds the own segment in the chain.
             let epoch = Epoch(writer as u64 + 1);
@@ -134,8 +122,7 @@ impl Space {
         match takeover.on_conflict(state.version, state.chain.clone()) {
             Ok(true) => {
                 let (_, sequencer) = takeover.on_published().unwrap();
-                Arc::make_mut(&mut state.writers[writer]).phase =
-                    Phase::Leading(Box::new(sequencer));
+                Arc::make_mut(&mut state.writers[writer]).phase = Phase::Leading(Box::new(sequencer));
             }
             Ok(false) => {}
             Err(_) => Arc::make_mut(&mut state.writers[writer]).phase = Phase::Over,
@@ -150,9 +137,7 @@ impl Space {
         };
         let (segment, nodes) = match takeover.wants() {
             Wants::Fence { segment, nodes } => (segment, nodes),
-            Wants::Read {
-                segment, silent, ..
-            } => (segment, silent),
+            Wants::Read { segment, silent, .. } => (segment, silent),
             _ => return None,
         };
         if !nodes.contains(&node(replica)) {
@@ -180,12 +165,7 @@ impl Space {
     fn forge_promise(&self, state: &mut State, writer: usize, silent: usize) {
         let forged = FenceReply {
             storage: state.replicas[silent].storage,
-            outcome: FenceOutcome::Promised {
-                tail: None,
-                committed: Lsn::ZERO,
-                trimmed: Lsn::ZERO,
-                newest: Epoch(0),
-            },
+            outcome: FenceOutcome::Promised { tail: None, committed: Lsn::ZERO, trimmed: Lsn::ZERO, newest: Epoch(0) },
         };
         self.fence_reply(state, writer, silent, forged);
     }
@@ -207,26 +187,15 @@ impl Space {
         let Phase::Taking(takeover) = &mut Arc::make_mut(&mut state.writers[writer]).phase else {
             return None;
         };
-        let Wants::Read {
-            segment,
-            from,
-            end,
-            sources,
-            ..
-        } = takeover.wants()
-        else {
+        let Wants::Read { segment, from, end, sources, .. } = takeover.wants() else {
             return None;
         };
         let find = |lsn: Lsn| {
-            let mut stored = sources
-                .iter()
-                .map(|source| &state.replicas[source.0 as usize].records);
+            let mut stored = sources.iter().map(|source| &state.replicas[source.0 as usize].records);
             match self.mutation {
                 Mutation::EpochsMixed => stored.find_map(|stored| {
                     let mut oldest_first = stored.iter();
-                    oldest_first
-                        .find(|((_, at), _)| *at == lsn)
-                        .map(|(_, value)| value)
+                    oldest_first.find(|((_, at), _)| *at == lsn).map(|(_, value)| value)
                 }),
                 _ => stored.find_map(|stored| stored.get(&(segment, lsn))),
             }
@@ -234,17 +203,10 @@ impl Space {
         let mut records = Vec::new();
         let mut lsn = from;
         while let Some(value) = find(lsn).filter(|_| lsn < end) {
-            records.push(Record::new(
-                LOG,
-                segment,
-                lsn,
-                Bytes::copy_from_slice(&[*value]),
-            ));
+            records.push(Record::new(LOG, segment, lsn, Bytes::copy_from_slice(&[*value])));
             lsn = lsn.next();
         }
-        let logs = sources
-            .iter()
-            .map(|source| &state.replicas[source.0 as usize].log);
+        let logs = sources.iter().map(|source| &state.replicas[source.0 as usize].log);
         let trimmed = logs.map(|log| log.trim_point()).max().unwrap_or_default();
         let outcome = match records.is_empty() {
             false => takeover.on_records(records),
@@ -279,11 +241,7 @@ impl Space {
     pub(super) fn can_take_over(&self, state: &State) -> bool {
         let mut state = state.clone();
         let writer = state.writers.len();
-        state.writers.push(Arc::new(Writer {
-            epoch: Epoch(writer as u64 + 1),
-            proposed: 0,
-            phase: Phase::Idle,
-        }));
+        state.writers.push(Arc::new(Writer { epoch: Epoch(writer as u64 + 1), proposed: 0, phase: Phase::Idle }));
         self.load(&mut state, writer);
         // Each round does everything that is possible.
         for _ in 0..10 {
@@ -315,21 +273,9 @@ impl Space {
         if found.begun() {
             return None;
         }
-        let nodes = self
-            .set(writer)
-            .iter()
-            .map(|replica| node(*replica))
-            .collect();
+        let nodes = self.set(writer).iter().map(|replica| node(*replica)).collect();
         let limits = SequencerLimits::default();
-        let begun = Takeover::new(
-            LOG,
-            found.epoch,
-            version,
-            chain,
-            nodes,
-            self.write_quorum,
-            limits,
-        );
+        let begun = Takeover::new(LOG, found.epoch, version, chain, nodes, self.write_quorum, limits);
         found.phase = match begun {
             Ok(takeover) => Phase::Taking(Box::new(takeover)),
             Err(_) => Phase::Over,
@@ -350,12 +296,7 @@ impl Space {
         if fence_quorum(last.voters(), last.write_quorum()) <= present {
             return None;
         }
-        let salvage = Salvage {
-            segment: last.epoch(),
-            lost,
-            floor: Lsn::ZERO,
-            has_gap: false,
-        };
+        let salvage = Salvage { segment: last.epoch(), lost, floor: Lsn::ZERO, has_gap: false };
         state.orders = state.orders.checked_sub(1)?;
         state.chain = state.chain.with_salvage(salvage)?;
         state.version += 1;
@@ -377,16 +318,10 @@ impl Space {
         };
         state.version += 1;
         state.chain = chain;
-        let held: Vec<(Lsn, u8)> = sequencer
-            .held()
-            .map(|record| (record.lsn(), value(record)))
-            .collect();
+        let held: Vec<(Lsn, u8)> = sequencer.held().map(|record| (record.lsn(), value(record))).collect();
         sequencer.on_enrolled(&voters);
         let tail = sequencer.committed();
-        state.mark_committed(
-            Epoch(writer as u64 + 1),
-            held.into_iter().filter(|(lsn, _)| *lsn < tail),
-        );
+        state.mark_committed(Epoch(writer as u64 + 1), held.into_iter().filter(|(lsn, _)| *lsn < tail));
         Some(())
     }
 

@@ -56,14 +56,10 @@ impl TestCluster {
             Event::Leave(node) => self.member(node).leaving = true,
             Event::Drain(node) => self.member(node).eligible = false,
             Event::Behind(partition, node) => {
-                self.cluster
-                    .behind
-                    .insert((PartitionId(partition), id(node)));
+                self.cluster.behind.insert((PartitionId(partition), id(node)));
             }
             Event::CaughtUp => self.cluster.behind.clear(),
-            Event::Limits(copies, takeovers) => {
-                self.cluster.limits = MoveLimits { copies, takeovers }
-            }
+            Event::Limits(copies, takeovers) => self.cluster.limits = MoveLimits { copies, takeovers },
             Event::Balances(balances) => self.cluster.balances = balances,
             Event::Replicas(replicas) => self.cluster.replicas = Some(replicas),
             Event::Quorum(quorum) => self.cluster.write_quorum = Some(quorum),
@@ -75,18 +71,9 @@ impl TestCluster {
     fn checked_step(&mut self) -> Result<bool, TestCaseError> {
         self.report_replicas();
         let changes = plan(&self.cluster);
-        prop_assert_eq!(
-            &changes,
-            &plan(&self.cluster),
-            "equal states have equal plans"
-        );
+        prop_assert_eq!(&changes, &plan(&self.cluster), "equal states have equal plans");
         for (partition, placement) in &changes {
-            let before = self
-                .cluster
-                .table
-                .get(partition)
-                .cloned()
-                .unwrap_or_default();
+            let before = self.cluster.table.get(partition).cloned().unwrap_or_default();
             let segment = |it: &Placement| (it.leader, it.replicas.clone(), it.write_quorum);
             let epoch = match segment(&before) == segment(placement) {
                 true => before.epoch,
@@ -121,15 +108,9 @@ impl TestCluster {
         after: &Placement,
     ) -> Result<(), TestCaseError> {
         let settled = |node: &&NodeId| self.cluster.is_settled(partition, **node);
-        let removed = (before.replicas.iter())
-            .filter(|node| !after.replicas.contains(node))
-            .filter(settled)
-            .count();
+        let removed = (before.replicas.iter()).filter(|node| !after.replicas.contains(node)).filter(settled).count();
         let kept = after.replicas.iter().filter(settled).count();
-        prop_assert!(
-            removed == 0 || after.write_quorum <= kept,
-            "{partition}: {before:?} became {after:?}"
-        );
+        prop_assert!(removed == 0 || after.write_quorum <= kept, "{partition}: {before:?} became {after:?}");
         prop_assert!(self.cluster.has_learners || after.learners().next().is_none());
         prop_assert!((1..=after.replicas.len()).contains(&after.write_quorum));
         Ok(())
@@ -137,14 +118,8 @@ impl TestCluster {
 
     /// Whether `placement` violates a rule, so that it must change.
     fn has_reason(&self, placement: &Placement) -> bool {
-        let kept = placement
-            .replicas
-            .iter()
-            .filter(|node| self.cluster.keeps_replicas(**node))
-            .count();
-        let led = placement
-            .leader
-            .is_some_and(|leader: NodeIncarnation| self.cluster.leads(leader));
+        let kept = placement.replicas.iter().filter(|node| self.cluster.keeps_replicas(**node)).count();
+        let led = placement.leader.is_some_and(|leader: NodeIncarnation| self.cluster.leads(leader));
         !led || kept != self.cluster.replicas_wanted()
             || kept != placement.replicas.len()
             || !placement.next.is_empty()

@@ -47,10 +47,7 @@ impl TestCluster {
                 }
             }
             let most = sent.values().chain(received.values()).max();
-            assert!(
-                most <= Some(&self.cluster.limits.copies),
-                "{sent:?} {received:?}"
-            );
+            assert!(most <= Some(&self.cluster.limits.copies), "{sent:?} {received:?}");
             effort.rounds += 1;
             assert!(effort.rounds < 100, "the plans do not converge");
         }
@@ -75,12 +72,7 @@ impl TestCluster {
 #[test]
 fn growing_copies_no_replica_twice_and_takes_few_rounds() {
     for zones in [&ZONES[..], &[""]] {
-        for (partitions, from, to, rounds) in [
-            (24, 3, 9, 8),
-            (24, 3, 6, 6),
-            (240, 3, 30, 30),
-            (240, 27, 30, 10),
-        ] {
+        for (partitions, from, to, rounds) in [(24, 3, 9, 8), (24, 3, 6, 6), (240, 3, 30, 30), (240, 27, 30, 10)] {
             let mut test = TestCluster::of(partitions, from, zones);
             test.grow_to(to, zones);
             let effort = test.converge();
@@ -103,10 +95,7 @@ fn learners_grow_a_cluster_in_as_few_rounds_and_with_fewer_epochs() {
         let epochs = test.cluster.table.values().map(|it| it.epoch.0);
         (rounds, epochs.sum::<u64>())
     });
-    assert!(
-        learners.0 <= joint.0 && learners.1 < joint.1,
-        "{learners:?} {joint:?}"
-    );
+    assert!(learners.0 <= joint.0 && learners.1 < joint.1, "{learners:?} {joint:?}");
 }
 
 #[test]
@@ -172,11 +161,7 @@ fn the_leaders_of_a_failed_node_go_to_many_others() {
             let before = test.cluster.clone();
             test.health(node, Health::Dead);
             test.step();
-            assert!(
-                test.led().into_values().all(|led| led <= 11),
-                "{:?}",
-                test.led()
-            );
+            assert!(test.led().into_values().all(|led| led <= 11), "{:?}", test.led());
             test.cluster.balances = true;
             test.converge();
             test.assert_balanced();
@@ -191,11 +176,7 @@ fn a_node_that_never_catches_up_does_not_stop_the_others() {
     test.grow_to(9, &[""]);
     (0..24).for_each(|partition| test.behind(partition, 9));
     test.converge();
-    assert!(
-        (4..=8).all(|node| 6 <= test.held(id(node))),
-        "{:?}",
-        test.cluster.table
-    );
+    assert!((4..=8).all(|node| 6 <= test.held(id(node))), "{:?}", test.cluster.table);
     assert_eq!(test.led()[&id(9)], 0);
 }
 

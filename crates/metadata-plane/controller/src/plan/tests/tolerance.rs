@@ -1,7 +1,7 @@
 //! Checks in random histories that no step of a move lowers what a partition survives.
 //!
-//! The test finds what a partition survives by trying all sets of failures, so it shares no arithmetic with the planner. The
-//! operator asks only for changes that the nodes of the cluster can carry out without a loss.
+//! The test finds what a partition survives by trying all sets of failures, so it shares no arithmetic with the
+//! planner. The operator asks only for changes that the nodes of the cluster can carry out without a loss.
 
 use proptest::prelude::*;
 
@@ -53,11 +53,7 @@ struct History {
 impl History {
     /// Begins with as many nodes as replicas.
     fn new(replicas: u32, zones: u32) -> Self {
-        let mut history = Self {
-            test: TestCluster::new(PARTITIONS, 0),
-            zones,
-            complete: BTreeSet::new(),
-        };
+        let mut history = Self { test: TestCluster::new(PARTITIONS, 0), zones, complete: BTreeSet::new() };
         history.test.cluster.replicas = Some(replicas as usize);
         (1..=replicas).for_each(|node| history.apply(Event::Start(node)));
         history.test.step();
@@ -142,7 +138,8 @@ impl History {
         (fatal.min(fatal_max), survives_zone && can_survive_zone)
     }
 
-    /// The fewest nodes whose failure stops the partition after those of `failed`, and whether it survives any one zone.
+    /// The fewest nodes whose failure stops the partition after those of `failed`, and whether it survives any one
+    /// zone.
     fn survives(&self, partition: PartitionId, at: &Placement, failed: &[u32]) -> (u32, bool) {
         let serves_without = |fails: &dyn Fn(u32) -> bool| {
             let mut left = at.replicas.clone();
@@ -167,11 +164,8 @@ impl History {
 fn a_drain_uses_the_better_zone_when_its_node_returns() {
     use Event::*;
     let mut history = History::new(5, 3);
-    let rounds: [&[Event]; 3] = [
-        &[Kill(4), Start(6), Kill(5), Lose(5)],
-        &[Drain(6), Start(7)],
-        &[Start(5), Start(4), Copy(7)],
-    ];
+    let rounds: [&[Event]; 3] =
+        [&[Kill(4), Start(6), Kill(5), Lose(5)], &[Drain(6), Start(7)], &[Start(5), Start(4), Copy(7)]];
     for events in rounds {
         events.iter().for_each(|event| history.apply(*event));
         history.step().unwrap();

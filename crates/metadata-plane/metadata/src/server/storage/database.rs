@@ -24,26 +24,14 @@ pub(crate) struct Database {
 
 impl Database {
     /// Opens the database in `directory`, which is created if it does not exist.
-    pub(crate) fn open(
-        disk: &dyn Disk,
-        directory: &Path,
-        memory_bytes: usize,
-    ) -> Result<Self, StartError> {
-        let corrupt = |detail: String| StartError::Corrupt {
-            directory: directory.to_owned(),
-            detail,
-        };
+    pub(crate) fn open(disk: &dyn Disk, directory: &Path, memory_bytes: usize) -> Result<Self, StartError> {
+        let corrupt = |detail: String| StartError::Corrupt { directory: directory.to_owned(), detail };
         let unreadable = |error: io::Error| corrupt(error.to_string());
-        let db = (disk.open(directory, memory_bytes)).map_err(|source| StartError::Open {
-            directory: directory.to_owned(),
-            source,
-        })?;
+        let db = (disk.open(directory, memory_bytes))
+            .map_err(|source| StartError::Open { directory: directory.to_owned(), source })?;
         let format = match db.get(&Key::Format.bytes()).map_err(unreadable)? {
             Some(name) => Format::named(&name).ok_or_else(|| {
-                corrupt(format!(
-                    "this version does not support its format {:?}",
-                    String::from_utf8_lossy(&name),
-                ))
+                corrupt(format!("this version does not support its format {:?}", String::from_utf8_lossy(&name),))
             })?,
             None if !db.scan(&[], &[u8::MAX], 1).map_err(unreadable)?.is_empty() => {
                 return Err(corrupt("it contains data without a format version".into()));
@@ -57,11 +45,7 @@ impl Database {
                 format
             }
         };
-        Ok(Self {
-            directory: directory.to_owned(),
-            open: RwLock::new(Some(db)),
-            format: RwLock::new(format),
-        })
+        Ok(Self { directory: directory.to_owned(), open: RwLock::new(Some(db)), format: RwLock::new(format) })
     }
 
     /// The format of new values.
@@ -114,10 +98,7 @@ impl Database {
         read: impl FnOnce(&[u8]) -> Result<T, InvalidValue>,
     ) -> io::Result<Option<T>> {
         self.get(key)?
-            .map(|bytes| {
-                read(&bytes)
-                    .map_err(|error| self.corrupt(format_args!("cannot decode {key:?}: {error}")))
-            })
+            .map(|bytes| read(&bytes).map_err(|error| self.corrupt(format_args!("cannot decode {key:?}: {error}"))))
             .transpose()
     }
 
@@ -165,15 +146,12 @@ impl Database {
 
     /// Reads the identity of this directory, if it has one.
     pub(crate) fn identity(&self) -> io::Result<Option<pb::IdentityRecord>> {
-        self.value(Key::Identity, |bytes| {
-            Ok(pb::IdentityRecord::decode(bytes)?)
-        })
+        self.value(Key::Identity, |bytes| Ok(pb::IdentityRecord::decode(bytes)?))
     }
 
     /// Writes the identity of this directory and waits until it is on disk.
     pub(crate) async fn save_identity(&self, identity: &pb::IdentityRecord) -> io::Result<()> {
-        self.put_durably(Key::Identity, identity.encode_to_vec())
-            .await
+        self.put_durably(Key::Identity, identity.encode_to_vec()).await
     }
 
     /// Closes the database. Later operations fail.
@@ -185,18 +163,12 @@ impl Database {
 
     /// Creates an error about corrupt data.
     pub(crate) fn corrupt(&self, what: impl std::fmt::Display) -> io::Error {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("metadata store in {}: {what}", self.directory.display()),
-        )
+        io::Error::new(io::ErrorKind::InvalidData, format!("metadata store in {}: {what}", self.directory.display()))
     }
 
     /// Converts an error of reading the store to a start error.
     pub(crate) fn start_error(&self, error: &io::Error) -> StartError {
-        StartError::Corrupt {
-            directory: self.directory.clone(),
-            detail: error.to_string(),
-        }
+        StartError::Corrupt { directory: self.directory.clone(), detail: error.to_string() }
     }
 }
 

@@ -19,9 +19,7 @@ impl Flusher {
     /// If there is a `directory`, it is synced after the log each time.
     pub(crate) fn start(db: Arc<DB>, directory: Option<File>) -> io::Result<Self> {
         let (queue, waiting) = mpsc::channel();
-        let thread = abide_supervisor::spawn_thread("metadata-sync", move || {
-            run(&db, directory.as_ref(), &waiting)
-        })?;
+        let thread = abide_supervisor::spawn_thread("metadata-sync", move || run(&db, directory.as_ref(), &waiting))?;
         Ok(Self { queue, thread })
     }
 

@@ -56,16 +56,11 @@ impl LogStore {
     }
 
     fn entry(&self, row: &Row) -> io::Result<Entry> {
-        let corrupt = |detail: String| {
-            self.database
-                .corrupt(format_args!("log entry {:?}: {detail}", number_of(&row.0)))
-        };
+        let corrupt =
+            |detail: String| self.database.corrupt(format_args!("log entry {:?}: {detail}", number_of(&row.0)));
         let entry = read_entry(&row.1).map_err(|error| corrupt(error.to_string()))?;
         if number_of(&row.0) != Some(entry.log_id.index) {
-            return Err(corrupt(format!(
-                "it contains the index {}",
-                entry.log_id.index
-            )));
+            return Err(corrupt(format!("it contains the index {}", entry.log_id.index)));
         }
         Ok(entry)
     }
@@ -95,13 +90,8 @@ impl LogStore {
         if from >= to {
             return Ok(Vec::new());
         }
-        let rows = self
-            .database
-            .scan(&Key::Entry(from).bytes(), &Key::Entry(to).bytes(), bytes)?;
-        let entries = rows
-            .iter()
-            .map(|row| self.entry(row))
-            .collect::<io::Result<Vec<_>>>()?;
+        let rows = self.database.scan(&Key::Entry(from).bytes(), &Key::Entry(to).bytes(), bytes)?;
+        let entries = rows.iter().map(|row| self.entry(row)).collect::<io::Result<Vec<_>>>()?;
         for pair in entries.windows(2) {
             if pair[0].log_id.index + 1 != pair[1].log_id.index {
                 return Err(self.database.corrupt(format_args!(
@@ -132,11 +122,7 @@ impl RaftLogReader<RaftTypes> for LogStore {
         self.entries(from, to)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         self.entries_up_to(start, end, MESSAGE_BYTES)
     }
 
@@ -150,10 +136,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<RaftTypes>, io::Error> {
         let last_purged_log_id = self.stored_log_id(Key::Purged)?;
-        Ok(LogState {
-            last_purged_log_id,
-            last_log_id: self.last()?,
-        })
+        Ok(LogState { last_purged_log_id, last_log_id: self.last()? })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -178,11 +161,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         self.committed()
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: IOFlushed<RaftTypes>,
-    ) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<RaftTypes>) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -190,15 +169,11 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         let format = self.database.format();
         let mut batch = WriteBatch::default();
         for entry in entries {
-            batch.put(
-                Key::Entry(entry.log_id.index).bytes(),
-                format.entry(&entry)?,
-            );
+            batch.put(Key::Entry(entry.log_id.index).bytes(), format.entry(&entry)?);
         }
         // The entries are readable from here on. The other thread only syncs them.
         self.database.write(batch)?;
-        self.database
-            .flush(Box::new(move |result| callback.io_completed(result)));
+        self.database.flush(Box::new(move |result| callback.io_completed(result)));
         Ok(())
     }
 
@@ -212,10 +187,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let mut batch = WriteBatch::default();
         batch.put(Key::Purged.bytes(), self.database.format().log_id(&log_id)?);
-        batch.delete_range(
-            Key::ENTRY_RANGE.0.to_vec(),
-            Key::Entry(log_id.index + 1).bytes(),
-        );
+        batch.delete_range(Key::ENTRY_RANGE.0.to_vec(), Key::Entry(log_id.index + 1).bytes());
         self.database.write(batch)
     }
 }

@@ -6,9 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch,
-};
+use rocksdb::{BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::flusher::Flusher;
@@ -25,14 +23,10 @@ impl Disk for LocalDisk {
         options.create_if_missing(!has_data(directory));
         let db = DB::open(&options, directory).map_err(io::Error::other)?;
         let db = Arc::new(db);
-        // On macOS, only `F_FULLFSYNC` empties the cache of the drive. `File::sync_all` uses it, but not each build of RocksDB.
-        let directory = cfg!(target_os = "macos")
-            .then(|| File::open(directory))
-            .transpose()?;
-        Ok(Arc::new(RocksDatabase {
-            flusher: Mutex::new(Some(Flusher::start(Arc::clone(&db), directory)?)),
-            db,
-        }))
+        // On macOS, only `F_FULLFSYNC` empties the cache of the drive. `File::sync_all` uses it, but not each build of
+        // RocksDB.
+        let directory = cfg!(target_os = "macos").then(|| File::open(directory)).transpose()?;
+        Ok(Arc::new(RocksDatabase { flusher: Mutex::new(Some(Flusher::start(Arc::clone(&db), directory)?)), db }))
     }
 
     fn exists(&self, directory: &Path) -> bool {
@@ -47,10 +41,7 @@ impl Disk for LocalDisk {
 /// Whether a directory has tables or a write-ahead log of RocksDB.
 fn has_data(directory: &Path) -> bool {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    (files.map(|file| file.path())).any(|path| {
-        path.extension()
-            .is_some_and(|it| it == "sst" || it == "log")
-    })
+    (files.map(|file| file.path())).any(|path| path.extension().is_some_and(|it| it == "sst" || it == "log"))
 }
 
 struct RocksDatabase {
@@ -95,7 +86,8 @@ impl DiskDatabase for RocksDatabase {
 
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let write = || self.db.write(batch).map_err(io::Error::other);
-        // A busy disk can delay it for seconds. The worker may be the one that polls all sockets, so heartbeats would stop.
+        // A busy disk can delay it for seconds. The worker may be the one that polls all sockets, so heartbeats would
+        // stop.
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
             Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(write),
             _ => write(),

@@ -60,10 +60,7 @@ impl State {
             applied,
             membership,
             last_delete,
-            recent_by_id: recent
-                .iter()
-                .map(|(version, id)| (id.clone(), *version))
-                .collect(),
+            recent_by_id: recent.iter().map(|(version, id)| (id.clone(), *version)).collect(),
             recent,
             deleted: BTreeMap::new(),
             deleted_floor: last_delete,
@@ -94,23 +91,14 @@ impl State {
     }
 
     /// Applies the transaction of the entry at `index`.
-    pub(crate) fn apply(
-        &mut self,
-        index: u64,
-        transaction: &pb::Transaction,
-        effects: &mut Effects,
-    ) -> Outcome {
+    pub(crate) fn apply(&mut self, index: u64, transaction: &pb::Transaction, effects: &mut Effects) -> Outcome {
         if let Some(version) = self.recent_by_id.get(&transaction.id) {
             return Outcome::Committed(*version);
         }
         for precondition in &transaction.preconditions {
             let actual = self.version_of(&precondition.key);
             if actual != precondition.version {
-                return Outcome::Conflict {
-                    key: precondition.key.clone(),
-                    expected: precondition.version,
-                    actual,
-                };
+                return Outcome::Conflict { key: precondition.key.clone(), expected: precondition.version, actual };
             }
         }
         for key in &transaction.deletes {
@@ -121,10 +109,7 @@ impl State {
             }
         }
         for put in &transaction.puts {
-            let stored = Versioned {
-                version: index,
-                value: put.value.clone(),
-            };
+            let stored = Versioned { version: index, value: put.value.clone() };
             self.deleted.remove(&put.key);
             self.documents.insert(put.key.clone(), stored.clone());
             effects.puts.push((put.key.clone(), stored));
@@ -194,10 +179,7 @@ pub(crate) struct SharedState {
 impl SharedState {
     pub(crate) fn new(state: State) -> Self {
         let applied = watch::Sender::new(state.applied_index());
-        Self {
-            state: RwLock::new(state),
-            applied,
-        }
+        Self { state: RwLock::new(state), applied }
     }
 
     /// Reads the state. Must be short, because it holds a lock.
@@ -235,32 +217,19 @@ mod tests {
     /// Applies `id: expectations -> writes` at the next index.
     fn apply(state: &mut State, id: &str, expect: &[(&str, u64)], writes: &[&str]) -> Outcome {
         let index = state.applied_index() + 1;
-        let leader = LeaderId {
-            term: 1,
-            node_id: 1,
-        };
+        let leader = LeaderId { term: 1, node_id: 1 };
         let transaction = pb::Transaction {
             id: Bytes::copy_from_slice(id.as_bytes()),
             preconditions: expect
                 .iter()
-                .map(|(key, version)| pb::Precondition {
-                    key: (*key).into(),
-                    version: *version,
-                })
+                .map(|(key, version)| pb::Precondition { key: (*key).into(), version: *version })
                 .collect(),
             puts: writes
                 .iter()
                 .filter(|key| !key.starts_with('-'))
-                .map(|key| pb::Put {
-                    key: (*key).into(),
-                    value: Bytes::from_static(b"{}"),
-                })
+                .map(|key| pb::Put { key: (*key).into(), value: Bytes::from_static(b"{}") })
                 .collect(),
-            deletes: writes
-                .iter()
-                .filter_map(|key| key.strip_prefix('-'))
-                .map(Into::into)
-                .collect(),
+            deletes: writes.iter().filter_map(|key| key.strip_prefix('-')).map(Into::into).collect(),
         };
         let outcome = state.apply(index, &transaction, &mut Effects::default());
         state.applied = Some(LogId::new(leader, index));
@@ -270,17 +239,10 @@ mod tests {
     #[test]
     fn transactions_are_atomic() {
         let mut state = State::default();
-        assert_eq!(
-            apply(&mut state, "t1", &[("a", 0), ("b", 0)], &["a", "b"]),
-            Outcome::Committed(1)
-        );
+        assert_eq!(apply(&mut state, "t1", &[("a", 0), ("b", 0)], &["a", "b"]), Outcome::Committed(1));
         assert_eq!(
             apply(&mut state, "t2", &[("a", 1), ("b", 7)], &["a", "c"]),
-            Outcome::Conflict {
-                key: "b".into(),
-                expected: 7,
-                actual: 1
-            }
+            Outcome::Conflict { key: "b".into(), expected: 7, actual: 1 }
         );
         assert_eq!(state.version_of("a"), 1);
         assert_eq!(state.version_of("c"), 0);
@@ -289,14 +251,8 @@ mod tests {
     #[test]
     fn a_repeated_transaction_takes_effect_once() {
         let mut state = State::default();
-        assert_eq!(
-            apply(&mut state, "t1", &[("a", 0)], &["a"]),
-            Outcome::Committed(1)
-        );
-        assert_eq!(
-            apply(&mut state, "t1", &[("a", 0)], &["a"]),
-            Outcome::Committed(1)
-        );
+        assert_eq!(apply(&mut state, "t1", &[("a", 0)], &["a"]), Outcome::Committed(1));
+        assert_eq!(apply(&mut state, "t1", &[("a", 0)], &["a"]), Outcome::Committed(1));
         assert_eq!(state.version_of("a"), 1);
     }
 
@@ -333,13 +289,8 @@ mod tests {
         apply(&mut state, "t1", &[], &["a", "b"]);
         apply(&mut state, "t2", &[], &["-b"]);
         apply(&mut state, "t3", &[], &["c"]);
-        let restored = State::restored(
-            state.documents.clone(),
-            [],
-            state.applied,
-            StoredMembership::default(),
-            state.last_delete,
-        );
+        let restored =
+            State::restored(state.documents.clone(), [], state.applied, StoredMembership::default(), state.last_delete);
         assert!(restored.changes_since(1).unwrap().full);
         assert!(!restored.changes_since(2).unwrap().full);
     }

@@ -34,9 +34,7 @@ impl StateMachine {
 
     /// Reads the state from disk.
     pub(crate) fn load(database: &Database) -> io::Result<State> {
-        let (applied, last_delete) = database
-            .value(Key::Applied, read_applied)?
-            .unwrap_or_default();
+        let (applied, last_delete) = database.value(Key::Applied, read_applied)?.unwrap_or_default();
         let (from, to) = Key::DOCUMENT_RANGE;
         let mut documents = BTreeMap::new();
         for (key, value) in database.scan(&from, &to, usize::MAX)? {
@@ -45,10 +43,7 @@ impl StateMachine {
             let (version, value) = value
                 .split_first_chunk()
                 .ok_or_else(|| database.corrupt(format_args!("document '{name}' is truncated")))?;
-            let stored = Versioned {
-                version: u64::from_be_bytes(*version),
-                value: Bytes::copy_from_slice(value),
-            };
+            let stored = Versioned { version: u64::from_be_bytes(*version), value: Bytes::copy_from_slice(value) };
             documents.insert(name.to_owned(), stored);
         }
         let (from, to) = Key::RECENT_RANGE;
@@ -56,28 +51,20 @@ impl StateMachine {
             .scan(&from, &to, usize::MAX)?
             .into_iter()
             .map(|(key, id)| {
-                let version = number_of(&key)
-                    .ok_or_else(|| database.corrupt("the version of a transaction is truncated"))?;
+                let version =
+                    number_of(&key).ok_or_else(|| database.corrupt("the version of a transaction is truncated"))?;
                 Ok((version, Bytes::from(id)))
             })
             .collect::<io::Result<Vec<_>>>()?;
         // Detect a corrupt snapshot now, and not when a follower needs it.
         stored_snapshot(database)?;
-        Ok(State::restored(
-            documents,
-            recent,
-            applied.last_log_id,
-            applied.last_membership,
-            last_delete,
-        ))
+        Ok(State::restored(documents, recent, applied.last_log_id, applied.last_membership, last_delete))
     }
 
     /// Changes the disk format as soon as the cluster has enabled it.
     fn update_format(&self) -> io::Result<()> {
         if self.database.format() == Format::Protobuf
-            && self
-                .shared
-                .read(|state| state.has_feature(Feature::MetadataBincode))
+            && self.shared.read(|state| state.has_feature(Feature::MetadataBincode))
         {
             self.database.use_bincode()?;
         }
@@ -86,10 +73,7 @@ impl StateMachine {
 }
 
 fn meta(state: &State) -> SnapshotMeta {
-    SnapshotMeta {
-        last_log_id: state.applied,
-        last_membership: state.membership.clone(),
-    }
+    SnapshotMeta { last_log_id: state.applied, last_membership: state.membership.clone() }
 }
 
 fn write_applied(batch: &mut WriteBatch, state: &State, format: Format) -> io::Result<()> {
@@ -138,9 +122,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        Ok(self
-            .shared
-            .read(|state| (state.applied, state.membership.clone())))
+        Ok(self.shared.read(|state| (state.applied, state.membership.clone())))
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
@@ -160,9 +142,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
                 let mut effects = Effects::default();
                 let outcome = match entry.payload {
                     EntryPayload::Blank => Outcome::Nothing,
-                    EntryPayload::Normal(command) => {
-                        state.apply(entry.log_id.index, &command.0, &mut effects)
-                    }
+                    EntryPayload::Normal(command) => state.apply(entry.log_id.index, &command.0, &mut effects),
                     EntryPayload::Membership(membership) => {
                         state.membership = StoredMembership::new(Some(entry.log_id), membership);
                         Outcome::Nothing
@@ -190,11 +170,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         self.clone()
     }
 
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        image: Bytes,
-    ) -> Result<(), io::Error> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, image: Bytes) -> Result<(), io::Error> {
         let parts = read_image(&image).map_err(|error| self.database.corrupt(error))?;
         let state = State::restored(
             parts.documents,
@@ -203,10 +179,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
             meta.last_membership.clone(),
             parts.last_delete,
         );
-        let snapshot = Snapshot {
-            meta: meta.clone(),
-            snapshot: image,
-        };
+        let snapshot = Snapshot { meta: meta.clone(), snapshot: image };
         let format = self.database.format();
         let mut batch = WriteBatch::default();
         write_whole(&mut batch, &state, format)?;
@@ -225,10 +198,7 @@ impl RaftSnapshotBuilder<RaftTypes> for StateMachine {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let snapshot = self.shared.read(|state| Snapshot {
-            meta: meta(state),
-            snapshot: write_image(state),
-        });
+        let snapshot = self.shared.read(|state| Snapshot { meta: meta(state), snapshot: write_image(state) });
         let value = self.database.format().snapshot(&snapshot)?;
         self.database.put_durably(Key::Snapshot, value).await?;
         Ok(snapshot)
@@ -256,10 +226,7 @@ fn write_image(state: &State) -> Bytes {
             .collect(),
         recent: state
             .recent()
-            .map(|(version, id)| pb::RecentTransaction {
-                id: id.clone(),
-                version: *version,
-            })
+            .map(|(version, id)| pb::RecentTransaction { id: id.clone(), version: *version })
             .collect(),
         last_delete: state.last_delete,
     };
@@ -279,18 +246,11 @@ fn read_image(image: &Bytes) -> Result<ImageParts, prost::DecodeError> {
             .documents
             .into_iter()
             .map(|document| {
-                let stored = Versioned {
-                    version: document.version,
-                    value: document.value,
-                };
+                let stored = Versioned { version: document.version, value: document.value };
                 (document.key, stored)
             })
             .collect(),
-        recent: image
-            .recent
-            .into_iter()
-            .map(|recent| (recent.version, recent.id))
-            .collect(),
+        recent: image.recent.into_iter().map(|recent| (recent.version, recent.id)).collect(),
         last_delete: image.last_delete,
     })
 }

@@ -25,10 +25,7 @@ impl StoreBuilder<RaftTypes, LogStore, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<RaftTypes>> {
         let directory = TempDir::new().unwrap();
         if self.0 == Format::Bincode {
-            open_database(directory.path())
-                .unwrap()
-                .use_bincode()
-                .unwrap();
+            open_database(directory.path()).unwrap().use_bincode().unwrap();
         }
         let (log, state_machine) = open(directory.path());
         Ok((directory, log, state_machine))
@@ -43,10 +40,7 @@ fn open(directory: &std::path::Path) -> (LogStore, StateMachine) {
     let database = Arc::new(open_database(directory).unwrap());
     let state = StateMachine::load(&database).unwrap();
     let shared = Arc::new(SharedState::new(state));
-    (
-        LogStore::new(Arc::clone(&database)),
-        StateMachine::new(database, shared),
-    )
+    (LogStore::new(Arc::clone(&database)), StateMachine::new(database, shared))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -72,15 +66,10 @@ async fn values_of_the_older_format_are_readable_after_the_switch() {
     assert_eq!(database.format(), Format::Protobuf);
     database.use_bincode().unwrap();
     drop(database);
-    assert_eq!(
-        open_database(directory.path()).unwrap().format(),
-        Format::Bincode
-    );
+    assert_eq!(open_database(directory.path()).unwrap().format(), Format::Bincode);
     let (mut log, mut state_machine) = open(directory.path());
     assert_eq!(log.read_vote().await.unwrap(), Some(vote));
-    let snapshot = openraft::storage::RaftStateMachine::get_current_snapshot(&mut state_machine)
-        .await
-        .unwrap();
+    let snapshot = openraft::storage::RaftStateMachine::get_current_snapshot(&mut state_machine).await.unwrap();
     assert!(snapshot.is_some());
 }
 
@@ -95,9 +84,7 @@ async fn votes_and_snapshots_survive_a_restart() {
     }
     let (mut log, mut state_machine) = open(directory.path());
     assert_eq!(log.read_vote().await.unwrap(), Some(vote));
-    let snapshot = openraft::storage::RaftStateMachine::get_current_snapshot(&mut state_machine)
-        .await
-        .unwrap();
+    let snapshot = openraft::storage::RaftStateMachine::get_current_snapshot(&mut state_machine).await.unwrap();
     assert!(snapshot.is_some());
 }
 
@@ -112,12 +99,8 @@ fn error_with(key: Key<'_>, value: &[u8]) -> String {
         let database = Arc::new(open_database(directory.path())?);
         let unreadable = |error: std::io::Error| database.start_error(&error);
         database.identity().map_err(unreadable)?;
-        LogStore::new(Arc::clone(&database))
-            .check()
-            .map_err(unreadable)?;
-        StateMachine::load(&database)
-            .map(|_: State| ())
-            .map_err(unreadable)
+        LogStore::new(Arc::clone(&database)).check().map_err(unreadable)?;
+        StateMachine::load(&database).map(|_: State| ()).map_err(unreadable)
     };
     let text = read().unwrap_err().to_string();
     let name = directory.path().display().to_string();
@@ -128,16 +111,9 @@ fn error_with(key: Key<'_>, value: &[u8]) -> String {
 #[test]
 fn errors_of_invalid_data_name_the_directory() {
     let garbage = [0xff; 9];
-    for key in [
-        Key::Format,
-        Key::Identity,
-        Key::Vote,
-        Key::Committed,
-        Key::Purged,
-        Key::Applied,
-        Key::Snapshot,
-        Key::Entry(3),
-    ] {
+    for key in
+        [Key::Format, Key::Identity, Key::Vote, Key::Committed, Key::Purged, Key::Applied, Key::Snapshot, Key::Entry(3)]
+    {
         assert!(error_with(key, &garbage).contains("corrupt"));
     }
     assert!(error_with(Key::Document("nodes"), b"short").contains("'nodes' is truncated"));

@@ -15,8 +15,8 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
 use crate::server::codec::{
-    Malformed, entry_from, entry_to, log_id_from, log_id_to, optional_log_id_from,
-    stored_membership_from, stored_membership_to, vote_from, vote_to,
+    Malformed, entry_from, entry_to, log_id_from, log_id_to, optional_log_id_from, stored_membership_from,
+    stored_membership_to, vote_from, vote_to,
 };
 use crate::server::types::{Entry, LogId, Snapshot, SnapshotMeta, Vote};
 
@@ -55,9 +55,7 @@ impl Format {
 
     /// The format with this name, if this version supports it.
     pub(crate) fn named(name: &[u8]) -> Option<Self> {
-        [Self::Protobuf, Self::Bincode]
-            .into_iter()
-            .find(|format| format.name().as_bytes() == name)
+        [Self::Protobuf, Self::Bincode].into_iter().find(|format| format.name().as_bytes() == name)
     }
 
     pub(crate) fn vote(self, vote: &Vote) -> io::Result<Vec<u8>> {
@@ -143,9 +141,7 @@ pub(crate) fn read_entry(value: &[u8]) -> Result<Entry, InvalidValue> {
 pub(crate) fn read_applied(value: &[u8]) -> Result<(SnapshotMeta, u64), InvalidValue> {
     if let Some(value) = value.strip_prefix(&[VERSION]) {
         let (applied, rest) = from_bincode(value)?;
-        let last_delete: [u8; 8] = rest
-            .try_into()
-            .map_err(|_| Malformed("version of the last deletion"))?;
+        let last_delete: [u8; 8] = rest.try_into().map_err(|_| Malformed("version of the last deletion"))?;
         return Ok((applied, u64::from_be_bytes(last_delete)));
     }
     let record = pb::AppliedRecord::decode(value)?;
@@ -156,32 +152,19 @@ pub(crate) fn read_applied(value: &[u8]) -> Result<(SnapshotMeta, u64), InvalidV
 pub(crate) fn read_snapshot(value: &[u8]) -> Result<Snapshot, InvalidValue> {
     if let Some(value) = value.strip_prefix(&[VERSION]) {
         let (meta, image) = from_bincode(value)?;
-        return Ok(Snapshot {
-            meta,
-            snapshot: Bytes::copy_from_slice(image),
-        });
+        return Ok(Snapshot { meta, snapshot: Bytes::copy_from_slice(image) });
     }
     let record = pb::SnapshotRecord::decode(value)?;
-    Ok(Snapshot {
-        meta: meta_from(record.last.as_ref(), record.membership.as_ref())?,
-        snapshot: record.image,
-    })
+    Ok(Snapshot { meta: meta_from(record.last.as_ref(), record.membership.as_ref())?, snapshot: record.image })
 }
 
-fn meta_from(
-    last: Option<&pb::LogId>,
-    membership: Option<&pb::StoredMembership>,
-) -> Result<SnapshotMeta, Malformed> {
-    Ok(SnapshotMeta {
-        last_log_id: optional_log_id_from(last)?,
-        last_membership: stored_membership_from(membership)?,
-    })
+fn meta_from(last: Option<&pb::LogId>, membership: Option<&pb::StoredMembership>) -> Result<SnapshotMeta, Malformed> {
+    Ok(SnapshotMeta { last_log_id: optional_log_id_from(last)?, last_membership: stored_membership_from(membership)? })
 }
 
 fn to_bincode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     let mut bytes = vec![VERSION];
-    bincode::serde::encode_into_std_write(value, &mut bytes, standard())
-        .map_err(io::Error::other)?;
+    bincode::serde::encode_into_std_write(value, &mut bytes, standard()).map_err(io::Error::other)?;
     Ok(bytes)
 }
 
@@ -226,10 +209,7 @@ mod tests {
     }
 
     fn log_id(index: u64) -> LogId {
-        let leader = LeaderId {
-            term: 3,
-            node_id: 2,
-        };
+        let leader = LeaderId { term: 3, node_id: 2 };
         LogId::new(leader, index)
     }
 
@@ -253,16 +233,9 @@ mod tests {
 
     #[test]
     fn entries_are_stable() {
-        let alone = Membership::new(
-            vec![BTreeSet::from([1])],
-            BTreeMap::from([(1, EmptyNode {})]),
-        )
-        .unwrap();
-        let transaction = pb::Transaction {
-            id: Bytes::from_static(&[9]),
-            deletes: vec!["b".into()],
-            ..pb::Transaction::default()
-        };
+        let alone = Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, EmptyNode {})])).unwrap();
+        let transaction =
+            pb::Transaction { id: Bytes::from_static(&[9]), deletes: vec!["b".into()], ..pb::Transaction::default() };
         let payloads: [(_, &[u8], &[u8]); 3] = [
             (EntryPayload::Blank, &[], &[0]),
             (
@@ -270,19 +243,12 @@ mod tests {
                 &[0x12, 6, 0x0a, 1, 9, 0x22, 1, b'b'],
                 &[1, 6, 0x0a, 1, 9, 0x22, 1, b'b'],
             ),
-            (
-                EntryPayload::Membership(alone),
-                &[0x1a, 8, 0x0a, 3, 0x0a, 1, 1, 0x12, 1, 1],
-                &[2, 1, 1, 1, 1, 1],
-            ),
+            (EntryPayload::Membership(alone), &[0x1a, 8, 0x0a, 3, 0x0a, 1, 1, 0x12, 1, 1], &[2, 1, 1, 1, 1, 1]),
         ];
         let log_id_in_protobuf: [u8; 10] = [0x0a, 8, 0x0a, 4, 0x08, 3, 0x10, 2, 0x10, 7];
         let log_id_in_bincode: [u8; 4] = [2, 3, 2, 7];
         for (payload, protobuf, bincode) in payloads {
-            let entry = Entry {
-                log_id: log_id(7),
-                payload,
-            };
+            let entry = Entry { log_id: log_id(7), payload };
             check(
                 &entry,
                 |format, entry| format.entry(entry),
@@ -295,13 +261,8 @@ mod tests {
 
     #[test]
     fn snapshots_and_progress_are_stable() {
-        let meta = SnapshotMeta {
-            last_log_id: Some(log_id(7)),
-            last_membership: StoredMembership::default(),
-        };
-        let protobuf: [u8; 14] = [
-            0x0a, 8, 0x0a, 4, 0x08, 3, 0x10, 2, 0x10, 7, 0x12, 2, 0x12, 0,
-        ];
+        let meta = SnapshotMeta { last_log_id: Some(log_id(7)), last_membership: StoredMembership::default() };
+        let protobuf: [u8; 14] = [0x0a, 8, 0x0a, 4, 0x08, 3, 0x10, 2, 0x10, 7, 0x12, 2, 0x12, 0];
         // The last byte is the empty snapshot ID, which openraft keeps for compatibility.
         let bincode: [u8; 9] = [2, 1, 3, 2, 7, 0, 0, 0, 0];
         check(
@@ -313,12 +274,7 @@ mod tests {
         );
         check(
             &(meta, Bytes::from_static(b"image")),
-            |format, (meta, image)| {
-                format.snapshot(&Snapshot {
-                    meta: meta.clone(),
-                    snapshot: image.clone(),
-                })
-            },
+            |format, (meta, image)| format.snapshot(&Snapshot { meta: meta.clone(), snapshot: image.clone() }),
             |value| read_snapshot(value).map(|read| (read.meta, read.snapshot)),
             &[&protobuf[..], &[0x1a, 5], b"image"].concat(),
             &[&bincode[..], b"image"].concat(),
@@ -330,9 +286,6 @@ mod tests {
         let value = Format::Bincode.log_id(&log_id(258)).unwrap();
         assert!(read_log_id(&value[..value.len() - 1]).is_err());
         let extended = [&value[..], &[0]].concat();
-        assert_eq!(
-            read_log_id(&extended).unwrap_err().to_string(),
-            "malformed value with trailing bytes"
-        );
+        assert_eq!(read_log_id(&extended).unwrap_err().to_string(), "malformed value with trailing bytes");
     }
 }

@@ -13,10 +13,7 @@ fn growing() -> ClusterStatus {
     let replicas = &mut status(&mut cluster, 4).replicas;
     replicas.truncate(1);
     (replicas[0].state, replicas[0].stalled_ms) = ("rebuilding".to_owned(), Some(500));
-    cluster.moves = Some(Moves {
-        replicas_copying: 1,
-        ..Moves::default()
-    });
+    cluster.moves = Some(Moves { replicas_copying: 1, ..Moves::default() });
     cluster
 }
 
@@ -25,10 +22,7 @@ fn a_planned_copy_is_a_problem_only_if_the_partition_lacks_it() {
     let mut cluster = growing();
     assert_eq!(found(&cluster), [""; 0]);
     status(&mut cluster, 3).replicas[0].state = "catching-up".to_owned();
-    let expected = [
-        "warning replicas-behind: N3",
-        "warning replicas-rebuilding: N4",
-    ];
+    let expected = ["warning replicas-behind: N3", "warning replicas-rebuilding: N4"];
     assert_eq!(found(&cluster), expected);
 }
 
@@ -73,10 +67,7 @@ fn a_planned_takeover_is_a_problem_only_if_it_lasts() {
 #[test]
 fn replicas_that_cannot_leave_a_draining_node_are_named() {
     let mut cluster = healthy();
-    cluster.moves = Some(Moves {
-        stranded: vec![1],
-        ..Moves::default()
-    });
+    cluster.moves = Some(Moves { stranded: vec![1], ..Moves::default() });
     assert_eq!(found(&cluster), ["notice drain-blocked: partition 1"]);
 }
 
@@ -109,27 +100,16 @@ fn partitions_are_too_few_if_leaders_cannot_be_even() {
 /// Partition 0 has a hot spot, and partition 1 the rate `other`.
 fn loaded(spot: HotSpot, committing_percent: u64, other: u64) -> ClusterStatus {
     let mut cluster = healthy();
-    status(&mut cluster, 1).replicas[0].throughput = Some(Throughput {
-        per_second: spot.per_second + 5,
-        committing_percent,
-        hot_spot: Some(spot),
-    });
-    status(&mut cluster, 2).replicas[1].throughput = Some(Throughput {
-        per_second: other,
-        ..Throughput::default()
-    });
+    status(&mut cluster, 1).replicas[0].throughput =
+        Some(Throughput { per_second: spot.per_second + 5, committing_percent, hot_spot: Some(spot) });
+    status(&mut cluster, 2).replicas[1].throughput = Some(Throughput { per_second: other, ..Throughput::default() });
     cluster
 }
 
 #[test]
 fn a_key_is_hot_if_many_calls_wait_for_it() {
     let key = |per_second, queue_length| {
-        let spot = HotSpot {
-            service: "Stock".to_owned(),
-            name: "eu\n\u{202e}".to_owned(),
-            per_second,
-            queue_length,
-        };
+        let spot = HotSpot { service: "Stock".to_owned(), name: "eu\n\u{202e}".to_owned(), per_second, queue_length };
         loaded(spot, 10, 100)
     };
     assert_eq!(found(&key(95, 30)), ["notice hot-key: partition 0"]);
@@ -146,11 +126,7 @@ fn a_key_is_hot_if_many_calls_wait_for_it() {
 #[test]
 fn a_scope_is_hot_if_its_partition_is_far_busier_than_the_others() {
     let scope = |per_second, committing_percent, other| {
-        let spot = HotSpot {
-            name: "acme".to_owned(),
-            per_second,
-            ..HotSpot::default()
-        };
+        let spot = HotSpot { name: "acme".to_owned(), per_second, ..HotSpot::default() };
         found(&loaded(spot, committing_percent, other))
     };
     assert_eq!(scope(2000, 150, 100), ["notice hot-scope: partition 0"]);

@@ -20,40 +20,22 @@ fn a_joint_membership_without_its_new_majority_has_lost_the_quorum() {
     kill(&mut cluster, 4);
     kill(&mut cluster, 5);
     assert_eq!(found(&cluster)[0], "critical metadata-quorum-lost: N4, N5");
-    assert!(
-        messages(&cluster)[0].starts_with("2 of 4 voting metadata servers are reachable, but 3")
-    );
+    assert!(messages(&cluster)[0].starts_with("2 of 4 voting metadata servers are reachable, but 3"));
 }
 
-/// The problems and the complete copies if the records below 20 of partition 0 were written to the nodes `old`. N3 was not
-/// among them, and has applied and flushed records up to `progress`.
+/// The problems and the complete copies if the records below 20 of partition 0 were written to the nodes `old`. N3 was
+/// not among them, and has applied and flushed records up to `progress`.
 fn with_old_segment(old: &[u32], progress: (u64, u64)) -> (Vec<String>, usize) {
     let segment = |epoch, base, nodes: &[u32]| {
-        let member = |node: &u32| Member {
-            node: NodeId(*node),
-            storage: Some(StorageId(0)),
-        };
-        Segment::open(
-            Epoch(epoch),
-            Lsn(base),
-            nodes.iter().map(member).collect(),
-            2,
-        )
-        .unwrap()
+        let member = |node: &u32| Member { node: NodeId(*node), storage: Some(StorageId(0)) };
+        Segment::open(Epoch(epoch), Lsn(base), nodes.iter().map(member).collect(), 2).unwrap()
     };
     let chain = LogChain::default().extended(segment(2, 1, old));
     let chains = [(PartitionId(0), chain.extended(segment(3, 20, &[1, 2, 3])))].into();
     let mut cluster = healthy();
     for id in [1, 2] {
-        let stored = SegmentStatus {
-            epoch: 2,
-            tail: 20,
-            ..SegmentStatus::default()
-        };
-        status(&mut cluster, id).logs = vec![LogStatus {
-            segments: vec![stored],
-            ..LogStatus::default()
-        }];
+        let stored = SegmentStatus { epoch: 2, tail: 20, ..SegmentStatus::default() };
+        status(&mut cluster, id).logs = vec![LogStatus { segments: vec![stored], ..LogStatus::default() }];
     }
     let new = &mut status(&mut cluster, 3).replicas[0];
     ((new.applied, new.durable), new.epoch, new.epoch_age_ms) = (progress, 3, Some(5000));
@@ -87,11 +69,7 @@ fn a_recovery_is_advised_only_if_records_may_be_lost() {
         cluster.write_quorum = write_quorum;
         dead.iter().for_each(|id| kill(&mut cluster, *id));
         let problems = find::all(&cluster);
-        assert!(
-            problems
-                .iter()
-                .any(|it| it.code == "partitions-without-quorum")
-        );
+        assert!(problems.iter().any(|it| it.code == "partitions-without-quorum"));
         let advises = |command| problems.iter().any(|it| it.advice.contains(command));
         (advises("recover logs"), advises("nodes remove N3"))
     };
@@ -108,10 +86,7 @@ fn a_drained_node_is_kept_while_the_metadata_plane_has_no_quorum() {
         status(&mut cluster, 4).replicas.clear();
         dead.iter().for_each(|id| kill(&mut cluster, *id));
         let mut problems = find::all(&cluster).into_iter();
-        problems
-            .find(|it| it.code == "node-draining")
-            .unwrap()
-            .advice
+        problems.find(|it| it.code == "node-draining").unwrap().advice
     };
     assert!(advice(&[3]).contains("`abidectl nodes remove N4`"));
     assert!(advice(&[2, 3]).starts_with("keep it running"));
@@ -143,10 +118,7 @@ fn a_damaged_copy_is_not_complete() {
     let mut cluster = healthy();
     status(&mut cluster, 2).replicas[0].damage = "a checksum differs".to_owned();
     assert_eq!(copies(&cluster), (2, 1));
-    status(&mut cluster, 3).logs = vec![LogStatus {
-        damaged_records: 1,
-        ..LogStatus::default()
-    }];
+    status(&mut cluster, 3).logs = vec![LogStatus { damaged_records: 1, ..LogStatus::default() }];
     assert_eq!(copies(&cluster), (1, 0));
 }
 
@@ -156,10 +128,7 @@ fn replicas_in_fewer_zones_than_required_are_reported() {
     cluster.zones = 3;
     assert_eq!(found(&cluster), [""; 0]);
     cluster.nodes[2].location = "eu.z1".to_owned();
-    assert_eq!(
-        found(&cluster),
-        ["warning too-few-zones: partition 0, partition 1"]
-    );
+    assert_eq!(found(&cluster), ["warning too-few-zones: partition 0, partition 1"]);
 }
 
 #[test]
@@ -173,12 +142,6 @@ fn nodes_without_a_location_are_a_notice_unless_they_are_a_trial_on_one_machine(
         found(&cluster)
     };
     assert_eq!(unlocated(3, "[::1]"), [""; 0]);
-    assert_eq!(
-        unlocated(3, "abide-0"),
-        ["notice locations-unknown: N1, N2, N3"]
-    );
-    assert_eq!(
-        unlocated(4, "127.0.0.1"),
-        ["notice locations-unknown: N1, N2, N3, N4"]
-    );
+    assert_eq!(unlocated(3, "abide-0"), ["notice locations-unknown: N1, N2, N3"]);
+    assert_eq!(unlocated(4, "127.0.0.1"), ["notice locations-unknown: N1, N2, N3, N4"]);
 }

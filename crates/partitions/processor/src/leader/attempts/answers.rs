@@ -21,11 +21,7 @@ struct Unanswered {
 impl Answers {
     /// Measures the time until the attempt drops the returned guard.
     pub(super) fn expect(&self, handler: HandlerId, since: Instant) -> Guard {
-        Box::new(Unanswered {
-            answers: self.clone(),
-            handler,
-            since,
-        })
+        Box::new(Unanswered { answers: self.clone(), handler, since })
     }
 
     pub(super) fn report(&self, scheduler: &mut Scheduler) {

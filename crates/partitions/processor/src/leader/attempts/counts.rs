@@ -1,7 +1,7 @@
 //! Reports attempts and completions to the figures of the node.
 //!
-//! A ramp compares only the invocations that it has distributed. Each counts as attempted at its first start, and as failing
-//! at most once between two suspensions.
+//! A ramp compares only the invocations that it has distributed. Each counts as attempted at its first start, and as
+//! failing at most once between two suspensions.
 
 use std::time::Duration;
 
@@ -29,10 +29,7 @@ pub(super) fn attempt_started(
     let is_first = running.started == 0 && row.starts <= 1 && row.pinned.is_none();
     if is_first {
         let due = Timestamp(row.created_at.max(row.execute_at));
-        let tally = Tally {
-            attempted: 1,
-            ..Tally::default()
-        };
+        let tally = Tally { attempted: 1, ..Tally::default() };
         (context.figures).count_for_ramp(&schema, subject(target, deployment), due, tally);
     }
     running.is_in_ramp |= is_first || ramp.started_at.0 <= row.running_at;
@@ -40,19 +37,12 @@ pub(super) fn attempt_started(
 
 /// Before the failure is noted in `running`.
 pub(super) fn attempt_failed(context: &Context, running: &mut Running, target: &state::Target) {
-    let subject = Subject {
-        service: &target.service,
-        handler: &target.handler,
-        deployment: running.deployment,
-    };
+    let subject = Subject { service: &target.service, handler: &target.handler, deployment: running.deployment };
     let usage = std::mem::take(&mut running.usage);
     (context.figures).attempt_failed(subject, usage, context.now());
     if running.is_in_ramp && running.last_failure.is_none() {
         let at = running.last_start_at.unwrap_or_default();
-        let tally = Tally {
-            failing: 1,
-            ..Tally::default()
-        };
+        let tally = Tally { failing: 1, ..Tally::default() };
         (context.figures).count_for_ramp(&context.schema.borrow(), subject, at, tally);
     }
 }
@@ -82,11 +72,10 @@ pub(crate) fn completed(context: &Context, running: Option<&Running>, completion
     };
     let due = Timestamp(now.0.saturating_sub(millis(completion.took)));
     let mut tally = Tally::default();
-    // The code of a failure proves nothing, because a handler can return 409 like a kill. A kill does not await the attempt.
+    // The code of a failure proves nothing, because a handler can return 409 like a kill. A kill does not await the
+    // attempt.
     match attempted.filter(|it| matches!(it.phase, Phase::Ending) && !it.is_cancelled) {
-        Some(running) if has_failed => {
-            (tally.failed, tally.failing) = (1, running.last_failure.is_none().into())
-        }
+        Some(running) if has_failed => (tally.failed, tally.failing) = (1, running.last_failure.is_none().into()),
         Some(_) => (tally.succeeded, tally.succeeded_ms) = (1, millis(completion.took)),
         None if attempted.is_some() || ramp.started_at <= due => tally.interrupted = 1,
         None => return,
@@ -95,9 +84,5 @@ pub(crate) fn completed(context: &Context, running: Option<&Running>, completion
 }
 
 fn subject(target: &InvocationTarget, deployment: Option<DeploymentId>) -> Subject<'_> {
-    Subject {
-        service: &target.service,
-        handler: &target.handler,
-        deployment,
-    }
+    Subject { service: &target.service, handler: &target.handler, deployment }
 }

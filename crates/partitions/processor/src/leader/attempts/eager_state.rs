@@ -21,10 +21,7 @@ pub(crate) struct Preloaded {
 impl Preloaded {
     /// No state, though there may be some.
     pub(crate) fn nothing() -> Self {
-        Self {
-            entries: Vec::new(),
-            is_partial: true,
-        }
+        Self { entries: Vec::new(), is_partial: true }
     }
 }
 
@@ -102,14 +99,8 @@ mod tests {
         let prefix = keys::state_of("cart", "k1");
         let read = read(&rows, &prefix, wanted, bytes_max).unwrap();
         let names = read.entries.iter();
-        let names: Vec<_> = names
-            .map(|(name, _)| str::from_utf8(name).unwrap())
-            .collect();
-        let extent = if read.is_partial {
-            "partial"
-        } else {
-            "complete"
-        };
+        let names: Vec<_> = names.map(|(name, _)| str::from_utf8(name).unwrap()).collect();
+        let extent = if read.is_partial { "partial" } else { "complete" };
         format!("{extent}: {}", names.join(" "))
     }
 

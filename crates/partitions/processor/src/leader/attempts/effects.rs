@@ -1,7 +1,7 @@
 //! Proposes what attempts do, and decides what follows when they fail.
 //!
-//! Start at [`on_effects`]. Journal entries become a command; a failure leads to a delayed retry, a pause or the end of the
-//! invocation, as the retry policy of the handler says.
+//! Start at [`on_effects`]. Journal entries become a command; a failure leads to a delayed retry, a pause or the end of
+//! the invocation, as the retry policy of the handler says.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,9 +75,7 @@ pub(crate) fn on_effects(
             Err(NotStored::Failure(failed)) => failure = Some(failed),
             Err(NotStored::Read(read)) => reads.push(read),
             Err(NotStored::Demand(demand)) => running.demand = Some(demand),
-            Err(NotStored::Awaiting(tree)) => {
-                proposed.extend(note_wait(running, tree, partition.version))
-            }
+            Err(NotStored::Awaiting(tree)) => proposed.extend(note_wait(running, tree, partition.version)),
         }
     }
     if stored {
@@ -144,10 +142,7 @@ fn note_wait(running: &mut Running, tree: Await, version: u32) -> Option<state::
         return None;
     }
     running.last_awakeable = last;
-    Some(state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::AwaitsAwakeable(last)),
-        ..Default::default()
-    })
+    Some(state::AttemptEffect { kind: Some(attempt_effect::Kind::AwaitsAwakeable(last)), ..Default::default() })
 }
 
 /// What follows a failed attempt.
@@ -178,11 +173,7 @@ fn on_failure(
     }
     running.deployment = failure.deployment.or(running.deployment);
     running.created_at = Timestamp(row.created_at);
-    let policy = retry_policy(
-        &partition.context.schema.borrow(),
-        failure.deployment,
-        &target,
-    );
+    let policy = retry_policy(&partition.context.schema.borrow(), failure.deployment, &target);
     let missed_cancellation = running.missed_cancellation;
     let next = decide(running, failure.retry, &policy);
     running.is_pausing = next == Next::Pause;
@@ -209,13 +200,7 @@ fn on_failure(
             // Otherwise the attempt does not count, and the next leader may be able to reach the deployment at once.
             let has_run = !matches!(failure.retry, Retry::NotStarted | Retry::Resend);
             let delay = (has_run && Feature::Safeguards.is_in(partition.version)).then_some(delay);
-            return record_retry(
-                partition,
-                attempts,
-                id,
-                (!is_repeated).then_some(stored),
-                delay,
-            );
+            return record_retry(partition, attempts, id, (!is_repeated).then_some(stored), delay);
         }
         Next::Pause => Kind::Pause(state::Pause {
             id: Bytes::from(id),
@@ -234,8 +219,8 @@ fn on_failure(
     partition.proposals.propose(command, Callback::None);
 }
 
-/// Stores a failure that is new to the journal, and a back-off with the counts of the attempts. The next attempt waits for
-/// the counts, so that a failover loses at most one attempt.
+/// Stores a failure that is new to the journal, and a back-off with the counts of the attempts. The next attempt waits
+/// for the counts, so that a failover loses at most one attempt.
 fn record_retry(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
@@ -273,9 +258,7 @@ fn record_retry(
             })
         }),
     };
-    partition
-        .proposals
-        .propose(Kind::RecordEvent(record), callback);
+    partition.proposals.propose(Kind::RecordEvent(record), callback);
 }
 
 /// Decides what follows a failure, and counts it if the policy applies.
@@ -315,27 +298,17 @@ fn decide(running: &mut Running, retry: Retry, policy: &RetryPolicy) -> Next {
 
 /// The delay of a policy after `attempts` that do not count toward its maximum.
 fn uncounted_delay(policy: &RetryPolicy, attempts: u32) -> Duration {
-    let unlimited = RetryPolicy {
-        max_attempts: None,
-        ..*policy
-    };
+    let unlimited = RetryPolicy { max_attempts: None, ..*policy };
     with_jitter(unlimited.delay(attempts).unwrap_or(policy.max_interval))
 }
 
 /// The retry policy of a handler at the deployment that failed, or at its latest one.
-fn retry_policy(
-    schema: &Schema,
-    deployment: Option<DeploymentId>,
-    target: &state::Target,
-) -> RetryPolicy {
+fn retry_policy(schema: &Schema, deployment: Option<DeploymentId>, target: &state::Target) -> RetryPolicy {
     let handler = match deployment {
         Some(deployment) => schema.resolve_at(deployment, &target.service, &target.handler),
         None => schema.resolve(&target.service, &target.handler),
     };
-    handler.map_or_else(
-        |_| schema.defaults().retry,
-        |handler| handler.settings.retry,
-    )
+    handler.map_or_else(|_| schema.defaults().retry, |handler| handler.settings.retry)
 }
 
 /// Adds up to a third, so that invocations that failed together are not retried together.
@@ -352,17 +325,13 @@ enum NotStored {
 }
 
 /// The stored form of an effect, if it has one.
-fn into_stored(
-    effect: Effect,
-    schema: &watch::Receiver<Arc<Schema>>,
-) -> Result<state::AttemptEffect, NotStored> {
+fn into_stored(effect: Effect, schema: &watch::Receiver<Arc<Schema>>) -> Result<state::AttemptEffect, NotStored> {
     use attempt_effect::Kind;
     let mut stored = state::AttemptEffect::default();
     stored.kind = Some(match effect {
-        Effect::Pinned(pinned) => Kind::Pinned(state::Pinned {
-            deployment: pinned.deployment.into(),
-            protocol: pinned.protocol.into(),
-        }),
+        Effect::Pinned(pinned) => {
+            Kind::Pinned(state::Pinned { deployment: pinned.deployment.into(), protocol: pinned.protocol.into() })
+        }
         Effect::Command { entry, callee, ack } => {
             stored.ack = ack;
             stored.callee = callee.map(|callee| state::Callee {
@@ -372,15 +341,11 @@ fn into_stored(
                 stream: (callee.target.service == STREAMS_SERVICE)
                     .then(|| Box::new(streams::check_call(&schema.borrow(), &entry))),
             });
-            Kind::Command(state::Entry {
-                ty: entry.ty.into(),
-                payload: entry.payload,
-            })
+            Kind::Command(state::Entry { ty: entry.ty.into(), payload: entry.payload })
         }
-        Effect::RunProposal { entry } => Kind::RunProposal(state::Entry {
-            ty: entry.ty.into(),
-            payload: entry.payload,
-        }),
+        Effect::RunProposal { entry } => {
+            Kind::RunProposal(state::Entry { ty: entry.ty.into(), payload: entry.payload })
+        }
         Effect::Suspended { awaiting } => Kind::Suspended(awaiting),
         Effect::End => Kind::End(state::Empty {}),
         Effect::Failed(failure) => return Err(NotStored::Failure(Box::new(failure))),
@@ -418,18 +383,8 @@ mod tests {
         let id = InvocationId::from_bytes(&[1; 24]).unwrap();
         let options = ProcessorOptions::default();
         let mut attempts = Attempts::new(&options, 1, &Default::default(), abide_clock::now());
-        let start = Start {
-            incarnation: 1,
-            number: 1,
-        };
-        let started = Started {
-            id,
-            start,
-            handler: "S/h",
-            queue: None,
-            is_cancelled: false,
-            is_awaited: false,
-        };
+        let start = Start { incarnation: 1, number: 1 };
+        let started = Started { id, start, handler: "S/h", queue: None, is_cancelled: false, is_awaited: false };
         attempts.start(started, abide_clock::now());
         assert_eq!(attempts.scheduler.next(abide_clock::now()), Some(id));
         let (sender, messages) = mpsc::channel(4);

@@ -1,4 +1,5 @@
-//! Passes stored entries to attempts. The leader reads none of their large values: an attempt does that while it sends them.
+//! Passes stored entries to attempts. The leader reads none of their large values: an attempt does that while it sends
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -15,20 +16,12 @@ pub(crate) fn for_attempt(
 ) -> (RawEntry, Option<LargeValue>) {
     let large_value = shared.map(|value| {
         let (rows, mut reader) = (store.reader(), ValueReader::new(&value));
-        let next = move || {
-            reader
-                .next(&rows)
-                .map_err(|it| error_chain(&it))
-                .transpose()
-        };
+        let next = move || reader.next(&rows).map_err(|it| error_chain(&it)).transpose();
         let offset = rest.payload.len().min(value.offset as usize);
         LargeValue {
             size: value.size as usize,
             pieces: Box::new(std::iter::from_fn(next)),
-            tail: RawEntry {
-                ty: rest.ty,
-                payload: rest.payload.split_off(offset),
-            },
+            tail: RawEntry { ty: rest.ty, payload: rest.payload.split_off(offset) },
         }
     });
     (rest, large_value)

@@ -1,6 +1,7 @@
 //! Starts of attempts that the keeper grants: requests of the leaders that need them, and the answers.
 //!
-//! A lost message does no harm. Leaders repeat their requests, and granted starts that are not used expire. Start at [`Grants::ask`].
+//! A lost message does no harm. Leaders repeat their requests, and granted starts that are not used expire. Start at
+//! [`Grants::ask`].
 
 use std::time::Duration;
 
@@ -33,7 +34,8 @@ pub(crate) struct Grants {
     requests: Requests,
 }
 
-/// The last result of [`Keeper::reported`], which looks at all partitions, with the version of the metadata for which it holds.
+/// The last result of [`Keeper::reported`], which looks at all partitions, with the version of the metadata for which
+/// it holds.
 #[derive(Default)]
 struct Reported(Option<(u64, Option<u64>)>);
 
@@ -61,11 +63,7 @@ impl Grants {
             keeper: Epoch(0),
             heard: 0,
         };
-        Self {
-            keeper: None,
-            reported: Reported::default(),
-            requests,
-        }
+        Self { keeper: None, reported: Reported::default(), requests }
     }
 
     /// When [`Self::ask`] has something to send.
@@ -76,8 +74,8 @@ impl Grants {
         self.next_report(scheduler)
     }
 
-    /// When this leader has to report all running attempts, if there are limits on the concurrency of services. Otherwise a report
-    /// is not due.
+    /// When this leader has to report all running attempts, if there are limits on the concurrency of services.
+    /// Otherwise a report is not due.
     fn next_report(&self, scheduler: &Scheduler) -> Option<Instant> {
         let is_needed = scheduler.has_shared_concurrency();
         self.requests.report_at.filter(|_| is_needed)
@@ -133,7 +131,8 @@ impl Grants {
         (partition.context).post(KEEPER, wire::post::Kind::AskForStarts(ask));
     }
 
-    /// Makes this leader the keeper. Its first record was appended at `appended`, and former keepers have `stored` their leases.
+    /// Makes this leader the keeper. Its first record was appended at `appended`, and former keepers have `stored`
+    /// their leases.
     pub(crate) fn become_keeper(&mut self, stored: Leases, appended: Instant) {
         let now = abide_clock::now();
         let keeper = Keeper::new(stored, appended, now);
@@ -156,12 +155,7 @@ impl Grants {
     }
 
     /// Answers a leader that asks this one for starts.
-    pub(crate) fn answer(
-        &mut self,
-        partition: &mut Partition<'_>,
-        book: &RuleBook,
-        ask: wire::AskForStarts,
-    ) {
+    pub(crate) fn answer(&mut self, partition: &mut Partition<'_>, book: &RuleBook, ask: wire::AskForStarts) {
         let now = abide_clock::now();
         self.adapt_leases(partition, now);
         let (context, epoch) = (partition.context, partition.epoch.0);
@@ -205,8 +199,8 @@ impl Grants {
         let wait = keeper.former_starts(now);
         let report_again = match ask.keeper == epoch {
             true => (book.version() < ask.rules).then_some(METADATA_WITHIN),
-            // The first report that is sent after this answer counts. Rounded up: the last fraction of a millisecond would
-            // otherwise pass with reports and answers.
+            // The first report that is sent after this answer counts. Rounded up: the last fraction of a millisecond
+            // would otherwise pass with reports and answers.
             false => Some(wait + Duration::from_nanos(999_999)),
         };
         let answer = wire::GrantStarts {
@@ -249,7 +243,8 @@ impl Grants {
             requests.heard = answer.keeper;
         }
         if answer.number == requests.report {
-            // A keeper that does not know of its successor yet has received the report, and the successor would wait for it forever.
+            // A keeper that does not know of its successor yet has received the report, and the successor would wait
+            // for it forever.
             let is_former = answer.keeper < requests.keeper.0;
             let again = answer.report_again_ms.map(Duration::from_millis);
             let again = again.or(is_former.then_some(METADATA_WITHIN));
@@ -271,22 +266,13 @@ impl Reported {
 fn round_trip_to_keeper(partition: &Partition<'_>) -> Duration {
     let view = partition.context.views.borrow();
     let keeper = (view.partition_table.partitions.get(&KEEPER)).and_then(|entry| entry.leader);
-    keeper.map_or(Duration::ZERO, |keeper| {
-        partition.context.fabric.round_trip(keeper.node)
-    })
+    keeper.map_or(Duration::ZERO, |keeper| partition.context.fabric.round_trip(keeper.node))
 }
 
 /// The message that makes a leader ask for a subject at once.
 fn call_to_ask(to: PartitionId, subject: &str) -> wire::post::Kind {
-    let subject = wire::GrantedStarts {
-        subject: subject.to_owned(),
-        ..Default::default()
-    };
-    wire::post::Kind::GrantStarts(wire::GrantStarts {
-        to: to.0.into(),
-        subjects: vec![subject],
-        ..Default::default()
-    })
+    let subject = wire::GrantedStarts { subject: subject.to_owned(), ..Default::default() };
+    wire::post::Kind::GrantStarts(wire::GrantStarts { to: to.0.into(), subjects: vec![subject], ..Default::default() })
 }
 
 fn granted(subject: String, grant: Grant) -> wire::GrantedStarts {

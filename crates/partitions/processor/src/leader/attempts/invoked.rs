@@ -1,7 +1,7 @@
 //! The invoked invocations of a partition that are in memory, with their attempts.
 //!
-//! This only keeps track, and tells the [`Scheduler`] what happens. `start` starts what that chooses, and `effects` reports how
-//! an attempt ended. [`backlog`] moves invocations to the disk and back.
+//! This only keeps track, and tells the [`Scheduler`] what happens. `start` starts what that chooses, and `effects`
+//! reports how an attempt ended. [`backlog`] moves invocations to the disk and back.
 
 mod backlog;
 mod describe;
@@ -57,12 +57,7 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     /// The state of a new leader, in a cluster with this number of `partitions`.
-    pub(crate) fn new(
-        options: &ProcessorOptions,
-        partitions: u16,
-        load: &Arc<NodeLoad>,
-        now: Instant,
-    ) -> Self {
+    pub(crate) fn new(options: &ProcessorOptions, partitions: u16, load: &Arc<NodeLoad>, now: Instant) -> Self {
         Self {
             running: HashMap::default(),
             scheduler: Scheduler::new(options.scheduler, partitions, load, now),
@@ -74,22 +69,14 @@ impl Attempts {
     }
 
     /// Loads what the former leader left: the paused queues, the lanes, and the invocations that it had in memory.
-    pub(crate) fn load(
-        &mut self,
-        store: &PartitionStore,
-        time: Timestamp,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn load(&mut self, store: &PartitionStore, time: Timestamp) -> Result<(), StoreError> {
         let now = abide_clock::now();
-        store.scan(
-            &keys::table_start(Table::Queue),
-            &keys::table_end(Table::Queue),
-            &mut |key, _| {
-                if let Some(id) = keys::parse_queue(key) {
-                    self.scheduler.pause_queue(id, true);
-                }
-                ControlFlow::Continue(())
-            },
-        )?;
+        store.scan(&keys::table_start(Table::Queue), &keys::table_end(Table::Queue), &mut |key, _| {
+            if let Some(id) = keys::parse_queue(key) {
+                self.scheduler.pause_queue(id, true);
+            }
+            ControlFlow::Continue(())
+        })?;
         self.load_lanes(store, now)?;
         for id in invoked_ids(store)? {
             if let Some(row) = read_invocation(store, &id)? {
@@ -100,21 +87,14 @@ impl Attempts {
     }
 
     /// Continues the attempts and the back-off of the former leader. `now` and `time` are the same moment.
-    fn inherit(
-        &mut self,
-        id: InvocationId,
-        mut row: state::Invocation,
-        now: Instant,
-        time: Timestamp,
-    ) {
+    fn inherit(&mut self, id: InvocationId, mut row: state::Invocation, now: Instant, time: Timestamp) {
         let retry = row.retry.take().map(|retry| *retry).unwrap_or_default();
         let running = self.insert_row(id, &row, true, now);
         if let Some(past) = retry.attempts {
             running.restore(past, now, time);
         }
         // A wrong clock cannot make it longer than the whole delay.
-        let rest =
-            Duration::from_millis(retry.delay_ms).saturating_sub(time.since(Timestamp(retry.at)));
+        let rest = Duration::from_millis(retry.delay_ms).saturating_sub(time.since(Timestamp(retry.at)));
         match rest.is_zero() {
             true => self.scheduler.enqueue(&id),
             false => self.scheduler.resume_retry(&id, now + rest),
@@ -144,8 +124,8 @@ impl Attempts {
         let (id, start) = (started.id, started.start);
         let mut holds = 0;
         if let Some(former) = self.running.get(&id) {
-            // Before version 3 of the state machine, starts have no numbers. Since then, the effects of former starts change
-            // nothing, and only the backlog repeats a start.
+            // Before version 3 of the state machine, starts have no numbers. Since then, the effects of former starts
+            // change nothing, and only the backlog repeats a start.
             if former.start == start && start.number != 0 {
                 return;
             } else if former.start == start {
@@ -160,8 +140,7 @@ impl Attempts {
 
     fn insert(&mut self, started: Started<'_>, has_run: bool, now: Instant) -> &mut Running {
         let handler = self.scheduler.handler(started.handler);
-        let (flow, subjects) =
-            (started.queue).map_or((None, Vec::new()), |it| (it.flow, it.subjects));
+        let (flow, subjects) = (started.queue).map_or((None, Vec::new()), |it| (it.flow, it.subjects));
         self.scheduler.add(NewEntry {
             id: started.id,
             age: started.start.incarnation,
@@ -172,27 +151,17 @@ impl Attempts {
             is_awaited: started.is_awaited,
             has_run,
         });
-        self.running.entry(started.id).or_insert(Running {
-            is_cancelled: started.is_cancelled,
-            ..Running::new(started.start, handler, now)
-        })
+        self.running
+            .entry(started.id)
+            .or_insert(Running { is_cancelled: started.is_cancelled, ..Running::new(started.start, handler, now) })
     }
 
-    fn insert_row(
-        &mut self,
-        id: InvocationId,
-        row: &state::Invocation,
-        has_run: bool,
-        now: Instant,
-    ) -> &mut Running {
+    fn insert_row(&mut self, id: InvocationId, row: &state::Invocation, has_run: bool, now: Instant) -> &mut Running {
         let started = Started {
             id,
             start: Start::of(row),
             handler: &(row.target.as_ref()).map_or_else(String::new, state::Target::name),
-            queue: row.flow.as_deref().map(|flow| Queue {
-                flow: Some(flow.clone().into()),
-                subjects: Vec::new(),
-            }),
+            queue: row.flow.as_deref().map(|flow| Queue { flow: Some(flow.clone().into()), subjects: Vec::new() }),
             is_cancelled: row.cancelled,
             is_awaited: false,
         };
@@ -221,14 +190,10 @@ impl Attempts {
     }
 
     /// The invocation, if `attempt` is its running attempt.
-    pub(crate) fn of_attempt(
-        &mut self,
-        id: &InvocationId,
-        attempt: AttemptId,
-    ) -> Option<&mut Running> {
-        self.running.get_mut(id).filter(
-            |running| matches!(&running.phase, Phase::Running { attempt: current, .. } if *current == attempt),
-        )
+    pub(crate) fn of_attempt(&mut self, id: &InvocationId, attempt: AttemptId) -> Option<&mut Running> {
+        self.running
+            .get_mut(id)
+            .filter(|running| matches!(&running.phase, Phase::Running { attempt: current, .. } if *current == attempt))
     }
 
     /// An attempt that the scheduler has chosen has started.
@@ -274,22 +239,16 @@ impl Attempts {
 
     /// Returns the former phase: dropping the handle of a running attempt aborts it.
     fn set_phase(&mut self, id: &InvocationId, phase: Phase) -> Option<Phase> {
-        Some(std::mem::replace(
-            &mut self.running.get_mut(id)?.phase,
-            phase,
-        ))
+        Some(std::mem::replace(&mut self.running.get_mut(id)?.phase, phase))
     }
 
-    /// Passes a message to the running attempt. Without one, the next attempt finds it in the journal. An attempt that does not
-    /// keep up is asked to suspend: aborting it would repeat its step.
+    /// Passes a message to the running attempt. Without one, the next attempt finds it in the journal. An attempt that
+    /// does not keep up is asked to suspend: aborting it would repeat its step.
     pub(crate) fn notify(&mut self, id: &InvocationId, mut message: ToAttempt) {
         let Some(running) = self.running.get_mut(id) else {
             return;
         };
-        if let ToAttempt::Notification {
-            entry, large_value, ..
-        } = &message
-        {
+        if let ToAttempt::Notification { entry, large_value, .. } = &message {
             let more = large_value.as_ref().map_or(0, |it| it.added_bytes());
             running.usage.journal_bytes += (entry.payload.len() + more) as u64;
         }

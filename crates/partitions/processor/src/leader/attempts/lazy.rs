@@ -6,12 +6,8 @@ use abide_state_machine::proto::{AttemptEffect, attempt_effect::Kind};
 /// The commands that only add an entry to the journal. An output takes effect with the end that follows it.
 ///
 /// Changes of state are not among them: a handler that sets its status before a step expects other handlers to see it.
-const LAZY_COMMANDS: [MessageType; 4] = [
-    MessageType::Run,
-    MessageType::GetEagerState,
-    MessageType::GetEagerStateKeys,
-    MessageType::Output,
-];
+const LAZY_COMMANDS: [MessageType; 4] =
+    [MessageType::Run, MessageType::GetEagerState, MessageType::GetEagerStateKeys, MessageType::Output];
 
 /// Whether neither the handler nor anything else waits for the commit of an effect.
 pub(super) fn is_lazy(effect: &AttemptEffect) -> bool {

@@ -23,10 +23,7 @@ pub(crate) struct Start {
 impl Start {
     /// The last start of a stored invocation.
     pub(crate) fn of(row: &state::Invocation) -> Self {
-        Self {
-            incarnation: row.incarnation,
-            number: row.starts,
-        }
+        Self { incarnation: row.incarnation, number: row.starts }
     }
 }
 
@@ -82,10 +79,7 @@ pub(super) enum Phase {
     /// The scheduler knows for what.
     Waiting,
     /// An attempt runs.
-    Running {
-        attempt: AttemptId,
-        handle: AttemptHandle,
-    },
+    Running { attempt: AttemptId, handle: AttemptHandle },
     /// Its end, suspension or pause is proposed and not applied.
     Ending,
 }
@@ -96,8 +90,8 @@ impl Running {
         0 < self.streak
     }
 
-    /// Whether it is retried and belongs to an incident. A handler that has returned to its wait after a broken connection
-    /// stores no entry, and needs no repair.
+    /// Whether it is retried and belongs to an incident. A handler that has returned to its wait after a broken
+    /// connection stores no entry, and needs no repair.
     pub(super) fn is_stuck(&self, time: Timestamp) -> bool {
         let waits = matches!(self.phase, Phase::Running { .. }) && !self.awaiting.is_empty();
         let has_lasted = (self.last_start_at).is_some_and(|at| RECOVERED_AFTER <= time.since(at));

@@ -21,18 +21,14 @@ pub(super) fn share(
     }
     let store = &*partition.store;
     let target = read_invocation(store, id)?.and_then(|row| row.target);
-    let earlier = partition
-        .proposals
-        .commands()
-        .flat_map(|command| match command {
-            Kind::AttemptEffects(it)
-                if (it.incarnation, it.start) == (start.incarnation, start.number)
-                    && it.id == id.to_bytes()[..] =>
-            {
-                &it.effects[..]
-            }
-            _ => &[],
-        });
+    let earlier = partition.proposals.commands().flat_map(|command| match command {
+        Kind::AttemptEffects(it)
+            if (it.incarnation, it.start) == (start.incarnation, start.number) && it.id == id.to_bytes()[..] =>
+        {
+            &it.effects[..]
+        }
+        _ => &[],
+    });
     let is_keyed = target.is_some_and(|target| target.key.is_some());
     let mut sharer = Sharer::new(store, store.applied(), is_keyed, earlier);
     for effect in effects {

@@ -1,8 +1,8 @@
 //! Takes the slots of the node for the attempts of one leader.
 //!
-//! While slots are free, a leader just takes one. Otherwise it joins the [`SlotLine`], and only the first in the line waits for
-//! the invoker. A leader stays in the line until it has used its slot, so that its priority also counts for the next one. Start
-//! at [`Slots::take`].
+//! While slots are free, a leader just takes one. Otherwise it joins the [`SlotLine`], and only the first in the line
+//! waits for the invoker. A leader stays in the line until it has used its slot, so that its priority also counts for
+//! the next one. Start at [`Slots::take`].
 
 use std::sync::Arc;
 use std::task::{self, Poll};
@@ -30,26 +30,13 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    pub(crate) fn new(
-        partition: PartitionId,
-        line: Arc<SlotLine>,
-        invoker: Arc<dyn RunAttempts>,
-    ) -> Self {
-        Self {
-            partition,
-            line,
-            invoker,
-            is_in_line: false,
-            awaited: None,
-            received: None,
-        }
+    pub(crate) fn new(partition: PartitionId, line: Arc<SlotLine>, invoker: Arc<dyn RunAttempts>) -> Self {
+        Self { partition, line, invoker, is_in_line: false, awaited: None, received: None }
     }
 
-    /// A slot for the party of `claim`, if one is free and no other leader comes first. Otherwise this leader waits in the line.
-    pub(crate) fn take(
-        &mut self,
-        claim: impl FnOnce(Instant) -> Claim,
-    ) -> Option<OwnedSemaphorePermit> {
+    /// A slot for the party of `claim`, if one is free and no other leader comes first. Otherwise this leader waits in
+    /// the line.
+    pub(crate) fn take(&mut self, claim: impl FnOnce(Instant) -> Claim) -> Option<OwnedSemaphorePermit> {
         if self.line.is_empty()
             && let Some(slot) = self.invoker.try_slot()
         {
@@ -59,8 +46,7 @@ impl Slots {
         let (own, now) = (self.partition, now());
         self.is_in_line = true;
         let has_turn = self.line.join(own, claim(now), now);
-        let slot =
-            (self.received.take()).or_else(|| has_turn.then(|| self.invoker.try_slot())?)?;
+        let slot = (self.received.take()).or_else(|| has_turn.then(|| self.invoker.try_slot())?)?;
         self.line.served(own, now);
         Some(slot)
     }

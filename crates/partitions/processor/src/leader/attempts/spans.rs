@@ -8,15 +8,9 @@ use abide_telemetry::{Span, Stage, Subject, Tracer, new_span_id};
 use abide_types::{InvocationId, InvocationTarget, Timestamp, TraceContext};
 
 /// Creates the span of a new attempt.
-pub(crate) fn of_attempt(
-    id: &InvocationId,
-    trace: &state::TraceContext,
-) -> Option<Box<AttemptTrace>> {
+pub(crate) fn of_attempt(id: &InvocationId, trace: &state::TraceContext) -> Option<Box<AttemptTrace>> {
     let context = abide_state_machine::context_of(trace)?;
-    Some(Box::new(AttemptTrace {
-        parent: context.start_span(id),
-        context: context.with_span(new_span_id()),
-    }))
+    Some(Box::new(AttemptTrace { parent: context.start_span(id), context: context.with_span(new_span_id()) }))
 }
 
 /// Records that an invocation was created.
@@ -69,9 +63,7 @@ pub(crate) fn ended(
             .with("error.message", failure.message.as_str())
             .with("restate.invocation.error.code", code(failure.code))
             .failed(&failure.message),
-        _ => span
-            .with("restate.invocation.result", "success")
-            .succeeded(),
+        _ => span.with("restate.invocation.result", "success").succeeded(),
     });
 }
 

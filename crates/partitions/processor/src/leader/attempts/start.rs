@@ -8,9 +8,7 @@ use abide_partition_client::deployment_of;
 use abide_partition_store::is_corruption;
 use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
-use abide_state_machine::{
-    StoreError, StoredEntry, awakeable_owner, has_expired_state, keys, read_journal,
-};
+use abide_state_machine::{StoreError, StoredEntry, awakeable_owner, has_expired_state, keys, read_journal};
 use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, Timestamp, error_chain};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -103,14 +101,9 @@ fn start(
     }
     let pinned = row.pinned.as_ref().and_then(pinned_deployment);
     let schema = &partition.context.schema;
-    let deployment = (pinned.map(|pinned| pinned.deployment))
-        .or_else(|| schema.borrow().deployment_for(&id, &target));
+    let deployment = (pinned.map(|pinned| pinned.deployment)).or_else(|| schema.borrow().deployment_for(&id, &target));
     let scheduler = &mut attempts.scheduler;
-    if scheduler.has_subjects()
-        && !scheduler.confirm(
-            &id,
-            subjects(scheduler.book(), &target, deployment, &row.client),
-        )
+    if scheduler.has_subjects() && !scheduler.confirm(&id, subjects(scheduler.book(), &target, deployment, &row.client))
     {
         return Ok(());
     }
@@ -166,8 +159,8 @@ fn start(
 
 /// The journal and the state that an attempt starts with. `None` if their files are damaged.
 ///
-/// That delays only this invocation, because the store may be the last copy of many intact ones. The store has noted the damage,
-/// so its replica hands the leadership over if another copy exists.
+/// That delays only this invocation, because the store may be the last copy of many intact ones. The store has noted
+/// the damage, so its replica hands the leadership over if another copy exists.
 fn read_inputs(
     partition: &Partition<'_>,
     id: &InvocationId,
@@ -185,14 +178,11 @@ fn read_inputs(
 }
 
 fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {
-    Some(PinnedDeployment {
-        deployment: deployment_of(pinned)?,
-        protocol: u16::try_from(pinned.protocol).ok()?,
-    })
+    Some(PinnedDeployment { deployment: deployment_of(pinned)?, protocol: u16::try_from(pinned.protocol).ok()? })
 }
 
-/// Proposes to delete the state of the invocation's object if it has expired, and returns whether it has. The attempt then
-/// waits until that is applied.
+/// Proposes to delete the state of the invocation's object if it has expired, and returns whether it has. The attempt
+/// then waits until that is applied.
 fn expire_state_first(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
@@ -203,13 +193,8 @@ fn expire_state_first(
     if target.key.is_none() || !Feature::Expiry.is_in(partition.version) {
         return Ok(false);
     }
-    let expiry = (partition
-        .context
-        .schema
-        .borrow()
-        .service(&target.service)
-        .ok())
-    .and_then(|service| service.state_limits.expiry);
+    let expiry = (partition.context.schema.borrow().service(&target.service).ok())
+        .and_then(|service| service.state_limits.expiry);
     // State does not expire while its invocation waits for a slot or a retry.
     let at = || Timestamp(row.running_at).min(partition.context.expiry());
     let Some(used_before) = expiry.and_then(|expiry| expiry.used_before(at())) else {
@@ -248,10 +233,7 @@ pub(crate) fn state_limits(schema: &Schema, service: &str) -> Option<state::Stat
 }
 
 /// Counts running attempts toward rules that did not exist when they started.
-pub(crate) fn count_running(
-    partition: &Partition<'_>,
-    attempts: &mut Attempts,
-) -> Result<(), StoreError> {
+pub(crate) fn count_running(partition: &Partition<'_>, attempts: &mut Attempts) -> Result<(), StoreError> {
     for id in attempts.attempted() {
         let row = read_invocation(partition.store, &id)?;
         let (Some(row), Some(running)) = (row, attempts.get(&id)) else {
@@ -266,16 +248,10 @@ pub(crate) fn count_running(
     Ok(())
 }
 
-/// What an invocation belongs to besides its scope, as far as there are rules for it. `client` is empty if it is unknown.
-fn subjects(
-    book: &RuleBook,
-    target: &InvocationTarget,
-    deployment: Option<DeploymentId>,
-    client: &str,
-) -> Vec<String> {
-    let InvocationTarget {
-        service, handler, ..
-    } = target;
+/// What an invocation belongs to besides its scope, as far as there are rules for it. `client` is empty if it is
+/// unknown.
+fn subjects(book: &RuleBook, target: &InvocationTarget, deployment: Option<DeploymentId>, client: &str) -> Vec<String> {
+    let InvocationTarget { service, handler, .. } = target;
     let subjects = [
         Some(format!("service:{service}")),
         Some(format!("service:{service}/{handler}")),
@@ -284,9 +260,7 @@ fn subjects(
         (!client.is_empty()).then(|| format!("client:{client}")),
     ];
     let subjects = subjects.into_iter().flatten();
-    subjects
-        .filter(|subject| book.rule(subject).is_some())
-        .collect()
+    subjects.filter(|subject| book.rule(subject).is_some()).collect()
 }
 
 /// The state to send with the start of an attempt: what the handler wants of its key's state, up to the limit.
@@ -305,10 +279,5 @@ fn preload(
         .unwrap_or_default();
     let service = keys::service_in(row.flow.as_deref(), &target.service);
     let prefix = keys::state_of(&service, key);
-    eager_state::read(
-        partition.store,
-        &prefix,
-        &wanted,
-        options.eager_state_bytes_max,
-    )
+    eager_state::read(partition.store, &prefix, &wanted, options.eager_state_bytes_max)
 }

@@ -37,11 +37,7 @@ pub(crate) fn answer(
 }
 
 /// The current value of a state entry of the invocation's key.
-fn value_for(
-    store: &impl Store,
-    row: &state::Invocation,
-    name: &[u8],
-) -> Result<Option<Bytes>, StoreError> {
+fn value_for(store: &impl Store, row: &state::Invocation, name: &[u8]) -> Result<Option<Bytes>, StoreError> {
     let Some(target) = &row.target else {
         return Ok(None);
     };
@@ -59,15 +55,8 @@ mod tests {
     #[test]
     fn a_handler_reads_the_state_of_its_own_key() {
         let mut rows = MemoryRows::default();
-        for (service, key, value) in [
-            ("cart", "k1", "1"),
-            ("cart", "k2", "2"),
-            ("s/cart", "k1", "3"),
-        ] {
-            rows.put(
-                keys::state(service, key, b"total"),
-                Bytes::from_static(value.as_bytes()),
-            );
+        for (service, key, value) in [("cart", "k1", "1"), ("cart", "k2", "2"), ("s/cart", "k1", "3")] {
+            rows.put(keys::state(service, key, b"total"), Bytes::from_static(value.as_bytes()));
         }
         let read = |key: &str, scope: Option<&str>, name: &[u8]| {
             let row = state::Invocation {
@@ -76,12 +65,7 @@ mod tests {
                     key: Some(key.to_owned()),
                     ..Default::default()
                 }),
-                flow: scope.map(|scope| {
-                    Box::new(state::ConcurrencyScope {
-                        scope: scope.to_owned(),
-                        limit_key: None,
-                    })
-                }),
+                flow: scope.map(|scope| Box::new(state::ConcurrencyScope { scope: scope.to_owned(), limit_key: None })),
                 ..Default::default()
             };
             value_for(&rows, &row, name).unwrap()

@@ -61,9 +61,9 @@ pub(crate) fn answer(
             }
         }
         Request::Get(id) => match read_invocation(partition.store, id)? {
-            Some(row) if !is_forgotten(&row, expiry) => Some(Response::Infos(vec![describe(
-                partition, attempts, *id, &row,
-            )])),
+            Some(row) if !is_forgotten(&row, expiry) => {
+                Some(Response::Infos(vec![describe(partition, attempts, *id, &row)]))
+            }
             _ => confirmed.then_some(Response::NotFound),
         },
         _ => Some(Response::NotLeader),

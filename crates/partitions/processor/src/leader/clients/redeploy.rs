@@ -1,8 +1,8 @@
 //! Resumes and restarts invocations, possibly at another deployment.
 //!
-//! The state machine knows only the ids of deployments. Which one is the latest and which protocol versions it supports is
-//! in the schema, so the leader decides that here, before it proposes the command. The state machine decides whether the
-//! invocation can be resumed or restarted at all.
+//! The state machine knows only the ids of deployments. Which one is the latest and which protocol versions it supports
+//! is in the schema, so the leader decides that here, before it proposes the command. The state machine decides whether
+//! the invocation can be resumed or restarted at all.
 
 use abide_partition_client::Responder;
 use abide_partition_client::api::{DeploymentChoice, Unsuitable};
@@ -32,9 +32,7 @@ pub(crate) fn resume(
     let row = read_invocation(partition.store, &id)?;
     // An invocation that keeps failing is paused first, so that its deployment can change.
     let is_failing = choice != DeploymentChoice::Keep
-        && row
-            .as_ref()
-            .is_some_and(|row| keeps_failing(partition, attempts, &id, row));
+        && row.as_ref().is_some_and(|row| keeps_failing(partition, attempts, &id, row));
     let deployment = match (&row, choice) {
         (_, DeploymentChoice::Keep) | (None, _) => Ok(None),
         (Some(row), _) => match row.status() {
@@ -55,11 +53,7 @@ pub(crate) fn resume(
         }
     };
     if is_failing {
-        let pause = state::Operate {
-            id: Bytes::from(id),
-            operation: Operation::Pause as i32,
-            ..Default::default()
-        };
+        let pause = state::Operate { id: Bytes::from(id), operation: Operation::Pause as i32, ..Default::default() };
         (partition.proposals).propose(Kind::Operate(pause), Callback::None);
     }
     let command = state::Operate {
@@ -74,16 +68,10 @@ pub(crate) fn resume(
 }
 
 /// Whether the last attempt has failed, and none has stored an entry since.
-fn keeps_failing(
-    partition: &Partition<'_>,
-    attempts: &Attempts,
-    id: &InvocationId,
-    row: &state::Invocation,
-) -> bool {
+fn keeps_failing(partition: &Partition<'_>, attempts: &Attempts, id: &InvocationId, row: &state::Invocation) -> bool {
     let attempt = attempts.describe(id, row.deferred.as_deref(), partition.context.now());
     let is_retried = attempts.get(id).is_some_and(Running::is_retried);
-    row.status() == Status::Invoked
-        && (is_retried || attempt.is_some_and(|it| it.next_retry_at.is_some()))
+    row.status() == Status::Invoked && (is_retried || attempt.is_some_and(|it| it.next_retry_at.is_some()))
 }
 
 /// Starts a new invocation with the input and a part of the journal of a completed one.
@@ -117,8 +105,8 @@ pub(crate) fn restart(
     Ok(())
 }
 
-/// The deployment and protocol version for the next attempt; `None` leaves the choice to the attempt. An invocation keeps
-/// its protocol version, because its journal is written in it.
+/// The deployment and protocol version for the next attempt; `None` leaves the choice to the attempt. An invocation
+/// keeps its protocol version, because its journal is written in it.
 fn pin(
     context: &Context,
     row: &state::Invocation,
@@ -129,28 +117,19 @@ fn pin(
     let deployment = match choice {
         DeploymentChoice::Keep => return Ok(row.pinned.clone()),
         DeploymentChoice::Latest if row.pinned.is_none() => return Ok(None),
-        DeploymentChoice::Latest => (schema
-            .resolve_retained(&target.service, &target.handler)
-            .ok())
-        .and_then(|handler| schema.deployment(handler.deployment)),
+        DeploymentChoice::Latest => (schema.resolve_retained(&target.service, &target.handler).ok())
+            .and_then(|handler| schema.deployment(handler.deployment)),
         DeploymentChoice::Deployment(id) => schema.deployment(id),
     };
-    let has_handler =
-        |it: &&Deployment| (schema.resolve_at(it.id, &target.service, &target.handler)).is_ok();
+    let has_handler = |it: &&Deployment| (schema.resolve_at(it.id, &target.service, &target.handler)).is_ok();
     let deployment = deployment.filter(has_handler).ok_or(Unsuitable::Unknown)?;
     let protocol = match &row.pinned {
         Some(pinned) => check_protocol(deployment, pinned.protocol)?,
-        None => ProtocolVersion::choose(
-            deployment.min_protocol_version,
-            deployment.max_protocol_version,
-        )
-        .map(|version| version.number().into())
-        .ok_or(Unsuitable::Unknown)?,
+        None => ProtocolVersion::choose(deployment.min_protocol_version, deployment.max_protocol_version)
+            .map(|version| version.number().into())
+            .ok_or(Unsuitable::Unknown)?,
     };
-    Ok(Some(state::Pinned {
-        deployment: deployment.id.into(),
-        protocol,
-    }))
+    Ok(Some(state::Pinned { deployment: deployment.id.into(), protocol }))
 }
 
 /// Returns the protocol version if the deployment supports it.
@@ -167,9 +146,9 @@ fn check_protocol(deployment: &Deployment, protocol: u32) -> Result<u32, Unsuita
     })
 }
 
-/// Whether the deployment matters. If the invocation cannot be restarted for another reason, the state machine reports it.
+/// Whether the deployment matters. If the invocation cannot be restarted for another reason, the state machine reports
+/// it.
 fn can_restart(row: &state::Invocation) -> bool {
-    let is_workflow = (row.target.as_ref())
-        .is_some_and(|target| target.service_kind() == state::ServiceKind::Workflow);
+    let is_workflow = (row.target.as_ref()).is_some_and(|target| target.service_kind() == state::ServiceKind::Workflow);
     row.status() == Status::Completed && row.journal_length > 0 && !is_workflow
 }

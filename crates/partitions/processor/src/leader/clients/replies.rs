@@ -27,16 +27,7 @@ pub(crate) fn on_applied(
     let (attempts, waiters) = (&mut parts.attempts, &mut parts.waiters);
     match (callback, reply) {
         (callback, Reply::Repeat(command)) => partition.proposals.propose(*command, callback),
-        (
-            Callback::Invoke {
-                id,
-                target,
-                wait,
-                call,
-                responder,
-            },
-            Reply::Invoked(invoked),
-        ) => {
+        (Callback::Invoke { id, target, wait, call, responder }, Reply::Invoked(invoked)) => {
             match call.filter(|_| invoked.is_created) {
                 // Its departure has arrived too early, so it counts as a send.
                 _ if responder.is_known_to_be_gone() => return Ok(()),
@@ -46,10 +37,9 @@ pub(crate) fn on_applied(
             }
             match wait {
                 true => answer_caller(partition, waiters, id, *target, invoked, responder),
-                false => responder.answer(Response::Accepted(Accepted {
-                    new: invoked.new,
-                    execute_at: invoked.execute_at,
-                })),
+                false => {
+                    responder.answer(Response::Accepted(Accepted { new: invoked.new, execute_at: invoked.execute_at }))
+                }
             }
         }
         (Callback::Ingest { known, responder }, reply) => {
@@ -57,9 +47,7 @@ pub(crate) fn on_applied(
                 known.fetch_add(1, Ordering::Relaxed);
             }
             if let Some(responder) = responder {
-                responder.answer(Response::IngestOutcome(IngestOutcome {
-                    known: known.load(Ordering::Relaxed),
-                }));
+                responder.answer(Response::IngestOutcome(IngestOutcome { known: known.load(Ordering::Relaxed) }));
             }
         }
         (Callback::Reply(responder), reply) => responder.answer(response_to(reply)),
@@ -67,18 +55,9 @@ pub(crate) fn on_applied(
             parts.stream_writers.release(id, permit);
             responder.answer(response_to(reply));
         }
-        (Callback::ReadStream(request, responder), _) => {
-            Readers::answer(partition, &request, responder)
-        }
+        (Callback::ReadStream(request, responder), _) => Readers::answer(partition, &request, responder),
         (Callback::Read(request, responder), _) => {
-            queries::answer(
-                partition,
-                attempts,
-                waiters,
-                *request,
-                responder,
-                Leadership::Confirmed,
-            )?;
+            queries::answer(partition, attempts, waiters, *request, responder, Leadership::Confirmed)?;
         }
         (Callback::Effects(id, start, _), _) => {
             if attempts.get(&id).is_some_and(|it| it.start == start) {

@@ -1,7 +1,7 @@
 //! Proposes what clients and operators request.
 //!
-//! Start at [`on_request`]. A request that changes something becomes a command with a [`Callback`], which `replies` runs when
-//! the command is applied. `queries` answers the others.
+//! Start at [`on_request`]. A request that changes something becomes a command with a [`Callback`], which `replies`
+//! runs when the command is applied. `queries` answers the others.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -41,9 +41,7 @@ pub(crate) fn on_request(
             return on_invoke(partition, scheduler, invoke, mode, responder);
         }
         Request::Ingest(invokes) => ingest(&mut partition.proposals, invokes, responder),
-        Request::Propose(Kind::ChangeStream(change)) => {
-            parts.stream_writers.propose(partition, change, responder)
-        }
+        Request::Propose(Kind::ChangeStream(change)) => parts.stream_writers.propose(partition, change, responder),
         Request::ReadStream(request) => parts.stream_readers.read(partition, request, responder),
         Request::Propose(mut command) => match prepare(partition, &parts.attempts, &mut command) {
             true => (partition.proposals).propose(command, Callback::Reply(responder)),
@@ -95,8 +93,7 @@ fn on_invoke(
     mode: Mode,
     responder: Responder,
 ) -> Result<(), StoreError> {
-    let (Some(id), Some(target)) = (InvocationId::from_bytes(&invoke.id), invoke.target.as_ref())
-    else {
+    let (Some(id), Some(target)) = (InvocationId::from_bytes(&invoke.id), invoke.target.as_ref()) else {
         responder.answer(Response::Stopped("invalid invocation".to_owned()));
         return Ok(());
     };
@@ -157,9 +154,7 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
                 operate.awaiting = attempt.awaiting;
             }
             operate.waits = id.is_some_and(|id| match operate.operation() {
-                state::Operation::Cancel | state::Operation::Kill => {
-                    attempts.waits_to_start(partition, &id)
-                }
+                state::Operation::Cancel | state::Operation::Kill => attempts.waits_to_start(partition, &id),
                 _ => attempts.waits_in_scope(partition, &id),
             });
         }
@@ -173,8 +168,7 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
             return Feature::EntryChanges.is_in(partition.version);
         }
         Kind::Move(order) => {
-            let attempt = InvocationId::from_bytes(&order.id)
-                .and_then(|id| attempts_of(partition, attempts, &id));
+            let attempt = InvocationId::from_bytes(&order.id).and_then(|id| attempts_of(partition, attempts, &id));
             order.runs = attempt.is_some_and(|attempt| attempt.in_flight);
             // Replicas of an older version could not apply it.
             return Feature::Moves.is_in(partition.version);
@@ -189,11 +183,7 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
     true
 }
 
-fn attempts_of(
-    partition: &Partition<'_>,
-    attempts: &Attempts,
-    id: &InvocationId,
-) -> Option<AttemptInfo> {
+fn attempts_of(partition: &Partition<'_>, attempts: &Attempts, id: &InvocationId) -> Option<AttemptInfo> {
     let deferred = partition.deferred(id);
     attempts.describe(id, deferred.as_deref(), partition.context.now())
 }
@@ -204,10 +194,7 @@ fn ingest(proposals: &mut Proposals<'_>, invokes: Vec<state::Invoke>, responder:
     let last = invokes.len().saturating_sub(1);
     let mut responder = Some(responder);
     for (index, invoke) in invokes.into_iter().enumerate() {
-        let callback = Callback::Ingest {
-            known: Arc::clone(&known),
-            responder: responder.take_if(|_| index == last),
-        };
+        let callback = Callback::Ingest { known: Arc::clone(&known), responder: responder.take_if(|_| index == last) };
         proposals.propose(Kind::Invoke(invoke), callback);
     }
     if let Some(responder) = responder {
@@ -222,8 +209,7 @@ pub(crate) fn describe_attempts(
     question: Question<Invoked, AttemptInfo>,
 ) {
     let now = partition.context.now();
-    let known =
-        (question.about.iter()).map(|it| attempts.describe(&it.id, it.deferred.as_deref(), now));
+    let known = (question.about.iter()).map(|it| attempts.describe(&it.id, it.deferred.as_deref(), now));
     // A scan that has been cancelled needs no answer.
     let _ = question.answer.send(Ok(known.collect()));
 }

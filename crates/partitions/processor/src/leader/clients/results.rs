@@ -38,12 +38,7 @@ pub(crate) struct Results(JoinSet<()>);
 
 impl Results {
     /// Answers now, or when there is memory.
-    pub(crate) fn answer(
-        &mut self,
-        partition: &Partition<'_>,
-        answer: Answer,
-        responder: Responder,
-    ) {
+    pub(crate) fn answer(&mut self, partition: &Partition<'_>, answer: Answer, responder: Responder) {
         let size = answer.outcome.shared_size();
         if size <= FREE_BYTES {
             let finished = answer.read(partition.store);
@@ -86,7 +81,8 @@ fn send(mut finished: Finished, reservation: HeldMemory, responder: Responder) {
     }
 }
 
-/// The store has noted damage to its files, so another replica leads soon if one is intact. The client repeats its request.
+/// The store has noted damage to its files, so another replica leads soon if one is intact. The client repeats its
+/// request.
 #[expect(clippy::needless_pass_by_value, reason = "for `map_or_else`")]
 fn unreadable(error: StoreError) -> Response {
     Response::Stopped(error_chain(&error))

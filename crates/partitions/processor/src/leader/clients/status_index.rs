@@ -85,9 +85,8 @@ impl StatusIndex {
     ) {
         // The walk will see the new status of the invocations that it has not reached.
         if let Some(walk) = &mut self.walk {
-            let is_counted = |status: &Status| {
-                walk.has_passed(&listed.id, (*status == Status::Completed).then_some(until))
-            };
+            let is_counted =
+                |status: &Status| walk.has_passed(&listed.id, (*status == Status::Completed).then_some(until));
             let (from, to) = (from.filter(is_counted), to.filter(is_counted));
             (walk.counted).change(service.clone(), listed, until, from, to);
         }
@@ -97,16 +96,9 @@ impl StatusIndex {
     }
 
     /// Moves an invocation from one trouble to another.
-    pub(crate) fn change_trouble(
-        &mut self,
-        id: &InvocationId,
-        from: Option<&Trouble>,
-        to: Option<&Trouble>,
-    ) {
+    pub(crate) fn change_trouble(&mut self, id: &InvocationId, from: Option<&Trouble>, to: Option<&Trouble>) {
         if let Some(walk) = &mut self.walk {
-            let is_counted = |it: &&Trouble| {
-                walk.has_passed(id, (it.kind == TroubleKind::Failed).then_some(it.until))
-            };
+            let is_counted = |it: &&Trouble| walk.has_passed(id, (it.kind == TroubleKind::Failed).then_some(it.until));
             let (from, to) = (from.filter(is_counted), to.filter(is_counted));
             walk.troubles.change(from, to);
         }
@@ -136,8 +128,8 @@ impl StatusIndex {
         Ok(rows)
     }
 
-    /// Answers with a summary when all invocations are counted, or with an incomplete one after [`WAIT_MAX`]. Retentions
-    /// up to `time` have ended.
+    /// Answers with a summary when all invocations are counted, or with an incomplete one after [`WAIT_MAX`].
+    /// Retentions up to `time` have ended.
     pub(crate) fn ask(
         &mut self,
         filter: SummaryFilter,
@@ -151,12 +143,7 @@ impl StatusIndex {
             return responder.answer(Response::Summary(summary));
         }
         self.next_step = self.next_step.min(now + STEP_AFTER);
-        self.waiting.push(Waiting {
-            filter,
-            responder,
-            time,
-            until: now + WAIT_MAX,
-        });
+        self.waiting.push(Waiting { filter, responder, time, until: now + WAIT_MAX });
     }
 
     /// Answers the requests whose wait has ended. Call it after each step.

@@ -1,6 +1,7 @@
 //! Counts the invocations of the partition that are stuck or have failed, by handler and cause.
 //!
-//! The counts follow the rows. Invocations that retry in memory are added for each request. Start at [`Troubles::report`].
+//! The counts follow the rows. Invocations that retry in memory are added for each request. Start at
+//! [`Troubles::report`].
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -55,10 +56,7 @@ impl Troubles {
             let (tally, message) = (sum(counted.tallies.values())?, counted.message);
             Some((part, Tally { message, ..tally }))
         });
-        TroubleCounts {
-            counts: counts.collect(),
-            complete: complete && retried.next().is_none(),
-        }
+        TroubleCounts { counts: counts.collect(), complete: complete && retried.next().is_none() }
     }
 
     /// Moves an invocation from one trouble to another.
@@ -80,10 +78,7 @@ impl Troubles {
         let parts = self.0.iter().filter_map(|(part, counted)| {
             let tallies = counted.tallies.iter().filter(|(until, _)| time < **until);
             let tally = sum(tallies.map(|(_, tally)| tally))?;
-            let counted = Counted {
-                message: counted.message.clone(),
-                tallies: [(Timestamp(u64::MAX), tally)].into(),
-            };
+            let counted = Counted { message: counted.message.clone(), tallies: [(Timestamp(u64::MAX), tally)].into() };
             Some((part.clone(), counted))
         });
         Self(parts.collect())
@@ -91,9 +86,7 @@ impl Troubles {
 
     /// Adds the invocations of a stored tally, if they have failed.
     pub(super) fn add_tally(&mut self, until: Timestamp, stored: &state::Tally) {
-        if let Some((trouble, failures)) =
-            Trouble::of_tally(until, stored).zip(stored.failures.as_ref())
-        {
+        if let Some((trouble, failures)) = Trouble::of_tally(until, stored).zip(stored.failures.as_ref()) {
             let first = Tally::of(&trouble);
             let mut tally = Tally {
                 count: stored.count,
@@ -114,10 +107,8 @@ impl Troubles {
         if !self.0.contains_key(&part) && !self.has_room(&part.signature) {
             (part, message) = (shared(part), None);
         }
-        let counted = self.0.entry(part).or_insert_with(|| Counted {
-            message: message.clone(),
-            tallies: BTreeMap::new(),
-        });
+        let counted =
+            self.0.entry(part).or_insert_with(|| Counted { message: message.clone(), tallies: BTreeMap::new() });
         if counted.message != message {
             counted.message = None;
         }
@@ -128,8 +119,7 @@ impl Troubles {
     fn has_room(&self, new: &Signature) -> bool {
         let signatures = self.0.keys().map(|part| &part.signature);
         let alike = signatures.filter(|it| it.has_failed == new.has_failed);
-        let is_of_handler =
-            |it: &&Signature| it.service == new.service && it.handler == new.handler;
+        let is_of_handler = |it: &&Signature| it.service == new.service && it.handler == new.handler;
         alike.clone().count() < PARTS_MAX && alike.filter(is_of_handler).count() < HANDLER_PARTS_MAX
     }
 
@@ -155,11 +145,7 @@ impl Troubles {
 /// The part for the causes of a handler that have no room.
 fn shared(part: Part) -> Part {
     Part {
-        signature: Signature {
-            cause: None,
-            documented_code: String::new(),
-            ..part.signature
-        },
+        signature: Signature { cause: None, documented_code: String::new(), ..part.signature },
         deployment: None,
         ..part
     }
@@ -215,43 +201,26 @@ mod tests {
 
     fn failure(message: &str) -> state::AttemptFailure {
         state::AttemptFailure {
-            failure: Some(state::Failure {
-                code: 500,
-                message: message.to_owned(),
-                ..Default::default()
-            }),
+            failure: Some(state::Failure { code: 500, message: message.to_owned(), ..Default::default() }),
             ..Default::default()
         }
     }
 
     /// A row in a lane of retries.
     fn deferred(handler: &str, message: &str) -> state::Invocation {
-        let attempts = state::PastAttempts {
-            streak: 1,
-            last_failure: Some(failure(message)),
-            ..Default::default()
-        };
+        let attempts = state::PastAttempts { streak: 1, last_failure: Some(failure(message)), ..Default::default() };
         state::Invocation {
-            target: Some(state::Target {
-                handler: handler.to_owned(),
-                ..Default::default()
-            }),
+            target: Some(state::Target { handler: handler.to_owned(), ..Default::default() }),
             status: state::Status::Invoked.into(),
-            deferred: Some(Box::new(state::Deferred {
-                attempts: Some(attempts),
-                ..Default::default()
-            })),
+            deferred: Some(Box::new(state::Deferred { attempts: Some(attempts), ..Default::default() })),
             ..Default::default()
         }
     }
 
-    /// The causes with their counts, whether they are complete, and the rows that were read. `in_memory` of the invocations
-    /// with the failure "down" have failed again with "refused".
+    /// The causes with their counts, whether they are complete, and the rows that were read. `in_memory` of the
+    /// invocations with the failure "down" have failed again with "refused".
     fn report(troubles: &Troubles, in_memory: usize, time: u64) -> (Vec<String>, bool, usize) {
-        let store = CountingStore {
-            row: deferred("h", "down"),
-            reads: Cell::new(0),
-        };
+        let store = CountingStore { row: deferred("h", "down"), reads: Cell::new(0) };
         let refused = failure("refused");
         let retried = (0..in_memory).map(|_| Retried {
             id: InvocationId::new(PartitionKey(0), [0; 16]),
@@ -276,12 +245,8 @@ mod tests {
             troubles.change(None, Trouble::of(&deferred("h", message)).as_ref());
         }
         let (lines, complete, reads) = report(&troubles, 64, 0);
-        let expected = [
-            "h [500] HTTP 503: 1",
-            "h [500] down: 199936",
-            "h [500] order * is locked: 2",
-            "h [500] refused: 64",
-        ];
+        let expected =
+            ["h [500] HTTP 503: 1", "h [500] down: 199936", "h [500] order * is locked: 2", "h [500] refused: 64"];
         assert_eq!(lines, expected);
         assert_eq!((complete, reads), (true, 64));
         let (_, complete, reads) = report(&troubles, RETRIED_MAX + 1, 0);
@@ -291,19 +256,13 @@ mod tests {
     #[test]
     fn the_causes_of_one_handler_leave_room_for_those_of_others() {
         let mut troubles = Troubles::default();
-        let noisy: Vec<_> = (1..=100)
-            .map(|length| Trouble::of(&deferred("noisy", &"x".repeat(length))))
-            .collect();
-        noisy
-            .iter()
-            .for_each(|it| troubles.change(None, it.as_ref()));
+        let noisy: Vec<_> = (1..=100).map(|length| Trouble::of(&deferred("noisy", &"x".repeat(length)))).collect();
+        noisy.iter().for_each(|it| troubles.change(None, it.as_ref()));
         troubles.change(None, Trouble::of(&deferred("quiet", "down")).as_ref());
         let (lines, ..) = report(&troubles, 0, 0);
         assert_eq!(lines.len(), HANDLER_PARTS_MAX + 2);
         assert_eq!(lines[0], "noisy others: 68");
-        noisy
-            .iter()
-            .for_each(|it| troubles.change(it.as_ref(), None));
+        noisy.iter().for_each(|it| troubles.change(it.as_ref(), None));
         assert_eq!(report(&troubles, 0, 0).0, ["quiet [500] down: 1"]);
     }
 

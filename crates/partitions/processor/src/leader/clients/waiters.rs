@@ -24,22 +24,11 @@ pub(crate) struct Waiters {
 
 impl Waiters {
     pub(crate) fn new(waiters_max: usize) -> Self {
-        Self {
-            waiting: HashMap::default(),
-            by_age: BTreeMap::new(),
-            next: 0,
-            waiters_max,
-            results: Results::default(),
-        }
+        Self { waiting: HashMap::default(), by_age: BTreeMap::new(), next: 0, waiters_max, results: Results::default() }
     }
 
     /// Answers the client when the invocation ends or [`WAIT_MAX`] has passed.
-    pub(crate) fn wait(
-        &mut self,
-        id: InvocationId,
-        responder: Responder,
-        deadlines: &mut Deadlines,
-    ) {
+    pub(crate) fn wait(&mut self, id: InvocationId, responder: Responder, deadlines: &mut Deadlines) {
         deadlines.touch(Deadline::Waiters);
         if self.by_age.len() >= self.waiters_max {
             responder.answer(Response::Overloaded);
@@ -47,10 +36,7 @@ impl Waiters {
         }
         let number = self.next;
         self.next += 1;
-        self.waiting
-            .entry(id)
-            .or_default()
-            .push((number, responder));
+        self.waiting.entry(id).or_default().push((number, responder));
         self.by_age.insert(number, (abide_clock::now(), id));
     }
 
@@ -65,7 +51,8 @@ impl Waiters {
 
     /// A client of an invocation has left. Returns whether it was the last one.
     ///
-    /// The message does not name the client. If only one waits, it is therefore told to ask again in case it is another one.
+    /// The message does not name the client. If only one waits, it is therefore told to ask again in case it is another
+    /// one.
     pub(crate) fn depart(&mut self, id: &InvocationId) -> bool {
         let Some(waiting) = self.waiting.get_mut(id) else {
             return false;
@@ -85,7 +72,8 @@ impl Waiters {
         Some(*since + WAIT_MAX)
     }
 
-    /// Tells clients that have waited for [`WAIT_MAX`] to repeat their request. Returns the invocations that have lost their last one.
+    /// Tells clients that have waited for [`WAIT_MAX`] to repeat their request. Returns the invocations that have lost
+    /// their last one.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<InvocationId> {
         let mut abandoned = Vec::new();
         while self.next_expiry().is_some_and(|expiry| expiry <= now)
@@ -120,11 +108,7 @@ impl Waiters {
     pub(crate) fn check_invariants(&self) {
         let numbers = self.waiting.values().flatten().map(|(number, _)| number);
         assert_eq!(numbers.clone().count(), self.by_age.len());
-        assert!(
-            numbers
-                .into_iter()
-                .all(|number| self.by_age.contains_key(number))
-        );
+        assert!(numbers.into_iter().all(|number| self.by_age.contains_key(number)));
     }
 
     /// Sends all clients to the next leader.

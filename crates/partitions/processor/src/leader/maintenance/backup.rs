@@ -1,10 +1,10 @@
 //! The leader's part in a backup of the whole cluster.
 //!
 //! A backup first holds every partition: the leader appends no more records, and reports when all appended records are
-//! applied. When all partitions have reported, each one fixes its state, the *cut*. All holds overlap, so the cuts show the
-//! same moment: a message between partitions is in the outbox of its sender, or applied at its receiver, or both, and
-//! everything that a client was told before is included. A hold ends when its lease expires, when the leader changes, or
-//! when all partitions have their cuts. A cut needs no flush, because the files are written afterwards.
+//! applied. When all partitions have reported, each one fixes its state, the *cut*. All holds overlap, so the cuts show
+//! the same moment: a message between partitions is in the outbox of its sender, or applied at its receiver, or both,
+//! and everything that a client was told before is included. A hold ends when its lease expires, when the leader
+//! changes, or when all partitions have their cuts. A cut needs no flush, because the files are written afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,20 +41,13 @@ struct Hold {
 
 impl Hold {
     fn new(id: u64, lease: Duration) -> Self {
-        Self {
-            id,
-            until: abide_clock::now() + lease.min(LEASE_MAX),
-            waiting: Vec::new(),
-            cut: None,
-        }
+        Self { id, until: abide_clock::now() + lease.min(LEASE_MAX), waiting: Vec::new(), cut: None }
     }
 }
 
 /// Answers a request about snapshots.
 pub(super) fn answer(responder: Responder, kind: Answer) {
-    responder.answer(Response::SnapshotRepository(ArchiveReply {
-        kind: Some(kind),
-    }));
+    responder.answer(Response::SnapshotRepository(ArchiveReply { kind: Some(kind) }));
 }
 
 impl Backup {
@@ -111,10 +104,7 @@ impl Backup {
     fn end(&mut self, reason: &str) {
         let waiting = self.0.take().map_or_else(Vec::new, |hold| hold.waiting);
         for responder in waiting {
-            answer(
-                responder,
-                Answer::Refused(format!("the hold has ended: {reason}")),
-            );
+            answer(responder, Answer::Refused(format!("the hold has ended: {reason}")));
         }
     }
 
@@ -129,8 +119,7 @@ impl Backup {
     ) -> Answer {
         self.update(abide_clock::now(), partition);
         let epoch = partition.epoch.0;
-        let hold =
-            (self.0.as_mut()).filter(|hold| hold.id == id && partition.proposals.is_applied());
+        let hold = (self.0.as_mut()).filter(|hold| hold.id == id && partition.proposals.is_applied());
         let mut unheld = flaw::is_planted(Flaw::CutWithoutHold).then(|| Hold::new(id, LEASE_MAX));
         let Some(hold) = hold.or(unheld.as_mut()) else {
             return Answer::Refused("the partition is no longer held for this backup".to_owned());
@@ -154,9 +143,7 @@ impl Backup {
             let stored = async {
                 let (export, _staged) = exporting.done().await?;
                 let _permit = context.snapshots.transfer_permit().await;
-                (context.snapshots)
-                    .back_up(&url, &cluster, partition_id, &export, author)
-                    .await
+                (context.snapshots).back_up(&url, &cluster, partition_id, &export, author).await
             };
             Outcome::BackupStored(ticket, stored.await)
         });

@@ -86,11 +86,7 @@ impl<'a> Maintenance<'a> {
     }
 
     /// Proposes to delete the next state that has expired.
-    pub(crate) fn expire_state(
-        &mut self,
-        now: Instant,
-        partition: &mut Partition<'_>,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn expire_state(&mut self, now: Instant, partition: &mut Partition<'_>) -> Result<(), StoreError> {
         let schema = partition.context.schema.borrow().clone();
         if !(self.state_expiry).is_due(now, state_expiry::pause_max(&schema)) {
             return Ok(());
@@ -125,8 +121,7 @@ impl<'a> Maintenance<'a> {
         let tasks = &mut self.tasks;
         self.snapshots.run(now, partition, tasks, &mut self.tickets);
         let snapshot_lsn = self.snapshots.snapshot_lsn();
-        self.trimming
-            .run(now, snapshot_lsn, partition, sequencer, tasks)
+        self.trimming.run(now, snapshot_lsn, partition, sequencer, tasks)
     }
 
     /// When the hold of a backup expires.
@@ -141,12 +136,8 @@ impl<'a> Maintenance<'a> {
 
     /// Checks that the log was not trimmed too far, and that a backup does not wait without a reason.
     pub(crate) fn check_invariants(&self, partition: &Partition<'_>) {
-        let (durable, options) = (
-            partition.store.durable_applied(),
-            &partition.context.snapshots.options,
-        );
-        self.trimming
-            .check_invariants(self.snapshot_lsn(), durable, options);
+        let (durable, options) = (partition.store.durable_applied(), &partition.context.snapshots.options);
+        self.trimming.check_invariants(self.snapshot_lsn(), durable, options);
         assert!(
             !(self.backup.is_awaited() && partition.proposals.is_applied()),
             "a hold is reported when all records are applied"
@@ -171,11 +162,7 @@ impl<'a> Maintenance<'a> {
         self.snapshots.snapshot_lsn()
     }
 
-    pub(crate) fn snapshot_health(
-        &self,
-        now: Instant,
-        context: &Context,
-    ) -> Option<SnapshotHealth> {
+    pub(crate) fn snapshot_health(&self, now: Instant, context: &Context) -> Option<SnapshotHealth> {
         self.snapshots.health(now, context)
     }
 
@@ -185,12 +172,7 @@ impl<'a> Maintenance<'a> {
     }
 
     /// Handles the outcome of an operation.
-    pub(crate) fn on_outcome(
-        &mut self,
-        outcome: Outcome,
-        partition: &mut Partition<'_>,
-        sequencer: &mut Sequencer,
-    ) {
+    pub(crate) fn on_outcome(&mut self, outcome: Outcome, partition: &mut Partition<'_>, sequencer: &mut Sequencer) {
         match outcome {
             Outcome::ChainTrimmed => {}
             Outcome::SnapshotsRead(pointer) => self.snapshots.on_read(pointer, partition),
@@ -221,8 +203,7 @@ impl<'a> Maintenance<'a> {
         let (tasks, tickets) = (&mut self.tasks, &mut self.tickets);
         let reply = match request.kind {
             Some(Ask::Take(take)) => {
-                let (reply, trim) =
-                    (self.snapshots).take_on_request(&take, partition, tasks, tickets);
+                let (reply, trim) = (self.snapshots).take_on_request(&take, partition, tasks, tickets);
                 if trim {
                     self.trim_to_snapshot(partition, sequencer);
                 }
@@ -252,12 +233,11 @@ impl<'a> Maintenance<'a> {
     }
 }
 
-/// Whether few commands of earlier steps are not applied. Together they cover as many rows as the queued commands can create, so
-/// that deleting keeps up in an overloaded partition. On a slow log, requests would wait behind more of them.
+/// Whether few commands of earlier steps are not applied. Together they cover as many rows as the queued commands can
+/// create, so that deleting keeps up in an overloaded partition. On a slow log, requests would wait behind more of
+/// them.
 fn has_room_to_delete(proposals: &Proposals<'_>, options: &ProcessorOptions) -> bool {
-    let deleting = proposals
-        .commands()
-        .filter(|command| matches!(command, Kind::ExpireState(_)));
+    let deleting = proposals.commands().filter(|command| matches!(command, Kind::ExpireState(_)));
     let queued = proposals.commands().count().min(options.proposals_max);
     let deleting_max = queued.div_ceil(options.cleanup_rows_max.max(COMMANDS_A_DELETION));
     deleting.count() < deleting_max.max(1)

@@ -1,5 +1,5 @@
-//! What the leader does beside its commands: it takes snapshots, trims the log, takes part in backups and deletes what has
-//! expired.
+//! What the leader does beside its commands: it takes snapshots, trims the log, takes part in backups and deletes what
+//! has expired.
 //!
 //! Long operations run as `background` tasks, whose outcomes the loop passes to [`Maintenance::on_outcome`]. Start at
 //! [`Maintenance`].

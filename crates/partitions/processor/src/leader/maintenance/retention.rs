@@ -1,6 +1,8 @@
-//! Orders the deletion of what has expired, as far as the records of the partition do not keep up with it, and measures the lag.
+//! Orders the deletion of what has expired, as far as the records of the partition do not keep up with it, and measures
+//! the lag.
 //!
-//! Each record deletes more than it writes, so this matters when a partition has become idle. Start at [`Retention::step`].
+//! Each record deletes more than it writes, so this matters when a partition has become idle. Start at
+//! [`Retention::step`].
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -50,9 +52,7 @@ impl<'a> Retention<'a> {
         let (options, time) = (&partition.context.options, partition.context.expiry());
         self.next_step = now + options.cleanup_step_interval;
         let upkeep = machine.upkeep(partition.store)?;
-        self.lag = upkeep
-            .expires_at
-            .map_or(Duration::ZERO, |at| time.since(at));
+        self.lag = upkeep.expires_at.map_or(Duration::ZERO, |at| time.since(at));
         partition.context.metrics.expiry_lag(partition.id, self.lag);
         let deletes = |command: &Kind| matches!(command, Kind::Purge(it) if 0 < it.rows_max);
         if partition.proposals.commands().any(deletes) {
@@ -63,19 +63,11 @@ impl<'a> Retention<'a> {
             self.next_step = self.unindexed.next_step();
             purge
         } else if upkeep.has_other_work
-            || [upkeep.expires_at, upkeep.streams_due]
-                .into_iter()
-                .flatten()
-                .any(|at| at <= time)
+            || [upkeep.expires_at, upkeep.streams_due].into_iter().flatten().any(|at| at <= time)
         {
             // Most invocations have two rows.
-            let rows_max =
-                (2 * options.cleanup_rows_max as u32).min(options.cleanup_deleted_rows_max);
-            Some(Purge {
-                rows_max,
-                seen: partition.store.applied().0,
-                ..Purge::default()
-            })
+            let rows_max = (2 * options.cleanup_rows_max as u32).min(options.cleanup_deleted_rows_max);
+            Some(Purge { rows_max, seen: partition.store.applied().0, ..Purge::default() })
         } else {
             self.next_step = now + options.cleanup_interval.min(CHECK_INTERVAL);
             None
@@ -102,18 +94,12 @@ fn search(
     let (mut expired, mut rows) = (Vec::new(), 0_u32);
     sweep.step(store, now, |key, value| {
         // A damaged row is skipped here. It stops the partition when it is used.
-        if let (Some(id), Ok(row)) = (
-            keys::parse_invocation(key),
-            state::Invocation::decode(value.clone()),
-        ) && row.status() == Status::Completed
+        if let (Some(id), Ok(row)) = (keys::parse_invocation(key), state::Invocation::decode(value.clone()))
+            && row.status() == Status::Completed
         {
             let journal_only = time < expires_at(&row);
             if !journal_only || 0 < row.journal_length && journal_expires_at(&row) <= time {
-                expired.push(state::Expired {
-                    id: Bytes::from(id),
-                    incarnation: row.incarnation,
-                    journal_only,
-                });
+                expired.push(state::Expired { id: Bytes::from(id), incarnation: row.incarnation, journal_only });
                 rows = rows.saturating_add(row.journal_length - row.packed_entries + 1);
             }
         }
@@ -123,11 +109,7 @@ fn search(
             false => ControlFlow::Break(()),
         }
     })?;
-    Ok((!expired.is_empty()).then_some(Purge {
-        expired,
-        rows_max,
-        ..Purge::default()
-    }))
+    Ok((!expired.is_empty()).then_some(Purge { expired, rows_max, ..Purge::default() }))
 }
 
 #[cfg(test)]
@@ -186,10 +168,6 @@ mod tests {
         assert_eq!(found(&mut sweep, &rows), 2);
         rows.delete(key(1));
         rows.put(key(2), row(1).encode_to_vec().into());
-        assert_eq!(
-            found(&mut sweep, &rows),
-            2,
-            "the rest of the second one, and the third one"
-        );
+        assert_eq!(found(&mut sweep, &rows), 2, "the rest of the second one, and the third one");
     }
 }

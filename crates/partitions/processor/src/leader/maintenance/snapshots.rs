@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_probe::{self as probe, Probe};
-use abide_rpc::proto::partition::{
-    ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer,
-};
+use abide_rpc::proto::partition::{ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer};
 use abide_snapshots::{Pointer, RepositoryError, Saved, SnapshotRef};
 use abide_types::{Epoch, Lsn, Timestamp, error_chain};
 
@@ -22,8 +20,8 @@ use crate::leader::partition::Partition;
 use crate::snapshots::{SnapshotAuthor, SnapshotError, read_pointer};
 use crate::status::SnapshotHealth;
 
-/// A snapshot that is scheduled by records may be due for this time before that is a problem: it leaves room for a second
-/// attempt.
+/// A snapshot that is scheduled by records may be due for this time before that is a problem: it leaves room for a
+/// second attempt.
 const OVERDUE_MIN: Duration = Duration::from_secs(60);
 
 /// What the leader knows of its snapshots.
@@ -73,8 +71,7 @@ impl SnapshotSchedule {
     }
 
     fn overdue(&self, now: Instant) -> Duration {
-        self.due_since
-            .map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
+        self.due_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 
     /// Takes a snapshot if one is due. Reads the repository first if that has not been done.
@@ -135,8 +132,8 @@ impl SnapshotSchedule {
             && by_records.unwrap_or(true)
     }
 
-    /// Starts a snapshot. Returns its ticket and the last record that it contains, or `None` if too many other partitions
-    /// are taking one.
+    /// Starts a snapshot. Returns its ticket and the last record that it contains, or `None` if too many other
+    /// partitions are taking one.
     fn take(
         &mut self,
         partition: &mut Partition<'_>,
@@ -151,11 +148,7 @@ impl SnapshotSchedule {
             Ok(begun) => begun,
             // The store's own maintenance decides whether this stops the partition: a full disk can get room again.
             Err(error) => {
-                self.on_failure(
-                    partition,
-                    &SnapshotError::Store(error),
-                    "cannot start a snapshot",
-                );
+                self.on_failure(partition, &SnapshotError::Store(error), "cannot start a snapshot");
                 return None;
             }
         };
@@ -165,9 +158,7 @@ impl SnapshotSchedule {
         tasks.spawn(async move {
             let saved = async {
                 let (export, _staged) = exporting.done().await?;
-                (context.snapshots)
-                    .publish(snapshots, &export, author)
-                    .await
+                (context.snapshots).publish(snapshots, &export, author).await
             };
             let saved = saved.await;
             drop(permit);
@@ -200,10 +191,7 @@ impl SnapshotSchedule {
         {
             let (lsn, ticket) = (newest.lsn, partition.context.snapshots.ticket());
             tickets.set(ticket, Ticket::Done(newest.clone()));
-            return (
-                Some(Answer::Begun(Begun { ticket, lsn, epoch })),
-                request.trim,
-            );
+            return (Some(Answer::Begun(Begun { ticket, lsn, epoch })), request.trim);
         }
         // A running snapshot may lack the client's last changes.
         let begun = match self.taking {
@@ -217,22 +205,13 @@ impl SnapshotSchedule {
         (answer, false)
     }
 
-    pub(super) fn on_read(
-        &mut self,
-        pointer: Result<Option<Pointer>, SnapshotError>,
-        partition: &Partition<'_>,
-    ) {
+    pub(super) fn on_read(&mut self, pointer: Result<Option<Pointer>, SnapshotError>, partition: &Partition<'_>) {
         self.reading = false;
         match pointer {
             Ok(pointer) => {
                 let applied = partition.store.applied().0;
                 let epoch = Epoch(pointer.as_ref().map_or(0, |pointer| pointer.epoch));
-                let chain = partition
-                    .context
-                    .chains
-                    .subscribe(partition.id)
-                    .borrow()
-                    .clone();
+                let chain = partition.context.chains.subscribe(partition.id).borrow().clone();
                 let mut retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
                 let before = retained.len();
                 // The log can lack records of a snapshot if its data was lost and it began again.
@@ -268,8 +247,7 @@ impl SnapshotSchedule {
             Ok(saved) => {
                 metrics::counter!("abide_partition_snapshots_total").increment(1);
                 probe::reached(Probe::SnapshotUploaded);
-                metrics::counter!("abide_partition_snapshot_sent_bytes_total")
-                    .increment(saved.sent_bytes);
+                metrics::counter!("abide_partition_snapshot_sent_bytes_total").increment(saved.sent_bytes);
                 tracing::info!(partition = %partition.id, lsn = saved.snapshot.lsn, bytes = saved.snapshot.bytes,
                     sent = saved.sent_bytes, "snapshot stored");
                 let retained_max = partition.context.snapshots.options.num_retained.max(1);
@@ -319,12 +297,7 @@ impl SnapshotSchedule {
 
     pub(super) fn describe(&self, partition: &Partition<'_>) -> Answer {
         Answer::Status(ArchiveStatus {
-            destination: partition
-                .context
-                .snapshots
-                .url()
-                .unwrap_or_default()
-                .to_owned(),
+            destination: partition.context.snapshots.url().unwrap_or_default().to_owned(),
             retained: to_json(self.retained.as_deref().unwrap_or_default()),
             known: self.retained.is_some(),
             problem: self.problem.clone().unwrap_or_default(),

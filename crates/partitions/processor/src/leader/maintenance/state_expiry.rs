@@ -1,7 +1,7 @@
 //! Finds objects whose state has expired, some rows at a time.
 //!
-//! The settings of a service apply to state that is stored already, so no index has the time of its expiry. The position of the
-//! search is stored, so that it reaches the last row although leaders change.
+//! The settings of a service apply to state that is stored already, so no index has the time of its expiry. The
+//! position of the search is stored, so that it reaches the last row although leaders change.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -26,8 +26,8 @@ pub(super) fn pause_max(schema: &Schema) -> Option<Duration> {
     expiries.map(|expiry| expiry.after / 2).min()
 }
 
-/// Examines the next rows of state, and returns the command that deletes the expired state among them. Reads nothing unless
-/// the state of a service expires.
+/// Examines the next rows of state, and returns the command that deletes the expired state among them. Reads nothing
+/// unless the state of a service expires.
 pub(super) fn step(
     sweep: &mut Sweep<'_>,
     store: &dyn Store,
@@ -83,9 +83,9 @@ fn expired(
         // The first row of each object that can have expired.
         if let Some(object) = keys::parse_object(key)
             && let Some(limit) = limits.get(keys::scope_and_service(object.service).1)
-            && found.last().is_none_or(|last| {
-                (last.service.as_str(), last.key.as_str()) != (object.service, object.key)
-            })
+            && found
+                .last()
+                .is_none_or(|last| (last.service.as_str(), last.key.as_str()) != (object.service, object.key))
         {
             found.push(UnusedObject {
                 service: object.service.to_owned(),
@@ -122,11 +122,7 @@ mod tests {
         let mut found = Vec::new();
         loop {
             let expired = expired(&mut sweep, rows, limits, now).unwrap();
-            found.extend(
-                expired
-                    .into_iter()
-                    .map(|object| object.service + "/" + &object.key),
-            );
+            found.extend(expired.into_iter().map(|object| object.service + "/" + &object.key));
             if sweep.position().is_none() {
                 return found;
             }
@@ -135,16 +131,10 @@ mod tests {
 
     #[test]
     fn the_search_reaches_the_last_object_although_leaders_change() {
-        let options = ProcessorOptions {
-            cleanup_rows_max: 1,
-            ..ProcessorOptions::default()
-        };
+        let options = ProcessorOptions { cleanup_rows_max: 1, ..ProcessorOptions::default() };
         let mut rows = MemoryRows::default();
         for number in 0..3 * STEPS_A_POSITION {
-            rows.put(
-                keys::state("Other", &format!("{number:03}"), b""),
-                Bytes::new(),
-            );
+            rows.put(keys::state("Other", &format!("{number:03}"), b""), Bytes::new());
         }
         rows.put(keys::state("Cart", "zzz", b""), Bytes::new());
         let (limits, now) = (BTreeMap::from([("Cart", Timestamp(1))]), abide_clock::now());
@@ -169,13 +159,7 @@ mod tests {
     #[test]
     fn unused_objects_of_services_with_a_limit_expire() {
         let mut rows = MemoryRows::default();
-        let objects = [
-            ("Cart", "old"),
-            ("Cart", "new"),
-            ("Cart", "unknown"),
-            ("Other", "old"),
-            ("scope/Cart", "old"),
-        ];
+        let objects = [("Cart", "old"), ("Cart", "new"), ("Cart", "unknown"), ("Other", "old"), ("scope/Cart", "old")];
         for (service, key) in objects {
             for entry in 0..ProcessorOptions::default().cleanup_rows_max {
                 let name = format!("entry{entry}");

@@ -12,7 +12,8 @@ use crate::limits::ProcessorOptions;
 
 /// A step ends early after this many bytes: rows contain results and state.
 pub(super) const BYTES_A_STEP: usize = 1 << 20;
-/// When a new leader begins its first walk at the latest. Not after a whole interval, because leaders can change more often.
+/// When a new leader begins its first walk at the latest. Not after a whole interval, because leaders can change more
+/// often.
 const FIRST_WALK_AFTER: Duration = Duration::from_secs(30);
 /// The shortest pause between two walks that a retention can demand.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -50,12 +51,11 @@ impl<'a> Sweep<'a> {
         self.next_step
     }
 
-    /// Whether a walk continues or begins, if the pause between two walks is at most `pause_max`. Otherwise the next step is
-    /// due later.
+    /// Whether a walk continues or begins, if the pause between two walks is at most `pause_max`. Otherwise the next
+    /// step is due later.
     pub(super) fn is_due(&mut self, now: Instant, pause_max: Option<Duration>) -> bool {
         let regular = self.pause.end - self.pause.start;
-        let begins =
-            self.pause.start + pause_max.map_or(regular, |max| max.max(PAUSE_MIN).min(regular));
+        let begins = self.pause.start + pause_max.map_or(regular, |max| max.max(PAUSE_MIN).min(regular));
         let is_due = self.at.is_some() || begins <= now;
         if !is_due {
             self.next_step = begins.min(now + SETTINGS_WITHIN);
@@ -149,9 +149,6 @@ mod tests {
         assert_eq!(walks(|_| None), [30]);
         assert_eq!(walks(|_| Some(u64::MAX)), [30]);
         assert_eq!(walks(|_| Some(20)), [20, 40]);
-        assert_eq!(
-            walks(|second| (52 <= second).then_some(0)),
-            [30, 56, 57, 58, 59]
-        );
+        assert_eq!(walks(|second| (52 <= second).then_some(0)), [30, 56, 57, 58, 59]);
     }
 }

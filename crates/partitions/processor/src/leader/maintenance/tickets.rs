@@ -38,7 +38,5 @@ impl Tickets {
 }
 
 pub(super) fn to_json<T: serde::Serialize + ?Sized>(value: &T) -> bytes::Bytes {
-    serde_json::to_vec(value)
-        .expect("plain fields always have a JSON form")
-        .into()
+    serde_json::to_vec(value).expect("plain fields always have a JSON form").into()
 }

@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 
 use abide_clock::Instant;
 use abide_log::Sequencer;
-use abide_rpc::proto::partition::{
-    Progress, ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer,
-};
+use abide_rpc::proto::partition::{Progress, ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer};
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{Purge, command::Kind};
 use abide_types::{Lsn, NodeId, error_chain};
@@ -91,18 +89,14 @@ impl Trimming {
             && everywhere.is_some_and(|point| end <= point.next())
             && end <= sequencer.committed()
         {
-            // Trim at least up to `end`, whatever snapshots exist, because the removal of a node waits for it. As long as
-            // the chain has the segment this is repeated, in case the chain could not be shortened.
+            // Trim at least up to `end`, whatever snapshots exist, because the removal of a node waits for it. As long
+            // as the chain has the segment this is repeated, in case the chain could not be shortened.
             let first = point.map_or(end, |point| end.max(point.next()));
             self.first = first.min(sequencer.committed()).max(self.first);
             self.trim(partition, sequencer, tasks);
         } else if let Some(point) = point {
             let is_large = options.trim_bytes_min <= self.bytes_until(point, partition);
-            let records_min = if is_large {
-                1
-            } else {
-                options.trim_records_min
-            };
+            let records_min = if is_large { 1 } else { options.trim_records_min };
             // The next record of a quiet partition can be far away.
             if self.trim_to(point, records_min, partition, sequencer, tasks) && is_large {
                 tell_log_servers(partition);
@@ -117,25 +111,15 @@ impl Trimming {
     /// The approximate size of the records that a trim up to the record `last` would delete.
     fn bytes_until(&self, last: Lsn, partition: &Partition<'_>) -> u64 {
         let records = self.first..last.next();
-        let local = partition
-            .context
-            .log
-            .local()
-            .filter(|_| !records.is_empty());
+        let local = partition.context.log.local().filter(|_| !records.is_empty());
         local.map_or(0, |local| local.stored_bytes(partition.id, records))
     }
 
     /// Checks that the effects of the records which this leader has trimmed are stored elsewhere.
-    pub(super) fn check_invariants(
-        &self,
-        snapshot_lsn: Option<Lsn>,
-        durable: Lsn,
-        options: &ArchiveOptions,
-    ) {
+    pub(super) fn check_invariants(&self, snapshot_lsn: Option<Lsn>, durable: Lsn, options: &ArchiveOptions) {
         let first = self.first;
         assert!(
-            first == self.inherited
-                || first <= durable.max(snapshot_lsn.unwrap_or_default()).next(),
+            first == self.inherited || first <= durable.max(snapshot_lsn.unwrap_or_default()).next(),
             "the records before {first} are on this disk ({durable}) or in all snapshots ({snapshot_lsn:?})"
         );
         let Some((first, followers)) = &self.last_periodic else {
@@ -148,10 +132,7 @@ impl Trimming {
             _ => true,
         };
         for follower in followers.iter().filter(is_waited_for) {
-            assert!(
-                *first <= follower.durable.next(),
-                "{follower:?} had the records before {first} on its disk"
-            );
+            assert!(*first <= follower.durable.next(), "{follower:?} had the records before {first} on its disk");
         }
     }
 
@@ -263,8 +244,7 @@ impl Trimming {
         let others = self.replicas.iter().filter(|node| **node != own);
         let disks = others.map(|node| {
             // A new replica reports within moments. Until then it counts as reachable.
-            let (report, at) =
-                (self.reports.get(node).copied()).unwrap_or((Progress::default(), self.since));
+            let (report, at) = (self.reports.get(node).copied()).unwrap_or((Progress::default(), self.since));
             let follower = Follower {
                 applied: Lsn(report.applied),
                 durable: Lsn(report.durable),
@@ -294,14 +274,8 @@ impl Trimming {
     }
 
     /// Trims everything before `self.first`. The sequencer tells the log servers; the chain is shortened beside.
-    fn trim(
-        &self,
-        partition: &Partition<'_>,
-        sequencer: &mut Sequencer,
-        tasks: &mut BackgroundTasks,
-    ) {
-        let (context, partition, epoch) =
-            (partition.context.clone(), partition.id, partition.epoch);
+    fn trim(&self, partition: &Partition<'_>, sequencer: &mut Sequencer, tasks: &mut BackgroundTasks) {
+        let (context, partition, epoch) = (partition.context.clone(), partition.id, partition.epoch);
         let first = self.first;
         sequencer.on_trimmed(first);
         tasks.spawn(async move {

@@ -1,7 +1,7 @@
 //! Messages from other partitions, and their acknowledgements.
 //!
-//! A sender repeats its messages until they are acknowledged. A message is proposed once and in order; applying it stores
-//! its position, which makes repetitions harmless for later leaders as well. [`super::outbox`] is the other end.
+//! A sender repeats its messages until they are acknowledged. A message is proposed once and in order; applying it
+//! stores its position, which makes repetitions harmless for later leaders as well. [`super::outbox`] is the other end.
 
 use std::collections::BTreeMap;
 
@@ -101,10 +101,7 @@ impl Inbound {
         stored: impl FnOnce() -> Option<OutboxPosition>,
     ) -> Arrival {
         let position = message.position.as_ref().map(from_wire).unwrap_or_default();
-        let proposed = *self
-            .proposed
-            .entry(from)
-            .or_insert_with(|| stored().unwrap_or_default());
+        let proposed = *self.proposed.entry(from).or_insert_with(|| stored().unwrap_or_default());
         if position <= proposed {
             return Arrival::Known;
         }
@@ -117,8 +114,8 @@ impl Inbound {
         }
     }
 
-    /// Asks all other partitions to repeat their messages, because this one has had no leader that accepts them. Without
-    /// the question, they would notice that only after some time.
+    /// Asks all other partitions to repeat their messages, because this one has had no leader that accepts them.
+    /// Without the question, they would notice that only after some time.
     pub(crate) fn ask_for_messages(&mut self, partitions: u16, own: PartitionId) {
         for from in (0..partitions).map(PartitionId) {
             if from != own {
@@ -142,26 +139,17 @@ impl Inbound {
             let acks = wire::DeliveryAcks {
                 from: from.0.into(),
                 to: own.0.into(),
-                positions: (acknowledgements.positions.into_iter())
-                    .map(to_wire)
-                    .collect(),
+                positions: (acknowledgements.positions.into_iter()).map(to_wire).collect(),
                 resend: acknowledgements.resend,
             };
             context.post(from, wire::post::Kind::DeliveryAcks(acks));
         }
     }
 
-    /// Checks that only stored messages are acknowledged, and that later ones are proposed once and in order. `stored` has the
-    /// last applied message of each sender.
-    pub(crate) fn check_invariants(
-        &self,
-        stored: &BTreeMap<PartitionId, OutboxPosition>,
-        proposals: &Proposals<'_>,
-    ) {
-        assert!(
-            self.acknowledgements.is_empty(),
-            "all acknowledgements are sent"
-        );
+    /// Checks that only stored messages are acknowledged, and that later ones are proposed once and in order. `stored`
+    /// has the last applied message of each sender.
+    pub(crate) fn check_invariants(&self, stored: &BTreeMap<PartitionId, OutboxPosition>, proposals: &Proposals<'_>) {
+        assert!(self.acknowledgements.is_empty(), "all acknowledgements are sent");
         for (from, acknowledged) in &self.acknowledged {
             assert!(
                 Some(acknowledged) <= stored.get(from),
@@ -179,35 +167,21 @@ impl Inbound {
                     last = position;
                 }
             }
-            assert_eq!(
-                *proposed, last,
-                "the last accepted message of {from} is proposed or stored"
-            );
+            assert_eq!(*proposed, last, "the last accepted message of {from} is proposed or stored");
         }
     }
 }
 
 /// The position of the last message of `from` that is applied.
-fn last_stored(
-    store: &PartitionStore,
-    from: PartitionId,
-) -> Result<Option<OutboxPosition>, StoreError> {
+fn last_stored(store: &PartitionStore, from: PartitionId) -> Result<Option<OutboxPosition>, StoreError> {
     let value = store.get(&keys::inbound(from))?;
     Ok(value.and_then(|value| OutboxPosition::from_bytes(&value)))
 }
 
 pub(crate) fn to_wire(position: OutboxPosition) -> wire::Position {
-    wire::Position {
-        lsn: position.lsn,
-        index: position.index,
-        term: position.term,
-    }
+    wire::Position { lsn: position.lsn, index: position.index, term: position.term }
 }
 
 pub(crate) fn from_wire(position: &wire::Position) -> OutboxPosition {
-    OutboxPosition {
-        term: position.term,
-        lsn: position.lsn,
-        index: position.index,
-    }
+    OutboxPosition { term: position.term, lsn: position.lsn, index: position.index }
 }

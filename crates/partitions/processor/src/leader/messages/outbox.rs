@@ -1,13 +1,13 @@
 //! Messages to other partitions, which are delivered exactly once.
 //!
 //! The outbox table holds every message until the leader of the receiving partition acknowledges it. The first ones to
-//! each partition are also in memory, in a window that moves with the acknowledgements. Messages are sent in order. Each
-//! names its predecessor if that is not acknowledged, because the receiver remembers only the last position: if it
-//! accepted a message whose predecessor was lost, it would reject the predecessor later. [`super::inbound`] is the other
-//! end.
+//! each partition are also in memory, in a window that moves with the acknowledgements. Messages are sent in order.
+//! Each names its predecessor if that is not acknowledged, because the receiver remembers only the last position: if it
+//! accepted a message whose predecessor was lost, it would reject the predecessor later. [`super::inbound`] is the
+//! other end.
 //!
-//! The row of a large message only refers to its value. The leader reads the value when it sends the message and the node
-//! has [memory](crate::value_memory) for it.
+//! The row of a large message only refers to its value. The leader reads the value when it sends the message and the
+//! node has [memory](crate::value_memory) for it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -74,14 +74,12 @@ struct Destination {
 
 impl Destination {
     fn is_full(&self, options: &ProcessorOptions) -> bool {
-        options.outbox_window_max <= self.window.len()
-            || options.outbox_window_bytes_max <= self.window_bytes
+        options.outbox_window_max <= self.window.len() || options.outbox_window_bytes_max <= self.window_bytes
     }
 
     /// Whether to read more messages from the table. Not for each acknowledgement, because each read is a search.
     fn is_half_empty(&self, options: &ProcessorOptions) -> bool {
-        self.window.len() <= options.outbox_window_max / 2
-            && self.window_bytes <= options.outbox_window_bytes_max / 2
+        self.window.len() <= options.outbox_window_max / 2 && self.window_bytes <= options.outbox_window_bytes_max / 2
     }
 
     /// Adds a message that follows all others, if it fits.
@@ -103,29 +101,20 @@ impl Destination {
     }
 
     /// Reads the messages that follow the window from the table.
-    fn refill(
-        &mut self,
-        to: PartitionId,
-        store: &dyn Store,
-        options: &ProcessorOptions,
-    ) -> Result<(), StoreError> {
+    fn refill(&mut self, to: PartitionId, store: &dyn Store, options: &ProcessorOptions) -> Result<(), StoreError> {
         probe::reached(Probe::OutboxWindowRefilled);
         self.has_more = false;
-        store.scan(
-            &keys::outbox(to, self.last),
-            &keys::outbox_end(to),
-            &mut |key, value| {
-                if let Some((_, position)) = keys::parse_outbox(key)
-                    && self.last < position
-                {
-                    self.push(position, value.clone(), options);
-                }
-                match self.has_more {
-                    true => ControlFlow::Break(()),
-                    false => ControlFlow::Continue(()),
-                }
-            },
-        )
+        store.scan(&keys::outbox(to, self.last), &keys::outbox_end(to), &mut |key, value| {
+            if let Some((_, position)) = keys::parse_outbox(key)
+                && self.last < position
+            {
+                self.push(position, value.clone(), options);
+            }
+            match self.has_more {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        })
     }
 }
 
@@ -139,11 +128,7 @@ pub(crate) struct Outbox<'a> {
 
 impl<'a> Outbox<'a> {
     pub(crate) fn new(options: &'a ProcessorOptions) -> Self {
-        Self {
-            options,
-            destinations: BTreeMap::new(),
-            memory_retry_at: None,
-        }
+        Self { options, destinations: BTreeMap::new(), memory_retry_at: None }
     }
 
     /// Finds the partitions to which former leaders left messages. [`Self::refill`] loads the messages.
@@ -188,11 +173,7 @@ impl<'a> Outbox<'a> {
     }
 
     /// Sends the messages that are new or count as lost.
-    pub(crate) fn send(
-        &mut self,
-        partition: &Partition<'_>,
-        now: Instant,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn send(&mut self, partition: &Partition<'_>, now: Instant) -> Result<(), StoreError> {
         self.resend_lost(now);
         let (context, store) = (partition.context, &*partition.store);
         let memory = &context.value_memory.for_peers;
@@ -216,36 +197,24 @@ impl<'a> Outbox<'a> {
         for (to, destination) in &mut self.destinations {
             let mut messages = Vec::new();
             while let Some(next) = destination.window.get_mut(destination.sent) {
-                let (position, Some(message)) = (next.position, next.message(store, memory)?)
-                else {
+                let (position, Some(message)) = (next.position, next.message(store, memory)?) else {
                     self.memory_retry_at = Some(now + MEMORY_WAIT);
                     break;
                 };
-                let previous = destination
-                    .sent
-                    .checked_sub(1)
-                    .map(|index| to_wire(destination.window[index].position));
-                messages.push(wire::Delivered {
-                    position: Some(to_wire(position)),
-                    previous,
-                    message,
-                });
+                let previous = destination.sent.checked_sub(1).map(|index| to_wire(destination.window[index].position));
+                messages.push(wire::Delivered { position: Some(to_wire(position)), previous, message });
                 destination.sent += 1;
             }
             if !messages.is_empty() {
                 destination.last_progress.get_or_insert(now);
-                posts.push(wire::Deliveries {
-                    from: from.0.into(),
-                    to: to.0.into(),
-                    messages,
-                });
+                posts.push(wire::Deliveries { from: from.0.into(), to: to.0.into(), messages });
             }
         }
         Ok(posts)
     }
 
-    /// Handles acknowledgements, or a receiver's request to send all unacknowledged messages again. Proposes to delete the
-    /// acknowledged messages.
+    /// Handles acknowledgements, or a receiver's request to send all unacknowledged messages again. Proposes to delete
+    /// the acknowledged messages.
     pub(crate) fn receive(&mut self, acks: &wire::DeliveryAcks, proposals: &mut Proposals<'_>) {
         let delivered = self.on_acks(acks, abide_clock::now());
         if !delivered.is_empty() {
@@ -271,8 +240,7 @@ impl<'a> Outbox<'a> {
         for position in acks.positions.iter().map(from_wire) {
             // The receiver accepts messages in order, so that an acknowledgement covers all earlier ones.
             while destination.sent > 0
-                && let Some(first) =
-                    (destination.window).pop_front_if(|first| first.position <= position)
+                && let Some(first) = (destination.window).pop_front_if(|first| first.position <= position)
             {
                 destination.window_bytes -= first.bytes();
                 destination.sent -= 1;
@@ -300,9 +268,8 @@ impl<'a> Outbox<'a> {
     /// Number of unacknowledged messages in memory, and how many of them are sent.
     pub(crate) fn counts(&self) -> (usize, usize) {
         let destinations = self.destinations.values();
-        destinations.fold((0, 0), |(waiting, sent), destination| {
-            (waiting + destination.window.len(), sent + destination.sent)
-        })
+        destinations
+            .fold((0, 0), |(waiting, sent), destination| (waiting + destination.window.len(), sent + destination.sent))
     }
 
     /// The partitions with unacknowledged messages.
@@ -320,10 +287,7 @@ impl<'a> Outbox<'a> {
     /// Marks messages without a timely acknowledgement as not sent.
     fn resend_lost(&mut self, now: Instant) {
         for destination in self.destinations.values_mut() {
-            if destination
-                .last_progress
-                .is_some_and(|progress| progress + self.options.outbox_resend_after <= now)
-            {
+            if destination.last_progress.is_some_and(|progress| progress + self.options.outbox_resend_after <= now) {
                 probe::reached(Probe::OutboxResent);
                 // A partition that is down must not keep the memory from all others.
                 destination.window.iter_mut().for_each(|it| it.whole = None);
@@ -335,13 +299,9 @@ impl<'a> Outbox<'a> {
 }
 
 impl Outbox<'_> {
-    /// Checks that each window has the first unacknowledged rows of `stored`, and that all its messages are sent and will be sent
-    /// again.
-    pub(crate) fn check_invariants(
-        &self,
-        stored: &BTreeSet<(PartitionId, OutboxPosition)>,
-        proposals: &Proposals<'_>,
-    ) {
+    /// Checks that each window has the first unacknowledged rows of `stored`, and that all its messages are sent and
+    /// will be sent again.
+    pub(crate) fn check_invariants(&self, stored: &BTreeSet<(PartitionId, OutboxPosition)>, proposals: &Proposals<'_>) {
         let mut acknowledged = BTreeSet::new();
         for command in proposals.commands() {
             if let Kind::OutboxAcked(acked) = command {
@@ -352,10 +312,7 @@ impl Outbox<'_> {
         let mut rows: BTreeMap<PartitionId, Vec<OutboxPosition>> = BTreeMap::new();
         for (to, position) in stored {
             if acknowledged.contains(&(u32::from(to.0), *position)) {
-                assert!(
-                    !rows.contains_key(to),
-                    "messages to {to} are acknowledged in order"
-                );
+                assert!(!rows.contains_key(to), "messages to {to} are acknowledged in order");
             } else {
                 rows.entry(*to).or_default().push(*position);
             }
@@ -368,15 +325,10 @@ impl Outbox<'_> {
             let window = destination.window.iter();
             let positions: Vec<_> = window.clone().map(|waiting| waiting.position).collect();
             assert!(
-                rows.starts_with(&positions)
-                    && destination.has_more == (positions.len() < rows.len()),
+                rows.starts_with(&positions) && destination.has_more == (positions.len() < rows.len()),
                 "the window {positions:?} has the first of the messages {rows:?} to {to}, and knows of further ones"
             );
-            assert_eq!(
-                positions.last(),
-                Some(&destination.last),
-                "a refill continues after the window"
-            );
+            assert_eq!(positions.last(), Some(&destination.last), "a refill continues after the window");
             let bytes = window.map(Waiting::bytes);
             assert_eq!(destination.window_bytes, bytes.sum::<usize>());
             assert!(positions.len() <= self.options.outbox_window_max);
@@ -401,20 +353,14 @@ mod tests {
     const TO: PartitionId = PartitionId(2);
 
     fn position(lsn: u64) -> OutboxPosition {
-        OutboxPosition {
-            lsn,
-            ..Default::default()
-        }
+        OutboxPosition { lsn, ..Default::default() }
     }
 
     fn acks(positions: &[u64], resend: bool) -> wire::DeliveryAcks {
         wire::DeliveryAcks {
             from: FROM.0.into(),
             to: TO.0.into(),
-            positions: positions
-                .iter()
-                .map(|lsn| to_wire(position(*lsn)))
-                .collect(),
+            positions: positions.iter().map(|lsn| to_wire(position(*lsn))).collect(),
             resend,
         }
     }
@@ -425,11 +371,7 @@ mod tests {
         outbox.poll_send(FROM, &rows, &memory, now).unwrap()
     }
 
-    fn acked(
-        outbox: &mut Outbox<'_>,
-        acks: &wire::DeliveryAcks,
-        now: Instant,
-    ) -> Vec<OutboxPosition> {
+    fn acked(outbox: &mut Outbox<'_>, acks: &wire::DeliveryAcks, now: Instant) -> Vec<OutboxPosition> {
         Vec::from_iter(outbox.on_acks(acks, now).iter().map(|it| it.position))
     }
 
@@ -452,20 +394,14 @@ mod tests {
 
         let mut receiver = Inbound::default();
         // `first` is lost.
-        assert_eq!(
-            receiver.arrive(FROM, &second.messages[0], || None),
-            Arrival::Gap
-        );
+        assert_eq!(receiver.arrive(FROM, &second.messages[0], || None), Arrival::Gap);
         assert!(acked(&mut sender, &acks(&[], true), now).is_empty());
         let again = sent(&mut sender, now).remove(0);
         assert_eq!(again.messages.len(), 3);
         for message in &again.messages {
             assert_eq!(receiver.arrive(FROM, message, || None), Arrival::Next);
         }
-        assert_eq!(
-            receiver.arrive(FROM, &first.messages[0], || None),
-            Arrival::Known
-        );
+        assert_eq!(receiver.arrive(FROM, &first.messages[0], || None), Arrival::Known);
     }
 
     #[test]
@@ -476,14 +412,8 @@ mod tests {
         let post = sent(&mut sender, now).remove(0);
         let mut receiver = Inbound::default();
         let stored = || Some(position(5));
-        assert_eq!(
-            receiver.arrive(FROM, &post.messages[0], stored),
-            Arrival::Known
-        );
-        assert_eq!(
-            receiver.arrive(FROM, &post.messages[1], stored),
-            Arrival::Next
-        );
+        assert_eq!(receiver.arrive(FROM, &post.messages[0], stored), Arrival::Known);
+        assert_eq!(receiver.arrive(FROM, &post.messages[1], stored), Arrival::Next);
     }
 
     #[test]
@@ -493,10 +423,7 @@ mod tests {
         let mut sender = outbox(&options, &[5, 6, 7]);
         assert_eq!(sent(&mut sender, now).len(), 1);
         assert!(sent(&mut sender, now).is_empty());
-        assert_eq!(
-            acked(&mut sender, &acks(&[6], false), now),
-            [position(5), position(6)]
-        );
+        assert_eq!(acked(&mut sender, &acks(&[6], false), now), [position(5), position(6)]);
         assert!(sent(&mut sender, now).is_empty());
         sender.resend_lost(now + sender.options.outbox_resend_after);
         let again = sent(&mut sender, now).remove(0);

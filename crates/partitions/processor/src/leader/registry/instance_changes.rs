@@ -53,16 +53,9 @@ impl InstanceChanges {
     }
 
     /// Answers when there are changes of a service after `known`, or when [`WAIT_MAX`] has passed.
-    pub(crate) fn follow(
-        &mut self,
-        service: String,
-        known: &InstancesPosition,
-        responder: Responder,
-        now: Instant,
-    ) {
+    pub(crate) fn follow(&mut self, service: String, known: &InstancesPosition, responder: Responder, now: Instant) {
         let remembered = self.last - self.recent.len() as u64;
-        let is_known =
-            known.epoch == self.epoch && (remembered..=self.last).contains(&known.change);
+        let is_known = known.epoch == self.epoch && (remembered..=self.last).contains(&known.change);
         if !is_known {
             return responder.answer(self.answer(false, Vec::new()));
         }
@@ -81,20 +74,10 @@ impl InstanceChanges {
     }
 
     /// Remembers a change of a service and tells its followers.
-    pub(crate) fn add(
-        &mut self,
-        service: &str,
-        registered: Option<&Instance>,
-        removed: Vec<String>,
-    ) {
-        let removed = removed.into_iter().map(|id| InstanceChange {
-            id,
-            instance: Bytes::new(),
-        });
-        let registered = registered.map(|instance| InstanceChange {
-            id: instance.id.clone(),
-            instance: instance.encode_to_vec().into(),
-        });
+    pub(crate) fn add(&mut self, service: &str, registered: Option<&Instance>, removed: Vec<String>) {
+        let removed = removed.into_iter().map(|id| InstanceChange { id, instance: Bytes::new() });
+        let registered = registered
+            .map(|instance| InstanceChange { id: instance.id.clone(), instance: instance.encode_to_vec().into() });
         let changes: Vec<_> = removed.chain(registered).collect();
         for change in &changes {
             if CHANGES_MAX <= self.recent.len() {
@@ -105,9 +88,7 @@ impl InstanceChanges {
         }
         for follower in self.followers.remove(service).unwrap_or_default() {
             self.count -= 1;
-            follower
-                .responder
-                .answer(self.answer(true, changes.clone()));
+            follower.responder.answer(self.answer(true, changes.clone()));
         }
     }
 
@@ -127,14 +108,8 @@ impl InstanceChanges {
             let expired = followers.extract_if(.., |follower| follower.expires <= now);
             for follower in expired {
                 self.count -= 1;
-                let nothing = wire::InstanceChanges {
-                    position: Some(position),
-                    complete: true,
-                    changes: Vec::new(),
-                };
-                follower
-                    .responder
-                    .answer(Response::InstanceChanges(nothing));
+                let nothing = wire::InstanceChanges { position: Some(position), complete: true, changes: Vec::new() };
+                follower.responder.answer(Response::InstanceChanges(nothing));
             }
             let first = followers.iter().map(|follower| follower.expires).min();
             next = next.into_iter().chain(first).min();
@@ -152,18 +127,11 @@ impl InstanceChanges {
     }
 
     const fn position(&self) -> InstancesPosition {
-        InstancesPosition {
-            epoch: self.epoch,
-            change: self.last,
-        }
+        InstancesPosition { epoch: self.epoch, change: self.last }
     }
 
     fn answer(&self, complete: bool, changes: Vec<InstanceChange>) -> Response {
-        Response::InstanceChanges(wire::InstanceChanges {
-            position: Some(self.position()),
-            complete,
-            changes,
-        })
+        Response::InstanceChanges(wire::InstanceChanges { position: Some(self.position()), complete, changes })
     }
 }
 
@@ -174,12 +142,7 @@ mod tests {
 
     use super::*;
 
-    fn follow(
-        changes: &mut InstanceChanges,
-        epoch: u64,
-        change: u64,
-        now: Instant,
-    ) -> Receiver<Response> {
+    fn follow(changes: &mut InstanceChanges, epoch: u64, change: u64, now: Instant) -> Receiver<Response> {
         let (sender, receiver) = oneshot::channel();
         let known = InstancesPosition { epoch, change };
         changes.follow("s".to_owned(), &known, Responder::Local(sender), now);
@@ -192,11 +155,7 @@ mod tests {
             return None;
         };
         let ids = answer.changes.into_iter().map(|change| change.id);
-        Some((
-            answer.position.unwrap().change,
-            answer.complete,
-            ids.collect(),
-        ))
+        Some((answer.position.unwrap().change, answer.complete, ids.collect()))
     }
 
     fn remove(changes: &mut InstanceChanges, service: &str, id: &str) {
@@ -207,14 +166,8 @@ mod tests {
     fn a_node_learns_about_changes_that_it_does_not_know() {
         let now = abide_clock::now();
         let mut changes = InstanceChanges::new(Epoch(3));
-        assert_eq!(
-            answered(follow(&mut changes, 0, 0, now)),
-            Some((0, false, vec![]))
-        );
-        assert_eq!(
-            answered(follow(&mut changes, 2, 0, now)),
-            Some((0, false, vec![]))
-        );
+        assert_eq!(answered(follow(&mut changes, 0, 0, now)), Some((0, false, vec![])));
+        assert_eq!(answered(follow(&mut changes, 2, 0, now)), Some((0, false, vec![])));
         let waits = follow(&mut changes, 3, 0, now);
         remove(&mut changes, "other", "x");
         remove(&mut changes, "s", "a");
@@ -239,10 +192,7 @@ mod tests {
             remove(&mut changes, "other", "x");
         }
         let last = CHANGES_MAX as u64 + 1;
-        assert_eq!(
-            answered(follow(&mut changes, 3, 0, now)),
-            Some((last, false, vec![]))
-        );
+        assert_eq!(answered(follow(&mut changes, 3, 0, now)), Some((last, false, vec![])));
         assert_eq!(answered(follow(&mut changes, 3, 1, now)), None);
     }
 }

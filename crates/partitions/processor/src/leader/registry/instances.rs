@@ -23,10 +23,7 @@ pub(crate) struct Registry {
 
 impl Registry {
     pub(crate) fn new(epoch: Epoch) -> Self {
-        Self {
-            leases: Leases::default(),
-            changes: InstanceChanges::new(epoch),
-        }
+        Self { leases: Leases::default(), changes: InstanceChanges::new(epoch) }
     }
 
     /// Registers or removes an instance, records its heartbeat, which is not in the log, or returns changes.
@@ -43,12 +40,10 @@ impl Registry {
                 return responder.answer(Response::Stopped(reason.to_owned()));
             }
             Some(InstanceRequestKind::Renew(_)) => {
-                return responder.answer(
-                    match self.leases.renew(service, id, abide_clock::now()) {
-                        true => Response::Done,
-                        false => Response::NotFound,
-                    },
-                );
+                return responder.answer(match self.leases.renew(service, id, abide_clock::now()) {
+                    true => Response::Done,
+                    false => Response::NotFound,
+                });
             }
             Some(InstanceRequestKind::Follow(known)) => {
                 let now = abide_clock::now();
@@ -67,20 +62,15 @@ impl Registry {
             None => None,
         };
         match command {
-            Some(command) => (partition.proposals).propose(
-                Kind::ChangeInstances(Box::new(command)),
-                Callback::Reply(responder),
-            ),
+            Some(command) => {
+                (partition.proposals).propose(Kind::ChangeInstances(Box::new(command)), Callback::Reply(responder))
+            }
             None => responder.answer(Response::NotFound),
         }
     }
 
     /// Tells a scan when instances sent their last heartbeat. `wall` is the time of day.
-    pub(crate) fn describe_heartbeats(
-        &self,
-        wall: Timestamp,
-        question: Question<(String, String), Timestamp>,
-    ) {
+    pub(crate) fn describe_heartbeats(&self, wall: Timestamp, question: Question<(String, String), Timestamp>) {
         let now = abide_clock::now();
         let known = question.about.iter().map(|(service, id)| {
             let silence = self.leases.silence(service, id, now)?;

@@ -19,8 +19,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// If most instances of a service are silent, the network is a likelier cause than the instances. They stay listed for
 /// this time after the end of their leases.
 const PRESERVED: Duration = Duration::from_secs(600);
-/// An instance counts as silent after this time, in which it has missed a heartbeat. Instances that fall silent together
-/// reach the ends of their leases one by one, because their last heartbeats were up to ten seconds apart.
+/// An instance counts as silent after this time, in which it has missed a heartbeat. Instances that fall silent
+/// together reach the ends of their leases one by one, because their last heartbeats were up to ten seconds apart.
 const SILENT_AFTER: Duration = Duration::from_secs(15);
 /// They also return one by one. The last ones have this time after most have returned.
 const RETURN_TIME: Duration = Duration::from_secs(12);
@@ -51,10 +51,7 @@ impl Leases {
     /// Reads the instances. Their leases start now.
     pub(crate) fn load(store: &dyn Store, now: Instant) -> Result<Self, StoreError> {
         let mut leases = Self::default();
-        let range = (
-            keys::table_start(Table::Instance),
-            keys::table_end(Table::Instance),
-        );
+        let range = (keys::table_start(Table::Instance), keys::table_end(Table::Instance));
         store.scan(&range.0, &range.1, &mut |key, value| {
             if let Some((service, id)) = keys::parse_instance(key)
                 && let Ok(instance) = state::Instance::decode(value.clone())
@@ -68,10 +65,7 @@ impl Leases {
 
     /// Starts the lease of an instance.
     pub(crate) fn register(&mut self, service: String, id: String, position: u64, now: Instant) {
-        let lease = Lease {
-            position,
-            heartbeat: now,
-        };
+        let lease = Lease { position, heartbeat: now };
         let service = self.services.entry(service).or_default();
         service.instances.insert(id, lease);
         self.next_check.get_or_insert(now + CHECK_INTERVAL);
@@ -127,20 +121,13 @@ impl Service {
     fn expire(&mut self, name: &str, now: Instant) -> Option<ChangeInstances> {
         let silent_for = |lease: &Lease, time: Duration| lease.heartbeat + time < now;
         let silent = self.instances.values();
-        let silent = silent
-            .filter(|lease| silent_for(lease, SILENT_AFTER))
-            .count();
+        let silent = silent.filter(|lease| silent_for(lease, SILENT_AFTER)).count();
         let all = self.instances.len();
         let has_expired = self.instances.values().any(|it| silent_for(it, LEASE));
         let most_are_silent = has_expired && PRESERVED_MIN <= all && all < 2 * silent;
         let preserved = self.preserves_until.is_some_and(|until| now < until);
         if most_are_silent && !preserved {
-            tracing::warn!(
-                service = name,
-                silent,
-                all,
-                "keeps silent instances, because most of them are silent"
-            );
+            tracing::warn!(service = name, silent, all, "keeps silent instances, because most of them are silent");
         }
         if most_are_silent {
             self.preserves_until = Some(now + RETURN_TIME);
@@ -149,26 +136,14 @@ impl Service {
         let patience = LEASE + if preserves { PRESERVED } else { Duration::ZERO };
         let expired = self.instances.iter();
         let expired = expired.filter(|(_, lease)| silent_for(lease, patience));
-        let expired: Vec<_> = expired
-            .map(|(id, lease)| (id.as_str(), lease.position))
-            .collect();
+        let expired: Vec<_> = expired.map(|(id, lease)| (id.as_str(), lease.position)).collect();
         (!expired.is_empty()).then(|| removal(name, expired))
     }
 }
 
-fn removal<'a>(
-    service: &str,
-    instances: impl IntoIterator<Item = (&'a str, u64)>,
-) -> ChangeInstances {
-    let remove = instances.into_iter().map(|(id, position)| RemovedInstance {
-        id: id.to_owned(),
-        position,
-    });
-    ChangeInstances {
-        service: service.to_owned(),
-        register: None,
-        remove: remove.collect(),
-    }
+fn removal<'a>(service: &str, instances: impl IntoIterator<Item = (&'a str, u64)>) -> ChangeInstances {
+    let remove = instances.into_iter().map(|(id, position)| RemovedInstance { id: id.to_owned(), position });
+    ChangeInstances { service: service.to_owned(), register: None, remove: remove.collect() }
 }
 
 #[cfg(test)]

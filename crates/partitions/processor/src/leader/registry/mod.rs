@@ -1,6 +1,7 @@
 //! The instances of services that clients discover by name.
 //!
-//! Start at [`instances`]. [`leases`] removes silent instances, and [`instance_changes`] informs the nodes that follow a service.
+//! Start at [`instances`]. [`leases`] removes silent instances, and [`instance_changes`] informs the nodes that follow
+//! a service.
 
 pub(super) mod instance_changes;
 pub(super) mod instances;

@@ -1,7 +1,7 @@
 //! Checks a handler's call of the built-in object for streams, before it is proposed.
 //!
-//! The state machine knows neither the settings of services nor JSON. The verdict is therefore part of the command, and all
-//! replicas follow it. Start at [`check_call`].
+//! The state machine knows neither the settings of services nor JSON. The verdict is therefore part of the command, and
+//! all replicas follow it. Start at [`check_call`].
 
 use abide_partition_client::streams::{APPEND_BYTES_MAX, limits_of, not_enabled};
 use abide_schema::Schema;
@@ -13,26 +13,16 @@ use serde::de::IgnoredAny;
 /// What the call in `entry` does, or why it is rejected.
 pub(crate) fn check_call(schema: &Schema, entry: &RawEntry) -> StreamCall {
     checked(schema, entry).unwrap_or_else(|(code, message)| StreamCall {
-        rejection: Some(Failure {
-            code,
-            message,
-            ..Failure::default()
-        }),
+        rejection: Some(Failure { code, message, ..Failure::default() }),
         ..StreamCall::default()
     })
 }
 
 fn checked(schema: &Schema, entry: &RawEntry) -> Result<StreamCall, (u32, String)> {
     let (key, handler, parameter, has_options) = match Command::decode(entry) {
-        Ok(Command::Call(it)) => (
-            it.key,
-            it.handler,
-            it.parameter,
-            it.idempotency_key.or(it.scope).is_some(),
-        ),
+        Ok(Command::Call(it)) => (it.key, it.handler, it.parameter, it.idempotency_key.or(it.scope).is_some()),
         Ok(Command::OneWayCall(it)) => {
-            let has_options =
-                it.idempotency_key.or(it.scope).is_some() || it.invoke_at != Timestamp(0);
+            let has_options = it.idempotency_key.or(it.scope).is_some() || it.invoke_at != Timestamp(0);
             (it.key, it.handler, it.parameter, has_options)
         }
         _ => return Err((400, "invalid call of a stream".to_owned())),
@@ -43,39 +33,22 @@ fn checked(schema: &Schema, entry: &RawEntry) -> Result<StreamCall, (u32, String
     }
     let path = StreamPath::parse(None, &key).map_err(|error| (400, error.to_string()))?;
     let settings = schema.service(&path.service).map(|it| it.streams);
-    let settings =
-        (settings.ok().filter(|it| it.enabled)).ok_or_else(|| (404, not_enabled(&path.service)))?;
+    let settings = (settings.ok().filter(|it| it.enabled)).ok_or_else(|| (404, not_enabled(&path.service)))?;
     let handler = match handler.as_str() {
         "append" if APPEND_BYTES_MAX < parameter.len() => {
-            return Err((
-                413,
-                "cannot append: the message is larger than 4 MiB".to_owned(),
-            ));
+            return Err((413, "cannot append: the message is larger than 4 MiB".to_owned()));
         }
         "append" => {
             let text = std::str::from_utf8(&parameter).unwrap_or_default();
             let json = serde_json::from_str::<IgnoredAny>(text);
-            json.map_err(|error| {
-                (
-                    400,
-                    format!("cannot append: the message is not JSON: {error}"),
-                )
-            })?;
+            json.map_err(|error| (400, format!("cannot append: the message is not JSON: {error}")))?;
             StreamHandler::AppendMessage
         }
         "close" => StreamHandler::Close,
         "own" => StreamHandler::Own,
         _ => {
-            return Err((
-                404,
-                "a stream has only the handlers 'append', 'close' and 'own'".to_owned(),
-            ));
+            return Err((404, "a stream has only the handlers 'append', 'close' and 'own'".to_owned()));
         }
     };
-    Ok(StreamCall {
-        rejection: None,
-        path: Some(path),
-        limits: Some(limits_of(settings)),
-        handler: handler as i32,
-    })
+    Ok(StreamCall { rejection: None, path: Some(path), limits: Some(limits_of(settings)), handler: handler as i32 })
 }

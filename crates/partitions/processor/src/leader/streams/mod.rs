@@ -1,5 +1,5 @@
-//! Serves streams: [`Writers`] proposes the commands of clients, [`Readers`] answers reads, and [`check_call`] prepares what
-//! handlers write.
+//! Serves streams: [`Writers`] proposes the commands of clients, [`Readers`] answers reads, and [`check_call`] prepares
+//! what handlers write.
 
 mod calls;
 mod readers;

@@ -1,7 +1,8 @@
 //! Answers the reads of streams, and holds those that wait for an append. Start at [`Readers::read`].
 //!
-//! A deposed leader does not know what its successor has accepted. It must not say that a stream ends here or does not exist, so
-//! such an answer waits for the commit of another record. Waiting readers need none for an append, which has just been committed.
+//! A deposed leader does not know what its successor has accepted. It must not say that a stream ends here or does not
+//! exist, so such an answer waits for the commit of another record. Waiting readers need none for an append, which has
+//! just been committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,9 +10,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Response, STREAM_WAIT_MAX};
-use abide_state_machine::proto::{
-    ChangeStream, Purge, ReadStream, StreamOperation, StreamStatus, command::Kind,
-};
+use abide_state_machine::proto::{ChangeStream, Purge, ReadStream, StreamOperation, StreamStatus, command::Kind};
 use abide_state_machine::streams::{self, Read, StreamId};
 use abide_types::{Feature, Timestamp, error_chain};
 
@@ -39,19 +38,13 @@ struct Waiting {
 
 impl Readers {
     /// Answers a read now, after a commit, or when its stream changes.
-    pub(crate) fn read(
-        &mut self,
-        partition: &mut Partition<'_>,
-        request: Box<ReadStream>,
-        responder: Responder,
-    ) {
+    pub(crate) fn read(&mut self, partition: &mut Partition<'_>, request: Box<ReadStream>, responder: Responder) {
         let (id, Read { page, stream }) = match read(partition, &request) {
             Ok(read) => read,
             Err(reason) => return responder.answer(Response::Stopped(reason)),
         };
         let now = partition.context.now();
-        let renews =
-            !request.only_describes && stream.as_ref().is_some_and(|it| it.needs_renewal(now));
+        let renews = !request.only_describes && stream.as_ref().is_some_and(|it| it.needs_renewal(now));
         let is_final = page.status() != StreamStatus::Done || page.is_up_to_date && !request.waits;
         if renews || is_final {
             return confirm(partition, request, responder, renews);
@@ -67,14 +60,7 @@ impl Readers {
         let until = abide_clock::now() + (left / 2).clamp(WAIT_MIN, STREAM_WAIT_MAX);
         self.next += 1;
         self.ends.insert((until, (id, self.next)));
-        self.waiting.insert(
-            (id, self.next),
-            Waiting {
-                request,
-                responder,
-                until,
-            },
-        );
+        self.waiting.insert((id, self.next), Waiting { request, responder, until });
         partition.deadlines.touch(Deadline::StreamReaders);
     }
 
@@ -88,10 +74,7 @@ impl Readers {
 
     /// Answers the reads that wait for a stream.
     pub(crate) fn on_change(&mut self, partition: &Partition<'_>, id: StreamId) {
-        for (key, it) in self
-            .waiting
-            .extract_if((id, 0)..=(id, u64::MAX), |_, _| true)
-        {
+        for (key, it) in self.waiting.extract_if((id, 0)..=(id, u64::MAX), |_, _| true) {
             self.ends.remove(&(it.until, key));
             Self::answer(partition, &it.request, it.responder);
         }
@@ -105,10 +88,7 @@ impl Readers {
     /// Lets the reads that have waited long enough learn that nothing has changed.
     pub(crate) fn expire(&mut self, partition: &mut Partition<'_>, now: Instant) {
         while self.next_expiry().is_some_and(|until| until <= now)
-            && let Some(it) = self
-                .ends
-                .pop_first()
-                .and_then(|(_, key)| self.waiting.remove(&key))
+            && let Some(it) = self.ends.pop_first().and_then(|(_, key)| self.waiting.remove(&key))
         {
             if !it.responder.is_known_to_be_gone() {
                 confirm(partition, it.request, it.responder, false);
@@ -118,20 +98,14 @@ impl Readers {
 }
 
 fn read(partition: &Partition<'_>, request: &ReadStream) -> Result<(StreamId, Read), String> {
-    let id =
-        StreamId::from_bytes(&request.id).filter(|_| Feature::Streams.is_in(partition.version));
+    let id = StreamId::from_bytes(&request.id).filter(|_| Feature::Streams.is_in(partition.version));
     let id = id.ok_or("a node of the cluster does not support streams yet")?;
     let read = streams::read(&*partition.store, &id, request, partition.context.expiry());
     Ok((id, read.map_err(|error| error_chain(&error))?))
 }
 
 /// Answers a read when another record is committed, which `renews` the stream or does nothing.
-fn confirm(
-    partition: &mut Partition<'_>,
-    request: Box<ReadStream>,
-    responder: Responder,
-    renews: bool,
-) {
+fn confirm(partition: &mut Partition<'_>, request: Box<ReadStream>, responder: Responder, renews: bool) {
     let command = match renews {
         true => Kind::ChangeStream(Box::new(ChangeStream {
             id: request.id.clone(),

@@ -1,7 +1,7 @@
 //! Proposes the commands that clients send to streams.
 //!
-//! Appends start no attempts, so the scheduler never sees them. They share the queue of commands with calls, though. Each stream
-//! can therefore have only 64 commands or 8 MiB on their way into the log. Start at [`Writers::propose`].
+//! Appends start no attempts, so the scheduler never sees them. They share the queue of commands with calls, though.
+//! Each stream can therefore have only 64 commands or 8 MiB on their way into the log. Start at [`Writers::propose`].
 
 use std::sync::Arc;
 
@@ -32,27 +32,20 @@ impl Writers {
         mut change: Box<ChangeStream>,
         responder: Responder,
     ) {
-        let Some(id) =
-            StreamId::from_bytes(&change.id).filter(|_| Feature::Streams.is_in(partition.version))
-        else {
+        let Some(id) = StreamId::from_bytes(&change.id).filter(|_| Feature::Streams.is_in(partition.version)) else {
             let mut reply = Box::<StreamReply>::default();
             reply.set_status(StreamStatus::Unsupported);
             return responder.answer(Response::StreamReply(reply));
         };
         let places = change.data.len().div_ceil(BYTES_A_PLACE).clamp(1, PLACES);
-        let free = self
-            .0
-            .entry(id)
-            .or_insert_with(|| Arc::new(Semaphore::new(PLACES)));
+        let free = self.0.entry(id).or_insert_with(|| Arc::new(Semaphore::new(PLACES)));
         let Ok(permit) = Arc::clone(free).try_acquire_many_owned(places as u32) else {
             return responder.answer(Response::Refused(Refusal::Key));
         };
         // Only handlers have these.
         (change.sink, change.owner) = (None, None);
         let callback = Callback::ChangeStream(id, permit, responder);
-        partition
-            .proposals
-            .propose(Kind::ChangeStream(change), callback);
+        partition.proposals.propose(Kind::ChangeStream(change), callback);
     }
 
     /// A command is applied.

@@ -10,19 +10,12 @@ use crate::limits::ProcessorOptions;
 
 /// One invocation of each lane fits into memory.
 fn check(steps: &str, expected: Expect) {
-    let limits = Limits {
-        window: 1,
-        failing_retries_rate: NonZeroU32::MAX,
-        ..Limits::default()
-    };
+    let limits = Limits { window: 1, failing_retries_rate: NonZeroU32::MAX, ..Limits::default() };
     check_limited(limits, steps, expected);
 }
 
 fn check_limited(limits: Limits, steps: &str, expected: Expect) {
-    let options = ProcessorOptions {
-        scheduler: limits,
-        ..ProcessorOptions::default()
-    };
+    let options = ProcessorOptions { scheduler: limits, ..ProcessorOptions::default() };
     check_with(options, steps, expected);
 }
 
@@ -249,11 +242,7 @@ fn a_handler_that_has_all_slots_does_not_get_the_reserved_ones() {
 
 #[test]
 fn a_failing_handler_has_limited_retries_until_one_succeeds() {
-    let limits = Limits {
-        failing_min: 1,
-        failing_retries_rate: NonZeroU32::MIN,
-        ..Limits::default()
-    };
+    let limits = Limits { failing_min: 1, failing_retries_rate: NonZeroU32::MIN, ..Limits::default() };
     check_limited(
         limits,
         "send a; send b; send c

@@ -6,9 +6,9 @@ use std::mem;
 use std::sync::Arc;
 
 use abide_log::{
-    Admission, Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, ChainStore,
-    ChainStoreError, FenceReply, FenceRequest, LocalLog, LogChain, PublishedChain, ReadOutcome,
-    ReadReply, ReadRequest, Record, Refusal, ReplicaLog, StorageId, TailReply,
+    Admission, Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, ChainStore, ChainStoreError, FenceReply,
+    FenceRequest, LocalLog, LogChain, PublishedChain, ReadOutcome, ReadReply, ReadRequest, Record, Refusal, ReplicaLog,
+    StorageId, TailReply,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
@@ -72,9 +72,7 @@ impl LocalLog for MemoryLog {
         let (epoch, count) = (request.epoch, request.records.len());
         let admission = match is_full && 0 < count && !request.reserve {
             true => Admission::Answer(AppendOutcome::Refused(Refusal::DiskFull)),
-            false => {
-                (log.replica).append(epoch, request.base, request.first, count, request.committed)
-            }
+            false => (log.replica).append(epoch, request.base, request.first, count, request.committed),
         };
         let outcome = match admission {
             Admission::Answer(outcome) => outcome,
@@ -88,13 +86,7 @@ impl LocalLog for MemoryLog {
                 AppendOutcome::Stored { tail }
             }
         };
-        let reply = AppendReply {
-            partition: request.partition,
-            epoch,
-            storage: STORAGE,
-            is_full,
-            outcome,
-        };
+        let reply = AppendReply { partition: request.partition, epoch, storage: STORAGE, is_full, outcome };
         if logs.stalled {
             logs.replies.push((answer, reply));
             return;
@@ -109,10 +101,7 @@ impl LocalLog for MemoryLog {
             let log = logs.logs.entry(request.partition).or_default();
             log.replica.fence(request.epoch, request.segment)
         };
-        answer(FenceReply {
-            storage: STORAGE,
-            outcome,
-        });
+        answer(FenceReply { storage: STORAGE, outcome });
     }
 
     fn read_cached(&self, request: &ReadRequest) -> Option<ReadReply> {
@@ -126,17 +115,10 @@ impl LocalLog for MemoryLog {
                 let end = request.end.unwrap_or(committed).min(tail);
                 let range = (request.epoch, request.from)..(request.epoch, end.max(request.from));
                 let records = log.records.range(range).map(|(_, record)| record.clone());
-                ReadOutcome::Records {
-                    records: records.collect(),
-                    tail,
-                    committed,
-                }
+                ReadOutcome::Records { records: records.collect(), tail, committed }
             }
         };
-        Some(ReadReply {
-            storage: STORAGE,
-            outcome,
-        })
+        Some(ReadReply { storage: STORAGE, outcome })
     }
 
     fn read(self: Arc<Self>, request: ReadRequest) -> BoxFuture<'static, Option<ReadReply>> {
@@ -182,10 +164,7 @@ pub struct MemoryChains(Mutex<BTreeMap<PartitionId, VersionedChain>>);
 type VersionedChain = (u64, watch::Sender<Arc<LogChain>>);
 
 impl ChainStore for MemoryChains {
-    fn load(
-        &self,
-        partition: PartitionId,
-    ) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
+    fn load(&self, partition: PartitionId) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
         let mut chains = self.0.lock();
         let (version, chain) = chains.entry(partition).or_default();
         let loaded = (*version, (**chain.borrow()).clone());

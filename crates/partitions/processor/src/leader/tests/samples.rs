@@ -2,9 +2,7 @@
 
 use abide_invoker::api::{Effect, PinnedDeployment};
 use abide_service_protocol::{MessageType, RawEntry};
-use abide_types::{
-    DeploymentId, HandlerKind, InvocationId, InvocationTarget, PartitionKey, ServiceKind,
-};
+use abide_types::{DeploymentId, HandlerKind, InvocationId, InvocationTarget, PartitionKey, ServiceKind};
 
 pub(super) fn greeter() -> InvocationTarget {
     InvocationTarget {
@@ -27,23 +25,13 @@ pub(super) fn clock(key: &str) -> InvocationTarget {
 }
 
 pub(super) fn command(ty: MessageType, message: &impl prost::Message, ack: bool) -> Effect {
-    let entry = RawEntry {
-        ty: ty.code(),
-        payload: message.encode_to_vec().into(),
-    };
-    Effect::Command {
-        entry,
-        callee: None,
-        ack,
-    }
+    let entry = RawEntry { ty: ty.code(), payload: message.encode_to_vec().into() };
+    Effect::Command { entry, callee: None, ack }
 }
 
 /// The first effect of an attempt.
 pub(super) fn pinned() -> Effect {
-    Effect::Pinned(PinnedDeployment {
-        deployment: DeploymentId(7),
-        protocol: 5,
-    })
+    Effect::Pinned(PinnedDeployment { deployment: DeploymentId(7), protocol: 5 })
 }
 
 /// An id that contains the name.

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use abide_schema::{
-    Discovered, HttpVersion, RegisterOptions, Schema, ServiceChanges, register, update_service,
-};
+use abide_schema::{Discovered, HttpVersion, RegisterOptions, Schema, ServiceChanges, register, update_service};
 use abide_service_protocol::manifest;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{DeploymentId, Timestamp};
@@ -29,19 +27,11 @@ pub fn schema() -> Schema {
         sdk_version: None,
         manifest: manifest.expect("a valid manifest"),
     };
-    let options = RegisterOptions {
-        id: DeploymentId(1),
-        at: Timestamp(1),
-        force: false,
-        breaking: false,
-        routing_headers: &[],
-    };
+    let options =
+        RegisterOptions { id: DeploymentId(1), at: Timestamp(1), force: false, breaking: false, routing_headers: &[] };
     let registered = register(&Schema::default(), discovered, &options);
     let schema = registered.expect("a valid deployment").0;
-    let changes = ServiceChanges {
-        state_retention: Some(Some(Duration::from_secs(100))),
-        ..ServiceChanges::default()
-    };
+    let changes = ServiceChanges { state_retention: Some(Some(Duration::from_secs(100))), ..ServiceChanges::default() };
     update_service(&schema, "Clock", &changes).expect("an object")
 }
 

@@ -1,7 +1,7 @@
 //! A partition in memory: steps in, a transcript of answers and attempts out.
 //!
-//! The log, the metadata, the clock and the handlers are under the control of the test. Only the partition store is real.
-//! Another partition is on the same node, where the test receives its messages.
+//! The log, the metadata, the clock and the handlers are under the control of the test. Only the partition store is
+//! real. Another partition is on the same node, where the test receives its messages.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -12,20 +12,17 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use abide_clock::agreement::Times;
 use abide_invoker::api::{
-    Attempt, AttemptFailure, AttemptHandle, AttemptId, Effect, Effects, RelatedCommand, Retry,
-    ToAttempt,
+    Attempt, AttemptFailure, AttemptHandle, AttemptId, Effect, Effects, RelatedCommand, Retry, ToAttempt,
 };
-use abide_log::{
-    BoxFuture, FenceRequest, LocalLog as _, LogClient, SegmentWriter, TakeOverRequest, take_over,
-};
+use abide_log::{BoxFuture, FenceRequest, LocalLog as _, LogClient, SegmentWriter, TakeOverRequest, take_over};
 use abide_metadata::{ClusterDocument, PartitionEntry, PartitionTable, Versioned, View, keys};
 use abide_partition_client::Responder;
 use abide_partition_client::api::{DeploymentChoice, Outcome};
 use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
 use abide_rpc::proto::partition::{
-    ArchiveReply, ArchiveRequest, AskForStarts, DeliveryAcks, Hold, Position, Post, Progress,
-    archive_reply, archive_request, post,
+    ArchiveReply, ArchiveRequest, AskForStarts, DeliveryAcks, Hold, Position, Post, Progress, archive_reply,
+    archive_request, post,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_schema::{Limits, Precondition, RuleBook, RuleChange};
@@ -33,8 +30,8 @@ use abide_service_protocol::{Failure, MessageType, Notification, RawEntry, proto
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{StateMachine, VERSION};
 use abide_types::{
-    Epoch, Generation, InvocationId, InvocationTarget, Lsn, NodeId, NodeIncarnation, PartitionId,
-    PartitionKey, Timestamp,
+    Epoch, Generation, InvocationId, InvocationTarget, Lsn, NodeId, NodeIncarnation, PartitionId, PartitionKey,
+    Timestamp,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -58,10 +55,7 @@ use crate::status::Statuses;
 const PARTITION: PartitionId = PartitionId(0);
 /// The other partition.
 const PEER: PartitionId = PartitionId(1);
-const NODE: NodeIncarnation = NodeIncarnation {
-    node: NodeId(1),
-    generation: Generation(1),
-};
+const NODE: NodeIncarnation = NodeIncarnation { node: NodeId(1), generation: Generation(1) };
 
 thread_local! {
     /// The time of day. Each test has a thread of its own.
@@ -119,12 +113,7 @@ impl RunAttempts for Handlers {
         Box::pin(async move { slots.acquire_owned().await.ok() })
     }
 
-    fn start(
-        &self,
-        slot: OwnedSemaphorePermit,
-        attempt: Attempt,
-        effects: mpsc::Sender<Effects>,
-    ) -> AttemptHandle {
+    fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
         let (sender, messages) = mpsc::channel(16);
         self.started.lock().push(Running {
             name: (attempt.idempotency_key).unwrap_or_else(|| name(attempt.invocation)),
@@ -136,10 +125,7 @@ impl RunAttempts for Handlers {
             _messages: messages,
             _slot: slot,
         });
-        AttemptHandle {
-            sender,
-            guard: CancellationToken::new().drop_guard(),
-        }
+        AttemptHandle { sender, guard: CancellationToken::new().drop_guard() }
     }
 }
 
@@ -192,11 +178,7 @@ impl World {
         let stores = PartitionStores::open(dir.path().join("stores"), StoreOptions::default());
         let store = stores.and_then(|stores| stores.partition(PARTITION));
         let store = store.expect("a new store");
-        let identity = Identity {
-            fingerprint: 1,
-            node: NODE.node,
-            generation: NODE.generation,
-        };
+        let identity = Identity { fingerprint: 1, node: NODE.node, generation: NODE.generation };
         let fabric = Fabric::new(identity, FabricOptions::default());
         let log = Arc::new(MemoryLog::default());
         let handlers = Arc::new(Handlers::new());
@@ -306,9 +288,7 @@ impl World {
             ["call", name] => self.invoke(name, &greeter(), Mode::Call, Duration::ZERO),
             ["send", name] => self.invoke(name, &greeter(), Mode::Send, Duration::ZERO),
             ["send", name, "to", key] => self.invoke(name, &clock(key), Mode::Send, Duration::ZERO),
-            ["send", name, "in", delay] => {
-                self.invoke(name, &greeter(), Mode::Send, seconds(delay))
-            }
+            ["send", name, "in", delay] => self.invoke(name, &greeter(), Mode::Send, seconds(delay)),
             ["send", name, count, "times"] => {
                 for _ in 0..count.parse().expect("a number") {
                     self.invoke(name, &greeter(), Mode::Send, Duration::ZERO);
@@ -336,11 +316,7 @@ impl World {
             ["count"] => self.count(),
             ["describe", name] => self.ask(Request::Get(id(name))),
             ["ask", "for", "starts"] => {
-                let ask = AskForStarts {
-                    from: PEER.0.into(),
-                    number: 1,
-                    ..Default::default()
-                };
+                let ask = AskForStarts { from: PEER.0.into(), number: 1, ..Default::default() };
                 let kind = Some(post::Kind::AskForStarts(ask));
                 self.context.inbox.post(NODE.node, Post { kind });
             }
@@ -364,18 +340,13 @@ impl World {
                 let read = protocol::GetEagerStateCommand {
                     key: vec![b'k'; 1000 * size].into(),
                     name: String::new(),
-                    result: Some(protocol::get_eager_state_command::Result::Void(
-                        protocol::Void::default(),
-                    )),
+                    result: Some(protocol::get_eager_state_command::Result::Void(protocol::Void::default())),
                 };
                 let read = command(MessageType::GetEagerState, &read, false);
                 self.report(name, vec![read]).await;
             }
             ["set", "state", "in", name] => {
-                let set = protocol::SetStateCommand {
-                    value: Some(protocol::Value::default()),
-                    ..Default::default()
-                };
+                let set = protocol::SetStateCommand { value: Some(protocol::Value::default()), ..Default::default() };
                 let set = command(MessageType::SetState, &set, false);
                 self.report(name, vec![set]).await;
             }
@@ -385,21 +356,11 @@ impl World {
             ["cancel", name] => self.operate(name, state::Operation::Cancel),
             ["kill", name] => self.operate(name, state::Operation::Kill),
             ["pause", name] => self.operate(name, state::Operation::Pause),
-            ["rule", subject, "paused"] => self.limit(
-                subject,
-                Limits {
-                    paused: true,
-                    ..Limits::default()
-                },
-            ),
+            ["rule", subject, "paused"] => self.limit(subject, Limits { paused: true, ..Limits::default() }),
             ["rule", subject, "open"] => self.limit(subject, Limits::default()),
-            ["rule", subject, "at", "most", count] => self.limit(
-                subject,
-                Limits {
-                    concurrency: Some(count.parse().expect("a number")),
-                    ..Limits::default()
-                },
-            ),
+            ["rule", subject, "at", "most", count] => {
+                self.limit(subject, Limits { concurrency: Some(count.parse().expect("a number")), ..Limits::default() })
+            }
             ["wait", time] => self.set_time(NOW.get().plus(seconds(time))),
             ["set", "clock", "to", time] => self.set_time(Timestamp(0).plus(seconds(time))),
             ["pass", millis, "ms"] => pass(millis.parse().expect("a number")).await,
@@ -418,14 +379,11 @@ impl World {
             ["fence", "log"] => self.fence(),
             ["reelect"] => self.reelect().await,
             ["hold"] => self.ask(Request::SnapshotRepository(ArchiveRequest {
-                kind: Some(archive_request::Kind::Hold(Hold {
-                    id: 1,
-                    lease_ms: 30_000,
-                })),
+                kind: Some(archive_request::Kind::Hold(Hold { id: 1, lease_ms: 30_000 })),
             })),
-            ["release"] => self.ask(Request::SnapshotRepository(ArchiveRequest {
-                kind: Some(archive_request::Kind::Release(1)),
-            })),
+            ["release"] => {
+                self.ask(Request::SnapshotRepository(ArchiveRequest { kind: Some(archive_request::Kind::Release(1)) }))
+            }
             _ => panic!("unknown action '{step}'"),
         }
     }
@@ -433,10 +391,7 @@ impl World {
     fn count(&mut self) {
         let status = &self.context.statuses.all()[&PARTITION];
         let (step, invoked, on_disk) = (self.step, status.invoked, status.load.on_disk);
-        let _ = writeln!(
-            self.transcript,
-            "{step} {invoked} invoked, {on_disk} on disk"
-        );
+        let _ = writeln!(self.transcript, "{step} {invoked} invoked, {on_disk} on disk");
     }
 
     /// Notes the number of records that were applied since the last count.
@@ -474,10 +429,7 @@ impl World {
     /// Creates a schedule whose runs belong to this partition. It may be late by 20 seconds.
     fn schedule(&mut self, interval: Duration) {
         let definition = state::ScheduleDefinition {
-            times: Some(state::ScheduleTimes {
-                interval_ms: interval.as_millis() as u64,
-                ..Default::default()
-            }),
+            times: Some(state::ScheduleTimes { interval_ms: interval.as_millis() as u64, ..Default::default() }),
             service: "Clock".to_owned(),
             key: Some("k1".to_owned()),
             handler: "tick".to_owned(),
@@ -564,10 +516,7 @@ impl World {
 
     async fn begin_step(&mut self, name: &str, ack: bool) {
         self.last_run += 1;
-        let run = protocol::RunCommand {
-            result_completion_id: self.last_run,
-            ..Default::default()
-        };
+        let run = protocol::RunCommand { result_completion_id: self.last_run, ..Default::default() };
         let effects = vec![pinned(), command(MessageType::Run, &run, ack)];
         self.report(name, effects).await;
     }
@@ -580,9 +529,7 @@ impl World {
         let signal = protocol::SendSignalCommand {
             target_invocation_id: target.to_string(),
             signal_id: Some(protocol::send_signal_command::SignalId::Idx(17)),
-            result: Some(protocol::send_signal_command::Result::Void(
-                protocol::Void::default(),
-            )),
+            result: Some(protocol::send_signal_command::Result::Void(protocol::Void::default())),
             ..Default::default()
         };
         let signal = command(MessageType::SendSignal, &signal, false);
@@ -605,12 +552,8 @@ impl World {
 
     /// Another node takes the log over, and this one has not heard of it.
     fn fence(&self) {
-        let fence = FenceRequest {
-            partition: PARTITION,
-            epoch: self.epoch.next(),
-            segment: self.epoch,
-            recovery: None,
-        };
+        let fence =
+            FenceRequest { partition: PARTITION, epoch: self.epoch.next(), segment: self.epoch, recovery: None };
         self.log.fence(fence, Box::new(|_| ()));
     }
 
@@ -651,10 +594,7 @@ impl World {
         };
         let rules = self.rules.with(&[change], NOW.get());
         self.rules = rules.expect("no precondition");
-        let stored = Versioned {
-            version: self.rules.version(),
-            value: self.rules.to_json().into(),
-        };
+        let stored = Versioned { version: self.rules.version(), value: self.rules.to_json().into() };
         self.publish(|view| view.set_raw(keys::LIMITS, stored));
     }
 
@@ -727,11 +667,7 @@ impl World {
 
 fn times() -> Times {
     let system = |at: Timestamp| UNIX_EPOCH + Duration::from_millis(at.0);
-    Times {
-        current: system(NOW.get()),
-        expiry: system(EXPIRY.get().unwrap_or(NOW.get())),
-        latest: system(NOW.get()),
-    }
+    Times { current: system(NOW.get()), expiry: system(EXPIRY.get().unwrap_or(NOW.get())), latest: system(NOW.get()) }
 }
 
 fn describe(response: Response) -> String {
@@ -742,12 +678,10 @@ fn describe(response: Response) -> String {
             Outcome::Value(value) => format!("'{}'", String::from_utf8_lossy(&value)),
             Outcome::Failure(failure) => format!("failure {}", failure.code),
         },
-        Response::SnapshotRepository(ArchiveReply {
-            kind: Some(archive_reply::Kind::Held(_)),
-        }) => "held".to_owned(),
-        Response::SnapshotRepository(ArchiveReply {
-            kind: Some(archive_reply::Kind::Released(_)),
-        }) => "released".to_owned(),
+        Response::SnapshotRepository(ArchiveReply { kind: Some(archive_reply::Kind::Held(_)) }) => "held".to_owned(),
+        Response::SnapshotRepository(ArchiveReply { kind: Some(archive_reply::Kind::Released(_)) }) => {
+            "released".to_owned()
+        }
         Response::Infos(infos) => {
             let info = infos.first().expect("an invocation");
             let failure = info.last_failure.as_ref().map(|(_, message, _)| message);
@@ -759,12 +693,7 @@ fn describe(response: Response) -> String {
 
 /// This node leads both partitions, one of them in this epoch.
 fn table(epoch: Epoch) -> Arc<PartitionTable> {
-    let entry = |epoch| PartitionEntry {
-        epoch,
-        leader: Some(NODE),
-        replicas: vec![NODE.node],
-        ..Default::default()
-    };
+    let entry = |epoch| PartitionEntry { epoch, leader: Some(NODE), replicas: vec![NODE.node], ..Default::default() };
     Arc::new(PartitionTable {
         version: epoch.0,
         partitions: [(PARTITION, entry(epoch)), (PEER, entry(Epoch(1)))].into(),
@@ -772,10 +701,7 @@ fn table(epoch: Epoch) -> Arc<PartitionTable> {
 }
 
 fn view(epoch: Epoch) -> View {
-    let cluster = ClusterDocument {
-        state_machine: VERSION,
-        ..Default::default()
-    };
+    let cluster = ClusterDocument { state_machine: VERSION, ..Default::default() };
     let mut view = View::default();
     view.version = epoch.0;
     view.cluster = Some(Arc::new(cluster));

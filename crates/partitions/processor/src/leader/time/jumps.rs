@@ -18,9 +18,7 @@ impl Jumps {
     /// Whether the time of day has jumped since the last call that said so. `now` and `time` are the same moment.
     pub(crate) fn has_jumped(&mut self, now: Instant, time: Timestamp) -> bool {
         let expected = self.0.map(|(then, time)| time.plus(now - then));
-        if expected
-            .is_some_and(|expected| time.since(expected).max(expected.since(time)) < JUMP_MIN)
-        {
+        if expected.is_some_and(|expected| time.since(expected).max(expected.since(time)) < JUMP_MIN) {
             return false;
         }
         self.0 = Some((now, time));

@@ -1,7 +1,7 @@
 //! Timers that are due and cannot all fire at once. Their parties take turns, so that a flood delays only its own.
 //!
-//! A party is a scope, a service with keys, or a handler without keys. Its timers keep their order, and so do those of each
-//! key. Only the first timers of a party stay in memory, and the others are read again. Start at [`Overdue::add`].
+//! A party is a scope, a service with keys, or a handler without keys. Its timers keep their order, and so do those of
+//! each key. Only the first timers of a party stay in memory, and the others are read again. Start at [`Overdue::add`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -42,10 +42,7 @@ struct Queue {
 
 impl Overdue {
     pub(super) fn new(in_memory_max: usize) -> Self {
-        Self {
-            in_memory_max,
-            ..Self::default()
-        }
+        Self { in_memory_max, ..Self::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -76,13 +73,9 @@ impl Overdue {
         }
     }
 
-    /// Takes the first timer of the next party. Those with more timers than fit into memory have a turn only `with_floods`.
-    /// `None` can also mean that the next timer is not found yet.
-    pub(super) fn pop(
-        &mut self,
-        with_floods: bool,
-        store: &dyn Store,
-    ) -> Result<Option<Bytes>, StoreError> {
+    /// Takes the first timer of the next party. Those with more timers than fit into memory have a turn only
+    /// `with_floods`. `None` can also mean that the next timer is not found yet.
+    pub(super) fn pop(&mut self, with_floods: bool, store: &dyn Store) -> Result<Option<Bytes>, StoreError> {
         let later = self.parties.range((Excluded(self.served), Unbounded));
         let mut order = later.chain(self.parties.range(..=self.served));
         let Some((&party, _)) = order.find(|(_, queue)| with_floods || queue.rest.is_none()) else {

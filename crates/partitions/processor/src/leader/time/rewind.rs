@@ -1,7 +1,7 @@
 //! Wakes the schedules that a wrong clock has moved into the future. Their next step rewinds them.
 //!
-//! Their timers are in the future as well, so the leader searches for them: when it begins, and when the time goes back.
-//! Start at [`Rewind::run`].
+//! Their timers are in the future as well, so the leader searches for them: when it begins, and when the time goes
+//! back. Start at [`Rewind::run`].
 
 use std::ops::ControlFlow;
 
@@ -29,17 +29,12 @@ impl Rewind {
 
     /// Notes the times of a record that is applied now. The clock can have been corrected since they were read.
     pub(crate) fn on_record(&mut self, batch: &Batch) {
-        let steps = batch
-            .commands
-            .iter()
-            .filter_map(|command| match &command.kind {
-                Some(Kind::StepSchedule(step)) => Some(step),
-                _ => None,
-            });
+        let steps = batch.commands.iter().filter_map(|command| match &command.kind {
+            Some(Kind::StepSchedule(step)) => Some(step),
+            _ => None,
+        });
         // Steps without a nominal time only repeat the stored one.
-        let read = steps
-            .filter(|step| step.nominal > 0)
-            .map(|step| step.done_until);
+        let read = steps.filter(|step| step.nominal > 0).map(|step| step.done_until);
         self.latest = read.fold(self.latest.max(batch.at), u64::max);
     }
 
@@ -57,19 +52,15 @@ impl Rewind {
         self.latest = now.0;
         let mut ahead = Vec::new();
         let table = Table::Schedule;
-        store.scan(
-            &keys::table_start(table),
-            &keys::table_end(table),
-            &mut |_, row| {
-                // A damaged row is skipped here. It stops the partition when it is used.
-                if let Ok(schedule) = Schedule::decode(row.clone())
-                    && is_ahead(&schedule, now)
-                {
-                    ahead.push(schedule_id(&schedule.name));
-                }
-                ControlFlow::Continue(())
-            },
-        )?;
+        store.scan(&keys::table_start(table), &keys::table_end(table), &mut |_, row| {
+            // A damaged row is skipped here. It stops the partition when it is used.
+            if let Ok(schedule) = Schedule::decode(row.clone())
+                && is_ahead(&schedule, now)
+            {
+                ahead.push(schedule_id(&schedule.name));
+            }
+            ControlFlow::Continue(())
+        })?;
         for id in ahead {
             if let Some(step) = schedules::step(context, store, &id)? {
                 proposals.propose(step, Callback::None);

@@ -1,16 +1,14 @@
 //! The clock of the partition's schedules: computes what follows when the timer of a schedule is due.
 //!
-//! The result is a command that applies only if the schedule is still as it was read. A deposed leader can therefore not
-//! start a run a second time. Start at [`step`].
+//! The result is a command that applies only if the schedule is still as it was read. A deposed leader can therefore
+//! not start a run a second time. Start at [`step`].
 
 use abide_calendar::{Calendar, text_of};
 use abide_partition_client::millis;
 use abide_partition_client::schedules::{Run, RunError};
 use abide_probe::{self as probe, Probe};
 use abide_schema::Schema;
-use abide_state_machine::proto::{
-    self as state, BackfillStep, Schedule, ScheduledRun, StepSchedule, command::Kind,
-};
+use abide_state_machine::proto::{self as state, BackfillStep, Schedule, ScheduledRun, StepSchedule, command::Kind};
 use abide_state_machine::{Store, StoreError, keys};
 use abide_types::{InvocationId, ServiceKeys, Timestamp};
 use bytes::Bytes;
@@ -22,11 +20,7 @@ use crate::context::{CLOCK_SKEW_MAX, Context};
 const RETRY_AFTER_MS: u64 = 5_000;
 
 /// Computes the next step of a schedule whose timer is due. `None` if it does not exist.
-pub(crate) fn step(
-    context: &Context,
-    store: &dyn Store,
-    id: &InvocationId,
-) -> Result<Option<Kind>, StoreError> {
+pub(crate) fn step(context: &Context, store: &dyn Store, id: &InvocationId) -> Result<Option<Kind>, StoreError> {
     let Some(row) = store.get(&keys::schedule(id))? else {
         return Ok(None);
     };
@@ -49,18 +43,8 @@ pub(crate) fn step(
     let mut step = plan(&schedule, &definition, &calendar, now);
     let service_keys = context.views.borrow().service_keys();
     let schema = context.schema.borrow();
-    if let Err(error) = resolve(
-        &mut step,
-        &schema,
-        service_keys,
-        &schedule.name,
-        &definition,
-    ) {
-        let next = if step.nominal > 0 {
-            step.nominal
-        } else {
-            step.next
-        };
+    if let Err(error) = resolve(&mut step, &schema, service_keys, &schedule.name, &definition) {
+        let next = if step.nominal > 0 { step.nominal } else { step.next };
         step = postpone(&schedule, next, now, error.to_string());
     }
     Ok(Some(Kind::StepSchedule(Box::new(step))))
@@ -123,24 +107,18 @@ fn plan(
         step.next = next.0;
         step.due = calendar.due(next).0;
     }
-    step.backfill = (schedule.backfill.as_ref())
-        .filter(|backfill| backfill.running == 0)
-        .map(|backfill| {
-            let next = calendar.next(Timestamp(backfill.done_until));
-            let next = next.filter(|next| next.0 <= backfill.until);
-            BackfillStep {
-                nominal: next.map_or(0, |next| next.0),
-                run: None,
-            }
-        });
+    step.backfill = (schedule.backfill.as_ref()).filter(|backfill| backfill.running == 0).map(|backfill| {
+        let next = calendar.next(Timestamp(backfill.done_until));
+        let next = next.filter(|next| next.0 <= backfill.until);
+        BackfillStep { nominal: next.map_or(0, |next| next.0), run: None }
+    });
     step
 }
 
 /// Whether a wrong clock has left times in a schedule that keep it from running.
 pub(super) fn is_ahead(schedule: &Schedule, now: Timestamp) -> bool {
     // After a change or a problem, the timer is not for the next nominal time, but for the moment.
-    let is_due_soon =
-        schedule.next == 0 || !schedule.problem.is_empty() || schedule.due < schedule.next;
+    let is_due_soon = schedule.next == 0 || !schedule.problem.is_empty() || schedule.due < schedule.next;
     let waits = is_due_soon && is_in_future(schedule.due, now);
     !schedule.paused && (waits || is_in_future(schedule.done_until, now))
 }

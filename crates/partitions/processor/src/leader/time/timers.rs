@@ -36,11 +36,7 @@ pub(crate) struct Timers {
 impl Timers {
     /// Reads the first timers from the store.
     pub(crate) fn load(store: &dyn Store, in_memory_max: usize) -> Result<Self, StoreError> {
-        let mut timers = Self {
-            in_memory_max,
-            overdue: Overdue::new(in_memory_max),
-            ..Self::default()
-        };
+        let mut timers = Self { in_memory_max, overdue: Overdue::new(in_memory_max), ..Self::default() };
         timers.read_from(keys::table_start(Table::Timer), store)?;
         Ok(timers)
     }
@@ -79,8 +75,8 @@ impl Timers {
         self.near.remove(key);
     }
 
-    /// When the next timer is due on the monotonic clock, or when to load more of them. The time of day can jump, so the result
-    /// is valid only for the moment.
+    /// When the next timer is due on the monotonic clock, or when to load more of them. The time of day can jump, so
+    /// the result is valid only for the moment.
     pub(crate) fn deadline(&self, context: &Context, now: Instant) -> Option<Instant> {
         if !self.overdue.is_empty() {
             return Some(now);
@@ -108,9 +104,7 @@ impl Timers {
         for key in self.take_due(count.min(proposals.room()), context.now(), store)? {
             context.metrics.timer_fired();
             let command = match keys::parse_timer(&key) {
-                Some(timer) if timer.kind == TimerKind::Schedule => {
-                    schedules::step(context, store, &timer.invocation)?
-                }
+                Some(timer) if timer.kind == TimerKind::Schedule => schedules::step(context, store, &timer.invocation)?,
                 _ => Some(Kind::FireTimer(FireTimer { key })),
             };
             if let Some(command) = command {
@@ -120,13 +114,9 @@ impl Timers {
         Ok(())
     }
 
-    /// Removes up to `count` timers that are due at `now`: by their times if no others are left, and otherwise by party.
-    fn take_due(
-        &mut self,
-        count: usize,
-        now: Timestamp,
-        store: &dyn Store,
-    ) -> Result<Vec<Bytes>, StoreError> {
+    /// Removes up to `count` timers that are due at `now`: by their times if no others are left, and otherwise by
+    /// party.
+    fn take_due(&mut self, count: usize, now: Timestamp, store: &dyn Store) -> Result<Vec<Bytes>, StoreError> {
         if now < self.overdue_at && !self.overdue.is_empty() {
             // The clock was set back, so some of them are no longer due.
             *self = Self::load(store, self.in_memory_max)?;
@@ -165,33 +155,20 @@ impl Timers {
             probe::reached(Probe::TimerWindowRefilled);
             self.read_from(horizon, store)?;
         }
-        if self
-            .near
-            .first()
-            .and_then(due)
-            .is_some_and(|due| due <= now)
-        {
+        if self.near.first().and_then(due).is_some_and(|due| due <= now) {
             return Ok(self.near.pop_first());
         }
         Ok(None)
     }
 
-    /// Checks that each of the `stored` timers is in memory, beyond the horizon, or about to fire, and that none fires early.
-    pub(crate) fn check_invariants(
-        &self,
-        stored: &BTreeSet<Bytes>,
-        proposals: &Proposals<'_>,
-        time: Timestamp,
-    ) {
+    /// Checks that each of the `stored` timers is in memory, beyond the horizon, or about to fire, and that none fires
+    /// early.
+    pub(crate) fn check_invariants(&self, stored: &BTreeSet<Bytes>, proposals: &Proposals<'_>, time: Timestamp) {
         let has_been_due = |key: &Bytes| due(key) <= Some(time);
         let (mut firing, mut stepping) = (BTreeSet::new(), BTreeSet::new());
         for command in proposals.commands() {
             if let Kind::FireTimer(FireTimer { key }) = command {
-                assert!(
-                    has_been_due(key),
-                    "{:?} is due when it fires",
-                    keys::parse_timer(key)
-                );
+                assert!(has_been_due(key), "{:?} is due when it fires", keys::parse_timer(key));
                 firing.insert(key);
             } else if let Kind::StepSchedule(step) = command {
                 stepping.insert(&step.id[..]);
@@ -200,21 +177,14 @@ impl Timers {
         let is_near = |key: &&Bytes| self.horizon.as_ref().is_none_or(|horizon| *key < horizon);
         for key in stored.difference(&self.near).take_while(is_near) {
             let timer = keys::parse_timer(key);
-            let steps =
-                timer.is_some_and(|timer| stepping.contains(&timer.invocation.to_bytes()[..]));
-            assert!(
-                firing.contains(key) || steps || self.overdue.has(key),
-                "{timer:?} is in memory or fires"
-            );
+            let steps = timer.is_some_and(|timer| stepping.contains(&timer.invocation.to_bytes()[..]));
+            assert!(firing.contains(key) || steps || self.overdue.has(key), "{timer:?} is in memory or fires");
         }
         // If the horizon moves back over a timer that fires, that is loaded again. The second firing has no effect.
         for key in self.near.difference(stored) {
             assert!(has_been_due(key), "{:?} is stored", keys::parse_timer(key));
         }
-        assert!(
-            self.near.last().is_none_or(|last| is_near(&last)),
-            "the window ends at the horizon"
-        );
+        assert!(self.near.last().is_none_or(|last| is_near(&last)), "the window ends at the horizon");
         assert!(self.near.len() <= 2 * self.in_memory_max);
     }
 }
@@ -263,21 +233,10 @@ mod tests {
         let mut rows = MemoryRows::default();
         let mut add = |due: u64, handler: &str| {
             let invocation = InvocationId::new(PartitionKey(due), [0; 16]);
-            let target = Some(Target {
-                handler: handler.to_owned(),
-                ..Target::default()
-            });
-            let row = Invocation {
-                target,
-                ..Invocation::default()
-            };
+            let target = Some(Target { handler: handler.to_owned(), ..Target::default() });
+            let row = Invocation { target, ..Invocation::default() };
             rows.put(keys::invocation(&invocation), row.encode_to_vec().into());
-            let timer = TimerKey {
-                due: Timestamp(due),
-                kind: TimerKind::Start,
-                invocation,
-                completion_id: 0,
-            };
+            let timer = TimerKey { due: Timestamp(due), kind: TimerKind::Start, invocation, completion_id: 0 };
             rows.put(keys::timer(&timer), Bytes::new());
         };
         // Two floods are mixed, and far larger than the memory.

@@ -1,7 +1,7 @@
 //! Tells a learner how much of the log it has to apply before it may vote.
 //!
-//! A learner is in no segment, so no leader sends it records or the commit position. It reads the records from the log servers
-//! of the voters, and asks them regularly where the committed records end. Start at [`Learner::watch_voters`].
+//! A learner is in no segment, so no leader sends it records or the commit position. It reads the records from the log
+//! servers of the voters, and asks them regularly where the committed records end. Start at [`Learner::watch_voters`].
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -62,8 +62,8 @@ impl Learner {
         self.0.lock().map(|commits| commits.latest.1)
     }
 
-    /// Whether the records were committed after the learner began. The limit on the bandwidth of copies does not apply to
-    /// them. Otherwise a learner would never catch up with a partition that writes faster than that limit.
+    /// Whether the records were committed after the learner began. The limit on the bandwidth of copies does not apply
+    /// to them. Otherwise a learner would never catch up with a partition that writes faster than that limit.
     pub(super) fn are_new(&self, records: &[Record]) -> bool {
         let known = self.0.lock().zip(records.first());
         known.is_some_and(|(commits, record)| commits.first <= record.lsn())
@@ -72,43 +72,25 @@ impl Learner {
     fn on_answer(&self, answer: Option<(Lsn, NodeId)>, now: Instant) -> LearnerTarget {
         let mut commits = self.0.lock();
         let Some(latest) = answer else {
-            return LearnerTarget {
-                committed: commits.map_or(Lsn::ZERO, |commits| commits.latest.0),
-                required: None,
-            };
+            return LearnerTarget { committed: commits.map_or(Lsn::ZERO, |commits| commits.latest.0), required: None };
         };
-        let commits = commits.get_or_insert(Commits {
-            first: latest.0,
-            latest,
-            required: latest.0,
-            upcoming: (latest.0, now),
-        });
+        let commits =
+            commits.get_or_insert(Commits { first: latest.0, latest, required: latest.0, upcoming: (latest.0, now) });
         commits.latest = (commits.latest.0.max(latest.0), latest.1);
         let (upcoming, since) = commits.upcoming;
         if since + LAG_MAX <= now {
             // After a gap in the answers, `upcoming` is too old to show that the learner keeps up.
             let is_recent = now < since + LAG_MAX * 2 + ANSWER_WITHIN;
-            commits.required = if is_recent {
-                upcoming
-            } else {
-                commits.latest.0
-            };
+            commits.required = if is_recent { upcoming } else { commits.latest.0 };
             commits.upcoming = (commits.latest.0, now);
         }
-        LearnerTarget {
-            committed: commits.latest.0,
-            required: Some(commits.required),
-        }
+        LearnerTarget { committed: commits.latest.0, required: Some(commits.required) }
     }
 }
 
-/// The highest commit position that a voter knows in the segment of this epoch, and that voter. The leader is preferred,
-/// because its log server learns of each commit first.
-async fn ask(
-    context: &Context,
-    partition: PartitionId,
-    assignment: &Assignment,
-) -> Option<(Lsn, NodeId)> {
+/// The highest commit position that a voter knows in the segment of this epoch, and that voter. The leader is
+/// preferred, because its log server learns of each commit first.
+async fn ask(context: &Context, partition: PartitionId, assignment: &Assignment) -> Option<(Lsn, NodeId)> {
     let answers = assignment.replicas.iter().map(|node| async move {
         let reply = context.log.tail(*node, partition, ANSWER_WITHIN).await;
         let mut segments = reply.ok()?.segments.into_iter();

@@ -9,39 +9,25 @@ use prost::Message as _;
 use super::target;
 
 fn entry(ty: MessageType, message: &impl prost::Message) -> state::Entry {
-    state::Entry {
-        ty: ty.code().into(),
-        payload: message.encode_to_vec().into(),
-    }
+    state::Entry { ty: ty.code().into(), payload: message.encode_to_vec().into() }
 }
 
 pub fn command(ty: MessageType, message: &impl prost::Message) -> state::AttemptEffect {
-    state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::Command(entry(ty, message))),
-        ..Default::default()
-    }
+    state::AttemptEffect { kind: Some(attempt_effect::Kind::Command(entry(ty, message))), ..Default::default() }
 }
 
 fn value(text: &str) -> Option<wire::Value> {
-    Some(wire::Value {
-        content: Bytes::copy_from_slice(text.as_bytes()),
-    })
+    Some(wire::Value { content: Bytes::copy_from_slice(text.as_bytes()) })
 }
 
 pub fn set(key: &str, text: &str) -> state::AttemptEffect {
-    let message = wire::SetStateCommand {
-        key: Bytes::copy_from_slice(key.as_bytes()),
-        value: value(text),
-        ..Default::default()
-    };
+    let message =
+        wire::SetStateCommand { key: Bytes::copy_from_slice(key.as_bytes()), value: value(text), ..Default::default() };
     command(MessageType::SetState, &message)
 }
 
 pub fn clear(key: &str) -> state::AttemptEffect {
-    let message = wire::ClearStateCommand {
-        key: Bytes::copy_from_slice(key.as_bytes()),
-        ..Default::default()
-    };
+    let message = wire::ClearStateCommand { key: Bytes::copy_from_slice(key.as_bytes()), ..Default::default() };
     command(MessageType::ClearState, &message)
 }
 
@@ -65,38 +51,23 @@ pub fn got(key: &str, text: &str) -> state::AttemptEffect {
 }
 
 pub fn run(name: &str, completion: u32) -> state::AttemptEffect {
-    let message = wire::RunCommand {
-        result_completion_id: completion,
-        name: name.to_owned(),
-    };
+    let message = wire::RunCommand { result_completion_id: completion, name: name.to_owned() };
     command(MessageType::Run, &message)
 }
 
 pub fn pin(protocol: u32) -> state::AttemptEffect {
     state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::Pinned(state::Pinned {
-            deployment: Bytes::from_static(&[7; 16]),
-            protocol,
-        })),
+        kind: Some(attempt_effect::Kind::Pinned(state::Pinned { deployment: Bytes::from_static(&[7; 16]), protocol })),
         ..Default::default()
     }
 }
 
 pub fn sleep(until: u64, completion: u32) -> state::AttemptEffect {
-    let message = wire::SleepCommand {
-        wake_up_time: until,
-        result_completion_id: completion,
-        ..Default::default()
-    };
+    let message = wire::SleepCommand { wake_up_time: until, result_completion_id: completion, ..Default::default() };
     command(MessageType::Sleep, &message)
 }
 
-pub fn call(
-    service: &str,
-    key: Option<&str>,
-    handler: &str,
-    completion: u32,
-) -> state::AttemptEffect {
+pub fn call(service: &str, key: Option<&str>, handler: &str, completion: u32) -> state::AttemptEffect {
     let message = wire::CallCommand {
         service_name: service.to_owned(),
         handler_name: handler.to_owned(),
@@ -125,19 +96,10 @@ pub fn call_once(service: &str, handler: &str, idempotency_key: &str) -> state::
         result_completion_id: 2,
         ..Default::default()
     };
-    state::AttemptEffect {
-        callee: call(service, None, handler, 1).callee,
-        ..command(MessageType::Call, &message)
-    }
+    state::AttemptEffect { callee: call(service, None, handler, 1).callee, ..command(MessageType::Call, &message) }
 }
 
-pub fn send(
-    service: &str,
-    key: Option<&str>,
-    handler: &str,
-    at: u64,
-    completion: u32,
-) -> state::AttemptEffect {
+pub fn send(service: &str, key: Option<&str>, handler: &str, at: u64, completion: u32) -> state::AttemptEffect {
     let message = wire::OneWayCallCommand {
         service_name: service.to_owned(),
         handler_name: handler.to_owned(),
@@ -159,9 +121,7 @@ pub fn send(
 
 pub fn attach(id: &InvocationId, completion: u32) -> state::AttemptEffect {
     let message = wire::AttachInvocationCommand {
-        target: Some(wire::attach_invocation_command::Target::InvocationId(
-            id.to_string(),
-        )),
+        target: Some(wire::attach_invocation_command::Target::InvocationId(id.to_string())),
         result_completion_id: completion,
         ..Default::default()
     };
@@ -169,11 +129,8 @@ pub fn attach(id: &InvocationId, completion: u32) -> state::AttemptEffect {
 }
 
 pub fn get_promise(name: &str, completion: u32) -> state::AttemptEffect {
-    let message = wire::GetPromiseCommand {
-        key: name.to_owned(),
-        result_completion_id: completion,
-        ..Default::default()
-    };
+    let message =
+        wire::GetPromiseCommand { key: name.to_owned(), result_completion_id: completion, ..Default::default() };
     command(MessageType::GetPromise, &message)
 }
 
@@ -181,9 +138,7 @@ pub fn complete_promise(name: &str, text: &str, completion: u32) -> state::Attem
     let message = wire::CompletePromiseCommand {
         key: name.to_owned(),
         result_completion_id: completion,
-        completion: Some(wire::complete_promise_command::Completion::CompletionValue(
-            value(text).unwrap_or_default(),
-        )),
+        completion: Some(wire::complete_promise_command::Completion::CompletionValue(value(text).unwrap_or_default())),
         ..Default::default()
     };
     command(MessageType::CompletePromise, &message)
@@ -212,19 +167,14 @@ pub fn run_failed(completion: u32) -> state::AttemptEffect {
 fn proposal(completion: u32, outcome: Outcome) -> state::AttemptEffect {
     let entry = Notification::run(completion, outcome).into_entry();
     state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::RunProposal(state::Entry {
-            ty: entry.ty.into(),
-            payload: entry.payload,
-        })),
+        kind: Some(attempt_effect::Kind::RunProposal(state::Entry { ty: entry.ty.into(), payload: entry.payload })),
         ..Default::default()
     }
 }
 
 pub fn output(text: &str) -> state::AttemptEffect {
     let message = wire::OutputCommand {
-        result: Some(wire::output_command::Result::Value(
-            value(text).unwrap_or_default(),
-        )),
+        result: Some(wire::output_command::Result::Value(value(text).unwrap_or_default())),
         ..Default::default()
     };
     command(MessageType::Output, &message)
@@ -232,15 +182,9 @@ pub fn output(text: &str) -> state::AttemptEffect {
 
 /// The output of a handler that throws a terminal error.
 pub fn failure() -> state::AttemptEffect {
-    let failure = wire::Failure {
-        code: 409,
-        message: "failed".to_owned(),
-        ..Default::default()
-    };
-    let message = wire::OutputCommand {
-        result: Some(wire::output_command::Result::Failure(failure)),
-        ..Default::default()
-    };
+    let failure = wire::Failure { code: 409, message: "failed".to_owned(), ..Default::default() };
+    let message =
+        wire::OutputCommand { result: Some(wire::output_command::Result::Failure(failure)), ..Default::default() };
     command(MessageType::Output, &message)
 }
 
@@ -251,20 +195,14 @@ pub fn suspend(completions: &[u32]) -> state::AttemptEffect {
         .chain([abide_service_protocol::NotificationId::CANCEL]);
     let awaiting = abide_service_protocol::Await::any_of(ids).map(|awaiting| awaiting.into_bytes());
     state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::Suspended(
-            awaiting.unwrap_or_default(),
-        )),
+        kind: Some(attempt_effect::Kind::Suspended(awaiting.unwrap_or_default())),
         ..Default::default()
     }
 }
 
 /// Suspends until all completions or a cancellation have arrived.
 pub fn suspend_all(completions: &[u32]) -> state::AttemptEffect {
-    let all = wire::Future {
-        waiting_completions: completions.to_vec(),
-        combinator_type: 2,
-        ..Default::default()
-    };
+    let all = wire::Future { waiting_completions: completions.to_vec(), combinator_type: 2, ..Default::default() };
     let first = wire::Future {
         waiting_signals: vec![1],
         nested_futures: vec![all.encode_to_vec().into()],
@@ -272,15 +210,9 @@ pub fn suspend_all(completions: &[u32]) -> state::AttemptEffect {
         ..Default::default()
     };
     let awaiting = first.encode_to_vec().into();
-    state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::Suspended(awaiting)),
-        ..Default::default()
-    }
+    state::AttemptEffect { kind: Some(attempt_effect::Kind::Suspended(awaiting)), ..Default::default() }
 }
 
 pub fn end() -> state::AttemptEffect {
-    state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::End(state::Empty {})),
-        ..Default::default()
-    }
+    state::AttemptEffect { kind: Some(attempt_effect::Kind::End(state::Empty {})), ..Default::default() }
 }

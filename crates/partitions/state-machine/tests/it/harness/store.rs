@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use abide_state_machine::proto::{OutboxAcked, command::Kind};
-use abide_state_machine::{
-    OutboxPosition, Store, StoreError, check_invariants, keys, value_of_message,
-};
+use abide_state_machine::{OutboxPosition, Store, StoreError, check_invariants, keys, value_of_message};
 use abide_types::PartitionId;
 use bytes::Bytes;
 
@@ -60,21 +58,11 @@ pub struct MapStore(pub BTreeMap<Bytes, Bytes>);
 
 impl MapStore {
     /// The command with which the leader deletes messages from the outbox.
-    pub fn acknowledge(
-        &self,
-        to: PartitionId,
-        positions: impl IntoIterator<Item = OutboxPosition>,
-    ) -> Kind {
-        let mut acked = OutboxAcked {
-            to_partition: to.0.into(),
-            ..Default::default()
-        };
+    pub fn acknowledge(&self, to: PartitionId, positions: impl IntoIterator<Item = OutboxPosition>) -> Kind {
+        let mut acked = OutboxAcked { to_partition: to.0.into(), ..Default::default() };
         for position in positions {
             acked.positions.push(position.into());
-            let value = self
-                .0
-                .get(&keys::outbox(to, position))
-                .and_then(value_of_message);
+            let value = self.0.get(&keys::outbox(to, position)).and_then(value_of_message);
             if value.is_some() {
                 acked.with_values.push(position.into());
             }

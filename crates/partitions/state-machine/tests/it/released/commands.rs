@@ -41,9 +41,7 @@ const COMMANDS: &[(Propose, u32, usize)] = &[
 ];
 
 pub fn random(leader: &Proposer) -> Option<Kind> {
-    let known = COMMANDS
-        .iter()
-        .filter(|(_, since, _)| *since <= leader.version);
+    let known = COMMANDS.iter().filter(|(_, since, _)| *since <= leader.version);
     leader.pick(known.flat_map(|(propose, _, weight)| vec![propose; *weight]))?(leader)
 }
 
@@ -51,10 +49,7 @@ pub fn announce(leader: &Proposer) -> Kind {
     Kind::AnnounceLeader(state::AnnounceLeader {
         epoch: leader.now,
         state_machine_version: leader.version,
-        keeper_leases: leader.one_in(2).then_some(state::KeeperLeases {
-            start_ms: 500,
-            keeper_ms: 900,
-        }),
+        keeper_leases: leader.one_in(2).then_some(state::KeeperLeases { start_ms: 500, keeper_ms: 900 }),
         has_many_service_keys: leader.since(7) && leader.one_in(2),
         ..Default::default()
     })
@@ -67,15 +62,9 @@ fn invoke(leader: &Proposer) -> Option<Kind> {
     let label = ("x-abide-label-order".to_owned(), leader.name().to_owned());
     let headers = Vec::from_iter(leader.one_in(5).then_some(label));
     let input = vec![b'i'; if leader.one_in(100) { 5000 } else { 2 }];
-    let trace = state::TraceContext {
-        traceparent: format!("00-{:032x}-{:016x}-01", 1, leader.below(2)),
-        ..Default::default()
-    };
-    let producer = state::Producer {
-        id: "topic".into(),
-        position: leader.later(),
-        subscription: "sub_1".to_owned(),
-    };
+    let trace =
+        state::TraceContext { traceparent: format!("00-{:032x}-{:016x}-01", 1, leader.below(2)), ..Default::default() };
+    let producer = state::Producer { id: "topic".into(), position: leader.later(), subscription: "sub_1".to_owned() };
     let limit_key = leader.one_in(2).then(|| "user".to_owned());
     leader.owns(&id).then_some(Kind::Invoke(state::Invoke {
         id: id.into(),
@@ -95,23 +84,16 @@ fn invoke(leader: &Proposer) -> Option<Kind> {
 }
 
 fn fire_timer(leader: &Proposer) -> Option<Kind> {
-    let (key, _) = leader
-        .rows(leader.partition, Table::Timer)
-        .find(|(key, _)| {
-            let timer = keys::parse_timer(key).unwrap();
-            timer.due.0 <= leader.now && timer.kind != TimerKind::Schedule
-        })?;
-    Some(Kind::FireTimer(state::FireTimer {
-        key: key.clone(),
-        ..Default::default()
-    }))
+    let (key, _) = leader.rows(leader.partition, Table::Timer).find(|(key, _)| {
+        let timer = keys::parse_timer(key).unwrap();
+        timer.due.0 <= leader.now && timer.kind != TimerKind::Schedule
+    })?;
+    Some(Kind::FireTimer(state::FireTimer { key: key.clone(), ..Default::default() }))
 }
 
 fn signal(leader: &Proposer) -> Option<Kind> {
     use state::signal::Signal::{Index, Name};
-    let value = state::Outcome {
-        outcome: Some(state::outcome::Outcome::Success("yes".into())),
-    };
+    let value = state::Outcome { outcome: Some(state::outcome::Outcome::Success("yes".into())) };
     let (id, row) = subject(leader)?;
     Some(Kind::Signal(state::Signal {
         id: id.into(),
@@ -137,17 +119,11 @@ fn subject(leader: &Proposer) -> Option<(InvocationId, state::Invocation)> {
 
 fn operate(leader: &Proposer) -> Option<Kind> {
     use Operation::{Cancel, EndCancelled, Kill, Pause, Purge, PurgeJournal, Resume};
-    let ending = if leader.version == 2 {
-        Cancel
-    } else {
-        EndCancelled
-    };
+    let ending = if leader.version == 2 { Cancel } else { EndCancelled };
     let rare = leader.one_of([Purge, PurgeJournal, ending]);
     Some(Kind::Operate(state::Operate {
         id: subject(leader)?.0.into(),
-        operation: leader
-            .one_of([Cancel, Cancel, Kill, Pause, Resume, Resume, rare])
-            .into(),
+        operation: leader.one_of([Cancel, Cancel, Kill, Pause, Resume, Resume, rare]).into(),
         deployment: leader.one_in(5).then(|| leader.deployment().into()),
         last_failure: leader.one_in(5).then(|| failure(leader).into()),
         waits: leader.one_in(4),
@@ -174,10 +150,7 @@ fn deliver(leader: &Proposer) -> Option<Kind> {
             from_partition: from.0.into(),
             position: Some(position.into()),
             message: Some(
-                state::Message::decode(
-                    whole_message(&leader.stores[usize::from(from.0)], message).unwrap(),
-                )
-                .unwrap(),
+                state::Message::decode(whole_message(&leader.stores[usize::from(from.0)], message).unwrap()).unwrap(),
             ),
         }))
     })
@@ -213,13 +186,7 @@ fn report_failure(leader: &Proposer) -> Option<Kind> {
     let last = failure(leader);
     let failure = last.failure.clone();
     Some(match leader.below(4) {
-        0 => Kind::Fail(state::Fail {
-            id,
-            incarnation,
-            failure,
-            start,
-            ..Default::default()
-        }),
+        0 => Kind::Fail(state::Fail { id, incarnation, failure, start, ..Default::default() }),
         1 => Kind::Pause(state::Pause {
             id,
             incarnation,
@@ -261,14 +228,9 @@ fn past_attempts(leader: &Proposer) -> state::PastAttempts {
 fn purge(leader: &Proposer) -> Option<Kind> {
     let expired = (0..4).filter_map(|_| {
         let (id, row) = leader.invocation(|row| {
-            row.status() == Status::Completed
-                && row.completed_at + row.completion_retention_ms < leader.now
+            row.status() == Status::Completed && row.completed_at + row.completion_retention_ms < leader.now
         })?;
-        Some(state::Expired {
-            id: id.into(),
-            incarnation: row.incarnation,
-            journal_only: leader.one_in(4),
-        })
+        Some(state::Expired { id: id.into(), incarnation: row.incarnation, journal_only: leader.one_in(4) })
     });
     Some(Kind::Purge(state::Purge {
         expired: expired.take(leader.one_of([0, 4])).collect(),
@@ -293,11 +255,7 @@ fn mutate_state(leader: &Proposer) -> Option<Kind> {
         key: target.key?,
         service_kind: target.service_kind,
         scope: row.flow.map(|flow| flow.scope),
-        entries: vec![state::StateEntry {
-            shared_value: None,
-            key: leader.name().to_owned(),
-            value: "set".into(),
-        }],
+        entries: vec![state::StateEntry { shared_value: None, key: leader.name().to_owned(), value: "set".into() }],
         version: leader.one_in(3).then(|| state_version(&[])),
         expires: leader.one_in(2),
         ..Default::default()
@@ -315,16 +273,13 @@ fn mutate_entry(leader: &Proposer) -> Option<Kind> {
         service_kind: target.service_kind,
         name: name.to_owned(),
         value: leader.one_of([None, Some("set".into()), Some(large)]),
-        version: leader
-            .one_in(3)
-            .then(|| entry_version(name.as_bytes(), None)),
+        version: leader.one_in(3).then(|| entry_version(name.as_bytes(), None)),
         expires: leader.one_in(2),
     })))
 }
 
 fn restart(leader: &Proposer) -> Option<Kind> {
-    let (id, row) =
-        leader.invocation(|row| row.status() == Status::Completed && row.journal_length > 0)?;
+    let (id, row) = leader.invocation(|row| row.status() == Status::Completed && row.journal_length > 0)?;
     let uuid = u128::from(leader.below(u64::MAX)).pow(2).to_be_bytes();
     Some(Kind::RestartAsNew(state::RestartAsNew {
         id: id.into(),
@@ -363,9 +318,7 @@ fn change_schedule(leader: &Proposer) -> Option<Kind> {
         request_id: leader.request_id(),
         change: Some(change),
     };
-    leader
-        .owns(&schedule_id(name))
-        .then(|| Kind::ChangeSchedule(change.into()))
+    leader.owns(&schedule_id(name)).then(|| Kind::ChangeSchedule(change.into()))
 }
 
 fn step_schedule(leader: &Proposer) -> Option<Kind> {
@@ -382,17 +335,10 @@ fn step_schedule(leader: &Proposer) -> Option<Kind> {
             time: String::new(),
         }
     };
-    let backfill = schedule
-        .backfill
-        .as_ref()
-        .filter(|it| it.running == 0)
-        .map(|backfill| {
-            let nominal = Some(backfill.done_until + 500).filter(|it| *it <= backfill.until);
-            state::BackfillStep {
-                nominal: nominal.unwrap_or(0),
-                run: nominal.map(run),
-            }
-        });
+    let backfill = schedule.backfill.as_ref().filter(|it| it.running == 0).map(|backfill| {
+        let nominal = Some(backfill.done_until + 500).filter(|it| *it <= backfill.until);
+        state::BackfillStep { nominal: nominal.unwrap_or(0), run: nominal.map(run) }
+    });
     let nominal = leader.one_of([leader.now, leader.now, schedule.queued]);
     Some(Kind::StepSchedule(Box::new(state::StepSchedule {
         id: schedule_id(&schedule.name).into(),
@@ -412,10 +358,7 @@ fn change_instances(leader: &Proposer) -> Option<Kind> {
     let known = leader.pick(leader.rows(leader.partition, Table::Instance));
     let removed = known.filter(|_| leader.one_in(2)).map(|(_, row)| {
         let instance = state::Instance::decode(row.clone()).unwrap();
-        state::RemovedInstance {
-            id: instance.id,
-            position: instance.position - leader.below(2),
-        }
+        state::RemovedInstance { id: instance.id, position: instance.position - leader.below(2) }
     });
     Some(Kind::ChangeInstances(Box::new(state::ChangeInstances {
         service: "payments".to_owned(),
@@ -442,14 +385,8 @@ fn change_stream(leader: &Proposer) -> Option<Kind> {
             // The largest has a row of its own.
             data: vec![b'x'; leader.one_of([1, 100, 100_000])].into(),
             closes: leader.one_in(8),
-            limits: Some(state::StreamLimits {
-                retention_ms: leader.retention(),
-                size_max: 0,
-            }),
-            request: Some(state::StreamRequest {
-                id: leader.request_id(),
-                deadline: leader.later(),
-            }),
+            limits: Some(state::StreamLimits { retention_ms: leader.retention(), size_max: 0 }),
+            request: Some(state::StreamRequest { id: leader.request_id(), deadline: leader.later() }),
             ..Default::default()
         }))
     })
@@ -494,8 +431,7 @@ fn defer(leader: &Proposer) -> Option<Kind> {
 }
 
 fn move_to(leader: &Proposer) -> Option<Kind> {
-    let (id, row) =
-        leader.invocation(|row| row.pinned.is_some() && row.status() != Status::Completed)?;
+    let (id, row) = leader.invocation(|row| row.pinned.is_some() && row.status() != Status::Completed)?;
     Some(Kind::Move(state::Move {
         id: id.into(),
         incarnation: row.incarnation,

@@ -2,9 +2,7 @@
 
 use abide_service_protocol::{MessageType, proto as wire};
 use abide_state_machine::Sharer;
-use abide_state_machine::proto::{
-    self as state, AttemptEffect, Status, attempt_effect, command::Kind,
-};
+use abide_state_machine::proto::{self as state, AttemptEffect, Status, attempt_effect, command::Kind};
 use abide_types::{AwakeableId, Feature};
 
 use super::proposer::Proposer;
@@ -29,10 +27,7 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
         match (service.as_str(), leader.below(6)) {
             ("Obj", 0..=2) | ("Wf", 0) => effects.push(state_step(leader, completion)),
             ("Wf", 1..=3) => effects.push(promise_step(leader, completion)),
-            (_, 4) => effects.extend([
-                effect::run("", completion),
-                effect::ran(completion, &value(leader)),
-            ]),
+            (_, 4) => effects.extend([effect::run("", completion), effect::ran(completion, &value(leader))]),
             _ => effects.extend(step(leader, completion)),
         }
     }
@@ -52,10 +47,7 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
     };
     match leader.below(10) {
         0 => effects.push(effect::suspend(&[completion])),
-        1 => effects.push(effect::suspend_all(&[
-            completion,
-            completion.saturating_sub(2),
-        ])),
+        1 => effects.push(effect::suspend_all(&[completion, completion.saturating_sub(2)])),
         2..=4 => effects.extend([effect::output(&value(leader)), effect::end()]),
         5 => effects.extend([command(MessageType::Output, &failure), effect::end()]),
         _ => {}
@@ -63,9 +55,7 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
     if Feature::SharedValues.is_in(leader.version) {
         let store = &leader.stores[usize::from(leader.partition.0)];
         let mut sharer = Sharer::new(store, leader.applied, service != "Svc", [].iter());
-        effects
-            .iter_mut()
-            .for_each(|it| _ = sharer.share(it).unwrap());
+        effects.iter_mut().for_each(|it| _ = sharer.share(it).unwrap());
     }
     Some(Kind::AttemptEffects(state::AttemptEffects {
         id: id.into(),
@@ -74,19 +64,13 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
         effects,
         span: leader.below(2),
         replayed: row.journal_length * u32::from(leader.since(7)),
-        state_limits: leader.one_in(2).then(|| state::StateLimits {
-            expires: true,
-            size_max: leader.one_of([0, 10]),
-        }),
+        state_limits: leader.one_in(2).then(|| state::StateLimits { expires: true, size_max: leader.one_of([0, 10]) }),
         ..Default::default()
     }))
 }
 
 fn state_step(leader: &Proposer, completion: u32) -> AttemptEffect {
-    let plain = wire::AnyCommand {
-        result_completion_id: completion,
-        ..Default::default()
-    };
+    let plain = wire::AnyCommand { result_completion_id: completion, ..Default::default() };
     match leader.below(8) {
         0 => effect::clear(leader.name()),
         1 => effect::get(leader.name(), completion),
@@ -105,11 +89,8 @@ fn value(leader: &Proposer) -> String {
 
 fn promise_step(leader: &Proposer, completion: u32) -> AttemptEffect {
     let name = leader.one_of(["p", "q"]);
-    let peek = wire::PeekPromiseCommand {
-        key: name.to_owned(),
-        result_completion_id: completion,
-        ..Default::default()
-    };
+    let peek =
+        wire::PeekPromiseCommand { key: name.to_owned(), result_completion_id: completion, ..Default::default() };
     leader.one_of([
         effect::get_promise(name, completion),
         effect::complete_promise(name, &value(leader), completion),
@@ -129,16 +110,10 @@ fn step(leader: &Proposer, completion: u32) -> Option<AttemptEffect> {
         }
         4 => attach(leader, other.to_string(), completion),
         5 => {
-            let awakeable = AwakeableId {
-                invocation: other,
-                signal: 17,
-                run: abide_types::RunTag::NONE,
-            };
+            let awakeable = AwakeableId { invocation: other, signal: 17, run: abide_types::RunTag::NONE };
             let message = wire::CompleteAwakeableCommand {
                 awakeable_id: awakeable.to_string(),
-                result: Some(wire::complete_awakeable_command::Result::Value(
-                    wire::Value::default(),
-                )),
+                result: Some(wire::complete_awakeable_command::Result::Value(wire::Value::default())),
                 ..Default::default()
             };
             command(MessageType::CompleteAwakeable, &message)
@@ -174,23 +149,18 @@ fn call(leader: &Proposer, completion: u32) -> AttemptEffect {
         result_completion_id: completion,
         ..Default::default()
     };
-    AttemptEffect {
-        callee: Some(callee),
-        ..command(MessageType::Call, &message)
-    }
+    AttemptEffect { callee: Some(callee), ..command(MessageType::Call, &message) }
 }
 
 fn attach(leader: &Proposer, id: String, completion: u32) -> AttemptEffect {
     use wire::attach_invocation_command::Target;
     let target = match (leader.idempotency_key(), leader.one_in(3)) {
-        (Some(idempotency_key), _) => {
-            Target::IdempotentRequestTarget(wire::IdempotentRequestTarget {
-                service_name: "Svc".to_owned(),
-                handler_name: "go".to_owned(),
-                idempotency_key,
-                ..Default::default()
-            })
-        }
+        (Some(idempotency_key), _) => Target::IdempotentRequestTarget(wire::IdempotentRequestTarget {
+            service_name: "Svc".to_owned(),
+            handler_name: "go".to_owned(),
+            idempotency_key,
+            ..Default::default()
+        }),
         (None, true) => Target::WorkflowTarget(wire::WorkflowTarget {
             workflow_name: "Wf".to_owned(),
             workflow_key: leader.name().to_owned(),
@@ -198,15 +168,9 @@ fn attach(leader: &Proposer, id: String, completion: u32) -> AttemptEffect {
         }),
         (None, false) => Target::InvocationId(id),
     };
-    let message = wire::AttachInvocationCommand {
-        target: Some(target),
-        result_completion_id: completion,
-        ..Default::default()
-    };
+    let message =
+        wire::AttachInvocationCommand { target: Some(target), result_completion_id: completion, ..Default::default() };
     // Both have the same fields.
-    let types = [
-        MessageType::AttachInvocation,
-        MessageType::GetInvocationOutput,
-    ];
+    let types = [MessageType::AttachInvocation, MessageType::GetInvocationOutput];
     command(leader.one_of(types), &message)
 }

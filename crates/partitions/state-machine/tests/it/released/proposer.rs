@@ -57,28 +57,16 @@ impl Proposer {
         PartitionId((self.partition.0 + 1) % PARTITIONS)
     }
 
-    pub fn rows(
-        &self,
-        partition: PartitionId,
-        table: Table,
-    ) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+    pub fn rows(&self, partition: PartitionId, table: Table) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         let rows = &self.stores[usize::from(partition.0)].0;
         rows.range(keys::table_start(table)..keys::table_end(table))
     }
 
     /// An invocation of this partition.
-    pub fn invocation(
-        &self,
-        fits: impl Fn(&Invocation) -> bool,
-    ) -> Option<(InvocationId, Invocation)> {
+    pub fn invocation(&self, fits: impl Fn(&Invocation) -> bool) -> Option<(InvocationId, Invocation)> {
         let rows = self
             .rows(self.partition, Table::Invocation)
-            .map(|(key, row)| {
-                (
-                    keys::parse_invocation(key).unwrap(),
-                    Invocation::decode(row.clone()).unwrap(),
-                )
-            });
+            .map(|(key, row)| (keys::parse_invocation(key).unwrap(), Invocation::decode(row.clone()).unwrap()));
         self.pick(rows.filter(|(_, row)| fits(row)))
     }
 
@@ -124,9 +112,6 @@ impl Proposer {
     }
 
     pub fn deployment(&self) -> state::Pinned {
-        state::Pinned {
-            deployment: vec![self.one_of([7, 8]); 16].into(),
-            protocol: self.one_of([5, 6, 7]),
-        }
+        state::Pinned { deployment: vec![self.one_of([7, 8]); 16].into(), protocol: self.one_of([5, 6, 7]) }
     }
 }

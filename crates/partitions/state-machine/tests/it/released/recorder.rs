@@ -25,19 +25,12 @@ pub fn record(seed: u64, versions: &[u32]) -> Vec<Vec<Bytes>> {
         applied: Lsn::ZERO,
         now: 10_000,
     };
-    for (version, number) in versions
-        .iter()
-        .flat_map(|it| (0..RECORDS).map(|n| (*it, n)))
-    {
+    for (version, number) in versions.iter().flat_map(|it| (0..RECORDS).map(|n| (*it, n))) {
         proposer.version = version;
         proposer.partition = PartitionId(number % PARTITIONS);
         proposer.applied = Lsn(logs[usize::from(proposer.partition.0)].len() as u64);
         // Rows are kept for some time after their retention.
-        proposer.now += if proposer.one_in(150) {
-            3_600_000
-        } else {
-            proposer.below(20)
-        };
+        proposer.now += if proposer.one_in(150) { 3_600_000 } else { proposer.below(20) };
         let batch = match number < PARTITIONS {
             true => batch(&proposer, vec![commands::announce(&proposer)]),
             false => batch(&proposer, random_commands(&proposer)),

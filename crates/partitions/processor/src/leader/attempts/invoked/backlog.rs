@@ -23,12 +23,7 @@ use crate::leader::rows::{preload_invocation, read_invocation};
 
 impl Attempts {
     /// Proposes the commands that move invocations to the backlog. `now` and `time` are the same moment.
-    pub(crate) fn propose_deferrals(
-        &mut self,
-        proposals: &mut Proposals<'_>,
-        now: Instant,
-        time: Timestamp,
-    ) {
+    pub(crate) fn propose_deferrals(&mut self, proposals: &mut Proposals<'_>, now: Instant, time: Timestamp) {
         // Rounded up, so that no retry is early.
         let wait = |due: Instant| due.saturating_duration_since(now) + Duration::from_millis(1);
         for deferral in self.scheduler.take_deferrals() {
@@ -47,13 +42,7 @@ impl Attempts {
     }
 
     /// An invocation has entered the backlog under the key `from`.
-    pub(crate) fn on_deferred(
-        &mut self,
-        id: &InvocationId,
-        from: Bytes,
-        stored: state::StoredLane,
-        time: Timestamp,
-    ) {
+    pub(crate) fn on_deferred(&mut self, id: &InvocationId, from: Bytes, stored: state::StoredLane, time: Timestamp) {
         probe::reached(Probe::InvocationDeferred);
         let is_retry = stored.lane.as_ref().is_some_and(|lane| lane.retries);
         let due = keys::parse_backlog(&from).filter(|_| is_retry);
@@ -75,11 +64,7 @@ impl Attempts {
         }
     }
 
-    pub(super) fn load_lanes(
-        &mut self,
-        store: &PartitionStore,
-        due: Instant,
-    ) -> Result<(), StoreError> {
+    pub(super) fn load_lanes(&mut self, store: &PartitionStore, due: Instant) -> Result<(), StoreError> {
         for stored in read_lanes(store)? {
             let id = stored.lane.as_ref().map_or(LaneId(0), state::Lane::id);
             let from = keys::lane(Table::Backlog, id);
@@ -94,8 +79,8 @@ impl Attempts {
         self.awaited_changes.push(id);
     }
 
-    /// Tells the scheduler for which invocations clients wait now, and reads those that are on disk. This is not done at once,
-    /// because the store can be ahead of the memory while a record is applied.
+    /// Tells the scheduler for which invocations clients wait now, and reads those that are on disk. This is not done
+    /// at once, because the store can be ahead of the memory while a record is applied.
     pub(crate) fn update_awaited(
         &mut self,
         is_awaited: impl Fn(&InvocationId) -> bool,
@@ -108,8 +93,7 @@ impl Attempts {
             if may_be_on_disk
                 && is_awaited(&id)
                 && let Some(row) = read_invocation(store, &id)?
-                && (row.deferred.as_ref())
-                    .is_some_and(|it| !self.scheduler.keeps_order(it.lane_id()))
+                && (row.deferred.as_ref()).is_some_and(|it| !self.scheduler.keeps_order(it.lane_id()))
             {
                 self.recall(id, row, now, time);
             }
@@ -118,7 +102,8 @@ impl Attempts {
         Ok(())
     }
 
-    /// Reads the rows that have room in memory, and returns whether there were any. `now` and `time` are the same moment.
+    /// Reads the rows that have room in memory, and returns whether there were any. `now` and `time` are the same
+    /// moment.
     pub(crate) fn read_backlog(
         &mut self,
         store: &PartitionStore,
@@ -147,8 +132,7 @@ impl Attempts {
         time: Timestamp,
     ) -> Result<(Vec<InvocationId>, Option<Unread>), StoreError> {
         // After a wrong clock, retries that seem to be far away are due.
-        let has_times =
-            (read.retries_deferred_at).is_some_and(|at| at.since(time) <= CLOCK_SKEW_MAX);
+        let has_times = (read.retries_deferred_at).is_some_and(|at| at.since(time) <= CLOCK_SKEW_MAX);
         let (mut found, mut unread) = (Vec::new(), None);
         let end = keys::prefix_end(&keys::lane(Table::Backlog, read.lane));
         store.scan(&read.from, &end, &mut |key, _| {
@@ -172,13 +156,7 @@ impl Attempts {
     }
 
     /// Takes an invocation of the backlog into memory.
-    fn recall(
-        &mut self,
-        id: InvocationId,
-        mut row: state::Invocation,
-        now: Instant,
-        time: Timestamp,
-    ) {
+    fn recall(&mut self, id: InvocationId, mut row: state::Invocation, now: Instant, time: Timestamp) {
         probe::reached(Probe::BacklogRead);
         let Some(deferred) = row.deferred.take() else {
             return;
@@ -190,11 +168,7 @@ impl Attempts {
         }
         // The rest of the delay of a retry, unless a wrong clock has chosen it.
         let is_wrong = CLOCK_SKEW_MAX < Timestamp(deferred.at).since(time);
-        let due = if is_wrong {
-            time
-        } else {
-            Timestamp(deferred.order)
-        };
+        let due = if is_wrong { time } else { Timestamp(deferred.order) };
         self.scheduler.recall(&id, lane, due.since(time));
     }
 }

@@ -28,7 +28,8 @@ pub(crate) struct Retried<'a> {
 }
 
 impl Attempts {
-    /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since `Feature::Waits`.
+    /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since
+    /// `Feature::Waits`.
     pub(crate) fn waits_in_scope(&self, partition: &Partition<'_>, id: &InvocationId) -> bool {
         Feature::Waits.is_in(partition.version)
             && self.waits(id, partition.deferred(id).as_deref()) == Some(Waits::InScope)
@@ -55,12 +56,7 @@ impl Attempts {
         }
     }
 
-    fn describe_running(
-        &self,
-        id: &InvocationId,
-        running: &Running,
-        time: Timestamp,
-    ) -> AttemptInfo {
+    fn describe_running(&self, id: &InvocationId, running: &Running, time: Timestamp) -> AttemptInfo {
         let wait = |at: Instant| time.plus(at.saturating_duration_since(abide_clock::now()));
         AttemptInfo {
             in_flight: !matches!(running.phase, Phase::Waiting),
@@ -76,11 +72,7 @@ impl Attempts {
         }
     }
 
-    fn describe_deferred(
-        &self,
-        deferred: &state::Deferred,
-        time: Timestamp,
-    ) -> Option<AttemptInfo> {
+    fn describe_deferred(&self, deferred: &state::Deferred, time: Timestamp) -> Option<AttemptInfo> {
         let (past, due) = (deferred.attempts.as_ref(), Timestamp(deferred.order));
         let waiting = self.scheduler.why_in(deferred.lane_id(), due <= time)?;
         Some(AttemptInfo {
@@ -95,8 +87,8 @@ impl Attempts {
         })
     }
 
-    /// Where an invocation waits that has had no attempt. An invocation that a former leader attempted can look the same
-    /// until its journal has an entry. `deferred` is from its row.
+    /// Where an invocation waits that has had no attempt. An invocation that a former leader attempted can look the
+    /// same until its journal has an entry. `deferred` is from its row.
     fn waits(&self, id: &InvocationId, deferred: Option<&state::Deferred>) -> Option<Waits> {
         let waiting = match self.running.get(id) {
             Some(running) => self.scheduler.why(id).filter(|_| running.started == 0),
@@ -114,10 +106,7 @@ impl Attempts {
 
     /// The invocations in memory that back off, with their services.
     pub(crate) fn failing(&self) -> impl Iterator<Item = (&str, Listed)> {
-        let running = self
-            .running
-            .iter()
-            .filter(|(id, _)| self.scheduler.retry_at(id).is_some());
+        let running = self.running.iter().filter(|(id, _)| self.scheduler.retry_at(id).is_some());
         running.map(|(id, running)| {
             let (created_at, id) = (running.created_at, *id);
             let (service, _) = self.scheduler.names(running.handler);
@@ -140,11 +129,7 @@ impl Attempts {
     pub(crate) fn usage(&self, id: &InvocationId) -> Option<(Subject<'_>, Usage)> {
         let running = self.running.get(id)?;
         let (service, handler) = self.scheduler.names(running.handler);
-        let subject = Subject {
-            service,
-            handler,
-            deployment: running.deployment,
-        };
+        let subject = Subject { service, handler, deployment: running.deployment };
         (running.usage != Usage::default()).then_some((subject, running.usage))
     }
 

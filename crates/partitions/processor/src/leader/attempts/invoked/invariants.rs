@@ -20,26 +20,15 @@ impl Attempts {
         commands: impl Iterator<Item = &'a Kind>,
     ) {
         self.scheduler.check_invariants();
-        assert_eq!(
-            self.len(),
-            stored.len(),
-            "the leader counts all invocations"
-        );
+        assert_eq!(self.len(), stored.len(), "the leader counts all invocations");
         for id in stored.keys() {
             let row = deferred.get(id).map(|(lane, key)| (*lane, &key[..]));
             self.scheduler.check_invocation(id, row);
         }
         let Unapplied { effects, endings } = Unapplied::of(commands, stored);
         for (id, running) in &self.running {
-            assert_eq!(
-                stored.get(id),
-                Some(&running.start),
-                "{id} runs its last start"
-            );
-            let (holds, unapplied) = (
-                self.scheduler.holds(id),
-                effects.get(id).copied().unwrap_or(0),
-            );
+            assert_eq!(stored.get(id), Some(&running.start), "{id} runs its last start");
+            let (holds, unapplied) = (self.scheduler.holds(id), effects.get(id).copied().unwrap_or(0));
             // Before version 3 of the state machine, the effects of two starts look the same.
             assert!(
                 holds == unapplied || running.start.number == 0,
@@ -68,15 +57,9 @@ struct Unapplied {
 }
 
 impl Unapplied {
-    fn of<'a>(
-        commands: impl Iterator<Item = &'a Kind>,
-        starts: &BTreeMap<InvocationId, Start>,
-    ) -> Self {
+    fn of<'a>(commands: impl Iterator<Item = &'a Kind>, starts: &BTreeMap<InvocationId, Start>) -> Self {
         let current = |id: &[u8], incarnation, number| {
-            let start = Start {
-                incarnation,
-                number,
-            };
+            let start = Start { incarnation, number };
             InvocationId::from_bytes(id).filter(|id| starts.get(id) == Some(&start))
         };
         let mut unapplied = Self::default();
@@ -97,16 +80,8 @@ impl Unapplied {
                         *unapplied.effects.entry(id).or_default() += 1;
                     }
                 }
-                Kind::Pause(it) => {
-                    unapplied
-                        .endings
-                        .extend(current(&it.id, it.incarnation, it.start))
-                }
-                Kind::Fail(it) => {
-                    unapplied
-                        .endings
-                        .extend(current(&it.id, it.incarnation, it.start))
-                }
+                Kind::Pause(it) => unapplied.endings.extend(current(&it.id, it.incarnation, it.start)),
+                Kind::Fail(it) => unapplied.endings.extend(current(&it.id, it.incarnation, it.start)),
                 _ => {}
             }
         }

@@ -46,23 +46,13 @@ impl World {
 
     fn apply(&mut self, kind: Kind) {
         (self.lsn, self.time) = (self.lsn.next(), self.time + 1);
-        let batch = state::Batch {
-            at: self.time,
-            commands: vec![state::Command { kind: Some(kind) }],
-            ..Default::default()
-        };
+        let batch =
+            state::Batch { at: self.time, commands: vec![state::Command { kind: Some(kind) }], ..Default::default() };
         let applied = self.machine.apply(&mut self.rows, self.lsn, batch);
         for action in applied.unwrap().actions {
             for index in [&mut self.old, &mut self.new] {
                 match action.clone() {
-                    Action::StatusChanged {
-                        id,
-                        service,
-                        created_at,
-                        counted_until,
-                        from,
-                        to,
-                    } => {
+                    Action::StatusChanged { id, service, created_at, counted_until, from, to } => {
                         index.change(service, Listed { created_at, id }, counted_until, from, to);
                     }
                     Action::TroubleChanged { id, from, to } => {
@@ -79,10 +69,7 @@ impl World {
         let id = InvocationId::new(PartitionKey(number.reverse_bits()), [0; 16]);
         self.apply(Kind::Invoke(state::Invoke {
             id: id.into(),
-            target: Some(state::Target {
-                service: ["A", "B"][number as usize % 2].to_owned(),
-                ..Default::default()
-            }),
+            target: Some(state::Target { service: ["A", "B"][number as usize % 2].to_owned(), ..Default::default() }),
             input: RawEntry::input(Vec::new(), Bytes::new()).payload,
             completion_retention_ms: DAY_MS,
             journal_retention_ms: self.journal_retention_ms,
@@ -103,20 +90,12 @@ impl World {
             id: id.into(),
             incarnation: row.incarnation,
             start: row.starts,
-            failure: Some(state::Failure {
-                code: 500,
-                message: message.to_owned(),
-                ..Default::default()
-            }),
+            failure: Some(state::Failure { code: 500, message: message.to_owned(), ..Default::default() }),
         }));
     }
 
     fn operate(&mut self, id: &InvocationId, operation: Operation) {
-        self.apply(Kind::Operate(state::Operate {
-            id: id.into(),
-            operation: operation.into(),
-            ..Default::default()
-        }));
+        self.apply(Kind::Operate(state::Operate { id: id.into(), operation: operation.into(), ..Default::default() }));
     }
 
     /// The summaries of the old and the new leader, without where their lists end.
@@ -135,11 +114,8 @@ impl World {
         let attempts = &Attempts::new(&Default::default(), 1, &Default::default(), now);
         [&mut self.old, &mut self.new].map(|index| {
             let (store, now) = (&self.rows, index.next_step);
-            let mut summary =
-                index.summarize(filter, Known { attempts, store }, Timestamp(self.time), now);
-            summary
-                .counts
-                .sort_by_key(|it| (it.service.clone(), it.status.name()));
+            let mut summary = index.summarize(filter, Known { attempts, store }, Timestamp(self.time), now);
+            summary.counts.sort_by_key(|it| (it.service.clone(), it.status.name()));
             let last = summary.latest.last().zip(summary.forgotten.take());
             assert!(last.is_none_or(|(last, forgotten)| filter.compare(last, &forgotten).is_lt()));
             summary
@@ -161,17 +137,10 @@ fn a_new_leader_reads_as_many_rows_whatever_the_history() {
         let [old, new] = world.summaries(100, false);
         assert_eq!(old, new);
         assert_eq!(new.counts.iter().map(|it| it.count).sum::<u64>(), history);
-        assert_eq!(
-            (new.latest.len(), new.troubles.unwrap().counts.len()),
-            (100, 1)
-        );
+        assert_eq!((new.latest.len(), new.troubles.unwrap().counts.len()), (100, 1));
         read
     });
-    assert!(
-        read.iter()
-            .all(|rows| (2 * LATEST_MAX..2 * LATEST_MAX + 300).contains(rows)),
-        "{read:?}"
-    );
+    assert!(read.iter().all(|rows| (2 * LATEST_MAX..2 * LATEST_MAX + 300).contains(rows)), "{read:?}");
 }
 
 #[test]
@@ -181,12 +150,7 @@ fn failures_that_contain_names_do_not_make_a_new_leader_read_more() {
         for number in 0..history {
             let id = world.call(number, false);
             // Digits do not count toward a cause.
-            let name = String::from_iter(
-                number
-                    .to_string()
-                    .bytes()
-                    .map(|it| char::from(it - b'0' + b'k')),
-            );
+            let name = String::from_iter(number.to_string().bytes().map(|it| char::from(it - b'0' + b'k')));
             world.fail(&id, &format!("no user {name}"));
         }
         let read: usize = std::iter::from_fn(|| step(&mut world.new, &world.rows)).sum();
@@ -195,10 +159,7 @@ fn failures_that_contain_names_do_not_make_a_new_leader_read_more() {
         assert_eq!(counts.iter().map(|it| it.1.count).sum::<u64>(), history);
         read
     });
-    assert!(
-        read.iter().all(|rows| *rows < 2 * LATEST_MAX + 300),
-        "{read:?}"
-    );
+    assert!(read.iter().all(|rows| *rows < 2 * LATEST_MAX + 300), "{read:?}");
 }
 
 #[test]
@@ -210,11 +171,7 @@ fn a_new_leader_lists_invocations_whose_journals_have_expired_without_reading_al
     // Their records delete the journals.
     (4000..12_000).for_each(|number| _ = world.call(number, false));
     while step(&mut world.new, &world.rows).is_some() {}
-    let filter = SummaryFilter {
-        status: Some(InvocationStatus::Completed),
-        limit: 100,
-        ..SummaryFilter::default()
-    };
+    let filter = SummaryFilter { status: Some(InvocationStatus::Completed), limit: 100, ..SummaryFilter::default() };
     let [old, new] = world.summaries_of(&filter);
     assert_eq!((new.latest.len(), new.complete), (100, true));
     assert_eq!(old.latest, new.latest);
@@ -236,10 +193,7 @@ fn changes_during_a_walk_over_the_index_count_once() {
             let index = (steps * 31 + change * 97) % 1000 * 3;
             world.operate(&ids[index], [Operation::Pause, Operation::Kill][change % 2]);
             // The times of an incident stay as they were when one of its invocations is deleted.
-            world.operate(
-                &ids[index + 1 + usize::from(index % 10 == 9)],
-                Operation::Purge,
-            );
+            world.operate(&ids[index + 1 + usize::from(index % 10 == 9)], Operation::Purge);
             number += 1;
             world.call(number, change % 2 == 0);
         }
@@ -248,9 +202,7 @@ fn changes_during_a_walk_over_the_index_count_once() {
     let [old, new] = world.summaries(500, false);
     let troubles = |it: &PartitionSummary| {
         let counts = it.troubles.iter().flat_map(|it| &it.counts);
-        counts
-            .map(|(part, tally)| (part.clone(), tally.count))
-            .collect::<Vec<_>>()
+        counts.map(|(part, tally)| (part.clone(), tally.count)).collect::<Vec<_>>()
     };
     assert_eq!(troubles(&old), troubles(&new));
     assert_eq!((old.counts, old.latest), (new.counts, new.latest));

@@ -1,4 +1,5 @@
-//! The counts of the invocations of each service and status, and the latest and the oldest of them. Start at [`Services`].
+//! The counts of the invocations of each service and status, and the latest and the oldest of them. Start at
+//! [`Services`].
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,10 +89,7 @@ impl Services {
         if completed.count == (completed.latest.len() + completed.oldest.len()) as u64 {
             return;
         }
-        let first_at = |created_at| Listed {
-            created_at,
-            id: InvocationId::new(PartitionKey(0), [0; 16]),
-        };
+        let first_at = |created_at| Listed { created_at, id: InvocationId::new(PartitionKey(0), [0; 16]) };
         let behind = first_at(Timestamp(until.0.saturating_add(1)));
         completed.latest.retain(|listed| behind < *listed);
         completed.behind = completed.behind.max(Some(behind));
@@ -116,17 +114,9 @@ impl Services {
         (ids.len() as u64 == count).then_some(ids)
     }
 
-    pub(super) fn summarize(
-        &self,
-        filter: &SummaryFilter,
-        failing: &Failing<'_>,
-        time: Timestamp,
-    ) -> PartitionSummary {
+    pub(super) fn summarize(&self, filter: &SummaryFilter, failing: &Failing<'_>, time: Timestamp) -> PartitionSummary {
         let wants_failing = filter.status == Some(InvocationStatus::BackingOff);
-        let wants_running = matches!(
-            filter.status,
-            Some(InvocationStatus::Running | InvocationStatus::Ready)
-        );
+        let wants_running = matches!(filter.status, Some(InvocationStatus::Running | InvocationStatus::Ready));
         let mut summary = PartitionSummary::default();
         let mut lists = Vec::new();
         for (service, statuses) in &self.0 {
@@ -138,11 +128,7 @@ impl Services {
             let mut count = |status, count: u64| {
                 if count > 0 {
                     let service = service.clone();
-                    summary.counts.push(StatusCount {
-                        service,
-                        status,
-                        count,
-                    });
+                    summary.counts.push(StatusCount { service, status, count });
                 }
             };
             for (status, invocations) in STATUSES.into_iter().zip(statuses) {
@@ -162,9 +148,7 @@ impl Services {
             count(InvocationStatus::BackingOff, retrying_count);
             lists.extend(retrying.filter(|_| wants_failing));
         }
-        summary.latest = first(&lists, filter, |listed| {
-            !(wants_running && failing.contains(listed))
-        });
+        summary.latest = first(&lists, filter, |listed| !(wants_running && failing.contains(listed)));
         summary
     }
 }
@@ -251,11 +235,7 @@ impl<'a> Failing<'a> {
 }
 
 /// Merges `lists` in the order of `filter`, up to its limit.
-fn first(
-    lists: &[&BTreeSet<Listed>],
-    filter: &SummaryFilter,
-    is_wanted: impl Fn(&Listed) -> bool,
-) -> Vec<Listed> {
+fn first(lists: &[&BTreeSet<Listed>], filter: &SummaryFilter, is_wanted: impl Fn(&Listed) -> bool) -> Vec<Listed> {
     let position = filter.before.map_or(Bound::Unbounded, Bound::Excluded);
     let mut heads: Vec<_> = (lists.iter())
         .filter_map(|list| {
@@ -268,8 +248,7 @@ fn first(
         .collect();
     let mut first = Vec::new();
     while first.len() < filter.limit
-        && let Some(next) =
-            (0..heads.len()).min_by(|one, other| filter.compare(heads[*one].0, heads[*other].0))
+        && let Some(next) = (0..heads.len()).min_by(|one, other| filter.compare(heads[*one].0, heads[*other].0))
     {
         let (head, rest) = &mut heads[next];
         let listed = *head;

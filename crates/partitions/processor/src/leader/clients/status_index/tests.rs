@@ -33,10 +33,7 @@ impl World {
     fn set(&mut self, number: u64, to: Status) {
         let id = InvocationId::new(PartitionKey(number), [0; 16]);
         let row = state::Invocation {
-            target: Some(state::Target {
-                service: "S".to_owned(),
-                ..Default::default()
-            }),
+            target: Some(state::Target { service: "S".to_owned(), ..Default::default() }),
             created_at: number,
             completed_at: number,
             completion_retention_ms: 1,
@@ -62,13 +59,7 @@ impl World {
         };
         self.now = next;
         self.index.step(&self.rows, next).unwrap();
-        self.index.answer_waiting(
-            Known {
-                attempts: &self.attempts,
-                store: &self.rows,
-            },
-            next,
-        );
+        self.index.answer_waiting(Known { attempts: &self.attempts, store: &self.rows }, next);
         self.index.next_step().is_some()
     }
 
@@ -79,10 +70,7 @@ impl World {
         self.index.ask(
             filter,
             Responder::Local(sender),
-            Known {
-                attempts: &self.attempts,
-                store: &self.rows,
-            },
+            Known { attempts: &self.attempts, store: &self.rows },
             self.time,
             asked,
         );
@@ -90,32 +78,19 @@ impl World {
             if let Ok(Response::Summary(summary)) = answer.try_recv() {
                 return (summary, self.now - asked);
             }
-            assert!(
-                self.index.next_step().is_some(),
-                "the request is never answered"
-            );
+            assert!(self.index.next_step().is_some(), "the request is never answered");
             self.step();
         }
     }
 
     fn summarize(&mut self, filter: &SummaryFilter) -> PartitionSummary {
-        (self.index).summarize(
-            filter,
-            Known {
-                attempts: &self.attempts,
-                store: &self.rows,
-            },
-            self.time,
-            self.now,
-        )
+        (self.index).summarize(filter, Known { attempts: &self.attempts, store: &self.rows }, self.time, self.now)
     }
 
     /// The counts, the most frequent first.
     fn counts(&mut self) -> Vec<(InvocationStatus, u64)> {
         let counts = self.summarize(&SummaryFilter::default()).counts;
-        let mut counts: Vec<_> = (counts.into_iter())
-            .map(|count| (count.status, count.count))
-            .collect();
+        let mut counts: Vec<_> = (counts.into_iter()).map(|count| (count.status, count.count)).collect();
         counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         counts
     }
@@ -186,10 +161,7 @@ fn completed_invocations_count_until_their_retention_ends() {
 #[test]
 fn invoked_invocations_are_listed_all_or_not_at_all() {
     let mut world = World::new();
-    let filter = SummaryFilter {
-        lists_invoked: true,
-        ..SummaryFilter::default()
-    };
+    let filter = SummaryFilter { lists_invoked: true, ..SummaryFilter::default() };
     let listed = |world: &mut World| world.summarize(&filter).invoked.map(|ids| ids.len() as u64);
     assert_eq!(listed(&mut world), None, "they are not counted yet");
     while world.step() {}
@@ -208,11 +180,7 @@ fn the_latest_are_listed_page_by_page() {
     let mut world = World::new();
     while world.step() {}
     for number in 1..=9 {
-        let status = if number % 2 == 0 {
-            Status::Paused
-        } else {
-            Status::Completed
-        };
+        let status = if number % 2 == 0 { Status::Paused } else { Status::Completed };
         world.set(number, status);
     }
     assert_eq!(world.latest(Completed, None), [9, 7, 5]);
@@ -239,14 +207,8 @@ fn forgotten_invocations_return_when_others_have_left() {
     world.now += WALK_AFTER;
     assert!(world.latest(Paused, None).is_empty());
     while world.step() {}
-    assert_eq!(
-        world.latest(Paused, None),
-        [9, 8, 7].map(|number| first + number)
-    );
-    assert_eq!(
-        world.oldest(Paused, None),
-        [0, 1, 2].map(|number| first + number)
-    );
+    assert_eq!(world.latest(Paused, None), [9, 8, 7].map(|number| first + number));
+    assert_eq!(world.oldest(Paused, None), [0, 1, 2].map(|number| first + number));
 }
 
 /// Pauses invocations, of which ten are only counted. Returns the first of these, and the last of all.
@@ -263,11 +225,7 @@ fn nothing_is_forgotten_once_only_remembered_invocations_are_left() {
     let mut world = World::new();
     while world.step() {}
     let (first, _) = pause_more_than_remembered(&mut world);
-    let paused = SummaryFilter {
-        status: Some(Paused),
-        limit: 3,
-        ..SummaryFilter::default()
-    };
+    let paused = SummaryFilter { status: Some(Paused), limit: 3, ..SummaryFilter::default() };
     assert!(world.summarize(&paused).forgotten.is_some());
     for number in first..first + 10 {
         world.set(number, Status::Completed);
@@ -311,10 +269,7 @@ fn a_request_gets_an_incomplete_summary_at_its_deadline() {
     let counted = steps * ROWS_A_STEP as u64;
     (0..=counted).for_each(|number| world.set(number, Status::Completed));
     let (summary, took) = world.ask();
-    assert_eq!(
-        (summary.complete, summary.counts[0].count),
-        (false, counted)
-    );
+    assert_eq!((summary.complete, summary.counts[0].count), (false, counted));
     assert_eq!(took, WAIT_MAX);
 }
 
@@ -324,10 +279,7 @@ fn a_new_leader_counts_troubles_that_change_during_its_walk() {
     let all = 2 * ROWS_A_STEP as u64;
     (0..all).for_each(|number| world.set(number, Status::Paused));
     world.index = StatusIndex::new(world.now);
-    let filter = SummaryFilter {
-        counts_troubles: true,
-        ..SummaryFilter::default()
-    };
+    let filter = SummaryFilter { counts_troubles: true, ..SummaryFilter::default() };
     let paused = |world: &mut World| {
         let troubles = world.summarize(&filter).troubles.unwrap();
         (troubles.counts[0].1.count, troubles.complete)

@@ -1,7 +1,7 @@
 //! Counts and lists the stored invocations of a partition, some rows at a time, while commands change them.
 //!
-//! With the index of the state machine, a walk reads the tallies, the unfinished invocations, and the last completed ones of
-//! each service, however many others there are. Start at [`Walk::step`].
+//! With the index of the state machine, a walk reads the tallies, the unfinished invocations, and the last completed
+//! ones of each service, however many others there are. Start at [`Walk::step`].
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -50,8 +50,8 @@ pub(super) struct Walk {
 /// The pages with the completed invocations of a service.
 #[derive(Default)]
 struct Pages {
-    /// The last page of each tally that is not read, by [`PageLink::created_until`], and the invocations of the tally that
-    /// are not found yet.
+    /// The last page of each tally that is not read, by [`PageLink::created_until`], and the invocations of the tally
+    /// that are not found yet.
     unread: BTreeMap<(u64, TallyId), (PageLink, u64)>,
     /// The same time for the pages that have expired. The pages before them cannot be found.
     lost_until: u64,
@@ -122,49 +122,31 @@ impl Walk {
     }
 
     /// Stops only between two times, so that [`Self::has_passed`] needs no more than that.
-    fn read_tallies(
-        &mut self,
-        store: &dyn Store,
-        from: Timestamp,
-        cost: &mut Cost,
-    ) -> Result<(), StoreError> {
+    fn read_tallies(&mut self, store: &dyn Store, from: Timestamp, cost: &mut Cost) -> Result<(), StoreError> {
         let (mut rows, mut last) = (Vec::new(), None);
         self.next_tallies = None;
-        store.scan(
-            &keys::tallies_until(from),
-            &keys::table_end(Table::Tally),
-            &mut |key, row| {
-                let until = keys::number_in(key);
-                if cost.is_reached() && until != last {
-                    self.next_tallies = until.map(Timestamp);
-                    return ControlFlow::Break(());
-                }
-                last = until;
-                cost.add(row.len());
-                rows.push(decode_tally(key, row.clone()));
-                ControlFlow::Continue(())
-            },
-        )?;
+        store.scan(&keys::tallies_until(from), &keys::table_end(Table::Tally), &mut |key, row| {
+            let until = keys::number_in(key);
+            if cost.is_reached() && until != last {
+                self.next_tallies = until.map(Timestamp);
+                return ControlFlow::Break(());
+            }
+            last = until;
+            cost.add(row.len());
+            rows.push(decode_tally(key, row.clone()));
+            ControlFlow::Continue(())
+        })?;
         for row in rows {
             let (id, tally) = row?;
             (self.counted).count_completed(&tally.service, id.until, tally.count);
             self.troubles.add_tally(id.until, &tally);
             let unread = &mut self.pages.entry(tally.service).or_default().unread;
-            unread.extend(
-                tally
-                    .last
-                    .map(|last| ((last.created_until, id), (last, tally.count))),
-            );
+            unread.extend(tally.last.map(|last| ((last.created_until, id), (last, tally.count))));
         }
         Ok(())
     }
 
-    fn read_invocations(
-        &mut self,
-        store: &dyn Store,
-        from: &InvocationId,
-        cost: &mut Cost,
-    ) -> Result<(), StoreError> {
+    fn read_invocations(&mut self, store: &dyn Store, from: &InvocationId, cost: &mut Cost) -> Result<(), StoreError> {
         let is_indexed = self.source == Source::Index;
         let (from, to) = match is_indexed {
             true => (keys::unfinished(from), keys::table_end(Table::Unfinished)),
@@ -209,8 +191,7 @@ impl Walk {
             return Ok(());
         };
         let next = pages.unread.pop_last();
-        let Some(((_, tally), (link, mut missing))) = next.filter(|_| pages.examined < LATEST_MAX)
-        else {
+        let Some(((_, tally), (link, mut missing))) = next.filter(|_| pages.examined < LATEST_MAX) else {
             let until = next.map_or(0, |(_, (link, _))| link.created_until);
             (self.counted).forget_completed(&service, Timestamp(until.max(pages.lost_until)));
             return Ok(());
@@ -220,11 +201,7 @@ impl Walk {
             None => pages.lost_until = pages.lost_until.max(link.created_until),
             Some(page) => {
                 pages.examined += page.ids.len();
-                for id in page
-                    .ids
-                    .iter()
-                    .filter_map(|id| InvocationId::from_bytes(id))
-                {
+                for id in page.ids.iter().filter_map(|id| InvocationId::from_bytes(id)) {
                     // An operator can have deleted it, and another invocation can have its id.
                     let is_listed = |row: &state::Invocation| {
                         listed_status(row) == Some(Status::Completed)
@@ -236,7 +213,8 @@ impl Walk {
                         missing = missing.saturating_sub(1);
                     }
                 }
-                // If journals expire first, the earlier pages of a tally are gone, and their invocations are on later ones.
+                // If journals expire first, the earlier pages of a tally are gone, and their invocations are on later
+                // ones.
                 if let Some(link) = page.previous.filter(|_| 0 < missing) {
                     (pages.unread).insert((link.created_until, tally), (link, missing));
                 }
@@ -247,11 +225,7 @@ impl Walk {
     }
 }
 
-fn read_row(
-    store: &dyn Store,
-    id: &InvocationId,
-    cost: &mut Cost,
-) -> Result<Option<state::Invocation>, StoreError> {
+fn read_row(store: &dyn Store, id: &InvocationId, cost: &mut Cost) -> Result<Option<state::Invocation>, StoreError> {
     let row = store.get(&keys::invocation(id))?;
     cost.add(row.as_ref().map_or(0, Bytes::len));
     Ok(row.and_then(decode))
