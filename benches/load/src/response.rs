@@ -42,7 +42,7 @@ impl Response {
             return Ok(None);
         };
         let header = |name: &str| {
-            let found = (head.headers.iter()).find(|it| it.name.eq_ignore_ascii_case(name))?;
+            let found = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
             str::from_utf8(found.value).ok()
         };
         let length = header("content-length").and_then(|length| length.parse().ok());

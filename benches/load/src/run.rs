@@ -118,7 +118,7 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
         Some(token) => format!("authorization: Bearer {token}\r\n"),
         None => String::new(),
     };
-    let servers = (load.urls.iter()).map(|url| Server::new(url, load.authority.as_deref()));
+    let servers = load.urls.iter().map(|url| Server::new(url, load.authority.as_deref()));
     let count_from = Instant::now() + load.warmup;
     let shared = Arc::new(Shared {
         servers: servers.collect::<Result<_, _>>()?,
@@ -182,7 +182,7 @@ async fn closed_loop(shared: &Arc<Shared>, in_flight: usize) {
         callers.spawn(async move {
             let take = |left: u64| left.checked_sub(1);
             while Instant::now() < shared.stop_at
-                && (shared.left).fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+                && shared.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
             {
                 if shared.call_and_count(Instant::now()).await == Some(Answer::Refused) {
                     shared.left.fetch_add(1, Ordering::Relaxed);

@@ -35,9 +35,10 @@ pub(crate) fn fit(config: &Config, file: Option<&Path>) {
     }
     let mut missing = VARIABLES.to_vec();
     missing.retain(|(name, _)| env::var_os(name).is_none());
-    let reason = match file.is_none_or(Path::is_file) {
-        true => restart(&missing).to_string(),
-        false => "the configuration is not a regular file".to_owned(),
+    let reason = if file.is_none_or(Path::is_file) {
+        restart(&missing).to_string()
+    } else {
+        "the configuration is not a regular file".to_owned()
     };
     tracing::warn!(
         reason,

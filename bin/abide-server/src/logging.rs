@@ -126,12 +126,11 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     let filter = EnvFilter::try_new(directives.join(",")).map_err(|error| wrong(&error))?;
     // openraft logs a warning for each message to a dead peer, twenty times per second. Abide logs the important events
     // itself.
-    match text.contains(RAFT) {
-        true => Ok(filter),
-        false => {
-            let quiet = format!("{RAFT}=error").parse();
-            Ok(filter.add_directive(quiet.map_err(|error| wrong(&error))?))
-        }
+    if text.contains(RAFT) {
+        Ok(filter)
+    } else {
+        let quiet = format!("{RAFT}=error").parse();
+        Ok(filter.add_directive(quiet.map_err(|error| wrong(&error))?))
     }
 }
 

@@ -29,10 +29,8 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
     }
     let input = call.input.as_deref().map(text_or_stdin).transpose()?;
     let request = || with_content(server.request(&path), call, input.clone());
-    let response = match sends {
-        true => server.call(request()?).await,
-        false => wait_for_result(server, call, &parts, request).await,
-    };
+    let response =
+        if sends { server.call(request()?).await } else { wait_for_result(server, call, &parts, request).await };
     let response = match response {
         Ok(response) => response,
         Err(failure) => return Err(mistakes::explain(server, &parts, failure).await),
@@ -40,10 +38,7 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
     if sends {
         let sent: Value = decode(response).await?;
         let id = sent["invocationId"].as_str().unwrap_or_default();
-        return Ok(match json {
-            true => format!("{sent}\n"),
-            false => format!("{id}\n"),
-        });
+        return Ok(if json { format!("{sent}\n") } else { format!("{id}\n") });
     }
     let id = response.headers().get("x-restate-id");
     let id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
@@ -73,7 +68,7 @@ async fn wait_for_result(
     };
     let mut headers = call.headers.iter().flat_map(|it| name_and_value(it));
     let header = headers.find(|(name, _)| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
-    if let Some(key) = (call.idempotency_key.as_deref()).or(header.map(|(_, key)| key)) {
+    if let Some(key) = call.idempotency_key.as_deref().or(header.map(|(_, key)| key)) {
         return send(request()?, Identity::IdempotencyKey(key.to_owned())).await;
     }
     let key = format!("{:032x}", rand::random::<u128>());
@@ -146,7 +141,7 @@ pub(crate) fn text_or_stdin(text: &str) -> Result<String, Failure> {
     }
     let mut input = Vec::new();
     let read = std::io::stdin().read_to_end(&mut input);
-    (read.and_then(|_| abide_input::text::decode(&input))).map_err(Failure::Input)
+    read.and_then(|_| abide_input::text::decode(&input)).map_err(Failure::Input)
 }
 
 /// Rejects text that is not JSON, with a hint about the likely mistake.

@@ -130,8 +130,5 @@ async fn remove(server: &Server, share: &DeploymentTraffic, force: bool, cli: &C
             false => format!("run `abide invocations list --on {id} --status unfinished`, or `abide deployments move {id} --to DEPLOYMENT`"),
         })
     })?;
-    Ok(match cli.json {
-        true => json_lines([json!({"id": id, "action": "remove"})]),
-        false => format!("{id} removed\n"),
-    })
+    Ok(if cli.json { json_lines([json!({"id": id, "action": "remove"})]) } else { format!("{id} removed\n") })
 }

@@ -61,7 +61,7 @@ pub(crate) async fn after_rollback(server: &Server, id: &str, successors: &[&str
     let found = server.get::<Incidents>("/api/v1/incidents").await;
     let found = found.unwrap_or_default();
     let unfinished = found.incidents.iter().filter(|it| it.kind != Kind::Failed);
-    let there = (unfinished.flat_map(|it| &it.deployments)).filter(|it| it.id == id);
+    let there = unfinished.flat_map(|it| &it.deployments).filter(|it| it.id == id);
     let number = there.map(|it| it.count).sum::<u64>() as usize;
     let is_exact = found.complete && found.more == 0;
     let remaining = match (number, is_exact) {

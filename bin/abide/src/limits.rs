@@ -53,10 +53,7 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
 
 /// The subject with its kind, which a scope does not show.
 fn named(subject: &str) -> String {
-    match subject.contains(':') {
-        true => inline(subject),
-        false => format!("scope {}", inline(subject)),
-    }
+    if subject.contains(':') { inline(subject) } else { format!("scope {}", inline(subject)) }
 }
 
 /// Such as `2027-01-31T13:30:00Z (Sun 14:30 CET, in 2h 5m)`, so that the user sees how a time was read.
@@ -65,10 +62,7 @@ fn moment(at: Timestamp) -> String {
     let millis = at.as_millisecond() - Timestamp::now().as_millisecond();
     // A duration was measured from the start of the command.
     let distance = duration(millis.unsigned_abs() + 500);
-    let distance = match millis < 0 {
-        true => format!("{distance} ago"),
-        false => format!("in {distance}"),
-    };
+    let distance = if millis < 0 { format!("{distance} ago") } else { format!("in {distance}") };
     format!("{at:.0} ({}, {distance})", local.strftime("%a %H:%M %Z"))
 }
 
@@ -86,12 +80,13 @@ async fn delete(server: &Server, subject: &str, cli: &Cli) -> Result<String, Fai
     let body = json!([{ "pattern": subject }]);
     let deleted = server.admin(Method::POST, "/limits/rules/bulk-delete", Some(&body));
     let deleted: Vec<String> = decode(deleted.await.map_err(advise)?).await?;
-    match deleted.is_empty() {
-        true => Err(Failure::NotFound {
+    if deleted.is_empty() {
+        Err(Failure::NotFound {
             what: format!("rule for '{subject}'"),
             hint: "run `abide limits` to see all rules".to_owned(),
-        }),
-        false => Ok(String::new()),
+        })
+    } else {
+        Ok(String::new())
     }
 }
 
@@ -103,10 +98,7 @@ fn advise(failure: Failure) -> Failure {
 }
 
 fn done(response: Value, text: String, cli: &Cli) -> String {
-    match cli.json {
-        true => json_lines([response]),
-        false => format!("{text}\n"),
-    }
+    if cli.json { json_lines([response]) } else { format!("{text}\n") }
 }
 
 /// The request for `abide limits set`.
@@ -182,7 +174,7 @@ fn list(rules: &[Rule]) -> String {
     }
     let now = Timestamp::now();
     let rows = rules.iter().map(|rule| {
-        let waiting = (rule.waiting_since).map(|at| format!("{}, {}", rule.num_waiting, ago(at)));
+        let waiting = rule.waiting_since.map(|at| format!("{}, {}", rule.num_waiting, ago(at)));
         vec![
             rule.pattern.clone(),
             limits(rule, now),
@@ -205,13 +197,10 @@ fn limits(rule: &Rule, now: Timestamp) -> String {
         rule.concurrency.map(|count| format!("{count} at once")),
         rule.rate.clone(),
         rule.burst.map(|burst| format!("burst {burst}")),
-        (rule.priority.filter(|priority| *priority > 0)).map(|seconds| format!("priority {seconds}s")),
+        rule.priority.filter(|priority| *priority > 0).map(|seconds| format!("priority {seconds}s")),
     ];
     let limits: Vec<String> = limits.into_iter().flatten().collect();
-    match limits.is_empty() {
-        true => "none".to_owned(),
-        false => limits.join(", "),
-    }
+    if limits.is_empty() { "none".to_owned() } else { limits.join(", ") }
 }
 
 #[cfg(test)]

@@ -54,10 +54,7 @@ pub(crate) async fn run(server: &Server, options: &Schedules, cli: &Cli) -> Resu
 }
 
 fn done<S>(response: Schedule<S>, text: String, json: bool) -> String {
-    match json {
-        true => response.json_line(),
-        false => format!("{text}\n"),
-    }
+    if json { response.json_line() } else { format!("{text}\n") }
 }
 
 /// Reads the times here, in the zone of the schedule, to show what they mean.

@@ -221,9 +221,10 @@ impl Server {
                 note!("warning: {text}");
             }
         }
-        match response.status().is_success() {
-            true => Ok(response),
-            false => Err(Failure::Rejected(Box::new(rejection(response).await))),
+        if response.status().is_success() {
+            Ok(response)
+        } else {
+            Err(Failure::Rejected(Box::new(rejection(response).await)))
         }
     }
 }

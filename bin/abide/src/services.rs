@@ -40,7 +40,7 @@ pub(crate) async fn check_names(server: &Server, service: Option<&str>, handler:
         return Ok(());
     }
     let services = all(server).await?;
-    let wanted = (services.iter()).filter(|it| service.is_none_or(|name| it.name == name));
+    let wanted = services.iter().filter(|it| service.is_none_or(|name| it.name == name));
     let handlers = wanted.flat_map(|it| &it.handlers).map(|it| &*it.name);
     let names: [(_, _, Vec<_>); 2] =
         [("service", service, services.iter().map(|it| &*it.name).collect()), ("handler", handler, handlers.collect())];
@@ -161,18 +161,16 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     } else if !is_known {
         let was_private = services.iter().filter(|it| former(it).is_some_and(|it| !it.public));
         for ServiceMetadata { name, public, .. } in was_private {
-            match public {
-                true => note!(
+            if public {
+                note!(
                     "warning: {name} was private and is now public; register new versions with `--standby` to keep a service private"
-                ),
-                false => note!("{name} stays private"),
+                )
+            } else {
+                note!("{name} stays private")
             }
         }
     }
-    Ok(match json {
-        true => json_lines([registered.json]),
-        false => overview(services),
-    })
+    Ok(if json { json_lines([registered.json]) } else { overview(services) })
 }
 
 async fn figures(server: &Server, service: &str, last: &str, json: bool) -> Result<String, Failure> {

@@ -68,7 +68,7 @@ async fn keys(server: &Server, service: &str, part: Part<'_>, json: bool) -> Res
         bytes: u64,
     }
     let limit = part.limit.unwrap_or(KEYS_DEFAULT);
-    let prefix = (part.prefix).map(|prefix| format!("and starts_with(service_key, {})", quote(prefix)));
+    let prefix = part.prefix.map(|prefix| format!("and starts_with(service_key, {})", quote(prefix)));
     let query = format!(
         "select service_key, count(*) as entries, sum(value_length) as bytes from state \
          where service_name = {} {} group by service_key order by service_key limit {limit}",

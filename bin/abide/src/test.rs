@@ -147,10 +147,7 @@ impl Session<'_> {
 /// A debugger or a watch mode needs the terminal. Without one, a process group also catches what the tests leave
 /// running.
 fn start_tests(command: &mut Command) -> Result<Process, Failure> {
-    match io::stdin().is_terminal() {
-        true => Process::in_foreground(command),
-        false => Process::in_own_group(command),
-    }
+    if io::stdin().is_terminal() { Process::in_foreground(command) } else { Process::in_own_group(command) }
 }
 
 /// Ports that the system has chosen. They stay reserved until this is dropped, so that they differ.

@@ -213,10 +213,10 @@ impl Clients {
 
         let all = std::mem::take(&mut *lock(&self.shared.acknowledged));
         let orders = all.iter().filter(|(it, _)| it.kind == Kind::Order);
-        let repeated = (self.ledger).audit(orders.map(|(it, result)| (it.key.as_str(), result)));
+        let repeated = self.ledger.audit(orders.map(|(it, result)| (it.key.as_str(), result)));
         self.audit_counters(&all).await;
         if self.shared.load.profile != Profile::Soak {
-            let calls = (all.iter()).filter(|(it, _)| matches!(it.kind, Kind::Order | Kind::Call));
+            let calls = all.iter().filter(|(it, _)| matches!(it.kind, Kind::Order | Kind::Call));
             let shared = &self.shared;
             stream::iter(calls)
                 .for_each_concurrent(REPEATED_AT_A_TIME, |(call, result)| async move {
@@ -326,13 +326,13 @@ impl Shared {
             Kind::Delayed => format!("DrillCounter/{counter}/add/send?delay=1s"),
         };
         let api = self.api.read().await;
-        let result = (self.request(&api, home, (Method::POST, &path), &headers, body)).await?;
+        let result = self.request(&api, home, (Method::POST, &path), &headers, body).await?;
         if *kind != Kind::Send {
             return Ok(result);
         }
         let id = result["invocationId"].as_str().unwrap_or_default();
         let attach = format!("restate/invocation/{id}/attach");
-        (self.request(&api, home, (Method::GET, &attach), &[], String::new())).await
+        self.request(&api, home, (Method::GET, &attach), &[], String::new()).await
     }
 
     async fn request(
@@ -346,7 +346,7 @@ impl Shared {
         let (mut node, count) = (home, self.ingresses.len());
         loop {
             let url = format!("{}/{path}", self.ingresses[node % count]);
-            let answer = (api.request(method.clone(), &url, headers, body.clone())).await;
+            let answer = api.request(method.clone(), &url, headers, body.clone()).await;
             let is_refused = answer.as_ref().is_err_and(reqwest::Error::is_connect);
             node += 1;
             // Twice around, because one node may start while another stops.

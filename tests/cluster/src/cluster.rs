@@ -321,7 +321,7 @@ impl Cluster {
     pub fn start_node(&mut self, index: usize) {
         let config = self.write_config(index);
         let log = self.folder.path().join(format!("{}.log", self.nodes[index].name));
-        let program = (self.nodes[index].program.clone()).unwrap_or_else(binaries::server);
+        let program = self.nodes[index].program.clone().unwrap_or_else(binaries::server);
         let wrapper = &self.nodes[index].wrapper;
         let mut words: Vec<OsString> = wrapper.iter().map(OsString::from).collect();
         words.push(program.into_os_string());
@@ -528,10 +528,7 @@ impl Cluster {
     pub async fn try_operator(&self, arguments: impl CommandLine) -> Result<Vec<Value>, String> {
         let arguments = [arguments.words(), vec!["--json"]].concat();
         let output = self.tool(self.first_running(), &arguments).await;
-        match output.is_success() {
-            true => Ok(output.json()),
-            false => Err(output.stderr),
-        }
+        if output.is_success() { Ok(output.json()) } else { Err(output.stderr) }
     }
 
     /// Runs a command with `--wait`. Panics if it fails.
@@ -575,7 +572,7 @@ impl Cluster {
             let rows = self.try_operator("nodes list").await?;
             let leader = rows.iter().find(|row| row["metadata_server"] == "leader");
             let is_leader = |node: &Node| leader.is_some_and(|row| row["name"] == *node.name);
-            (self.nodes.iter().position(is_leader)).ok_or_else(|| format!("{rows:?}"))
+            self.nodes.iter().position(is_leader).ok_or_else(|| format!("{rows:?}"))
         })
         .await
     }

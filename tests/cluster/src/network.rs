@@ -166,7 +166,7 @@ impl Network {
     }
 
     fn slow_links(&self) -> MutexGuard<'_, Vec<SlowLink>> {
-        (self.slow_links.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.slow_links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -187,7 +187,9 @@ impl Namespace {
         let mut namespace = Namespace { holder };
         // Until it has written its line, the holder can still be in the namespace of the machine.
         let output = namespace.holder.stdout.as_mut();
-        (output.expect("the output is a pipe").read_exact(&mut [0]))
+        output
+            .expect("the output is a pipe")
+            .read_exact(&mut [0])
             .map_err(|_| "cannot create a network namespace: run the test as root".to_owned())?;
         Ok(namespace)
     }
@@ -233,7 +235,7 @@ fn command_of(line: &str) -> Command {
 
 /// Returns the output of a command.
 fn run(line: &str) -> Result<String, String> {
-    let output = (command_of(line).stdin(Stdio::null()).output()).map_err(|error| format!("{line}: {error}"))?;
+    let output = command_of(line).stdin(Stdio::null()).output().map_err(|error| format!("{line}: {error}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

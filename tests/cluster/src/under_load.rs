@@ -97,7 +97,7 @@ impl UnderLoad {
         if let Some(row) = partitions.iter().find(|row| row["leader"].is_null()) {
             return Err(row.to_string());
         }
-        let replicas = (self.cluster).try_operator("partitions list --replicas").await?;
+        let replicas = self.cluster.try_operator("partitions list --replicas").await?;
         match replicas.iter().find(|row| row["state"] != "active") {
             Some(row) => Err(row.to_string()),
             None => Ok(()),

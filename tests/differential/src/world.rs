@@ -151,10 +151,7 @@ impl World {
 
     async fn read(&self, path: &str) -> Value {
         let answer = self.post(path, None, None).await;
-        match answer.status.is_success() {
-            true => answer.json(),
-            false => answered(&answer),
-        }
+        if answer.status.is_success() { answer.json() } else { answered(&answer) }
     }
 
     async fn root(&self, run: &str, label: &str, root: &Root, deadline: Instant) -> Value {

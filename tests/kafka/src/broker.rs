@@ -118,7 +118,7 @@ impl Broker {
         observe::within(STARTED_WITHIN, "the broker responds", async || {
             let process = self.process.as_mut().expect("the broker was started");
             assert!(process.is_running(), "the broker exited");
-            let found = (self.admin().inner()).fetch_metadata(None, Duration::from_secs(2));
+            let found = self.admin().inner().fetch_metadata(None, Duration::from_secs(2));
             found.map(drop).map_err(|error| error.to_string())
         })
         .await;
@@ -155,7 +155,7 @@ impl Broker {
     pub async fn wait_until_group_is_empty(&self, group: &str) {
         let is_empty = async || {
             let admin = self.admin();
-            let list = (admin.inner()).fetch_group_list(Some(group), Duration::from_secs(5));
+            let list = admin.inner().fetch_group_list(Some(group), Duration::from_secs(5));
             list.is_ok_and(|list| list.groups().iter().all(|it| it.state() == "Empty"))
         };
         until(&format!("{group} has no members"), is_empty).await;

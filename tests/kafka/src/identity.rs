@@ -49,13 +49,12 @@ async fn respond(mut socket: TcpStream) {
         }
     }
     let account = format!("Basic {}", STANDARD.encode(format!("{USER}:{PASSWORD}")));
-    let (status, body) = match String::from_utf8_lossy(&request).contains(&account) {
-        true => {
-            // As text, like Microsoft Entra ID.
-            let body = json!({ "access_token": token(), "expires_in": LIFETIME.to_string() });
-            ("200 OK", body.to_string())
-        }
-        false => ("401 Unauthorized", String::new()),
+    let (status, body) = if String::from_utf8_lossy(&request).contains(&account) {
+        // As text, like Microsoft Entra ID.
+        let body = json!({ "access_token": token(), "expires_in": LIFETIME.to_string() });
+        ("200 OK", body.to_string())
+    } else {
+        ("401 Unauthorized", String::new())
     };
     let response = format!(
         "HTTP/1.1 {status}\r\ncontent-type: application/json\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",

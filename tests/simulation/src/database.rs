@@ -40,10 +40,7 @@ impl Tables {
     /// Loses the last unflushed batches. The database may have flushed some on its own.
     pub(crate) fn crash(&self, random: &Random) {
         let mut state = self.0.lock();
-        let kept = match random.chance(0.5) {
-            true => 0,
-            false => random.index(state.unflushed.len() + 1),
-        };
+        let kept = if random.chance(0.5) { 0 } else { random.index(state.unflushed.len() + 1) };
         state.flush(kept);
         state.unflushed.clear();
         state.rows = Arc::new(state.durable.clone());
@@ -79,10 +76,7 @@ impl Open {
     }
 
     fn check(&self) -> Result<(), DatabaseError> {
-        match self.process.is_alive() {
-            true => Ok(()),
-            false => Err("the process was killed".into()),
-        }
+        if self.process.is_alive() { Ok(()) } else { Err("the process was killed".into()) }
     }
 }
 

@@ -265,18 +265,12 @@ impl Mounted {
             Ok((state.faults.slow, fails))
         })?;
         let random = &self.disk.0.random;
-        let usual = match random.chance(0.3) {
-            true => random.millis(1..6),
-            false => Duration::ZERO,
-        };
+        let usual = if random.chance(0.3) { random.millis(1..6) } else { Duration::ZERO };
         if !(delay + usual).is_zero() {
             sleep(delay + usual).await;
         }
         self.process.running().await;
-        match fails {
-            true => Err(io::Error::other("simulated write error")),
-            false => self.access(|_| Ok(())),
-        }
+        if fails { Err(io::Error::other("simulated write error")) } else { self.access(|_| Ok(())) }
     }
 }
 

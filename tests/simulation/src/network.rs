@@ -155,10 +155,7 @@ impl Network {
         let mut state = self.0.state.lock();
         if let Some(link) = state.links.get_mut(&(from, to)) {
             link.close();
-            link.redial_in = match self.0.random.chance(0.5) {
-                true => Duration::ZERO,
-                false => self.0.random.millis(0..300),
-            };
+            link.redial_in = if self.0.random.chance(0.5) { Duration::ZERO } else { self.0.random.millis(0..300) };
         }
     }
 
@@ -434,7 +431,7 @@ impl Port {
             let reply = |response: Result<_, String>| {
                 let _ = sender.send(response.map_err(CallError::Refused));
             };
-            (self.network).call(own, own, service, payload, Box::new(reply));
+            self.network.call(own, own, service, payload, Box::new(reply));
         } else {
             let call = {
                 let mut state = self.network.0.state.lock();

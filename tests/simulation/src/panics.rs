@@ -15,11 +15,12 @@ pub(crate) fn record() {
         let print = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             let records = RECORDS.with_borrow(|records| *records);
-            match records {
-                true => PANIC.with_borrow_mut(|first| {
+            if records {
+                PANIC.with_borrow_mut(|first| {
                     first.get_or_insert_with(|| panic.to_string());
-                }),
-                false => print(panic),
+                })
+            } else {
+                print(panic)
             }
         }));
     });

@@ -70,12 +70,11 @@ impl Process {
             .await
         });
         let mut state = self.0.state.lock();
-        match state.dead {
-            true => task.abort(),
-            false => {
-                state.tasks.retain(|task| !task.is_finished());
-                state.tasks.push(task.abort_handle());
-            }
+        if state.dead {
+            task.abort()
+        } else {
+            state.tasks.retain(|task| !task.is_finished());
+            state.tasks.push(task.abort_handle());
         }
         task
     }

@@ -93,7 +93,7 @@ impl fmt::Display for Failure {
         let (name, seed, violation) = (self.scenario.name(), self.seed, &self.violation);
         writeln!(f, "seed {seed}: {violation}")?;
         write!(f, "  scripts/sim --scenario {name} --seed {seed}")?;
-        (self.flaw).map_or(Ok(()), |flaw| write!(f, " --flaw {flaw:?}"))
+        self.flaw.map_or(Ok(()), |flaw| write!(f, " --flaw {flaw:?}"))
     }
 }
 

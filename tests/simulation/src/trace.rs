@@ -35,10 +35,7 @@ pub(crate) fn begin() {
 /// # Errors
 /// The filter is invalid.
 pub fn record<T>(filter: &str, run: impl FnOnce() -> T) -> Result<(T, String), String> {
-    let filter = match filter.contains("openraft") {
-        true => filter.to_owned(),
-        false => format!("openraft=off,{filter}"),
-    };
+    let filter = if filter.contains("openraft") { filter.to_owned() } else { format!("openraft=off,{filter}") };
     let filter = EnvFilter::try_new(filter).map_err(|error| error.to_string())?;
     let lines = Lines::default();
     let subscriber = tracing_subscriber::fmt()

@@ -120,9 +120,10 @@ impl Bench {
 }
 
 fn finish_if_recovered() -> HandlerResult<u64> {
-    match IS_RECOVERED.load(Ordering::Relaxed) {
-        true => Ok(FINISHED.fetch_add(1, Ordering::Relaxed)),
-        false => Err(std::io::Error::other("the database is down").into()),
+    if IS_RECOVERED.load(Ordering::Relaxed) {
+        Ok(FINISHED.fetch_add(1, Ordering::Relaxed))
+    } else {
+        Err(std::io::Error::other("the database is down").into())
     }
 }
 

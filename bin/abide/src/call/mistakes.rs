@@ -19,7 +19,7 @@ pub(super) async fn explain(server: &Server, parts: &[&str], failure: Failure) -
     };
     if rejection.from_handler {
         rejection.hint =
-            (rejection.invocation.as_ref()).map(|id| format!("run `abide invocations show {id}` to see what happened"));
+            rejection.invocation.as_ref().map(|id| format!("run `abide invocations show {id}` to see what happened"));
     } else if matches!(rejection.status, 400 | 404) {
         let listed = tokio::time::timeout(TIMEOUT, services::all(server)).await;
         if let Ok(Ok(listed)) = listed

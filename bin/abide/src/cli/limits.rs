@@ -68,5 +68,5 @@ pub(crate) struct SetLimit {
 fn seconds(text: &str) -> Result<u32, String> {
     let length = duration::or_count_of(Duration::from_secs, text)?;
     let seconds = u32::try_from(length.as_secs()).ok();
-    (seconds.filter(|_| length.subsec_nanos() == 0)).ok_or_else(|| "use whole seconds, such as 30 or 5m".to_owned())
+    seconds.filter(|_| length.subsec_nanos() == 0).ok_or_else(|| "use whole seconds, such as 30 or 5m".to_owned())
 }

@@ -38,7 +38,7 @@ impl Shares {
             return self.find(name);
         }
         let has_earlier = |service: &ServiceTraffic| {
-            (self.all().iter()).any(|it| it.state == TrafficState::Previous && has(it, &service.name))
+            self.all().iter().any(|it| it.state == TrafficState::Previous && has(it, &service.name))
         };
         let wanted = self.all().iter().filter(|it| name.is_none_or(|name| has(it, name)));
         let mut found: Vec<_> = wanted.clone().filter(|it| it.ramp.is_some()).collect();
@@ -57,7 +57,7 @@ impl Shares {
         let own = self.all().iter().filter(|it| it.id == id);
         let own: Vec<_> = own.flat_map(|it| &it.services).map(|it| &it.name).collect();
         let serves = |service: &ServiceTraffic| 0 < service.percent && own.contains(&&service.name);
-        let others = (self.all().iter()).filter(|it| it.id != id && it.ramp.is_none());
+        let others = self.all().iter().filter(|it| it.id != id && it.ramp.is_none());
         let successors = others.filter(|it| it.services.iter().any(serves));
         successors.map(|it| it.id.as_str()).collect()
     }

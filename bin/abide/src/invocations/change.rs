@@ -101,10 +101,7 @@ impl Action<'_> {
             }
         };
         let failure = failure.advise(425, format!("run `abide invocations why {id}` to see what it waits for"));
-        match failure.has_status(404) {
-            true => missing(id),
-            false => failure,
-        }
+        if failure.has_status(404) { missing(id) } else { failure }
     }
 }
 
@@ -176,10 +173,8 @@ pub(super) async fn change_matches(
         note!("skipped {spared} in compensations; {}", how_to_interrupt(example));
     }
     let failed = report_refusals(server, filter, refused).await?;
-    let done = match cli.json {
-        true => String::new(),
-        false => format!("{} {}\n", count(changed, "invocation"), action.done(true)),
-    };
+    let done =
+        if cli.json { String::new() } else { format!("{} {}\n", count(changed, "invocation"), action.done(true)) };
     outcome(done, failed, changed + failed)
 }
 
@@ -266,9 +261,10 @@ async fn change_each(
         };
         match changed {
             Ok(complete) => {
-                let line = match cli.json {
-                    true => json!({ "id": id, "action": action.name(), "complete": complete }).to_string(),
-                    false => format!("{id} {}", action.done(complete)),
+                let line = if cli.json {
+                    json!({ "id": id, "action": action.name(), "complete": complete }).to_string()
+                } else {
+                    format!("{id} {}", action.done(complete))
                 };
                 done.push_str(&line);
                 done.push('\n');
@@ -291,7 +287,7 @@ fn outcome(done: String, failed: usize, total: usize) -> Result<String, Failure>
 }
 
 fn is_same_id(name: &str, id: &str) -> bool {
-    (name.parse::<InvocationId>()).is_ok_and(|name| name.to_string() == id)
+    name.parse::<InvocationId>().is_ok_and(|name| name.to_string() == id)
 }
 
 /// Cancels like a filter, because a repeated command can find the compensation that the first one has caused. Returns

@@ -172,7 +172,7 @@ fn step(entry: &Entry, kind: &str, body: &Value) -> Step {
     Step {
         index: entry.index,
         kind: kind.to_owned(),
-        name: (name.or_else(|| text("key")).or_else(|| text("id"))).unwrap_or_default(),
+        name: name.or_else(|| text("key")).or_else(|| text("id")).unwrap_or_default(),
         begin: entry.appended_at,
         outcome: match (completion, body["result"].as_str()) {
             (Some(_), _) => Outcome::Open,

@@ -38,9 +38,10 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
         return Ok(json_lines(rows));
     }
     if found.is_empty() {
-        match filter == cli::Filter::default() {
-            true => note!("there are no invocations; call a handler with `abide call`"),
-            false => note!("no invocation matches"),
+        if filter == cli::Filter::default() {
+            note!("there are no invocations; call a handler with `abide call`")
+        } else {
+            note!("no invocation matches")
         }
         return Ok(String::new());
     }

@@ -58,8 +58,5 @@ fn why(id: &str) -> String {
 }
 
 fn done(id: &str, action: &str, past: &str, json: bool) -> String {
-    match json {
-        true => json_lines([json!({ "id": id, "action": action })]),
-        false => format!("{id} {past}\n"),
-    }
+    if json { json_lines([json!({ "id": id, "action": action })]) } else { format!("{id} {past}\n") }
 }

@@ -49,7 +49,8 @@ async fn send(base: &str, recording: &Recording, mut probe: Probe<'_>) -> reqwes
 pub(crate) fn request(client: &Client, base: &str, recording: &Recording) -> RequestBuilder {
     let path = route(&["invoke", &recording.service, &recording.handler]);
     let content_type = recording.protocol.content_type();
-    (client.post(format!("{base}{path}")))
+    client
+        .post(format!("{base}{path}"))
         .header(header::CONTENT_TYPE, content_type)
         .header(header::ACCEPT, content_type)
         .header("x-restate-invocation-id", recording.id.to_string())
@@ -81,11 +82,12 @@ fn report(recording: &Recording, verdict: Verdict, json: bool) -> Result<String,
             ("unknown", None, format!("the SDK sent {message}, so it may have executed a step"), None)
         }
     };
-    let line = match json {
-        true => json_lines([
+    let line = if json {
+        json_lines([
             json!({"invocation_id": recording.id.to_string(), "verdict": name, "step": step, "reason": reason}),
-        ]),
-        false => format!("{name}: {reason}\n"),
+        ])
+    } else {
+        format!("{name}: {reason}\n")
     };
     if name == "compatible" {
         return Ok(line);

@@ -49,9 +49,10 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
             .advise(422, "start the workflow with another key")
     })?;
     let restarted: RestartAsNewInvocationResponse = decode(response).await?;
-    Ok(match cli.json {
-        true => json_lines(serde_json::to_value(&restarted)),
-        false => format!("{}\n", restarted.new_invocation_id),
+    Ok(if cli.json {
+        json_lines(serde_json::to_value(&restarted))
+    } else {
+        format!("{}\n", restarted.new_invocation_id)
     })
 }
 

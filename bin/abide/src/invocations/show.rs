@@ -47,7 +47,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
     let mut text = summary(&invocation, &journal);
     let mut steps: Vec<&Step> = journal.steps.iter().chain(&journal.signals).collect();
     steps.sort_by_key(|step| step.index);
-    let open = (awaited.iter()).map(|id| ["-", "Awakeable", id, "-", "open", "-"].map(str::to_owned).into());
+    let open = awaited.iter().map(|id| ["-", "Awakeable", id, "-", "open", "-"].map(str::to_owned).into());
     if !steps.is_empty() {
         text.push('\n');
         text.push_str(&table(
@@ -83,7 +83,7 @@ fn summary(invocation: &Invocation, journal: &Journal) -> String {
         ("target", Some(inline(&invocation.target))),
         ("status", Some(status(invocation).to_owned())),
         ("age", Some(ago(invocation.created_at))),
-        ("duration", (invocation.completed_at).map(|end| took(invocation.created_at, end))),
+        ("duration", invocation.completed_at.map(|end| took(invocation.created_at, end))),
         ("deployment", invocation.deployment().map(str::to_owned)),
         (
             "labels",

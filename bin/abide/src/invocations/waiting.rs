@@ -9,8 +9,11 @@ use crate::server::{Server, route};
 /// Follows what an invocation waits for.
 pub(crate) async fn explain(server: &Server, id: &str) -> Result<Chain, Failure> {
     let chain = server.get(&route(&["api", "v1", "invocations", id, "why"])).await;
-    chain.map_err(|failure| match failure.has_status(404) {
-        true => missing(id),
-        false => failure.advise(400, "copy the complete id, which starts with inv_"),
+    chain.map_err(|failure| {
+        if failure.has_status(404) {
+            missing(id)
+        } else {
+            failure.advise(400, "copy the complete id, which starts with inv_")
+        }
     })
 }

@@ -48,10 +48,8 @@ impl Endpoint {
 
     /// A client for its version of HTTP.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let client = match self.uses_http_11 {
-            true => Client::builder().http1_only(),
-            false => Client::builder().http2_prior_knowledge(),
-        };
+        let client =
+            if self.uses_http_11 { Client::builder().http1_only() } else { Client::builder().http2_prior_knowledge() };
         let client = client.no_proxy().build().map_err(std::io::Error::other);
         client.map_err(Failure::cannot("create an HTTP client"))
     }

@@ -79,7 +79,7 @@ impl Process {
         }
         let ended = async {
             let _ = self.child.wait().await;
-            while (self.group).is_some_and(|group| test_kill_process_group(group).is_ok()) {
+            while self.group.is_some_and(|group| test_kill_process_group(group).is_ok()) {
                 tokio::time::sleep(INTERVAL).await;
             }
         };

@@ -35,10 +35,7 @@ pub(super) async fn keep_registered(server: &Server, registration: &Registration
     let mut is_advised = false;
     let mut reported = String::new();
     loop {
-        let result = match is_registered {
-            true => registration.renew(server).await,
-            false => registration.register(server).await,
-        };
+        let result = if is_registered { registration.renew(server).await } else { registration.register(server).await };
         let pause = match result {
             Ok(()) => {
                 if !is_registered || !reported.is_empty() {

@@ -105,7 +105,7 @@ async fn compare(server: &Server, name: &str, definition: &Value) -> Result<Opti
     // The server writes values in its own format.
     let wanted = put(server, name, &request).await?;
     request.fields["dry_run"] = false.into();
-    let differences = (existing.as_ref()).map(|existing| differences(existing, &wanted));
+    let differences = existing.as_ref().map(|existing| differences(existing, &wanted));
     if differences.as_ref().is_some_and(Vec::is_empty) {
         return Ok(None);
     }

@@ -47,7 +47,7 @@ pub(super) fn declared(files: &[String]) -> Result<BTreeMap<String, Declared>, F
         let text: Arc<str> = Arc::from(match file.as_str() {
             "-" => text_or_stdin("-")?,
             path => {
-                (fs::read(path).and_then(|bytes| decode(&bytes))).map_err(Failure::cannot(&format!("read {path}")))?
+                fs::read(path).and_then(|bytes| decode(&bytes)).map_err(Failure::cannot(&format!("read {path}")))?
             }
         });
         let invalid = |detail: String| Failure::Usage {

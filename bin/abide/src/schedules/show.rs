@@ -95,7 +95,7 @@ fn next_run(state: &ScheduleState) -> String {
     if state.paused {
         return "paused".to_owned();
     }
-    or_dash((state.next_run_at).map(|at| ahead(at.0)))
+    or_dash(state.next_run_at.map(|at| ahead(at.0)))
 }
 
 /// What an operator should know first.

@@ -57,7 +57,7 @@ pub(super) struct Part<'a> {
 /// The value of an entry as text, or its bytes in hexadecimal.
 pub(super) fn text(entry: &StatePageEntry) -> String {
     let binary = BASE64_STANDARD.decode(entry.value_base64.as_deref().unwrap_or_default());
-    (entry.value.clone()).unwrap_or_else(|| hexadecimal(&binary.unwrap_or_default()))
+    entry.value.clone().unwrap_or_else(|| hexadecimal(&binary.unwrap_or_default()))
 }
 
 /// The entries in the order of their names, and whether the limit has left out others.

@@ -79,7 +79,8 @@ impl Relay {
 
 async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Bytes) -> Response {
     let path = request.uri.path();
-    let sent = (relay.client)
+    let sent = relay
+        .client
         .request(request.method, format!("{}{path}", relay.service))
         .headers(end_to_end(&request.headers))
         .body(body);

@@ -40,9 +40,9 @@ pub(super) async fn skip(server: Server, after: Duration) {
 /// Whether only the timer of the first invocation can end the wait. A timeout must not overtake the work that it
 /// guards.
 fn is_next_to_wake(chain: &Chain) -> bool {
-    let mut timers = (chain.links.iter()).map(|link| link.actions.contains(&Action::Wake));
+    let mut timers = chain.links.iter().map(|link| link.actions.contains(&Action::Wake));
     let is_working =
-        (chain.links.last()).is_some_and(|last| matches!(&*last.waits_for, "run" | "running" | "ready" | "retry"));
+        chain.links.last().is_some_and(|last| matches!(&*last.waits_for, "run" | "running" | "ready" | "retry"));
     timers.next() == Some(true) && !is_working && (chain.end == "deadlock" || !timers.any(|it| it))
 }
 

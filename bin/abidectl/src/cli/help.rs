@@ -64,10 +64,7 @@ mod tests {
     fn leaves(command: &clap::Command, path: &str, found: &mut Vec<String>) {
         for sub in visible(command) {
             let path = format!("{path}{}", sub.get_name());
-            match sub.has_subcommands() {
-                true => leaves(sub, &format!("{path} "), found),
-                false => found.push(path),
-            }
+            if sub.has_subcommands() { leaves(sub, &format!("{path} "), found) } else { found.push(path) }
         }
     }
 

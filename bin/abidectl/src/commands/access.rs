@@ -41,10 +41,7 @@ pub(crate) fn run(command: &Ca) -> Result<String, Failure> {
 
 /// Creates the authority unless it exists and `keeps` is set, and the certificates of `nodes`.
 fn init_with_nodes(cluster: &str, nodes: &[String], keeps: bool, folder: &Path) -> Result<String, Failure> {
-    let text = match keeps && folder.join("ca.pem").exists() {
-        true => String::new(),
-        false => init(cluster, folder)?,
-    };
+    let text = if keeps && folder.join("ca.pem").exists() { String::new() } else { init(cluster, folder)? };
     for node in nodes {
         let hosts = [node.clone(), "localhost".to_owned()];
         issue(node, false, &hosts, NODE_DAYS, folder)?;

@@ -78,9 +78,10 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
         &header,
         found.into_iter().map(|backup| {
             let known = |text: String| or_dash((0 < backup.partitions).then_some(text));
-            let problem = match backup.unchecked {
-                true => Some("not checked".to_owned()),
-                false => Some(backup.problem).filter(|it| !it.is_empty()),
+            let problem = if backup.unchecked {
+                Some("not checked".to_owned())
+            } else {
+                Some(backup.problem).filter(|it| !it.is_empty())
             };
             vec![
                 backup.id,

@@ -40,7 +40,7 @@ async fn set(node: &Node, wanted: &cli::BackupSchedule) -> Result<SetBackupSched
         Some(keep) => keep.get(),
         None if wanted.off => DEFAULT_KEEP,
         // A node of version 0.3.0 does not fill in an omitted number.
-        None => (node.describe().await?.backups).map_or(DEFAULT_KEEP, |stored| stored.keep),
+        None => node.describe().await?.backups.map_or(DEFAULT_KEEP, |stored| stored.keep),
     };
     let request = SetBackupScheduleRequest {
         url: wanted.to.clone().unwrap_or_default(),

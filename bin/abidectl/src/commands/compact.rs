@@ -41,9 +41,10 @@ pub(crate) async fn run(asked: &Node, wanted: &cli::Compact, json: bool) -> Resu
         reply = asked.compact(request(wanted, false)).await?;
     }
     let text = show(&reply, json);
-    match rows(&reply).all(|(node, state)| problem(node, state).is_none()) {
-        true => Ok(text),
-        false => Err(Failure::Problems { text }),
+    if rows(&reply).all(|(node, state)| problem(node, state).is_none()) {
+        Ok(text)
+    } else {
+        Err(Failure::Problems { text })
     }
 }
 

@@ -17,10 +17,7 @@ pub(crate) async fn run(asked: &Node, options: &cli::LogFilter, json: bool) -> R
     };
     let reply = asked.log_filter(LogFilterRequest { nodes: options.node.clone(), change: Some(change) }).await?;
     let text = show(&reply, json);
-    match reply.nodes.iter().all(|node| node.problem.is_empty()) {
-        true => Ok(text),
-        false => Err(Failure::Problems { text }),
-    }
+    if reply.nodes.iter().all(|node| node.problem.is_empty()) { Ok(text) } else { Err(Failure::Problems { text }) }
 }
 
 fn show(reply: &LogFilterReply, json: bool) -> String {

@@ -108,7 +108,7 @@ fn difference(old: &Value, new: &Value) -> Vec<String> {
     let (old, new) = (lines(old), lines(new));
     let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
     let room = old.len().min(new.len()) - start;
-    let end = (old.iter().rev().zip(new.iter().rev())).take(room).take_while(|(old, new)| old == new).count();
+    let end = old.iter().rev().zip(new.iter().rev()).take(room).take_while(|(old, new)| old == new).count();
     let marked = |mark: char, lines: &[String]| -> Vec<String> {
         let changed = &lines[start..lines.len() - end];
         changed.iter().map(|line| format!("{mark} {line}")).collect()

@@ -43,7 +43,7 @@ pub(crate) async fn run(node: &Node, names: &cli::NodeNames, request: Request, c
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let (parts, effects) = ask(node, &names, request, true).await?;
     let (unchanged, due): (Vec<_>, Vec<_>) =
-        (parts.into_iter()).partition(|part| part.plan.as_ref().is_some_and(|plan| plan.nothing_to_do));
+        parts.into_iter().partition(|part| part.plan.as_ref().is_some_and(|plan| plan.nothing_to_do));
     let lines = |part: &NodePlan| part.plan.clone().unwrap_or_default().lines;
     for line in unchanged.iter().flat_map(lines) {
         note!("{line}");
@@ -172,7 +172,9 @@ fn sentence(held: &Holdings) -> String {
 
 /// The obstacles of a drain, one per line.
 fn waits(held: &Holdings) -> String {
-    let mut lines: String = (held.waits.iter())
+    let mut lines: String = held
+        .waits
+        .iter()
         .take(MAX_OBSTACLES)
         .map(|wait| format!("\n  partition {}: {}", wait.partition, wait.what))
         .collect();

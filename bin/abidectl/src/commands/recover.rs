@@ -33,7 +33,7 @@ pub(crate) async fn metadata(asked: &Node, json: bool) -> Result<String, Failure
     if survey.quorum {
         return Err(Failure::NothingToRecover { what: "a majority of the metadata servers is available".to_owned() });
     }
-    let best = (survey.servers.iter()).find(|server| server.node != 0 && server.node == survey.best);
+    let best = survey.servers.iter().find(|server| server.node != 0 && server.node == survey.best);
     let Some(best) = best else {
         return Err(Failure::Unrecoverable { what: "no available metadata server has data of a cluster".to_owned() });
     };

@@ -113,9 +113,10 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
         request.id = backup::verified(node, from.url, &request.id, Some(&options)).await?.id;
     }
     let plan = node.reply(node.snapshots().plan_restore(request).await)?;
-    match from.is_paused && !has_document(&plan, PAUSED) {
-        true => Err(node.refused("its version does not support `--paused`".to_owned())),
-        false => Ok(plan),
+    if from.is_paused && !has_document(&plan, PAUSED) {
+        Err(node.refused("its version does not support `--paused`".to_owned()))
+    } else {
+        Ok(plan)
     }
 }
 
@@ -169,7 +170,7 @@ fn forked<'a>(from: &Restored<'_>, candidates: impl Iterator<Item = &'a Backup>)
 fn described(backup: &Backup) -> String {
     let Backup { id, cluster, fingerprint, .. } = backup;
     let origin =
-        (backup.restored_from.as_ref()).map(|it| format!("; that cluster was restored from backup {}", it.backup));
+        backup.restored_from.as_ref().map(|it| format!("; that cluster was restored from backup {}", it.backup));
     let (created_at, origin) = (time(backup.created_at), origin.unwrap_or_default());
     format!("{id} of cluster {cluster} ({fingerprint}), created at {created_at}{origin}")
 }

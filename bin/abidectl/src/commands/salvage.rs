@@ -56,7 +56,7 @@ async fn send(node: &Node, partition: u16, dry_run: bool) -> Result<SalvageReply
 }
 
 fn losses(reply: &SalvageReply) -> String {
-    let rows = (reply.losses.iter()).map(|it| vec![it.kind.clone(), it.name.clone(), it.consequence.clone()]);
+    let rows = reply.losses.iter().map(|it| vec![it.kind.clone(), it.name.clone(), it.consequence.clone()]);
     let mut text = match (reply.count, reply.may_lose_more) {
         (0, false) => "nothing is lost\n".to_owned(),
         (0, true) => "no loss is known\n".to_owned(),

@@ -40,7 +40,9 @@ fn show(found: &ListSnapshotsReply, json: bool) -> String {
     let rows = found.partitions.iter().flat_map(|partition| {
         let problem = or_dash(unless_empty(&partition.problem));
         let number = partition.partition.to_string();
-        let mut rows: Vec<_> = (partition.snapshots.iter())
+        let mut rows: Vec<_> = partition
+            .snapshots
+            .iter()
             .map(|snapshot| {
                 vec![
                     number.clone(),

@@ -13,18 +13,12 @@ use crate::output::{count, json_lines, known_node, or_dash, size};
 
 /// The page. A failure if the cluster has problems other than notices.
 pub(crate) fn show(cluster: &ClusterStatus, extra: bool, json: bool) -> Result<String, Failure> {
-    let text = match json {
-        true => json_lines(objects(cluster, extra)),
-        false => page(cluster, extra),
-    };
-    match is_healthy(cluster) {
-        true => Ok(text),
-        false => Err(Failure::Problems { text }),
-    }
+    let text = if json { json_lines(objects(cluster, extra)) } else { page(cluster, extra) };
+    if is_healthy(cluster) { Ok(text) } else { Err(Failure::Problems { text }) }
 }
 
 fn is_healthy(cluster: &ClusterStatus) -> bool {
-    (cluster.problems.iter()).all(|problem| problem.severity == "notice") && cluster.judged
+    cluster.problems.iter().all(|problem| problem.severity == "notice") && cluster.judged
 }
 
 struct Summary {

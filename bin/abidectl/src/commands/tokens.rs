@@ -25,10 +25,7 @@ pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<Stri
             let now = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default();
             let expires = days.map(|days| now + u64::from(days) * DAY_MS);
             let secret = tokens.create(name, grants.iter().cloned(), now, expires)?;
-            match json {
-                true => json_lines([json!({ "name": name, "token": secret })]),
-                false => format!("{secret}\n"),
-            }
+            if json { json_lines([json!({ "name": name, "token": secret })]) } else { format!("{secret}\n") }
         }
         Token::Revoke { name } => {
             tokens.revoke(name)?;

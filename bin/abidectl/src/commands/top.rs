@@ -27,9 +27,10 @@ pub(crate) async fn run(asked: &Node, options: &cli::Top, json: bool) -> Result<
         if options.once {
             return Ok(text);
         }
-        match redraws {
-            true => output::redraw(&text)?,
-            false => output::print(&format!("{text}\n"))?,
+        if redraws {
+            output::redraw(&text)?
+        } else {
+            output::print(&format!("{text}\n"))?
         }
         before = now;
     }
@@ -98,8 +99,8 @@ fn show(before: &ClusterStatus, now: &ClusterStatus, json: bool) -> String {
         return json_lines(rows.iter().map(object));
     }
     let all = |of: fn(&Rates) -> f64| -> f64 { rows.iter().filter_map(|row| row.rates.as_ref()).map(of).sum() };
-    let in_flight: u64 = (rows.iter()).filter_map(|row| row.load.map(|load| load.invocations_invoked)).sum();
-    let serious = (now.problems.iter()).filter(|problem| problem.severity != "notice").count();
+    let in_flight: u64 = rows.iter().filter_map(|row| row.load.map(|load| load.invocations_invoked)).sum();
+    let serious = now.problems.iter().filter(|problem| problem.severity != "notice").count();
     let header = [
         "NODE",
         "NAME",

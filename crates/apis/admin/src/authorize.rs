@@ -53,10 +53,7 @@ pub(crate) fn permission_for<'a>(method: &Method, path: &'a str) -> Option<Permi
         ("" | "ui" | "openapi" | "metrics" | "cluster-health" | "query", _) => Action::View,
         _ => return None,
     };
-    let action = match method.is_safe() {
-        true => Action::View,
-        false => changes,
-    };
+    let action = if method.is_safe() { Action::View } else { changes };
     Some(Permission::For(action, subject_of(action, first, rest)))
 }
 

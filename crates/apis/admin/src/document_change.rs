@@ -41,7 +41,7 @@ impl Context {
             }
             let (next, answer) = change(&stored)?;
             let Some(next) = next else { return Ok(answer) };
-            let outcome = (self.engine).write_document(key, version, next.clone()).await?;
+            let outcome = self.engine.write_document(key, version, next.clone()).await?;
             match outcome {
                 WriteOutcome::Written => return Ok(answer),
                 WriteOutcome::Unknown => unacknowledged = Some((next, answer)),

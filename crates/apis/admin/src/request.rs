@@ -68,7 +68,7 @@ impl IntoResponse for Rejection {
 /// client has never seen.
 fn described(kind: &str, error: &dyn Error) -> String {
     let text = error.to_string();
-    let text = (text.rsplit_once(" at line ")).map_or(&*text, |(text, _)| text);
+    let text = text.rsplit_once(" at line ").map_or(&*text, |(text, _)| text);
     match text.split_once(": ") {
         Some((_, cause)) if cause.starts_with("unknown field") => cause.to_owned(),
         Some((path, cause)) if !path.contains(' ') => format!("{kind} `{path}`: {cause}"),
@@ -87,7 +87,8 @@ fn lost_safeguard(kind: &str, name: &str, value: &str, known: &[&str]) -> Option
     let shown: String = name.chars().take(WARNING_CHARACTERS_MAX).collect();
     match meant {
         Some(meant) => Some(format!("unknown {kind} `{shown}`; did you mean `{meant}`?")),
-        None => (respell(name, &SAFEGUARDS).filter(|_| value != "false"))
+        None => respell(name, &SAFEGUARDS)
+            .filter(|_| value != "false")
             .map(|meant| format!("this request has no {kind} `{meant}`; nothing was changed")),
     }
 }
@@ -125,7 +126,7 @@ pub(crate) async fn warn(mut request: Request, next: Next) -> Response {
     for warning in warnings.iter().filter(|_| response.status().is_success()).collect::<Vec<_>>() {
         tracing::warn!(path, "{warning}");
         let value = HeaderValue::try_from(format!("299 - \"{warning}\""));
-        (response.headers_mut()).append(header::WARNING, value.expect("warnings are plain"));
+        response.headers_mut().append(header::WARNING, value.expect("warnings are plain"));
     }
     response
 }
@@ -218,7 +219,7 @@ impl Corrector {
         let items: Vec<&RawValue> = serde_json::from_str(json.get()).ok()?;
         let changed: Vec<_> = items.iter().map(|item| self.object(item, path, known)).collect();
         changed.iter().flatten().next()?;
-        let items = (changed.iter().zip(items)).map(|(new, old)| new.as_deref().unwrap_or(old));
+        let items = changed.iter().zip(items).map(|(new, old)| new.as_deref().unwrap_or(old));
         to_raw_value(&items.collect::<Vec<_>>()).ok()
     }
 

@@ -109,10 +109,7 @@ impl Admin {
         let context = self.context;
         // Clients show the length of a payload before they read it. A compressed response does not have it.
         let compressed = DefaultPredicate::new().and(NotForContentType::const_new("application/octet-stream"));
-        let web_ui = match context.options.web_ui {
-            true => web_ui::router(),
-            false => Router::new(),
-        };
+        let web_ui = if context.options.web_ui { web_ui::router() } else { Router::new() };
         routes(ApiVersion::Current)
             .router
             .nest("/v2", routes(ApiVersion::V2).router)
@@ -222,9 +219,10 @@ async fn require_certificate(State(context): State<Arc<Context>>, request: Reque
     let is_known = client.is_some_and(|it| it.address.is_none() || it.role().is_some());
     // Load balancers check the health without a certificate.
     let is_open = matches!(request.uri().path(), "/health" | "/version");
-    match !context.options.require_certificate || is_known || is_open {
-        true => next.run(request).await,
-        false => AdminError::NoCertificate.into_response(),
+    if !context.options.require_certificate || is_known || is_open {
+        next.run(request).await
+    } else {
+        AdminError::NoCertificate.into_response()
     }
 }
 
@@ -235,10 +233,7 @@ async fn receive_body(State(context): State<Arc<Context>>, request: Request, nex
     if body.is_end_stream() {
         return next.run(Request::from_parts(parts, body)).await;
     }
-    let bytes_max = match object_state::is_value(&parts) {
-        true => context.options.state_value_bytes_max,
-        false => BODY_BYTES_MAX,
-    };
+    let bytes_max = if object_state::is_value(&parts) { context.options.state_value_bytes_max } else { BODY_BYTES_MAX };
     match read_body(body, bytes_max, &context.budget, || Parties::only("admin")).await {
         Ok((body, _memory)) => {
             let request = Request::from_parts(parts, Body::from(body));

@@ -71,6 +71,6 @@ impl Count {
 
     /// Whether the count has ended and must be repeated.
     fn is_outdated(&self) -> bool {
-        (self.result.peek()).is_some_and(|ended| (ended.as_ref()).is_none_or(|(_, until)| *until <= Instant::now()))
+        self.result.peek().is_some_and(|ended| ended.as_ref().is_none_or(|(_, until)| *until <= Instant::now()))
     }
 }

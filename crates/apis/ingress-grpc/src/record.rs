@@ -72,7 +72,7 @@ pub(crate) fn invocation(
         // Offsets start at 0, positions at 1.
         position: record.offset + 1,
         invocation,
-        trace: (record.traceparent).map(|parent| (parent, record.tracestate.unwrap_or_default())),
+        trace: record.traceparent.map(|parent| (parent, record.tracestate.unwrap_or_default())),
     })
 }
 

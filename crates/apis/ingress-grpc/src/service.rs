@@ -46,7 +46,7 @@ pub struct Ingestion {
 impl Ingestion {
     /// Creates the API for the handlers of `schema`, which run in `partitions`.
     pub fn new(options: IngestionOptions, partitions: PartitionClient, schema: watch::Receiver<Arc<Schema>>) -> Self {
-        let message_bytes_max = (options.payload_bytes_max).saturating_add(MESSAGE_OVERHEAD);
+        let message_bytes_max = options.payload_bytes_max.saturating_add(MESSAGE_OVERHEAD);
         let sessions = Sessions {
             permits: Arc::new(Semaphore::new(STREAMS_MAX)),
             context: Arc::new(Context {
@@ -64,7 +64,9 @@ impl Ingestion {
     pub fn is_for<B>(request: &http::Request<B>) -> bool {
         let path = request.uri().path().strip_prefix('/');
         path.and_then(|path| path.strip_prefix(Server::NAME)).is_some_and(|method| method.starts_with('/'))
-            && (request.headers().get(CONTENT_TYPE))
+            && request
+                .headers()
+                .get(CONTENT_TYPE)
                 .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"))
     }
 
@@ -99,7 +101,10 @@ impl IngestionSvc for Sessions {
         &self,
         request: Request<Streaming<IngestionRequest>>,
     ) -> Result<Response<Self::IngestStream>, Status> {
-        let permit = (self.permits.clone().try_acquire_owned())
+        let permit = self
+            .permits
+            .clone()
+            .try_acquire_owned()
             .map_err(|_| Status::resource_exhausted("too many streams, retry later"))?;
         let extensions = request.extensions();
         let sender = extensions.get::<Sender>().cloned();

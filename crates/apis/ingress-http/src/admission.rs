@@ -85,7 +85,7 @@ impl Admission {
 
     /// `None` if one of the parties of the request holds too much.
     pub(crate) fn enter(&self, request: &Parts, kind: Kind, parties: impl Fn(Kind) -> Parties) -> Option<Place> {
-        let take_connection = || (self.connections).enter(1, self.limit.free(), || parties(kind));
+        let take_connection = || self.connections.enter(1, self.limit.free(), || parties(kind));
         if request.version < Version::HTTP_2 {
             return Some(Place { _share: take_connection()?, _stream: None });
         }
@@ -103,8 +103,8 @@ impl Admission {
 
     /// Whether so many requests are open that their parties count.
     pub(crate) fn is_counting(&self) -> bool {
-        (self.connections).is_counting(self.limit.free())
-            || (self.streams).is_counting(self.free_streams.available_permits())
+        self.connections.is_counting(self.limit.free())
+            || self.streams.is_counting(self.free_streams.available_permits())
     }
 
     /// Lets the status of the node report a refusal.

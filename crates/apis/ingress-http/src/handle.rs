@@ -145,9 +145,10 @@ impl IngressService {
             let admitted = self.options.rate.admit(client.address.map(|address| address.ip()));
             admitted.map_err(|retry_after| IngressError::RateLimited { retry_after })?;
         }
-        match self.options.is_in_second_cluster.load(Ordering::Relaxed) {
-            true => Err(IngressError::SecondCluster),
-            false => Ok(()),
+        if self.options.is_in_second_cluster.load(Ordering::Relaxed) {
+            Err(IngressError::SecondCluster)
+        } else {
+            Ok(())
         }
     }
 
@@ -252,10 +253,7 @@ impl IngressService {
 
     /// Finds a place for an attachment. Its id does not show its handler, so that is looked up if it matters.
     async fn place_to_attach(&self, parts: &Parts, id: InvocationId) -> Result<Place, IngressError> {
-        let found = match self.admission.is_counting() {
-            true => self.partitions.get(id).await.ok().flatten(),
-            false => None,
-        };
+        let found = if self.admission.is_counting() { self.partitions.get(id).await.ok().flatten() } else { None };
         let schema = self.schema();
         let handler = found.and_then(|it| schema.resolve_retained(&it.target.service, &it.target.handler).ok());
         self.place(parts, Kind::Attach, |kind| parties_of_id(id, handler, kind))

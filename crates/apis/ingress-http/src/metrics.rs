@@ -123,13 +123,13 @@ impl Metrics {
 
     pub(crate) fn of_streams(&self, service: &str) -> Arc<Series> {
         self.choose(service, |label, series| {
-            (series.streams.get_or_init(|| Arc::new(Series::new(label, "stream")))).clone()
+            series.streams.get_or_init(|| Arc::new(Series::new(label, "stream"))).clone()
         })
     }
 
     fn choose(&self, service: &str, choose: impl Fn(&str, &ServiceSeries) -> Arc<Series>) -> Arc<Series> {
         let known = self.services.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some((label, series)) = (known.get_key_value(service)).or_else(|| known.get_key_value(OTHER)) {
+        if let Some((label, series)) = known.get_key_value(service).or_else(|| known.get_key_value(OTHER)) {
             return choose(label, series);
         }
         let service = if known.len() < SERVICES_MAX { service } else { OTHER };

@@ -199,9 +199,10 @@ impl Overloads {
                     overload.until = now + LASTS;
                 }
             }
-            overload.earn(match overload.quick_at.is_some_and(|at| now < at + QUICK) {
-                true => CREDIT_IF_QUICK,
-                false => CREDIT_IF_LATE,
+            overload.earn(if overload.quick_at.is_some_and(|at| now < at + QUICK) {
+                CREDIT_IF_QUICK
+            } else {
+                CREDIT_IF_LATE
             });
             true
         });

@@ -77,7 +77,7 @@ impl Callee<'_> {
     pub(crate) fn chosen_id(&self, keys: ServiceKeys) -> Option<InvocationId> {
         let key = self.idempotency_key.as_deref();
         let target = || self.handler.target(self.key.clone());
-        (self.has_chosen_id()).then(|| target().id(keys, self.scope.as_deref(), key, 0))
+        self.has_chosen_id().then(|| target().id(keys, self.scope.as_deref(), key, 0))
     }
 
     /// Whether the request can repeat an earlier one.
@@ -227,7 +227,7 @@ pub(crate) fn new_invocation(
 
 /// The limit key in the header or, without one, in the query.
 fn limit_key(headers: &HeaderMap, query: Option<&str>) -> Result<Option<String>, IngressError> {
-    let key = (headers.get(&LIMIT_KEY).map(text)).or_else(|| parameter(query, "limit-key"));
+    let key = headers.get(&LIMIT_KEY).map(text).or_else(|| parameter(query, "limit-key"));
     let Some(key) = key else { return Ok(None) };
     let key = parse_limit_key(&key).map_err(IngressError::BadLimitKey)?;
     Ok(key.map(str::to_owned))

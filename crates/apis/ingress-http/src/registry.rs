@@ -150,16 +150,18 @@ impl Registry<'_> {
             (Route::Instances, &Method::POST) => self.register(body).await,
             (Route::Instance { service, instance }, &Method::PUT) => {
                 let renewed = self.partitions.renew_instance(&service, &instance);
-                match renewed.await.map_err(failed)? {
-                    true => Ok(lease(StatusCode::OK, &service, &instance)),
-                    false => Err(IngressError::UnknownInstance),
+                if renewed.await.map_err(failed)? {
+                    Ok(lease(StatusCode::OK, &service, &instance))
+                } else {
+                    Err(IngressError::UnknownInstance)
                 }
             }
             (Route::Instance { service, instance }, &Method::DELETE) => {
                 let removed = self.partitions.remove_instance(&service, &instance);
-                match removed.await.map_err(failed)? {
-                    true => Ok(self.changed(response::no_content())),
-                    false => Err(IngressError::UnknownInstance),
+                if removed.await.map_err(failed)? {
+                    Ok(self.changed(response::no_content()))
+                } else {
+                    Err(IngressError::UnknownInstance)
                 }
             }
             (Route::Discovery { service }, &Method::GET) => self.discover(&service).await,

@@ -149,7 +149,7 @@ impl Context {
     }
 
     fn last_error(&self) -> MutexGuard<'_, Option<String>> {
-        (self.last_error.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.last_error.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Prepares partitions that are about to be assigned. Returns the first offset to deliver of each.

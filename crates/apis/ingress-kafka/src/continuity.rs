@@ -149,11 +149,11 @@ impl Marks {
 fn examine(known: &BTreeMap<i32, Mark>, partitions: &[i32], now: Timestamp, lookup: Lookup<'_>) -> KafkaResult<Marks> {
     let time = |at: u64| Offset::Offset(at.try_into().unwrap_or(i64::MAX));
     let ends = lookup(partitions.iter().map(|it| (*it, Offset::End)).collect())?;
-    let marked = || (ends.keys()).filter_map(|it| Some((*it, known.get(it)?)));
+    let marked = || ends.keys().filter_map(|it| Some((*it, known.get(it)?)));
     let newer = lookup(marked().map(|(it, mark)| (it, time(mark.at))).collect())?;
     let mut news = Marks::default();
     for (partition, mark) in marked() {
-        let is_rewritten = (newer.get(&partition)).is_some_and(|first| *first < mark.older_below);
+        let is_rewritten = newer.get(&partition).is_some_and(|first| *first < mark.older_below);
         if is_rewritten || ends[&partition] < mark.end {
             news.reused = Some(ReusedOffsets { partition });
             return Ok(news);

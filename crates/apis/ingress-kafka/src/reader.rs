@@ -61,7 +61,7 @@ impl Reader {
 
     /// Runs one session, from creating its client to closing it.
     async fn session(&mut self, stop: &CancellationToken) -> Result<(), Failure> {
-        (self.continuity().verdict()).map_err(|reused| reused.to_string())?;
+        self.continuity().verdict().map_err(|reused| reused.to_string())?;
         let mut properties = self.properties.clone();
         let tokens = match Account::take(&mut properties) {
             Some(account) => match stop.run_until_cancelled(Tokens::start(account)).await {

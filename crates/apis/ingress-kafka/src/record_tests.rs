@@ -64,7 +64,7 @@ fn a_handler_receives_the_origin_of_its_record() {
     assert_eq!(produced.invocation.target.to_string(), "Cart/k1/add");
     assert_eq!(produced.invocation.input, "one");
     let headers: String =
-        (produced.invocation.headers.iter()).map(|(name, value)| format!("{name}: {value}\n")).collect();
+        produced.invocation.headers.iter().map(|(name, value)| format!("{name}: {value}\n")).collect();
     let headers = headers.replace(&cart.id.to_string(), "SUB");
     expect![[r#"
         restate.subscription.id: SUB

@@ -223,9 +223,9 @@ impl<'a> Session<'a> {
     fn begin_check(&mut self) {
         self.next_check = Instant::now() + CHECK_INTERVAL;
         let assignments: BTreeMap<_, _> =
-            (self.assigned.iter()).map(|(partition, it)| (*partition, (it.assignment, !it.held.is_empty()))).collect();
+            self.assigned.iter().map(|(partition, it)| (*partition, (it.assignment, !it.held.is_empty()))).collect();
         let partitions = assignments.keys().copied().collect();
-        let check = (self.reader.continuity()).check(Arc::clone(&self.consumer), partitions);
+        let check = self.reader.continuity().check(Arc::clone(&self.consumer), partitions);
         self.checks.push(Box::pin(check.map(|marked| Checked { assignments, marked })));
     }
 
@@ -285,7 +285,9 @@ impl<'a> Session<'a> {
         }
         // The client needs no connection for a paused partition.
         let is_paused = self.back_pressure == BackPressure::Paused;
-        let fetching = (self.assigned.iter())
+        let fetching = self
+            .assigned
+            .iter()
             .filter(|(_, assigned)| !is_paused && assigned.retry.is_none())
             .map(|(partition, _)| *partition);
         match self.health.judge(sample, fetching, Instant::now()) {
@@ -400,7 +402,7 @@ impl<'a> Session<'a> {
                 }
                 Err(error) => {
                     let pause =
-                        (assigned.retry.take()).map_or(RETRY_AFTER.0, |retry| (retry.pause * 2).min(RETRY_AFTER.1));
+                        assigned.retry.take().map_or(RETRY_AFTER.0, |retry| (retry.pause * 2).min(RETRY_AFTER.1));
                     tracing::warn!(subscription = %subscription.id, topic = subscription.topic, partition,
                         offset = record.offset, %error, retry_in = ?pause,
                         "cannot convert a record to an invocation; its partition is blocked");

@@ -30,7 +30,7 @@ const MAX_PRODUCER_SKEW: Duration = Duration::from_secs(60);
 
 /// Whether a subscription with these properties ignores the records that are older than itself.
 pub(crate) fn begins_at_end(properties: &KafkaProperties) -> bool {
-    let mut values = (RESET_PROPERTIES.iter()).filter_map(|name| properties.get(*name));
+    let mut values = RESET_PROPERTIES.iter().filter_map(|name| properties.get(*name));
     values.all(|value| matches!(&*value.to_lowercase(), "latest" | "largest" | "end"))
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn read(
     record: &Record,
     produced: &mut Produced,
 ) {
-    let remote = (produced.trace.as_ref()).and_then(|(parent, state)| TraceContext::from_headers(parent, state));
+    let remote = produced.trace.as_ref().and_then(|(parent, state)| TraceContext::from_headers(parent, state));
     let context = context(remote.as_ref(), producer, record.offset);
     if context.sampled {
         let subject = Subject { id: &produced.invocation.id, target: &produced.invocation.target };

@@ -62,10 +62,7 @@ impl AnalyzerRule for BoundedValues {
                 let bounded = expr.transform_up(bound)?;
                 Ok(bounded.update_data(|expr| name.restore(expr)))
             })?;
-            match bounded.transformed {
-                true => bounded.map_data(LogicalPlan::recompute_schema),
-                false => Ok(bounded),
-            }
+            if bounded.transformed { bounded.map_data(LogicalPlan::recompute_schema) } else { Ok(bounded) }
         });
         Ok(bounded?.data)
     }
@@ -176,10 +173,7 @@ impl ScalarUDFImpl for Bounded {
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let is_scalar = |value: &ColumnarValue| matches!(value, ColumnarValue::Scalar(_));
-        let rows = match arguments.args.iter().all(is_scalar) {
-            true => 1,
-            false => arguments.number_rows,
-        };
+        let rows = if arguments.args.iter().all(is_scalar) { 1 } else { arguments.number_rows };
         let sizes = arguments.args.iter().map(|value| size(value, rows));
         let mut expected = sizes.sum::<usize>();
         if MULTIPLYING.contains(&self.name()) {
@@ -254,9 +248,10 @@ impl ScalarUDFImpl for Concat {
         };
         let joined = concat_elements_dyn(left, right)?;
         let is_scalar = |value: &ColumnarValue| matches!(value, ColumnarValue::Scalar(_));
-        match arguments.args.iter().all(is_scalar) {
-            true => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&joined, 0)?)),
-            false => Ok(ColumnarValue::Array(joined)),
+        if arguments.args.iter().all(is_scalar) {
+            Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&joined, 0)?))
+        } else {
+            Ok(ColumnarValue::Array(joined))
         }
     }
 }

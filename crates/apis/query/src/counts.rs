@@ -50,7 +50,7 @@ pub(crate) async fn replace_scans(
         return Vec::new();
     }
     let all = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
-    let whole = (plan.ranges.iter_mut()).filter(|(rows, ranges)| !rows.scoped && ranges.contains(&all));
+    let whole = plan.ranges.iter_mut().filter(|(rows, ranges)| !rows.scoped && ranges.contains(&all));
     let replaced = whole.map(|(rows, ranges)| async {
         let filter = SummaryFilter { lists_invoked: true, ..SummaryFilter::default() };
         let summary = partitions.summarize(rows.partition, filter).await.ok()?;
@@ -102,7 +102,9 @@ impl Counted {
     /// Slices of one batch, so that a row costs almost nothing.
     fn batches(self, schema: &SchemaRef) -> impl Iterator<Item = Result<RecordBatch>> + use<> {
         let rows = self.count.min(BATCH_ROWS) as usize;
-        let columns: Vec<_> = (schema.fields().iter())
+        let columns: Vec<_> = schema
+            .fields()
+            .iter()
             .map(|field| match field.name().as_str() {
                 STATUS => LargeStringArray::new_repeated(self.status, rows),
                 _ => LargeStringArray::new_repeated(&self.service, rows),
@@ -111,7 +113,7 @@ impl Counted {
         let schema = schema.clone();
         (0..self.count.div_ceil(BATCH_ROWS)).map(move |index| {
             let rows = (self.count - index * BATCH_ROWS).min(BATCH_ROWS) as usize;
-            let slices = (columns.iter()).map(|column| Arc::new(column.slice(0, rows)) as ArrayRef);
+            let slices = columns.iter().map(|column| Arc::new(column.slice(0, rows)) as ArrayRef);
             let options = RecordBatchOptions::new().with_row_count(Some(rows));
             let batch = RecordBatch::try_new_with_options(schema.clone(), slices.collect(), &options);
             Ok(batch?)

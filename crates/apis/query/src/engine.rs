@@ -123,7 +123,7 @@ impl QueryEngine {
         let ended = CancellationToken::new();
         let task = threads.spawn(
             QueryTask {
-                all_partitions: (visible.needs_everything().is_ok()).then(|| self.sources.partitions.clone()),
+                all_partitions: visible.needs_everything().is_ok().then(|| self.sources.partitions.clone()),
                 state: self.state_for(visible)?,
                 text,
                 format,
@@ -145,7 +145,7 @@ impl QueryEngine {
             let state = self.create_state().map_err(|error| error.to_string())?;
             Ok(Box::new(move || state.clone()))
         });
-        let mut state = (new_state.as_ref()).map_err(|error| QueryError::Unavailable(error.clone()))?();
+        let mut state = new_state.as_ref().map_err(|error| QueryError::Unavailable(error.clone()))?();
         state.config_mut().set_extension(Arc::new(visible));
         Ok(state)
     }

@@ -98,7 +98,7 @@ impl ScalarUDFImpl for JsonFunction {
     }
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let is_scalar = (arguments.args.iter()).all(|value| matches!(value, ColumnarValue::Scalar(_)));
+        let is_scalar = arguments.args.iter().all(|value| matches!(value, ColumnarValue::Scalar(_)));
         let rows = if is_scalar { 1 } else { arguments.number_rows };
         let mut columns = Vec::with_capacity(arguments.args.len());
         for argument in arguments.args {
@@ -106,11 +106,12 @@ impl ScalarUDFImpl for JsonFunction {
             columns.push(cast(&array, &DataType::LargeUtf8)?);
         }
         let texts: Vec<&LargeStringArray> =
-            (columns.iter()).filter_map(|column| column.as_any().downcast_ref()).collect();
+            columns.iter().filter_map(|column| column.as_any().downcast_ref()).collect();
         let array = self.evaluate(&texts, rows);
-        match is_scalar {
-            true => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?)),
-            false => Ok(ColumnarValue::Array(array)),
+        if is_scalar {
+            Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?))
+        } else {
+            Ok(ColumnarValue::Array(array))
         }
     }
 }

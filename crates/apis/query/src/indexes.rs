@@ -29,7 +29,7 @@ pub(crate) async fn narrow_to_keys(plan: &mut ScanPlan, filters: &[Expr], partit
     let Some(names) = texts_of(filters, "idempotency_key") else {
         return Ok(());
     };
-    let lookups = (plan.ranges.keys()).map(|rows| partitions.find_by_keys(rows.partition, &names));
+    let lookups = plan.ranges.keys().map(|rows| partitions.find_by_keys(rows.partition, &names));
     let found = futures::future::try_join_all(lookups).await;
     let found = found.map_err(|error| DataFusionError::External(Box::new(error)))?;
     for (ranges, ids) in plan.ranges.values_mut().zip(found) {
@@ -106,7 +106,7 @@ async fn end_of_list(partitions: &PartitionClient, rows: usize, oldest_first: bo
     let filter = SummaryFilter { limit: rows + TIES_MAX, oldest_first, ..SummaryFilter::default() };
     let summary = partitions.summary(filter).await.ok()?;
     let time = summary.latest.get(rows - 1)?.created_at;
-    let end = rows + (summary.latest[rows..].iter()).position(|info| info.created_at != time)?;
+    let end = rows + summary.latest[rows..].iter().position(|info| info.created_at != time)?;
     let ids = summary.latest[..end].iter().map(|info| info.id);
     summary.complete.then(|| ids.collect())
 }

@@ -30,7 +30,7 @@ pub(crate) fn stoppable(plan: Arc<dyn ExecutionPlan>, ended: &CancellationToken)
     };
     let changed = plan.transform_up(|node| {
         let join: Arc<dyn ExecutionPlan> = if let Some(join) = node.downcast_ref::<HashJoinExec>() {
-            (join.builder().with_filter(checked(join.filter()))).build_exec()?
+            join.builder().with_filter(checked(join.filter())).build_exec()?
         } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
             let builder = NestedLoopJoinExecBuilder::from(join);
             Arc::new(builder.with_filter(checked(join.filter())).build()?)

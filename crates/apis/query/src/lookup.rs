@@ -147,9 +147,10 @@ impl Lookup {
             self.of_keys(partitions, keys)
         } else if let Some(objects) = object_key.and_then(|column| filters.texts(column)) {
             let keys = objects.iter().map(|key| PartitionKey::of_key(key));
-            match filters.may_have_scope {
-                true => self.of_keys_and_scopes(partitions, keys.collect()),
-                false => self.of_keys(partitions, keys),
+            if filters.may_have_scope {
+                self.of_keys_and_scopes(partitions, keys.collect())
+            } else {
+                self.of_keys(partitions, keys)
             }
         } else if let Some(keys) = &partitions.keys {
             self.of_keys(partitions, keys.iter().copied().map(PartitionKey))
@@ -275,13 +276,13 @@ impl PartitionFilter {
     }
 
     fn allows(&self, key: PartitionKey) -> bool {
-        (self.keys.as_ref()).is_none_or(|keys| keys.contains(&key.0))
+        self.keys.as_ref().is_none_or(|keys| keys.contains(&key.0))
     }
 
     /// The partitions that can have matching rows.
     fn all(&self) -> BTreeSet<PartitionId> {
         match &self.keys {
-            Some(keys) => (keys.iter().copied()).map(|key| self.partition(PartitionKey(key))).collect(),
+            Some(keys) => keys.iter().copied().map(|key| self.partition(PartitionKey(key))).collect(),
             None => (0..self.partitions).map(PartitionId).collect(),
         }
     }
@@ -318,7 +319,7 @@ impl KeyPrefixes {
 /// is no longer registered may have been a workflow.
 fn may_have_scope(services: Option<&BTreeSet<String>>, registry: &Schema) -> bool {
     let is_workflow =
-        |name: &String| (registry.service(name)).map_or(true, |service| service.kind == ServiceKind::Workflow);
+        |name: &String| registry.service(name).map_or(true, |service| service.kind == ServiceKind::Workflow);
     services.is_none_or(|names| names.iter().any(is_workflow))
 }
 
@@ -332,7 +333,7 @@ fn statuses(filters: &[Expr], statuses_of: fn(&str) -> &'static [Status]) -> Opt
     let mut left: Vec<Status> = STATUSES.to_vec();
     if let Some(values) = values_of(filters, "status") {
         let plan: BTreeSet<i32> =
-            (values.iter().filter_map(text)).flat_map(|name| statuses_of(&name)).map(|status| *status as i32).collect();
+            values.iter().filter_map(text).flat_map(|name| statuses_of(&name)).map(|status| *status as i32).collect();
         left.retain(|status| plan.contains(&(*status as i32)));
     }
     for filter in filters {

@@ -100,10 +100,7 @@ impl JsonFormat for Rows {
     }
 
     fn start_row<W: Write>(&self, writer: &mut W, is_first_row: bool) -> Result<(), ArrowError> {
-        match is_first_row {
-            true => Ok(()),
-            false => put(writer, b","),
-        }
+        if is_first_row { Ok(()) } else { put(writer, b",") }
     }
 
     fn end_stream<W: Write>(&self, writer: &mut W) -> Result<(), ArrowError> {

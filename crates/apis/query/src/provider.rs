@@ -84,10 +84,7 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
     }
 
     fn table_type(&self) -> TableType {
-        match self.definition.is_view {
-            true => TableType::View,
-            false => TableType::Base,
-        }
+        if self.definition.is_view { TableType::View } else { TableType::Base }
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
@@ -122,9 +119,10 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         let projected = || projection.iter().map(|index| &columns[*index]);
         let needs = ScanRequest {
             attempts: projected().any(|column| column.live),
-            value_bytes_max: match projected().any(|column| 0 < column.value_copies) {
-                true => value_bytes_max(filters),
-                false => Some(0),
+            value_bytes_max: if projected().any(|column| 0 < column.value_copies) {
+                value_bytes_max(filters)
+            } else {
+                Some(0)
             },
             ..ScanRequest::default()
         };

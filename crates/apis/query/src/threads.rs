@@ -47,7 +47,7 @@ impl QueryThreads {
     pub(crate) async fn responsive(&self) -> Result<&Handle, QueryError> {
         for set in &self.sets {
             let set = set.get_or_init(|| ThreadSet::start(self.per_set));
-            let set = (set.as_ref()).map_err(|reason| QueryError::Unavailable(reason.clone()))?;
+            let set = set.as_ref().map_err(|reason| QueryError::Unavailable(reason.clone()))?;
             if let Some(handle) = set.respond().await {
                 return Ok(handle);
             }

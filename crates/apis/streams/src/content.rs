@@ -43,9 +43,10 @@ pub(crate) fn add_body(change: &mut ChangeStream, body: &Bytes) -> Result<(), St
 /// The body of a page.
 pub(crate) fn body_of(page: &StreamPage) -> Bytes {
     let chunks = Vec::from_iter(page.chunks.iter().map(|it| &it.data[..]));
-    match is_same_type(&page.content_type, JSON) {
-        true => [b"[", &chunks.join(&b',')[..], b"]"].concat().into(),
-        false => chunks.concat().into(),
+    if is_same_type(&page.content_type, JSON) {
+        [b"[", &chunks.join(&b',')[..], b"]"].concat().into()
+    } else {
+        chunks.concat().into()
     }
 }
 

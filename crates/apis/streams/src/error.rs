@@ -59,7 +59,8 @@ impl StreamError {
             Self::Flooded => StatusCode::TOO_MANY_REQUESTS,
             Self::Unsupported => StatusCode::NOT_IMPLEMENTED,
             Self::Unavailable(_) | Self::Unconfirmed(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Rejected(status) => (status.error())
+            Self::Rejected(status) => status
+                .error()
                 .and_then(|(code, _)| StatusCode::from_u16(code).ok())
                 .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
         }

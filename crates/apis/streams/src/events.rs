@@ -23,7 +23,7 @@ const LINE: &[u8] = b"data:";
 /// Whether events have the data of such a stream as it is. Others have it in Base64.
 pub(crate) fn is_text(content_type: &str) -> bool {
     is_same_type(content_type, JSON)
-        || (content_type.get(.."text/".len())).is_some_and(|it| it.eq_ignore_ascii_case("text/"))
+        || content_type.get(.."text/".len()).is_some_and(|it| it.eq_ignore_ascii_case("text/"))
 }
 
 /// The most bytes that [`encode`] adds for data of this size. Each byte can end a line.
@@ -36,18 +36,20 @@ pub(crate) fn encode(page: &StreamPage, cursor: u64, events: &mut Vec<u8>) {
     let end = page.end().to_string();
     if !page.chunks.is_empty() {
         events.extend(b"event: data\n");
-        match is_text(&page.content_type) {
-            true => add_lines(&body_of(page), events),
-            false => add_lines(STANDARD.encode(body_of(page)).as_bytes(), events),
+        if is_text(&page.content_type) {
+            add_lines(&body_of(page), events)
+        } else {
+            add_lines(STANDARD.encode(body_of(page)).as_bytes(), events)
         }
         // Writing to memory cannot fail.
         let _ = write!(events, "id:{end}\n\n");
     }
     let _ = write!(events, "event: control\ndata:{{\"streamNextOffset\":\"{end}\"");
     let up_to_date = if page.is_up_to_date { ",\"upToDate\":true" } else { "" };
-    let _ = match page.is_closed {
-        true => write!(events, "{up_to_date},\"streamClosed\":true}}\nid:{LAST_ID}\n\n"),
-        false => write!(events, ",\"streamCursor\":\"{cursor}\"{up_to_date}}}\nid:{end}\n\n"),
+    let _ = if page.is_closed {
+        write!(events, "{up_to_date},\"streamClosed\":true}}\nid:{LAST_ID}\n\n")
+    } else {
+        write!(events, ",\"streamCursor\":\"{cursor}\"{up_to_date}}}\nid:{end}\n\n")
     };
 }
 
@@ -55,7 +57,7 @@ pub(crate) fn encode(page: &StreamPage, cursor: u64, events: &mut Vec<u8>) {
 /// feed.
 fn add_lines(mut text: &[u8], events: &mut Vec<u8>) {
     loop {
-        let length = (text.iter().position(|it| matches!(it, b'\r' | b'\n'))).unwrap_or(text.len());
+        let length = text.iter().position(|it| matches!(it, b'\r' | b'\n')).unwrap_or(text.len());
         let (line, rest) = text.split_at(length);
         events.extend(LINE);
         // Readers remove one space.

@@ -24,7 +24,7 @@ pub(crate) fn sign(sealer: &HeaderSealer, id: &StreamId, until: Timestamp) -> Op
 /// The expiry of a link, if the cluster has signed it for this stream.
 pub(crate) fn expiry(sealer: &HeaderSealer, id: &StreamId, link: &str) -> Option<Timestamp> {
     let (seconds, signature) = parts(link)?;
-    (sealer.has_signed_link(&permitted(id, seconds), signature)).then(|| Timestamp(seconds * 1000))
+    sealer.has_signed_link(&permitted(id, seconds), signature).then(|| Timestamp(seconds * 1000))
 }
 
 /// Whether a text has the form of a link.

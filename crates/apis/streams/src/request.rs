@@ -239,14 +239,14 @@ fn append(headers: &HeaderMap) -> Result<ChangeStream, StreamError> {
 
 /// The protocol ignores all other values.
 fn closes(headers: &HeaderMap) -> bool {
-    (headers.get(headers::CLOSED)).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"true"))
+    headers.get(headers::CLOSED).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"true"))
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, StreamError> {
     let text =
         |value: &'a HeaderValue| std::str::from_utf8(value.as_bytes()).ok().filter(|it| it.len() <= HEADER_BYTES_MAX);
     let malformed = || invalid(format!("header {name}: use a text of up to {HEADER_BYTES_MAX} bytes"));
-    (headers.get(name).map(|value| text(value).ok_or_else(malformed))).transpose()
+    headers.get(name).map(|value| text(value).ok_or_else(malformed)).transpose()
 }
 
 fn number(text: &str, name: &str) -> Result<u64, StreamError> {

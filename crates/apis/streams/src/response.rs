@@ -43,7 +43,7 @@ pub(crate) fn complete(status: StatusCode, body: Bytes) -> Response {
 
 fn json(status: StatusCode, body: &Value) -> Response {
     let mut response = complete(status, body.to_string().into());
-    (response.headers_mut()).insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 

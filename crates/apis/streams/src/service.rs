@@ -85,7 +85,7 @@ impl Streams {
     /// The link is not valid for this stream, or no longer.
     pub fn check_link(&self, id: &StreamId, request: &Request) -> Result<Option<Duration>, StreamError> {
         let left = |link| Some(links::expiry(&self.sealer, id, link)?.since(now())).filter(|it| !it.is_zero());
-        (request.link.as_deref().map(|link| left(link).ok_or(StreamError::InvalidLink))).transpose()
+        request.link.as_deref().map(|link| left(link).ok_or(StreamError::InvalidLink)).transpose()
     }
 
     /// Executes a request.

@@ -163,10 +163,7 @@ impl AccessControl {
         let outcome = if is_refused { "refused" } else { "allowed" };
         let event = sender.event(format!("{outcome}: {denied}"));
         self.audit.record(Kind::Refusal, event);
-        match is_refused {
-            true => Err(denied),
-            false => Ok(()),
-        }
+        if is_refused { Err(denied) } else { Ok(()) }
     }
 
     /// Whether [`Self::allow`] would succeed. Records no refusal.

@@ -205,7 +205,7 @@ impl Owner {
 
     /// Whether the token is still valid. Streams can outlive it.
     fn is_valid(&self) -> bool {
-        !self.is_revoked.load(Ordering::Relaxed) && (self.expires_at_ms).is_none_or(|expires_at| now() < expires_at)
+        !self.is_revoked.load(Ordering::Relaxed) && self.expires_at_ms.is_none_or(|expires_at| now() < expires_at)
     }
 
     pub(crate) fn is_valid_at(&self, now: u64) -> bool {

@@ -112,19 +112,21 @@ impl ClaimGrants {
         {
             values = scopes.split(' ').collect();
         }
-        match self.by_value.is_empty() {
+        if self.by_value.is_empty() {
             // Unknown grants of later versions allow nothing.
-            true => (values.iter().flat_map(|value| value.split(','))).filter_map(|grant| grant.parse().ok()).collect(),
-            false => (values.iter().filter_map(|value| self.by_value.get(*value))).flatten().cloned().collect(),
+            values.iter().flat_map(|value| value.split(',')).filter_map(|grant| grant.parse().ok()).collect()
+        } else {
+            values.iter().filter_map(|value| self.by_value.get(*value)).flatten().cloned().collect()
         }
     }
 
     /// Whether spaces separate the values (RFC 8693, 4.2). In other claims they can be part of the name of a group.
     fn is_list_of_scopes(&self, text: &str) -> bool {
-        let is_one_value = match self.by_value.is_empty() {
+        let is_one_value = if self.by_value.is_empty() {
             // As a list, `caller on Checkout` would contain the grant `caller`.
-            true => text.split_whitespace().any(|word| matches!(word, "on" | "in")),
-            false => self.by_value.contains_key(text),
+            text.split_whitespace().any(|word| matches!(word, "on" | "in"))
+        } else {
+            self.by_value.contains_key(text)
         };
         matches!(self.claim.rsplit('.').next(), Some("scope" | "scp")) && !is_one_value
     }

@@ -104,10 +104,7 @@ impl Tokens {
     pub fn revoke(&mut self, name: &str) -> Result<(), TokensError> {
         let count = self.tokens.len();
         self.tokens.retain(|token| token.name != name);
-        match self.tokens.len() == count {
-            true => Err(TokensError::NotFound(name.to_owned())),
-            false => Ok(()),
-        }
+        if self.tokens.len() == count { Err(TokensError::NotFound(name.to_owned())) } else { Ok(()) }
     }
 }
 

@@ -81,7 +81,7 @@ impl Visible {
     /// Whether a service, a handler or its invocation is visible.
     pub fn covers(&self, handler: Handler<'_>) -> bool {
         let target = Target::Handler(handler);
-        (self.limited_to.as_ref()).is_none_or(|owner| owner.allows(Action::View, &target))
+        self.limited_to.as_ref().is_none_or(|owner| owner.allows(Action::View, &target))
     }
 
     /// Whether a service with all its handlers is visible.

@@ -146,7 +146,7 @@ impl Agreement {
             _ => (None, None),
         };
         let time = |line| self.time(now, line);
-        let earliest = (earliest.into_iter()).chain(self.jump.map(|jump| jump.earliest));
+        let earliest = earliest.into_iter().chain(self.jump.map(|jump| jump.earliest));
         let latest = latest.into_iter().chain(self.jump.map(|jump| jump.latest));
         Times {
             current,
@@ -175,7 +175,7 @@ impl Agreement {
             Basis::Alone(line) if self.jump.is_none() => Some(line),
             _ => None,
         };
-        let agreed = (self.majority(own, &votes, voters)).or(former.map(|line| Vote { line, error: 0 })).or(agreed);
+        let agreed = self.majority(own, &votes, voters).or(former.map(|line| Vote { line, error: 0 })).or(agreed);
         if let Some(agreed) = agreed {
             let is_right = self.agree(agreed, own);
             self.basis = Basis::Agreed(if is_right { own } else { agreed.line });
@@ -223,7 +223,7 @@ impl Agreement {
         if let Basis::Alone(line) | Basis::Agreed(line) = self.basis
             && self.differ(line, own)
         {
-            let (from, earliest) = (self.jump).map_or((line, line), |it| (it.from, it.earliest));
+            let (from, earliest) = self.jump.map_or((line, line), |it| (it.from, it.earliest));
             let earliest = earliest.min(own);
             // A clock that was ahead has left nothing that could expire early.
             let is_corrected = !self.differ(from, own) && !self.differ(from, earliest);

@@ -91,7 +91,7 @@ impl Config {
             return Err(origin.error(Some(key), problem));
         }
         let merged = sources.build().map_err(|error| origin.locate(&error))?;
-        let mut config: Self = (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
+        let mut config: Self = merged.clone().try_deserialize().map_err(|error| origin.locate(&error))?;
         config.fit_into(machine, |key| merged.get::<config::Value>(key).is_ok());
         let has_name = !config.node_name.is_empty();
         if !has_name {
@@ -161,7 +161,7 @@ impl Origin<'_> {
 
     fn error(&self, key: Option<String>, problem: String) -> ConfigError {
         // Such an error has the key of the section.
-        let unknown = (problem.strip_prefix("unknown field `")).and_then(|it| it.split('`').next());
+        let unknown = problem.strip_prefix("unknown field `").and_then(|it| it.split('`').next());
         let path: Vec<&str> = key.as_deref().into_iter().chain(unknown).collect();
         let origin = self.of(&path.join(".")).unwrap_or_else(|| match &self.file {
             Some((path, _)) => path.display().to_string(),

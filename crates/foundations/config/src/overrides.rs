@@ -29,12 +29,12 @@ impl Config {
         let default = Sizing::of(self.share_of(machine));
         let or = |option: Option<NonZeroU32>, default| option.map_or(default, |it| it.get() as usize);
         let (storage, log) = (&self.worker.storage, &self.log_server);
-        let shards = (default.cache_shards).min(cache_shards_max(self.rocksdb_total_memory_size));
+        let shards = default.cache_shards.min(cache_shards_max(self.rocksdb_total_memory_size));
         // Higher values would leave no descriptors to the other shares.
         let files_max = |divisor: usize| (open_files(machine) / divisor).max(DATABASE_FILES_MIN as usize);
         Sizing {
             machine: default.machine,
-            worker_threads: (self.default_thread_pool_size).map_or(default.worker_threads, NonZeroUsize::get),
+            worker_threads: self.default_thread_pool_size.map_or(default.worker_threads, NonZeroUsize::get),
             query_threads: or(self.admin.query_engine.query_parallelism, default.query_threads),
             log_reader_threads: or(log.reader_threads, default.log_reader_threads),
             spill_threads: or(storage.spill_threads, default.spill_threads),

@@ -93,10 +93,7 @@ fn sets_an_option(path: Option<&Path>, environment: &[(String, String)], name: &
 /// Converts the name and the syntax of a variable.
 fn translate((name, value): (String, String)) -> (String, String) {
     let option = name.strip_prefix(RESTATE_PREFIX).unwrap_or(&name);
-    let section = match TOP_LEVEL_INVOKER_OPTIONS.contains(&option) {
-        true => "WORKER__INVOKER__",
-        false => "",
-    };
+    let section = if TOP_LEVEL_INVOKER_OPTIONS.contains(&option) { "WORKER__INVOKER__" } else { "" };
     let name = format!("{PREFIX}{section}{option}");
     let value = if name == "ABIDE_LOG_FILTER" {
         // Log filters contain names of modules.

@@ -231,19 +231,19 @@ impl Config {
 
     /// The address that the node port binds to.
     pub fn node_bind(&self) -> SocketAddr {
-        (self.bind_address).unwrap_or_else(|| SocketAddr::new(self.bind_ip, self.bind_port))
+        self.bind_address.unwrap_or_else(|| SocketAddr::new(self.bind_ip, self.bind_port))
     }
 
     /// The address that the ingress binds to.
     pub fn ingress_bind(&self) -> SocketAddr {
         let ip = self.ingress.bind_ip.unwrap_or(self.bind_ip);
-        (self.ingress.bind_address).unwrap_or_else(|| SocketAddr::new(ip, self.ingress.bind_port))
+        self.ingress.bind_address.unwrap_or_else(|| SocketAddr::new(ip, self.ingress.bind_port))
     }
 
     /// The address that the admin API binds to.
     pub fn admin_bind(&self) -> SocketAddr {
         let ip = self.admin.bind_ip.unwrap_or(self.bind_ip);
-        (self.admin.bind_address).unwrap_or_else(|| SocketAddr::new(ip, self.admin.bind_port))
+        self.admin.bind_address.unwrap_or_else(|| SocketAddr::new(ip, self.admin.bind_port))
     }
 
     /// Whether the ingress listens on a port, a socket or both.

@@ -175,7 +175,7 @@ impl FileShares {
 
 /// The most shards that this much memory for databases can fill. A power of two.
 pub(crate) fn cache_shards_max(databases: ByteCount) -> usize {
-    1 << (count_within(Some(databases), DATABASE_MEMORY_PER_SHARD).max(4)).ilog2()
+    1 << count_within(Some(databases), DATABASE_MEMORY_PER_SHARD).max(4).ilog2()
 }
 
 pub(crate) fn open_files(machine: Machine) -> usize {

@@ -115,7 +115,7 @@ fn doubt(written: &str, stored: &str) -> Option<String> {
         return None;
     }
     let is_size = stored.ends_with('B') && stored.parse::<ByteCount>().is_ok();
-    let is_small = (written.trim().parse()).is_ok_and(|bytes| (1..BARE_SIZE_MIN.0).contains(&bytes));
+    let is_small = written.trim().parse().is_ok_and(|bytes| (1..BARE_SIZE_MIN.0).contains(&bytes));
     if is_size && is_small {
         Some(format!("is {stored}, because a number without a unit counts bytes; add a unit, such as {written}MiB"))
     } else if has_point_of_thousands(written) && (is_size || duration::parse(stored).is_ok()) {

@@ -323,9 +323,11 @@ impl Config {
             )?;
         }
         let schedules = [
-            (snapshots.snapshot_interval)
+            snapshots
+                .snapshot_interval
                 .map(|interval| ("worker.snapshots.snapshot-interval", duration::format(interval))),
-            (snapshots.snapshot_interval_num_records)
+            snapshots
+                .snapshot_interval_num_records
                 .map(|records| ("worker.snapshots.snapshot-interval-num-records", records.to_string())),
         ];
         for (key, value) in schedules.into_iter().flatten() {

@@ -31,9 +31,10 @@ pub fn url(text: &str) -> Result<Uri, AddressError> {
     }
     let url = format!("{scheme}://{user}{host}{path}").parse::<Uri>();
     let url = url.map_err(|error| invalid(&error))?;
-    match url.host() == Some(&host) || url.port_u16().is_some() {
-        true => Ok(url),
-        false => Err(invalid(&"the port must be a number up to 65535")),
+    if url.host() == Some(&host) || url.port_u16().is_some() {
+        Ok(url)
+    } else {
+        Err(invalid(&"the port must be a number up to 65535"))
     }
 }
 
@@ -60,7 +61,7 @@ pub fn store(text: &str) -> Result<String, AddressError> {
         return Ok(text.to_owned());
     }
     let written = Path::new(text);
-    let in_home = (written.strip_prefix("~").ok()).zip(std::env::home_dir());
+    let in_home = written.strip_prefix("~").ok().zip(std::env::home_dir());
     let folder = match in_home {
         Some((rest, home)) => Some(home.join(rest)),
         // Another name can also be a bucket without its scheme.

@@ -97,9 +97,10 @@ pub fn parse(expression: &str) -> Result<Expression, String> {
         let items = part.split(',').map(|item| field.rewrite(item));
         *part = items.collect::<Result<Vec<_>, _>>()?.join(",");
     }
-    let fields = match zone.is_none() && expression.split_whitespace().eq(parts.iter().map(String::as_str)) {
-        true => expression.to_owned(),
-        false => parts.join(" "),
+    let fields = if zone.is_none() && expression.split_whitespace().eq(parts.iter().map(String::as_str)) {
+        expression.to_owned()
+    } else {
+        parts.join(" ")
     };
     Ok(Expression::Times { fields, zone })
 }
@@ -178,7 +179,7 @@ impl Field {
 
     /// A valid number or short name.
     fn value(self, text: &str) -> Option<usize> {
-        let named = (self.names.iter()).position(|name| name[..3].eq_ignore_ascii_case(text));
+        let named = self.names.iter().position(|name| name[..3].eq_ignore_ascii_case(text));
         let value = named.map(|index| self.first + index).or(text.parse().ok())?;
         // Sunday is also 7.
         let end = self.first + self.count + usize::from(self.names == WEEKDAYS);

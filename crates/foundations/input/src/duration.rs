@@ -46,9 +46,10 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
     let duration = informal(text).ok_or_else(|| error(&hint(text)))?;
     // Beside hours or seconds, it is clear.
     let mut units = text.split(|c: char| !c.is_alphabetic());
-    match units.clone().any(|unit| unit == "M") && !units.any(|unit| ["H", "S"].contains(&unit)) {
-        true => Err(error("`M` can mean minutes or months: use `m` or days")),
-        false => Ok(duration),
+    if units.clone().any(|unit| unit == "M") && !units.any(|unit| ["H", "S"].contains(&unit)) {
+        Err(error("`M` can mean minutes or months: use `m` or days"))
+    } else {
+        Ok(duration)
     }
 }
 
@@ -59,7 +60,7 @@ pub fn explained(text: &str) -> Result<Duration, String> {
 
 /// Like [`explained`], for an option that also accepts a number of `unit`.
 pub fn or_count_of(unit: fn(u64) -> Duration, text: &str) -> Result<Duration, String> {
-    (number::parse(text).map(unit)).or_else(|_| explained(text))
+    number::parse(text).map(unit).or_else(|_| explained(text))
 }
 
 /// How to correct a text that is not a duration.

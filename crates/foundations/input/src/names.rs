@@ -11,7 +11,7 @@ pub fn is_same(one: &str, other: &str) -> bool {
 /// The `known` name that `name` spells.
 pub fn respell<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     let exact = known.iter().find(|known| **known == name);
-    (exact.or_else(|| known.iter().find(|known| is_same(known, name)))).copied()
+    exact.or_else(|| known.iter().find(|known| is_same(known, name))).copied()
 }
 
 /// The `known` name that is most likely meant by a mistyped one.

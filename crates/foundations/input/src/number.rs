@@ -60,9 +60,10 @@ pub fn within<T: Whole>(text: &str, range: RangeInclusive<u64>) -> Result<T, Num
     let parsed = allowed.and_then(|number| number.to_string().parse().ok());
     parsed.ok_or_else(|| {
         let is_too_large = number.is_some_and(|number| u128::from(max) < number);
-        NumberError(match max <= SHOWN_MAX || is_too_large {
-            true => format!("use a whole number from {min} to {max}"),
-            false => format!("use a whole number of at least {min}, such as {}", min.max(10)),
+        NumberError(if max <= SHOWN_MAX || is_too_large {
+            format!("use a whole number from {min} to {max}")
+        } else {
+            format!("use a whole number of at least {min}, such as {}", min.max(10))
         })
     })
 }
@@ -96,7 +97,7 @@ fn value(text: &str) -> Option<u128> {
         None => digits.to_owned(),
     };
     let (number, _) = Decimal::split(&digits).filter(|(_, rest)| rest.is_empty())?;
-    let scaled = (number.numerator).checked_mul(10_u128.checked_pow(exponent.parse().ok()?)?)?;
+    let scaled = number.numerator.checked_mul(10_u128.checked_pow(exponent.parse().ok()?)?)?;
     scaled.is_multiple_of(number.denominator).then(|| scaled / number.denominator)
 }
 

@@ -55,7 +55,7 @@ impl OriginPattern {
 }
 
 fn split(origin: &str) -> (Option<&str>, &str) {
-    (origin.split_once("://")).map_or((None, origin), |(scheme, host)| (Some(scheme), host))
+    origin.split_once("://").map_or((None, origin), |(scheme, host)| (Some(scheme), host))
 }
 
 #[cfg(test)]

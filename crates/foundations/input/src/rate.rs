@@ -61,7 +61,8 @@ impl Rate {
             Some(Self { count, period }).filter(|_| period <= PERIOD_MAX)
         };
         let longer = period.checked_mul(u32::try_from(count.denominator).ok()?)?;
-        (within(period).filter(|rate| rate.has_usual_period()))
+        within(period)
+            .filter(|rate| rate.has_usual_period())
             .or_else(|| USUAL.iter().find_map(|(period, _)| within(*period)))
             .or_else(|| [period, longer].into_iter().find_map(within))
     }
@@ -78,19 +79,15 @@ impl FromStr for Rate {
                 Some((word, period)) if word.eq_ignore_ascii_case("per ") => period,
                 _ => rest.strip_prefix('/')?,
             };
-            let one = match period.trim_start().starts_with(char::is_alphabetic) {
-                true => "1",
-                false => "",
-            };
+            let one = if period.trim_start().starts_with(char::is_alphabetic) { "1" } else { "" };
             Self::new(count, duration::parse(&[one, period].concat()).ok()?)
         };
         rate().ok_or_else(|| RateError {
             text: excerpt(text),
-            hint: match has_thousands(text, ',') {
-                true => "the comma can separate thousands or a fraction: remove it, or use a point",
-                false => {
-                    "use a number above 0 and a period of up to 31 days, such as `100/second`, `20/minute` or `100/15m`"
-                }
+            hint: if has_thousands(text, ',') {
+                "the comma can separate thousands or a fraction: remove it, or use a point"
+            } else {
+                "use a number above 0 and a period of up to 31 days, such as `100/second`, `20/minute` or `100/15m`"
             },
         })
     }

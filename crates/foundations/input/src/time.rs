@@ -25,16 +25,17 @@ pub fn parse(text: &str, context: &Context) -> Result<Timestamp, TimeError> {
     let text = text.trim();
     let error = |hint| TimeError { text: excerpt(text), hint };
     let with_offset = |(time, offset): (&str, &str)| [time, offset].concat().parse().ok();
-    let exact = (text.parse().ok()).or_else(|| with_offset(text.rsplit_once(' ')?));
+    let exact = text.parse().ok().or_else(|| with_offset(text.rsplit_once(' ')?));
     if let Some(at) = exact.or_else(|| relative(text, context)) {
         return Ok(at);
     }
     let local = local(text, &context.zone).map_or_else(|| words::read(text, context), Ok);
     let (local, zone) = local.map_err(error)?;
     let found = zone.to_ambiguous_timestamp(local);
-    match found.is_ambiguous() {
-        true => Err(error("the clocks skip or repeat it, so add an offset such as +01:00")),
-        false => found.unambiguous().map_err(|_| error(words::FORMATS)),
+    if found.is_ambiguous() {
+        Err(error("the clocks skip or repeat it, so add an offset such as +01:00"))
+    } else {
+        found.unambiguous().map_err(|_| error(words::FORMATS))
     }
 }
 
@@ -49,7 +50,7 @@ fn relative(text: &str, context: &Context) -> Option<Timestamp> {
         return Some(context.now);
     }
     let past = text.strip_suffix(" ago").or(text.strip_prefix('-'));
-    let future = (text.strip_prefix("in ").or(text.strip_prefix('+'))).or(text.strip_suffix(" from now"));
+    let future = text.strip_prefix("in ").or(text.strip_prefix('+')).or(text.strip_suffix(" from now"));
     let (length, direction) = match (past, future) {
         (Some(length), _) => (length, Direction::Past),
         (_, Some(length)) => (length, Direction::Future),
@@ -65,7 +66,7 @@ fn relative(text: &str, context: &Context) -> Option<Timestamp> {
 
 /// A date with an optional time of day, and the zone that follows it or else `default`.
 fn local(text: &str, default: &TimeZone) -> Option<(DateTime, TimeZone)> {
-    let bracketed = (text.strip_suffix(']')).and_then(|text| text.rsplit_once('['));
+    let bracketed = text.strip_suffix(']').and_then(|text| text.rsplit_once('['));
     let named = bracketed.or_else(|| text.rsplit_once(' '));
     let (text, zone) = match named.map(|(time, name)| (time, zone(name))) {
         Some((time, Some(zone))) => (time.trim_end(), zone),

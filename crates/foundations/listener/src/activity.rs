@@ -126,10 +126,7 @@ impl Activity {
     pub(crate) async fn ordered(&self, order: Order) {
         poll_fn(|context| {
             self.waker.register(context.waker());
-            match order as u8 <= self.order.load(Ordering::Acquire) {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
-            }
+            if order as u8 <= self.order.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }

@@ -201,9 +201,10 @@ impl<S: AsyncRead + AsFd + Unpin> AsyncRead for Connection<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        match polled.is_pending() {
-            true => self.slot.unread.check(&self.stream),
-            false => (self.slot.activity).on_read(buffer.filled().len() - before),
+        if polled.is_pending() {
+            self.slot.unread.check(&self.stream)
+        } else {
+            self.slot.activity.on_read(buffer.filled().len() - before)
         }
         polled
     }

@@ -52,7 +52,7 @@ impl ConnectionLimit {
 
     /// The number of further connections that can have requests in progress.
     pub fn free(&self) -> usize {
-        (self.max()).saturating_sub(self.0.busy.load(Ordering::Relaxed))
+        self.max().saturating_sub(self.0.busy.load(Ordering::Relaxed))
     }
 
     /// The number of requests that were refused in the last ten seconds.

@@ -67,18 +67,17 @@ impl Entry {
         if now.is_peer {
             return;
         }
-        self.idle = match now.requests == 0 && now.started == before.started {
-            true => self.idle + CHECK_INTERVAL,
-            false => Duration::ZERO,
+        self.idle = if now.requests == 0 && now.started == before.started {
+            self.idle + CHECK_INTERVAL
+        } else {
+            Duration::ZERO
         };
-        self.stalled = match now.waits_for_reader && now.progress == before.progress {
-            true => self.stalled + CHECK_INTERVAL,
-            false => Duration::ZERO,
+        self.stalled = if now.waits_for_reader && now.progress == before.progress {
+            self.stalled + CHECK_INTERVAL
+        } else {
+            Duration::ZERO
         };
-        let idle_timeout = match now.has_protocol {
-            true => limits.idle_timeout,
-            false => limits.first_bytes_timeout,
-        };
+        let idle_timeout = if now.has_protocol { limits.idle_timeout } else { limits.first_bytes_timeout };
         if limits.stall_timeout <= self.stalled {
             return self.order(Order::Abort);
         }
@@ -154,7 +153,7 @@ impl Connections {
             return has_room;
         }
         let mut open = self.open.lock();
-        if (open.searched).is_some_and(|at| now < at + REPLACE_INTERVAL) {
+        if open.searched.is_some_and(|at| now < at + REPLACE_INTERVAL) {
             return has_room;
         }
         open.searched = Some(now);

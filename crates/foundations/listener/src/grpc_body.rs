@@ -122,7 +122,7 @@ mod tests {
         let all = [message(3), message(0), message(70_000)].concat();
         for size in [1, 2, 7, 1000, all.len()] {
             let mut messages = Messages::default();
-            let found: Vec<usize> = (all.chunks(size)).filter_map(|piece| messages.advance(piece)).collect();
+            let found: Vec<usize> = all.chunks(size).filter_map(|piece| messages.advance(piece)).collect();
             assert_eq!(found.last(), Some(&70_000), "{size}");
             assert_eq!((messages.missing, messages.prefix_length), (0, 0));
         }

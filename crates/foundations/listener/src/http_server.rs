@@ -116,7 +116,7 @@ impl HttpServer {
                 request.extensions_mut().insert(UnchargedConnection(Arc::clone(slot)));
             }
             let refusal = is_surplus.then(|| handler.refusal(&request)).flatten();
-            let in_progress = (refusal.is_none()).then(|| InProgress::new(Arc::clone(slot)));
+            let in_progress = refusal.is_none().then(|| InProgress::new(Arc::clone(slot)));
             let (slot, handler) = (Arc::clone(slot), Arc::clone(handler));
             if request.headers().contains_key(UPGRADE) {
                 request.extensions_mut().insert(Arc::clone(&slot));

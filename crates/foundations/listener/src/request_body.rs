@@ -76,7 +76,7 @@ where
         if !reservation.covers(length) {
             // All at once if possible: bodies that hold a part of their memory can block each other.
             let wanted = announced.and_then(|it| usize::try_from(it).ok());
-            let wanted = (wanted.unwrap_or(length + length / 2)).clamp(length, bytes_max);
+            let wanted = wanted.unwrap_or(length + length / 2).clamp(length, bytes_max);
             let asked = Instant::now();
             // The client cannot send more than the window of the connection while this waits.
             Box::pin(reservation.grow_to(budget, wanted, parties())).await?;
@@ -91,10 +91,7 @@ where
             rest.extend_from_slice(&data);
         }
     }
-    let bytes = match rest.is_empty() {
-        true => first,
-        false => rest.freeze(),
-    };
+    let bytes = if rest.is_empty() { first } else { rest.freeze() };
     Ok((bytes, reservation))
 }
 

@@ -171,7 +171,7 @@ impl Fabric {
     /// The time that the network needs for a message to `node` and its answer; zero if it is unknown.
     pub fn round_trip(&self, node: NodeId) -> Duration {
         let links = self.shared.links.read();
-        (links.get(&node)).map_or(Duration::ZERO, |link| link.clock.lock().round_trip())
+        links.get(&node).map_or(Duration::ZERO, |link| link.clock.lock().round_trip())
     }
 
     /// The longest [`Self::round_trip`] to any connected node.

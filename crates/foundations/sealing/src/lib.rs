@@ -98,9 +98,8 @@ impl SecretHeaders {
     /// Removes the secret headers from a journal, sealed or not.
     pub fn remove(&self, journal: &mut [RawEntry]) {
         for entry in journal {
-            entry.change_headers(|name, value| match self.contains(name) || value.starts_with(PREFIX) {
-                true => HeaderChange::Remove,
-                false => HeaderChange::Keep,
+            entry.change_headers(|name, value| {
+                if self.contains(name) || value.starts_with(PREFIX) { HeaderChange::Remove } else { HeaderChange::Keep }
             });
         }
     }

@@ -114,7 +114,9 @@ impl HeaderSealer {
 
     /// Whether [`Self::sign_link`] returns this signature.
     pub fn has_signed_link(&self, permitted: &[u8], signature: &str) -> bool {
-        (self.keys.get().zip(URL_SAFE_NO_PAD.decode(signature).ok()))
+        self.keys
+            .get()
+            .zip(URL_SAFE_NO_PAD.decode(signature).ok())
             .is_some_and(|(keys, signature)| hmac::verify(&keys.links, permitted, &signature).is_ok())
     }
 

@@ -48,9 +48,6 @@ impl SpanExporter for Exporter {
             (true, false) => tracing::info!("sending spans works again"),
             _ => {}
         }
-        match is_failing && dropped == count {
-            true => Err(OTelSdkError::InternalFailure(error)),
-            false => Ok(()),
-        }
+        if is_failing && dropped == count { Err(OTelSdkError::InternalFailure(error)) } else { Ok(()) }
     }
 }

@@ -45,9 +45,10 @@ impl Rows {
             columns.iter().map(cell).collect()
         });
         // A single row, or the plan of a query, is what the user wants to read in full.
-        match self.rows.len() == 1 || columns == ["plan_type", "plan"] {
-            true => table_with(&columns, cells, |_, text| escape(text).into_owned()),
-            false => table(&columns, cells),
+        if self.rows.len() == 1 || columns == ["plan_type", "plan"] {
+            table_with(&columns, cells, |_, text| escape(text).into_owned())
+        } else {
+            table(&columns, cells)
         }
     }
 

@@ -78,10 +78,7 @@ fn payload_text(text: &str, is_terminal: bool) -> Cow<'_, str> {
         // A carriage return can only be white space here, where an escape would be invalid.
         return Cow::Owned(escape(&text.replace('\r', "")).into_owned());
     }
-    match is_terminal {
-        true => escape(text),
-        false => Cow::Borrowed(text),
-    }
+    if is_terminal { escape(text) } else { Cow::Borrowed(text) }
 }
 
 fn write(text: &str) -> io::Result<bool> {

@@ -13,9 +13,12 @@ const LAST_CHARACTERS_MAX: usize = 500;
 
 /// A table with one line for each row. Long cells are cut. The compact style separates columns by two spaces.
 pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let cell = |column: usize, text: &str| match column + 1 < header.len() {
-        true => one_line(text, NAME_CHARACTERS_MAX),
-        false => one_line(text, LAST_CHARACTERS_MAX),
+    let cell = |column: usize, text: &str| {
+        if column + 1 < header.len() {
+            one_line(text, NAME_CHARACTERS_MAX)
+        } else {
+            one_line(text, LAST_CHARACTERS_MAX)
+        }
     };
     table_with(header, rows, cell)
 }
@@ -28,10 +31,7 @@ pub(crate) fn table_with(
 ) -> String {
     let borders = style::has_borders();
     let mut table = Table::new();
-    table.load_preset(match borders {
-        true => presets::UTF8_FULL_CONDENSED,
-        false => presets::NOTHING,
-    });
+    table.load_preset(if borders { presets::UTF8_FULL_CONDENSED } else { presets::NOTHING });
     table.set_header(header.iter().enumerate().map(|(at, name)| cell(at, name)));
     for row in rows {
         table.add_row(row.iter().enumerate().map(|(at, text)| cell(at, text)));

@@ -196,10 +196,8 @@ fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, Certi
 /// The algorithms, the fastest cipher for this processor first.
 fn provider() -> CryptoProvider {
     let mut provider = ring::default_provider();
-    let fastest = match has_aes() {
-        true => CipherSuite::TLS13_AES_128_GCM_SHA256,
-        false => CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
-    };
+    let fastest =
+        if has_aes() { CipherSuite::TLS13_AES_128_GCM_SHA256 } else { CipherSuite::TLS13_CHACHA20_POLY1305_SHA256 };
     let suites = &mut provider.cipher_suites;
     suites.sort_by_key(|suite| suite.suite() != fastest);
     provider

@@ -37,10 +37,7 @@ pub enum ServiceKeys {
 impl ServiceKeys {
     /// The keys of a new cluster with this number of partitions.
     pub const fn of_new_cluster(partitions: u16) -> Self {
-        match partitions <= FEW_KEYS_PARTITIONS_MAX {
-            true => Self::Few,
-            false => Self::Many,
-        }
+        if partitions <= FEW_KEYS_PARTITIONS_MAX { Self::Few } else { Self::Many }
     }
 
     /// The key of an invocation of `service`. Without an idempotency key, `random` selects it.

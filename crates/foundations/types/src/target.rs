@@ -81,8 +81,8 @@ impl InvocationTarget {
         if scope.is_some() || self.key.is_some() {
             return id;
         }
-        let selected = (idempotency_key.and_then(parse_generated_key))
-            .and_then(|ulid| selected_partition_key(ulid, &self.service));
+        let selected =
+            idempotency_key.and_then(parse_generated_key).and_then(|ulid| selected_partition_key(ulid, &self.service));
         let key = || keys.key(&self.service, idempotency_key, random as u64);
         InvocationId::new(selected.unwrap_or_else(key), id.uuid())
     }

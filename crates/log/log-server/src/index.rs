@@ -190,7 +190,7 @@ impl Extent {
     /// The approximate size of the records that are in `wanted`. It is zero only if there are none.
     pub(crate) fn bytes_in(&self, wanted: &Range<Lsn>) -> u64 {
         let Range { start, end } = self.records;
-        let count = (end.min(wanted.end).0).saturating_sub(start.max(wanted.start).0);
+        let count = end.min(wanted.end).0.saturating_sub(start.max(wanted.start).0);
         count.saturating_mul(self.bytes.div_ceil(end.0 - start.0))
     }
 

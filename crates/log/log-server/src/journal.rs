@@ -414,7 +414,7 @@ impl JournalFile {
             disk.rename(spare.as_ref().unwrap_or(&unfinished), &path)?;
             disk.sync_directory(directory)
         };
-        (create.await).map_err(|source| error("create", &path, source))?;
+        create.await.map_err(|source| error("create", &path, source))?;
         let found = Found { number, path, bytes, block: SECTOR_MIN, salt: None, first: 0 };
         let mut file = found.open(disk)?;
         if spare.is_none() {
@@ -586,10 +586,7 @@ impl Found {
             number.map_or(0, |number| u64::from_le_bytes(*number))
         };
         let word_at = |at: usize| -> Salt { head[at..].first_chunk().copied() };
-        let (salt, end) = match &head[..8] == SALTED_MAGIC {
-            true => (word_at(28), 32),
-            false => (None, 28),
-        };
+        let (salt, end) = if &head[..8] == SALTED_MAGIC { (word_at(28), 32) } else { (None, 28) };
         let is_known = salt.is_some() || &head[..8] == HEAD_MAGIC;
         let is_intact = word_at(end) == Some(crc32c::crc32c(&head[..end]).to_le_bytes());
         let block = (number_at(16) & u64::from(u32::MAX)) as usize;

@@ -64,7 +64,7 @@ impl Reader {
     /// The approximate size in files of the records of a log between two positions, including trimmed ones.
     pub(crate) fn file_bytes(&self, log: PartitionId, records: Range<(Epoch, Lsn)>) -> u64 {
         let key = |(epoch, lsn)| Key::Record(log, epoch, lsn).encode();
-        (self.db).file_bytes(key(records.start).as_ref(), key(records.end).as_ref())
+        self.db.file_bytes(key(records.start).as_ref(), key(records.end).as_ref())
     }
 
     /// The same for a range of records in each of the segments.
@@ -197,10 +197,7 @@ impl Reader {
         if records.is_empty() {
             records = self.read_restored(segment, Selection::new(wanted, bytes_max));
         }
-        match records.is_empty() {
-            true => DiskRead::Corrupt(from),
-            false => DiskRead::Records(records),
-        }
+        if records.is_empty() { DiskRead::Corrupt(from) } else { DiskRead::Records(records) }
     }
 
     /// Looks up records by their keys. This finds restored ones whose file is not sealed, or next to which a scan

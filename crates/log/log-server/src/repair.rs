@@ -63,7 +63,7 @@ impl Repair {
 
     /// Whether a record is known to be damaged.
     pub(crate) fn knows(&self, segment: SegmentId, lsn: Lsn) -> bool {
-        (self.damaged.iter()).any(|it| it.segment == segment && it.records.contains(&lsn))
+        self.damaged.iter().any(|it| it.segment == segment && it.records.contains(&lsn))
     }
 
     /// Adds the `found` records that are needed and really cannot be read. Returns whether there are any.
@@ -206,7 +206,7 @@ impl Repair {
         let Some(node) = node else {
             return Some(self.server.read_cached(&request)?.outcome);
         };
-        let reply = (self.client).read(node, request, Duration::ZERO, READ_TIMEOUT);
+        let reply = self.client.read(node, request, Duration::ZERO, READ_TIMEOUT);
         let reply = reply.await.inspect_err(|error| {
             tracing::debug!(%node, %error, "cannot read records for a repair");
             self.silent.insert(node);
@@ -228,7 +228,7 @@ impl Repair {
 
     fn segment(&self, (log, epoch): SegmentId) -> Option<Segment> {
         let chain = (self.chain_of)(log)?;
-        (chain.segments().iter().find(|it| it.epoch() == epoch)).cloned()
+        chain.segments().iter().find(|it| it.epoch() == epoch).cloned()
     }
 }
 

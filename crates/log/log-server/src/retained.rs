@@ -253,16 +253,14 @@ impl Retained {
             // A sealed file stays on disk, so that a later read can succeed.
             Sealing::Preferred | Sealing::IfDamaged => copy(Damage::Fail).is_err(),
         };
-        match seals {
-            true => self.seal(number, batch)?,
-            false => self.db.write(batch)?,
+        if seals {
+            self.seal(number, batch)?
+        } else {
+            self.db.write(batch)?
         }
         let _reading = self.reading.write();
         let full = self.unsealed.lock().pop();
-        Ok(full.map(|full| match seals {
-            true => Retired::Sealed(number),
-            false => Retired::Copied(full.file),
-        }))
+        Ok(full.map(|full| if seals { Retired::Sealed(number) } else { Retired::Copied(full.file) }))
     }
 
     /// Gives a sealed file its name, after the flush.
@@ -297,9 +295,10 @@ impl Retained {
         self.db.write(batch)?;
         let _reading = self.reading.write();
         let mut sealed = self.sealed.lock();
-        Ok(match sealed.is_damaged(file) {
-            true => Retired::Replaced(sealed.remove(file)),
-            false => Retired::Emptied(sealed.remove(file)),
+        Ok(if sealed.is_damaged(file) {
+            Retired::Replaced(sealed.remove(file))
+        } else {
+            Retired::Emptied(sealed.remove(file))
         })
     }
 
@@ -322,7 +321,7 @@ impl Retained {
             it.records.start = it.records.start.max(first(it.segment));
             0 < it.len()
         });
-        let live = (runs.iter()).flat_map(|run| run.locations(first(run.segment)..run.end()));
+        let live = runs.iter().flat_map(|run| run.locations(first(run.segment)..run.end()));
         content.records.extend(live);
         content.records.sort_unstable_by_key(|it| it.bytes.start);
         content
@@ -352,7 +351,7 @@ impl Retained {
         let key = |lsn| Key::Record(extent.segment.0, extent.segment.1, lsn).encode();
         let (first, end) = (key(extent.records.start), key(extent.records.end));
         let mut runs = Vec::new();
-        let scanned = (self.db).scan(first.as_ref(), end.as_ref(), &mut |key, value| {
+        let scanned = self.db.scan(first.as_ref(), end.as_ref(), &mut |key, value| {
             if let Some(key @ Key::Run(..)) = Key::decode(key) {
                 let run = Run::from_row(key, value);
                 if run.as_ref().is_none_or(|run| run.file == file) {
@@ -409,9 +408,9 @@ impl Retained {
     /// file must not hide the records beside it.
     fn visit<'a>(&self, path: &Path, span: Span<'a>, visit: &mut Visit<'a, '_>) -> ControlFlow<()> {
         match (self.disk.read_range(path, span.bytes()), span.halves()) {
-            (Ok(content), _) => (span.values(&content)).try_for_each(|(it, value)| visit(it, Some(value))),
+            (Ok(content), _) => span.values(&content).try_for_each(|(it, value)| visit(it, Some(value))),
             (Err(error), Some(halves)) if error.kind() != ErrorKind::NotFound => {
-                (halves.into_iter()).try_for_each(|half| self.visit(path, half, visit))
+                halves.into_iter().try_for_each(|half| self.visit(path, half, visit))
             }
             (Err(error), _) => {
                 tracing::debug!(file = %path.display(), %error, "cannot read the log journal");

@@ -119,7 +119,7 @@ impl Scrubber {
         let sizes = self.server.blocking(measure).await.unwrap_or_default();
         let before = std::mem::replace(&mut self.sizes, sizes);
         let usual = Some(self.server.journal.file_bytes);
-        let resized = (self.sizes.iter()).filter(|(file, size)| before.get(file).unwrap_or(&usual) != *size);
+        let resized = self.sizes.iter().filter(|(file, size)| before.get(file).unwrap_or(&usual) != *size);
         resized.map(|(file, _)| *file).collect()
     }
 
@@ -187,7 +187,7 @@ impl Scrubber {
         {
             let from = needed.records.start;
             if count == 0 {
-                (self.repair.add(vec![Stretch::of(needed.segment, from)])).await;
+                self.repair.add(vec![Stretch::of(needed.segment, from)]).await;
             }
             stretch.records.start = from.advance(count.max(1));
             self.pay(bytes as u64, Pace::Slow).await;
@@ -209,7 +209,7 @@ impl Scrubber {
         let retained = &self.server.reader.retained;
         let stretch = |segment: SegmentId, records| Stretch { segment, records };
         let unsealed = retained.unsealed.lock();
-        let runs = (unsealed.runs()).map(|run| (run.file, stretch(run.segment, run.first..run.end())));
+        let runs = unsealed.runs().map(|run| (run.file, stretch(run.segment, run.first..run.end())));
         let mut found: Vec<_> = runs.collect();
         drop(unsealed);
         for (file, extents) in retained.sealed.lock().iter() {

@@ -85,7 +85,8 @@ impl SealedFiles {
             let is_stored = |file: &u32| sealed.files.contains_key(file);
             if let Some(file) = journal::number_of(&path, journal::EXTENSION).filter(is_stored) {
                 let renamed = disk.rename(&path, &sealed.path(file));
-                (renamed.and_then(|()| disk.sync_directory(directory)))
+                renamed
+                    .and_then(|()| disk.sync_directory(directory))
                     .map_err(|source| journal::error("rename", &path, source))?;
             } else if let Some(file) = journal::number_of(&path, EXTENSION)
                 && !is_stored(&file)
@@ -122,10 +123,7 @@ impl SealedFiles {
     /// The path of any file of the journal.
     pub(crate) fn path(&self, file: u32) -> PathBuf {
         let path = journal::path_of(&self.directory, file);
-        match self.files.get(&file).is_some_and(|it| it.is_renamed) {
-            true => path.with_extension(EXTENSION),
-            false => path,
-        }
+        if self.files.get(&file).is_some_and(|it| it.is_renamed) { path.with_extension(EXTENSION) } else { path }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -134,11 +132,11 @@ impl SealedFiles {
 
     /// The extents of a file that were not trimmed at the last call of [`Self::sparse`].
     pub(crate) fn extents(&self, file: u32) -> Vec<Extent> {
-        (self.files.get(&file)).map_or_else(Vec::new, |it| it.extents.clone())
+        self.files.get(&file).map_or_else(Vec::new, |it| it.extents.clone())
     }
 
     pub(crate) fn mark_damaged(&mut self, file: u32) {
-        (self.files.entry(file)).and_modify(|it| it.health = Health::Damaged);
+        self.files.entry(file).and_modify(|it| it.health = Health::Damaged);
     }
 
     /// Lets [`Self::sparse`] return the damaged files, because some records were restored.
@@ -149,12 +147,12 @@ impl SealedFiles {
     }
 
     pub(crate) fn is_damaged(&self, file: u32) -> bool {
-        (self.files.get(&file)).is_some_and(|it| it.health != Health::Intact)
+        self.files.get(&file).is_some_and(|it| it.health != Health::Intact)
     }
 
     /// Each file with its extents, as of the last call of [`Self::sparse`].
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &[Extent])> {
-        (self.files.iter()).map(|(file, sealed)| (*file, &sealed.extents[..]))
+        self.files.iter().map(|(file, sealed)| (*file, &sealed.extents[..]))
     }
 
     /// The files with at most `bytes_max` of records that are not `trimmed`, and restored ones, as that size and the
@@ -185,7 +183,7 @@ impl SealedFiles {
     pub(crate) fn bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
         let of_log = |file: &SealedFile| -> u64 {
             let start = file.extents.partition_point(|it| it.segment.0 < log);
-            let extents = (file.extents[start..].iter()).take_while(|it| it.segment.0 == log);
+            let extents = file.extents[start..].iter().take_while(|it| it.segment.0 == log);
             extents.map(|it| it.bytes_in(records)).sum()
         };
         self.files.values().map(of_log).sum()

@@ -302,7 +302,7 @@ impl LogServer {
         self.metrics.reads_disk.increment(1);
         probe::reached(Probe::LogReadFromDisk);
         let segment = (request.partition, request.epoch);
-        let found = (self.reader).read(segment, request.from..end, request.bytes_max);
+        let found = self.reader.read(segment, request.from..end, request.bytes_max);
         let outcome = match found {
             DiskRead::Records(records) => ReadOutcome::Records { records, tail, committed },
             // The record may have been trimmed in the meantime.

@@ -106,11 +106,8 @@ impl Space {
             return true;
         }
         let last = self.last.lock();
-        let is_deleting = (last.reserve_used_at).is_some_and(|at| now() < at + APPLY_WITHIN);
-        match is_deleting {
-            true => self.floor < last.free,
-            false => self.reserve / 2 < last.free,
-        }
+        let is_deleting = last.reserve_used_at.is_some_and(|at| now() < at + APPLY_WITHIN);
+        if is_deleting { self.floor < last.free } else { self.reserve / 2 < last.free }
     }
 
     /// Returns the free space, if it is known.

@@ -59,11 +59,11 @@ impl<'a> Span<'a> {
     /// The value of each record in `content`, which was read from [`Self::bytes`].
     pub(crate) fn values(self, content: &[u8]) -> impl Iterator<Item = (&'a Location, &[u8])> {
         let offset = move |position| (position - self.0[0].bytes.start) as usize;
-        (self.0.iter()).map(move |it| (it, &content[offset(it.bytes.start)..offset(it.bytes.end)]))
+        self.0.iter().map(move |it| (it, &content[offset(it.bytes.start)..offset(it.bytes.end)]))
     }
 
     /// The records in `content` before the first damaged one.
     pub(crate) fn records(self, content: &[u8]) -> Vec<Record> {
-        (self.values(content).map_while(|(it, value)| it.record(value))).collect()
+        self.values(content).map_while(|(it, value)| it.record(value)).collect()
     }
 }

@@ -148,7 +148,7 @@ impl Store {
             metrics: metrics.clone(),
         };
         let (file_manager, work) = unbounded_channel();
-        let task = (platform.threads).spawn("log-files", Box::pin(files.run(work)));
+        let task = platform.threads.spawn("log-files", Box::pin(files.run(work)));
         let mut store = Self {
             directory: directory.to_path_buf(),
             journal: opened.journal,
@@ -248,9 +248,10 @@ impl Store {
         if trims.map_err(|source| database_error(&self.directory, source))? {
             self.review_files();
         }
-        match bytes <= BATCH_KEPT_BYTES_MAX {
-            true => self.batch.clear(),
-            false => (self.batch, self.value) = Default::default(),
+        if bytes <= BATCH_KEPT_BYTES_MAX {
+            self.batch.clear()
+        } else {
+            (self.batch, self.value) = Default::default()
         }
         Ok(())
     }
@@ -273,10 +274,7 @@ impl Store {
 
     /// Continues in another file if the current one is damaged. A start then does not need its frames.
     pub(crate) async fn leave_damaged_file(&mut self) -> Result<(), StoreError> {
-        match self.journal.current().is_damaged {
-            true => self.rotate(0).await,
-            false => Ok(()),
-        }
+        if self.journal.current().is_damaged { self.rotate(0).await } else { Ok(()) }
     }
 
     /// Continues in a file with room for a payload of `bytes`.

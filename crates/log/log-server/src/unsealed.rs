@@ -24,7 +24,7 @@ impl Unsealed {
     pub(crate) fn add(&mut self, record: Location, committed: Lsn) {
         let empty =
             || Run { segment: record.segment, file: record.file, first: record.lsn, committed, values: Vec::new() };
-        let run = (self.runs.entry((record.segment, record.file))).or_insert_with(empty);
+        let run = self.runs.entry((record.segment, record.file)).or_insert_with(empty);
         if run.end() != record.lsn {
             // A segment skips positions only after its earlier records were trimmed.
             *run = empty();
@@ -47,7 +47,7 @@ impl Unsealed {
     pub(crate) fn pop(&mut self) -> Option<FullFile> {
         let full = self.full.pop_front()?;
         self.runs.retain(|_, run| run.file != full.file.number());
-        (self.last_frame).take_if(|(file, _)| *file == full.file.number());
+        self.last_frame.take_if(|(file, _)| *file == full.file.number());
         Some(full)
     }
 
@@ -66,6 +66,6 @@ impl Unsealed {
     }
 
     pub(crate) fn of_segment(&self, segment: SegmentId) -> impl Iterator<Item = &Run> {
-        (self.of_log(segment.0)).filter(move |run| run.segment == segment)
+        self.of_log(segment.0).filter(move |run| run.segment == segment)
     }
 }

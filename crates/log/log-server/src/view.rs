@@ -179,7 +179,7 @@ impl ViewState {
 
     /// Replaces the chain unless a newer one is stored. Returns whether it was replaced.
     pub(crate) fn store_chain(&mut self, chain: &PublishedChain) -> bool {
-        let is_new = (self.chain.as_ref()).is_none_or(|known| chain.is_newer_than(known));
+        let is_new = self.chain.as_ref().is_none_or(|known| chain.is_newer_than(known));
         if is_new {
             self.chain = Some(chain.clone());
         }

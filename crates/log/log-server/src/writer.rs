@@ -205,7 +205,7 @@ impl Writer {
     pub(crate) async fn run(&mut self) -> Result<(), StoreError> {
         let mut jobs = VecDeque::new();
         let mut after = AfterCommit::default();
-        while (self.queue).take(&mut jobs, self.limits.batch_bytes_max).await {
+        while self.queue.take(&mut jobs, self.limits.batch_bytes_max).await {
             for job in jobs.drain(..) {
                 self.admit(job, &mut after);
             }

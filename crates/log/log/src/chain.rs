@@ -504,7 +504,7 @@ impl TryFrom<SegmentDocument> for Segment {
     fn try_from(document: SegmentDocument) -> Result<Self, ChainError> {
         let epoch = Epoch(document.epoch);
         let members: Result<Vec<Member>, ChainError> =
-            (document.replicas.into_iter()).map(|found| found.member(epoch)).collect();
+            document.replicas.into_iter().map(|found| found.member(epoch)).collect();
         Ok(Self {
             epoch,
             base: Lsn(document.base),

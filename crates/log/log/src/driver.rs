@@ -264,9 +264,12 @@ impl Drive<'_> {
     async fn load_first(&self) -> (u64, LogChain) {
         let loaded = self.load().await;
         let is_new = loaded.1.segments().is_empty();
-        let is_asked = |node: &NodeId| match *node == self.client.node() {
-            true => self.client.local().is_some(),
-            false => is_new && self.client.connection(*node).is_some(),
+        let is_asked = |node: &NodeId| {
+            if *node == self.client.node() {
+                self.client.local().is_some()
+            } else {
+                is_new && self.client.connection(*node).is_some()
+            }
         };
         let nodes = self.request.nodes.iter().copied().filter(is_asked);
         let nodes: Vec<NodeId> = nodes.collect();
@@ -536,17 +539,19 @@ pub async fn promote_voters(
     let Some(enrolled) = chain.enrolled(epoch, voters) else {
         return Promotion::Later;
     };
-    let version = match enrolled == chain {
-        true => version,
-        false => match store.publish(partition, version, &enrolled).await {
+    let version = if enrolled == chain {
+        version
+    } else {
+        match store.publish(partition, version, &enrolled).await {
             Ok(version) => version,
             Err(_) => return Promotion::Later,
-        },
+        }
     };
     let chain = enrolled;
     let copy = Arc::new(PublishedChain { version, chain });
-    match published::store(client, partition, &copy, STORE_CHAIN_TIMEOUT).await {
-        true => Promotion::Enrolled,
-        false => Promotion::Later,
+    if published::store(client, partition, &copy, STORE_CHAIN_TIMEOUT).await {
+        Promotion::Enrolled
+    } else {
+        Promotion::Later
     }
 }

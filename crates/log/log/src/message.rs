@@ -41,7 +41,7 @@ impl AppendRequest {
 
     /// The recovery, if the chain contains it. A segment commits nothing before it is published.
     pub fn published_recovery(&self) -> Option<Salvaged> {
-        (self.recovery).filter(|recovery| recovery.epoch < self.epoch || self.base < self.committed)
+        self.recovery.filter(|recovery| recovery.epoch < self.epoch || self.base < self.committed)
     }
 }
 

@@ -192,7 +192,7 @@ impl LogReader {
     fn arrives_locally(&self, segment: &Segment) -> bool {
         let is_member = segment.nodes().any(|node| node == self.client.node());
         let is_alone = segment.members().len() == 1;
-        is_member && (self.client.local()).is_some_and(|local| is_alone || !local.is_full())
+        is_member && self.client.local().is_some_and(|local| is_alone || !local.is_full())
     }
 
     /// Notes that no replica has the record. Returns for how long that has been so.
@@ -261,9 +261,10 @@ impl LogReader {
         let Some(segment) = chain.segment_at(from) else {
             let first = chain.first_lsn();
             // A log without segments has no records.
-            return match chain.segments().is_empty() || first <= from {
-                true => Ok(Vec::new()),
-                false => Err(ReadError::Trimmed { partition, first }),
+            return if chain.segments().is_empty() || first <= from {
+                Ok(Vec::new())
+            } else {
+                Err(ReadError::Trimmed { partition, first })
             };
         };
         let replicas = segment.nodes().collect();
@@ -299,10 +300,7 @@ impl LogReader {
     }
 
     fn check_gone(&self, alive: bool) -> Result<(), ReadError> {
-        match alive {
-            true => Ok(()),
-            false => Err(ReadError::Gone { partition: self.partition }),
-        }
+        if alive { Ok(()) } else { Err(ReadError::Gone { partition: self.partition }) }
     }
 
     fn sources(&self, segment: &Segment, from: Lsn) -> Vec<NodeId> {

@@ -121,7 +121,7 @@ impl SegmentWriter {
         for (from, reply) in self.replies.drain(..) {
             if self.sequencer.on_ack(from, reply)? {
                 let committed = self.sequencer.committed();
-                let stored = (self.sequencer.replicas()).filter(|(_, _, votes, acked)| *votes && committed <= *acked);
+                let stored = self.sequencer.replicas().filter(|(_, _, votes, acked)| *votes && committed <= *acked);
                 self.quorum.clear();
                 self.quorum.extend(stored.map(|(node, ..)| node));
             }
@@ -151,13 +151,13 @@ impl SegmentWriter {
             self.delayed.clear();
             self.client.send(&mut self.sequencer, &mut self.requests);
             if self.owes_commit() {
-                (self.client).send_commit(&mut self.sequencer, &mut self.requests);
+                self.client.send_commit(&mut self.sequencer, &mut self.requests);
             }
         } else {
-            (self.client).send_except(&self.delayed, &mut self.sequencer, &mut self.requests);
+            self.client.send_except(&self.delayed, &mut self.sequencer, &mut self.requests);
         }
         if !self.delayed.is_empty() && self.sequencer.committed() < self.sequencer.next() {
-            (self.next_check).get_or_insert((now + LATE_AFTER, self.sequencer.next()));
+            self.next_check.get_or_insert((now + LATE_AFTER, self.sequencer.next()));
         }
         self.read_for_replicas();
         self.promote();

@@ -79,7 +79,7 @@ impl Leader {
         let segment = Segment::open(EPOCH, Lsn(1), (1..=3).map(member).collect(), 2).unwrap();
         let mut sequencer = Sequencer::new(LOG, &segment, Vec::new(), SequencerLimits::default());
         for node in 1..=3 {
-            (sequencer.on_ack(NodeId(node), stored(node, Lsn(1)))).unwrap();
+            sequencer.on_ack(NodeId(node), stored(node, Lsn(1))).unwrap();
         }
         sequencer.on_published();
         let surroundings = Arc::<Surroundings>::default();

@@ -326,10 +326,11 @@ impl Takeover {
 
     /// Processes a chain that was loaded before a fence quorum has replied. If it has another end, that is fenced next.
     pub fn on_restored(&mut self, version: u64, chain: LogChain) -> Result<(), Refused> {
-        match self.chain.same_end(&chain) {
+        if self.chain.same_end(&chain) {
             // It must be loaded again after a fence quorum has replied.
-            true => Ok(()),
-            false => self.on_reloaded(version, chain),
+            Ok(())
+        } else {
+            self.on_reloaded(version, chain)
         }
     }
 

@@ -191,10 +191,7 @@ fn records(
     let records = numbered.zip(checksums).zip(payloads);
     records
         .map(|((lsn, checksum), payload)| {
-            let payload = match payload.len() < SLICE_BYTES_MIN {
-                true => Bytes::copy_from_slice(&payload),
-                false => payload,
-            };
+            let payload = if payload.len() < SLICE_BYTES_MIN { Bytes::copy_from_slice(&payload) } else { payload };
             Ok(Record::verified(partition, epoch, lsn, *checksum, payload)?)
         })
         .collect()
@@ -252,10 +249,8 @@ fn published_chain_to(published: &PublishedChain) -> pb::PublishedChain {
 }
 
 fn published_chain(published: pb::PublishedChain) -> Result<PublishedChain, DecodeError> {
-    let chain = match published.document.len() <= CHAIN_BYTES_MAX {
-        true => LogChain::from_json(&published.document).ok(),
-        false => None,
-    };
+    let chain =
+        if published.document.len() <= CHAIN_BYTES_MAX { LogChain::from_json(&published.document).ok() } else { None };
     Ok(PublishedChain { version: published.version, chain: chain.ok_or(DecodeError::Field("chain"))? })
 }
 

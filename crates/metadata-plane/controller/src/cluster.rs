@@ -153,7 +153,7 @@ impl Placement {
 
     /// The nodes that copy the partition and do not vote yet.
     pub fn learners(&self) -> impl Iterator<Item = NodeId> {
-        (self.next.iter().copied()).filter(|node| !self.replicas.contains(node))
+        self.next.iter().copied().filter(|node| !self.replicas.contains(node))
     }
 
     /// Whether `node` is a voter or a learner.
@@ -180,7 +180,7 @@ impl Default for MoveLimits {
 impl Cluster {
     /// The health of `node`. A node that is not a member is lost.
     pub fn health(&self, node: NodeId) -> Health {
-        (self.nodes.get(&node)).map_or(Health::Lost, |member| member.health)
+        self.nodes.get(&node).map_or(Health::Lost, |member| member.health)
     }
 
     /// The node that leads `partition` in the table, even if it should not.

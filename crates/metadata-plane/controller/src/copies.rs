@@ -36,7 +36,7 @@ impl<'a> Copies<'a> {
     /// Whether the leader of `partition` can send `count` more copies. An idle one can send any number, because a
     /// change could never start otherwise.
     pub(crate) fn can_send(&self, partition: PartitionId, count: usize) -> bool {
-        let sent = (self.cluster.leader_node(partition)).and_then(|node| self.sent.get(&node));
+        let sent = self.cluster.leader_node(partition).and_then(|node| self.sent.get(&node));
         count == 0 || sent.is_none_or(|sent| sent + count <= self.cluster.limits.copies)
     }
 

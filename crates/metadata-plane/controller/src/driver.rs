@@ -180,7 +180,7 @@ impl Driver {
         if term.job.is_some() || has_leaving_node(&cluster) {
             return None;
         }
-        let next = (term.balanced_at).map(|at| at + self.options.balance_interval);
+        let next = term.balanced_at.map(|at| at + self.options.balance_interval);
         if let Some(next) = next.filter(|next| *next > now) {
             return Some(next);
         }

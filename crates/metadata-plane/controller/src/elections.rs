@@ -61,10 +61,7 @@ impl Elections {
         let earlier = answering.iter().position(|node| *node == monitor.own())?;
         let election = ELECTION_TIME + monitor.longest_round_trip() * 2;
         // A leader whose port refuses connections has ended. A silent one may only be as overloaded as this node.
-        let patience = match monitor.is_refused_by(leader) {
-            true => Duration::ZERO,
-            false => server.patience(),
-        };
+        let patience = if monitor.is_refused_by(leader) { Duration::ZERO } else { server.patience() };
         let turn = since + patience + election * u32::try_from(earlier).ok()?;
         if now < turn {
             return Some(turn);
@@ -87,7 +84,7 @@ impl Elections {
         // The connections of overloaded nodes time out again and again. Those of the successor would, too.
         let patience = server.patience();
         let own = monitor.broken_links_of(monitor.own(), patience, now);
-        if own == 0 || (self.handed_over_at).is_some_and(|at| now < at + HAND_OVER_INTERVAL) {
+        if own == 0 || self.handed_over_at.is_some_and(|at| now < at + HAND_OVER_INTERVAL) {
             return;
         }
         let health = monitor.health();

@@ -180,16 +180,17 @@ impl Detector {
             track.unheard = Some(track.unheard.map_or(Duration::ZERO, |since| since + looked));
         }
         track.looked_at = now;
-        let silent = (track.unheard).is_some_and(|unheard| timeout - timeout / LOOK_AFTER <= unheard);
+        let silent = track.unheard.is_some_and(|unheard| timeout - timeout / LOOK_AFTER <= unheard);
         track.met |= contact.connected && !silent;
         let refuses = contact.refused && !contact.connected;
         track.refused_since = refuses.then(|| track.refused_since.unwrap_or(now));
         self.nodes.insert(node, track);
         if refuses {
             let ended_at = self.born + self.options.boot_grace;
-            return match track.met || ended_at <= now {
-                true => (Verdict::Ended, None),
-                false => (Verdict::Unsure, Some(ended_at)),
+            return if track.met || ended_at <= now {
+                (Verdict::Ended, None)
+            } else {
+                (Verdict::Unsure, Some(ended_at))
             };
         }
         let soon = now + timeout / LOOKS;
@@ -223,10 +224,7 @@ impl Detector {
                     (track.failures, track.stalled) = (0, false);
                 }
                 let stable_at = since + track.probation(&options, common_failures);
-                match stable_at <= now {
-                    true => (Health::Stable, None),
-                    false => (Health::Alive, Some(stable_at)),
-                }
+                if stable_at <= now { (Health::Stable, None) } else { (Health::Alive, Some(stable_at)) }
             }
             Verdict::Unsure => {
                 track.answers_since = None;
@@ -244,10 +242,7 @@ impl Detector {
                 let generation = track.met.then_some(track.generation);
                 let (since, _) = *track.dead.get_or_insert((now, generation));
                 let lost_at = since + options.replace_after;
-                match lost_at <= now {
-                    true => (Health::Lost, None),
-                    false => (Health::Dead, Some(lost_at)),
-                }
+                if lost_at <= now { (Health::Lost, None) } else { (Health::Dead, Some(lost_at)) }
             }
         }
     }
@@ -259,10 +254,8 @@ impl Track {
     fn probation(&self, options: &LivenessOptions, common_failures: u32) -> Duration {
         // In an overloaded cluster, one node stalls twice as often as another by chance.
         let failures = self.failures.saturating_sub(2 * common_failures);
-        let first = match self.stalled && 0 < failures {
-            true => options.stable_after * STALL_PENALTY,
-            false => options.stable_after,
-        };
+        let first =
+            if self.stalled && 0 < failures { options.stable_after * STALL_PENALTY } else { options.stable_after };
         let doublings = failures.saturating_sub(1).min(DOUBLINGS_MAX);
         (first * (1 << doublings)).min(options.replace_after.max(first))
     }

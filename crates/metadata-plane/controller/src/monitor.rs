@@ -110,7 +110,7 @@ impl Monitor {
 
     /// Whether the port of `node` refuses connections.
     pub(crate) fn is_refused_by(&self, node: NodeId) -> bool {
-        (self.contacts.get(&node)).is_some_and(|contact| contact.refused && !contact.connected)
+        self.contacts.get(&node).is_some_and(|contact| contact.refused && !contact.connected)
     }
 
     pub(crate) fn longest_round_trip(&self) -> Duration {
@@ -125,7 +125,7 @@ impl Monitor {
 
     /// Whether a link of `node` was broken so recently that it may break again.
     pub(crate) fn had_broken_link(&self, node: NodeId, now: Instant) -> bool {
-        (self.last_broken.get(&node)).is_some_and(|at| now < *at + CALM_AFTER)
+        self.last_broken.get(&node).is_some_and(|at| now < *at + CALM_AFTER)
     }
 
     /// The nodes that run, and should not lead.
@@ -179,7 +179,7 @@ impl Monitor {
         Heard {
             nodes: answering.map(|(node, _)| node.0).collect(),
             unlinked: unlinked.map(|node| node.0).collect(),
-            has_wrong_clock: (self.wrong_clock_since).is_some_and(|at| at + WRONG_CLOCK_AFTER <= now),
+            has_wrong_clock: self.wrong_clock_since.is_some_and(|at| at + WRONG_CLOCK_AFTER <= now),
         }
     }
 
@@ -220,13 +220,19 @@ impl Monitor {
         }
         let leaders = unserved.iter().filter_map(|entry| entry.leader);
         let mut leaders = leaders.map(|leader| leader.node);
-        let is_cut = |leader: &NodeId| match *leader == own {
-            true => links::unlinked(&self.broken, own).next().is_some(),
-            false => (self.broken.get(&link(own, *leader))).is_some_and(|at| *at + UNREADY_AFTER <= now),
+        let is_cut = |leader: &NodeId| {
+            if *leader == own {
+                links::unlinked(&self.broken, own).next().is_some()
+            } else {
+                self.broken.get(&link(own, *leader)).is_some_and(|at| *at + UNREADY_AFTER <= now)
+            }
         };
-        leaders.find(is_cut).map(|leader| match leader == own {
-            true => "the node cannot reach the replicas of partitions that it leads".to_owned(),
-            false => format!("the node cannot reach {leader}, which leads partitions"),
+        leaders.find(is_cut).map(|leader| {
+            if leader == own {
+                "the node cannot reach the replicas of partitions that it leads".to_owned()
+            } else {
+                format!("the node cannot reach {leader}, which leads partitions")
+            }
         })
     }
 

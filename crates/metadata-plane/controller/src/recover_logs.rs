@@ -124,7 +124,7 @@ fn gap(partition: PartitionId, chain: &LogChain, floor: u64, statuses: &NodeStat
         return None;
     }
     chain.segments().iter().find_map(|segment| {
-        let logs = (segment.nodes()).filter_map(|node| log_of(statuses.get(&node)?.as_ref().ok()?, partition));
+        let logs = segment.nodes().filter_map(|node| log_of(statuses.get(&node)?.as_ref().ok()?, partition));
         let tails = logs.map(|log| tail_in(log, segment));
         let missing = tails.fold(floor.max(segment.base().0), u64::max);
         (missing < segment.end()?.0).then_some(missing)
@@ -133,7 +133,7 @@ fn gap(partition: PartitionId, chain: &LogChain, floor: u64, statuses: &NodeStat
 
 /// The first record of a segment that a log server has not received.
 fn tail_in(log: &LogStatus, segment: &Segment) -> u64 {
-    let held = (log.segments.iter()).find(|held| held.epoch == segment.epoch().0);
+    let held = log.segments.iter().find(|held| held.epoch == segment.epoch().0);
     held.map_or(0, |held| held.tail).max(log.trimmed).max(segment.base().0)
 }
 

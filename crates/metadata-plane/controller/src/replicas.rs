@@ -22,7 +22,7 @@ pub(crate) struct Replicas<'a> {
 
 impl<'a> Replicas<'a> {
     pub(crate) fn of(cluster: &'a Cluster) -> Self {
-        let homes = (cluster.nodes.keys()).filter(|node| cluster.keeps_replicas(**node));
+        let homes = cluster.nodes.keys().filter(|node| cluster.keeps_replicas(**node));
         let mut replicas = Self {
             cluster,
             wanted: cluster.replicas_wanted(),
@@ -76,7 +76,7 @@ impl<'a> Replicas<'a> {
         for learner in placement.learners().filter(has_failed) {
             self.remove(partition, learner);
             let set = &self.sets[&partition];
-            let departing = (placement.replicas.iter().copied()).filter(|node| !set.contains(node));
+            let departing = placement.replicas.iter().copied().filter(|node| !set.contains(node));
             let replaced = departing.min_by_key(|node| (cluster.health(*node).is_dead(), self.neighbours(set, *node)));
             if let Some(voter) = replaced {
                 self.add(partition, voter);
@@ -231,7 +231,7 @@ impl<'a> Replicas<'a> {
     /// Among the replicas that must leave `set`, a lost or dead one, then the one that shares its location with most
     /// others.
     fn first_to_leave(&self, set: &[NodeId]) -> Option<NodeId> {
-        let leaving = (set.iter().copied()).filter(|node| !self.cluster.keeps_replicas(*node));
+        let leaving = set.iter().copied().filter(|node| !self.cluster.keeps_replicas(*node));
         leaving.max_by_key(|node| {
             let health = self.cluster.health(*node);
             (health.is_dead().then_some(health), self.neighbours(set, *node))
@@ -322,7 +322,7 @@ impl<'a> Replicas<'a> {
 }
 
 fn pairs(set: &[NodeId], node: NodeId) -> impl Iterator<Item = (NodeId, NodeId)> {
-    (set.iter()).flat_map(move |other| [(node, *other), (*other, node)])
+    set.iter().flat_map(move |other| [(node, *other), (*other, node)])
 }
 
 fn region_of(location: &str) -> &str {

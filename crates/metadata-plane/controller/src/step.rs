@@ -61,7 +61,7 @@ impl<'a> Steps<'a> {
         let has_room =
             self.copies.can_send(partition, new.len()) && new.iter().all(|node| self.copies.can_receive(*node));
         if has_room {
-            (new.iter()).for_each(|node| self.copies.start(partition, *node));
+            new.iter().for_each(|node| self.copies.start(partition, *node));
         }
         has_room
     }

@@ -199,7 +199,7 @@ mod tests {
         takeovers.overdue(start, &leaders, TIMEOUT);
         let late = start + TIMEOUT * 2;
         assert_eq!(takeovers.overdue(late, &leaders, TIMEOUT).0.len(), 1);
-        (leaders.values_mut()).for_each(|leader| leader.salvages = true);
+        leaders.values_mut().for_each(|leader| leader.salvages = true);
         let (overdue, next) = takeovers.overdue(late, &leaders, TIMEOUT);
         assert!(overdue.is_empty());
         assert_eq!(next, Some(late + TIMEOUT));
@@ -213,7 +213,7 @@ mod tests {
             now += TIMEOUT;
             let late = now;
             takeovers.overdue(now, &led_by(1, false), TIMEOUT);
-            while !(takeovers.overdue(now, &led_by(2, true), TIMEOUT).0).is_empty() {
+            while !takeovers.overdue(now, &led_by(2, true), TIMEOUT).0.is_empty() {
                 now += Duration::from_secs(1);
             }
             (now - late).as_secs()

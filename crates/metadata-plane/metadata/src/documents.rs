@@ -355,7 +355,7 @@ pub struct PartitionEntry {
 impl PartitionEntry {
     /// The nodes that copy the partition and do not vote yet.
     pub fn learners(&self) -> impl Iterator<Item = NodeId> {
-        (self.next.iter().copied()).filter(|node| !self.replicas.contains(node))
+        self.next.iter().copied().filter(|node| !self.replicas.contains(node))
     }
 
     /// The nodes that run a replica: the voters, then the learners.
@@ -377,10 +377,7 @@ impl PartitionEntry {
             let quorum = cluster.replication.quorum_of(goal.len());
             self.write_quorum = u8::try_from(quorum).unwrap_or(u8::MAX);
         }
-        self.next = match self.replicas == goal {
-            true => Vec::new(),
-            false => goal.to_vec(),
-        };
+        self.next = if self.replicas == goal { Vec::new() } else { goal.to_vec() };
     }
 
     /// The write quorum of the epoch's segment.

@@ -26,17 +26,17 @@ pub struct View {
 impl View {
     /// The active version of the state machine, or the first one while the cluster is unknown.
     pub fn state_machine_in_force(&self) -> u32 {
-        (self.cluster.as_ref()).map_or(1, |cluster| cluster.state_machine_in_force())
+        self.cluster.as_ref().map_or(1, |cluster| cluster.state_machine_in_force())
     }
 
     /// Whether all nodes are known to support a feature.
     pub fn has(&self, feature: Feature) -> bool {
-        (self.cluster.as_ref()).is_some_and(|cluster| cluster.has(feature))
+        self.cluster.as_ref().is_some_and(|cluster| cluster.has(feature))
     }
 
     /// The partition keys of plain services. They never change once the cluster is known.
     pub fn service_keys(&self) -> ServiceKeys {
-        (self.raw(keys::MANY_SERVICE_KEYS)).map_or(ServiceKeys::Few, |_| ServiceKeys::Many)
+        self.raw(keys::MANY_SERVICE_KEYS).map_or(ServiceKeys::Few, |_| ServiceKeys::Many)
     }
 
     /// Whether the cluster was restored with `--paused` and not resumed yet. No job may then change the data of users

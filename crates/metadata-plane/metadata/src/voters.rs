@@ -30,7 +30,9 @@ impl VoterSelection<'_> {
     ///
     /// The selection ignores whether the remaining voters answer. The caller must check that a majority of them does.
     pub fn next(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let may_vote: BTreeSet<NodeId> = (self.nodes.with_role(Role::MetadataServer))
+        let may_vote: BTreeSet<NodeId> = self
+            .nodes
+            .with_role(Role::MetadataServer)
             .filter(|(_, entry)| !entry.never_votes)
             .filter(|(node, entry)| {
                 entry.state == NodeState::Active || voters.contains(node) && self.still_serving.contains(node)

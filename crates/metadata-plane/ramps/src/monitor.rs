@@ -157,7 +157,7 @@ impl Monitor {
         let figures = abide_figures::collect(&parts.client, &Query::default()).await;
         // Counts only grow, so the earlier ones are kept. Otherwise a node that stops answering would take its failures
         // with it.
-        (self.counted).complement(&figures.report.counted(self.candidate, &self.ramp));
+        self.counted.complement(&figures.report.counted(self.candidate, &self.ramp));
         self.evidence.clone_from(&self.counted);
         self.evidence.complement(&self.stored);
         let may_lack_counts = self.may_lack_counts(parts);

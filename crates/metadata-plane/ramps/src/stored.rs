@@ -38,7 +38,7 @@ pub(crate) async fn stored_evidence(
     let mut evidence = Evidence::default();
     let services = candidate.services.keys().cloned().collect();
     for_each_invocation(client, services, statuses, |stored| {
-        let age_ms = (now.0).saturating_sub(begun_at(&stored).max(request.paused_until.0));
+        let age_ms = now.0.saturating_sub(begun_at(&stored).max(request.paused_until.0));
         let mut tally = tally_of(&stored, age_ms);
         if let Some((ramp, stage, side)) = place_of(schema, candidate.id, &stored, &tally) {
             let target = &stored.info.target;

@@ -294,7 +294,9 @@ impl Schema {
             return Err(DocumentError::Newer { found: format });
         }
         let document: Document = serde_json::from_slice(json)?;
-        let deployments = (document.deployments.into_iter())
+        let deployments = document
+            .deployments
+            .into_iter()
             .map(|doc| Deployment::try_from(doc).map(|it| (it.id, it)))
             .collect::<Result<_, _>>()?;
         let clusters = document.kafka_clusters.into_iter().map(KafkaCluster::from);

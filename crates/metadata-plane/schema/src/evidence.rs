@@ -84,7 +84,7 @@ impl Evidence {
 
     /// The sums of each `Service/handler` over all stages.
     pub fn handlers(&self) -> impl Iterator<Item = (&str, Comparison)> {
-        (self.0.iter()).map(|(name, stages)| (name.as_str(), stages.values().copied().sum()))
+        self.0.iter().map(|(name, stages)| (name.as_str(), stages.values().copied().sum()))
     }
 
     /// States what a promotion rests on.

@@ -78,7 +78,8 @@ impl Evidence {
         }
         let usual = Subject::new(POOLED, &pooled, 0, ramp).shares(Measure::Errors).current;
         let doubt = subjects.iter().find_map(|it| {
-            let finding = (it.hidden_results(handlers))
+            let finding = it
+                .hidden_results(handlers)
                 .or_else(|| it.missing_success())
                 .or_else(|| it.suspicion(handlers, usual))
                 .or_else(|| it.missing_completions())?;
@@ -156,10 +157,7 @@ impl<'a> Subject<'a> {
             let shares = self.shares(measure);
             BAD_MIN <= shares.candidate.bad && shares.differ(ODDS_TO_ROLL_BACK * comparisons)
         });
-        is_worse.then_some(match candidate.failing < candidate.hanging {
-            true => "hangs more often",
-            false => "fails more often",
-        })
+        is_worse.then_some(if candidate.failing < candidate.hanging { "hangs more often" } else { "fails more often" })
     }
 
     /// A reason to wait until held invocations have run. The successes before a pause say nothing about the invocations
@@ -175,7 +173,7 @@ impl<'a> Subject<'a> {
     /// cancel a share of the invocations after a timeout.
     fn missing_completions(&self) -> Option<&'static str> {
         let shares = self.shares(Measure::Unsuccessful);
-        (shares.differ(ODDS_TO_WAIT_FOR_COMPLETIONS)).then_some("completes less often")
+        shares.differ(ODDS_TO_WAIT_FOR_COMPLETIONS).then_some("completes less often")
     }
 
     /// A reason to wait for the first success.

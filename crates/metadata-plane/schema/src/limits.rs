@@ -148,7 +148,7 @@ impl RuleBook {
 
     /// Encodes the rule book.
     pub fn to_json(&self) -> Vec<u8> {
-        let rules = (self.rules.iter()).map(|(pattern, rule)| (pattern.to_string(), rule.clone()));
+        let rules = self.rules.iter().map(|(pattern, rule)| (pattern.to_string(), rule.clone()));
         let doc = BookDoc { version: self.version, rules: rules.collect() };
         serde_json::to_vec(&doc).expect("strings and numbers always serialize")
     }
@@ -172,7 +172,7 @@ impl RuleBook {
     pub fn rule(&self, subject: &str) -> Option<(&Pattern, &Rule)> {
         Pattern::matching(subject)
             .into_iter()
-            .find_map(|pattern| (self.rules.get_key_value(&pattern)).filter(|(_, rule)| !rule.disabled))
+            .find_map(|pattern| self.rules.get_key_value(&pattern).filter(|(_, rule)| !rule.disabled))
     }
 
     /// Whether rules apply to other subjects than scopes.
@@ -185,7 +185,7 @@ impl RuleBook {
     pub fn adds_subjects(&self, former: &Self) -> bool {
         let mut rules = self.rules.iter();
         rules.any(|(pattern, rule)| {
-            let was_in_force = (former.rules.get(pattern)).is_some_and(|rule| !rule.disabled);
+            let was_in_force = former.rules.get(pattern).is_some_and(|rule| !rule.disabled);
             !rule.disabled && !was_in_force && pattern.kind() != SubjectKind::Scope
         })
     }
@@ -195,7 +195,7 @@ impl RuleBook {
         self.rules.iter().flat_map(|(pattern, rule)| {
             let plain = Limits { concurrency: rule.limits.concurrency, ..Limits::default() };
             let is_extended = pattern.kind() != SubjectKind::Scope || rule.limits != plain;
-            let has_period = (rule.limits.rate).is_some_and(|rate| !rate.has_usual_period());
+            let has_period = rule.limits.rate.is_some_and(|rate| !rate.has_usual_period());
             let extended = is_extended.then_some(Feature::ExtendedRules);
             extended.into_iter().chain(has_period.then_some(Feature::RatePeriods))
         })
@@ -278,7 +278,7 @@ mod tests {
     }
 
     fn book(rules: &[(&str, u32)]) -> RuleBook {
-        let changes: Vec<_> = (rules.iter()).map(|(pattern, limit)| change(pattern, *limit)).collect();
+        let changes: Vec<_> = rules.iter().map(|(pattern, limit)| change(pattern, *limit)).collect();
         RuleBook::default().with(&changes, Timestamp(5)).unwrap()
     }
 

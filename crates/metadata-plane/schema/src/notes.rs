@@ -71,10 +71,8 @@ impl ServiceRevision {
             of_run.or(self.overrides.workflow_completion_retention).unwrap_or(defaults.workflow_completion_retention)
         });
         let configured = ConfiguredRetention {
-            journal_retention: Some((self.overrides.journal_retention).unwrap_or(defaults.journal_retention)),
-            idempotency_retention: Some(
-                (self.overrides.idempotency_retention).unwrap_or(defaults.idempotency_retention),
-            ),
+            journal_retention: Some(self.overrides.journal_retention.unwrap_or(defaults.journal_retention)),
+            idempotency_retention: Some(self.overrides.idempotency_retention.unwrap_or(defaults.idempotency_retention)),
             workflow_completion_retention,
         };
         let mut notes = deployment.notes();

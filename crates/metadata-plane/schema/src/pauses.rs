@@ -17,12 +17,12 @@ impl RuleBook {
         }
         for service in schema.services_of(candidate) {
             let name = &service.name;
-            let handlers = (service.handlers()).map(|it| format!("service:{name}/{}", it.handler));
+            let handlers = service.handlers().map(|it| format!("service:{name}/{}", it.handler));
             let mut subjects = handlers.chain([format!("service:{name}")]);
             if subjects.any(|subject| self.pauses(&subject, now)) {
                 return Some("a rule pauses a service or a handler of the candidate");
             }
-            if (schema.service(name)).is_ok_and(|it| self.pauses_deployment(it.deployment, now)) {
+            if schema.service(name).is_ok_and(|it| self.pauses_deployment(it.deployment, now)) {
                 return Some("a rule pauses the current deployment");
             }
         }
@@ -35,6 +35,6 @@ impl RuleBook {
     }
 
     fn pauses(&self, subject: &str, now: Timestamp) -> bool {
-        (self.rule(subject)).is_some_and(|(_, rule)| rule.limits.is_closed(now))
+        self.rule(subject).is_some_and(|(_, rule)| rule.limits.is_closed(now))
     }
 }

@@ -472,7 +472,7 @@ fn overrides(settings: &manifest::Settings) -> Overrides {
         workflow_completion_retention: None,
         journal_retention: settings.journal_retention,
         enable_lazy_state: settings.enable_lazy_state,
-        eager_state_keys: (settings.eager_state_keys.as_ref()).map(|keys| keys.iter().cloned().collect()),
+        eager_state_keys: settings.eager_state_keys.as_ref().map(|keys| keys.iter().cloned().collect()),
         preemptable: settings.preemptable,
         retry: RetryOverrides {
             initial: settings.retry_initial_interval,

@@ -53,7 +53,7 @@ pub fn register_standby(
         return Err(RegisterError::HasTraffic(id));
     }
     let mut traffic = schema.traffic().clone();
-    (traffic.standby).extend(new.services.keys().map(|name| (id, name.clone())));
+    traffic.standby.extend(new.services.keys().map(|name| (id, name.clone())));
     Ok((schema.with_traffic(new.clone(), traffic), registered))
 }
 
@@ -94,11 +94,11 @@ pub fn roll_back(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str)
         let others = others.filter(|other| !schema.traffic().is_standby(other.id, name));
         let earlier = others.filter_map(|other| other.services.get(name));
         // The state of an object does not fit a service of another kind.
-        if (earlier.max_by_key(|other| other.revision)).is_some_and(|it| it.kind == service.kind) {
+        if earlier.max_by_key(|other| other.revision).is_some_and(|it| it.kind == service.kind) {
             traffic.standby.insert((id, name.clone()));
         }
     }
-    if !(deployment.services.keys()).any(|name| traffic.is_standby(id, name)) {
+    if !deployment.services.keys().any(|name| traffic.is_standby(id, name)) {
         return Err(TrafficError::NoEarlier(id));
     }
     let release = release(deployment, ReleaseKind::RolledBack, at, reason);
@@ -111,7 +111,7 @@ pub fn start_ramp(schema: &Schema, id: DeploymentId, plan: &RampPlan, at: Timest
     if !Ramp::are_valid(&plan.steps) {
         return Err(TrafficError::Steps);
     }
-    if (schema.ramp(id)).is_some_and(|ramp| ramp.started_at == at && ramp.plan == *plan) {
+    if schema.ramp(id).is_some_and(|ramp| ramp.started_at == at && ramp.plan == *plan) {
         return Ok(schema.clone());
     }
     let mut traffic = schema.traffic().clone();
@@ -133,7 +133,7 @@ pub fn start_ramp(schema: &Schema, id: DeploymentId, plan: &RampPlan, at: Timest
         }
         traffic.standby.insert((id, name.clone()));
     }
-    if !(deployment.services.keys()).any(|name| traffic.is_standby(id, name)) {
+    if !deployment.services.keys().any(|name| traffic.is_standby(id, name)) {
         return Err(TrafficError::NoOther(id));
     }
     if plan.steps[0] == 100 {

@@ -32,7 +32,8 @@ impl Schema {
             let other = self.best_offer(service, handler, |offer, _| fits(offer));
             return other.map(|it| it.deployment).or_else(|| Some(self.service(service).ok()?.deployment));
         };
-        let candidate = (self.candidate_of(service))
+        let candidate = self
+            .candidate_of(service)
             .filter(|(candidate, ramp)| ramp.includes(ramp.step, *candidate, id, target.key.as_deref()));
         Some(candidate.map_or(current.deployment, |(candidate, _)| candidate))
     }
@@ -70,7 +71,7 @@ impl Schema {
                 Preference::RolledBack => true,
                 // An operator has promoted an earlier deployment.
                 Preference::Previous => {
-                    (self.latest_deployment_of(name)).is_some_and(|current| current.created_at < deployment.created_at)
+                    self.latest_deployment_of(name).is_some_and(|current| current.created_at < deployment.created_at)
                 }
                 Preference::NeverReleased | Preference::Candidate => false,
             };

@@ -257,19 +257,19 @@ impl Schema {
         defaults: Defaults,
     ) -> Self {
         let exists = |(id, name): &(DeploymentId, String)| {
-            (deployments.get(id)).is_some_and(|deployment| deployment.services.contains_key(name))
+            deployments.get(id).is_some_and(|deployment| deployment.services.contains_key(name))
         };
         traffic.standby.retain(exists);
-        let ramped = (traffic.standby.iter()).filter(|(id, _)| traffic.ramps.contains_key(id));
+        let ramped = traffic.standby.iter().filter(|(id, _)| traffic.ramps.contains_key(id));
         let candidates: BTreeMap<_, _> = ramped.map(|(id, name)| (name.clone(), *id)).collect();
-        (traffic.ramps).retain(|id, _| candidates.values().any(|candidate| candidate == id));
+        traffic.ramps.retain(|id, _| candidates.values().any(|candidate| candidate == id));
         let mut offered: BTreeMap<DeploymentId, BTreeMap<String, Arc<ServiceView>>> = BTreeMap::new();
         let mut latest: BTreeMap<String, Arc<ServiceView>> = BTreeMap::new();
         for deployment in deployments.values() {
             for service in deployment.services.values() {
                 let view = Arc::new(view(deployment, service, &defaults));
                 // Deployments are ordered by id, so the later one of two equal revisions is used.
-                let is_newest = (latest.get(&service.name)).is_none_or(|it| it.revision <= view.revision);
+                let is_newest = latest.get(&service.name).is_none_or(|it| it.revision <= view.revision);
                 if is_newest && !traffic.is_standby(deployment.id, &service.name) {
                     latest.insert(service.name.clone(), view.clone());
                 }
@@ -289,9 +289,10 @@ impl Schema {
                 traffic.ramps.remove(candidate);
             }
         }
-        match traffic == *next.traffic {
-            true => next,
-            false => Self::indexed(next.deployments, next.kafka, traffic, next.defaults),
+        if traffic == *next.traffic {
+            next
+        } else {
+            Self::indexed(next.deployments, next.kafka, traffic, next.defaults)
         }
     }
 
@@ -331,7 +332,8 @@ impl Schema {
     /// that only the candidate has.
     pub fn side_of(&self, deployment: DeploymentId, service: &str) -> Option<(DeploymentId, &Ramp, Side)> {
         let of_service = self.candidate_of(service).filter(|_| self.is_current(deployment, service));
-        (of_service.map(|(candidate, ramp)| (candidate, ramp, Side::Current)))
+        of_service
+            .map(|(candidate, ramp)| (candidate, ramp, Side::Current))
             .or_else(|| Some((deployment, self.ramp(deployment)?, Side::Candidate)))
     }
 
@@ -358,7 +360,7 @@ impl Schema {
 
     /// Whether a deployment has the latest revision of a service.
     pub fn is_current(&self, deployment: DeploymentId, service: &str) -> bool {
-        (self.latest.get(service)).is_some_and(|view| view.deployment == deployment)
+        self.latest.get(service).is_some_and(|view| view.deployment == deployment)
     }
 
     /// Whether a service of a deployment is on standby.

@@ -229,7 +229,7 @@ impl HandlerSettings {
                 defaults.journal_retention_max,
             ),
             // A handler with its own setting does not inherit the keys of its service.
-            eager_state: (levels.iter().find_map(|level| level.eager_state())).unwrap_or(EagerState::All),
+            eager_state: levels.iter().find_map(|level| level.eager_state()).unwrap_or(EagerState::All),
             preemptable: first(levels, |level| level.preemptable).unwrap_or(true),
             retry: RetryPolicy {
                 initial: first(levels, |level| level.retry.initial).unwrap_or(retry.initial),

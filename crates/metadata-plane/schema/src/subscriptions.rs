@@ -188,7 +188,7 @@ impl Schema {
         &'a self,
         subscription: &'a Subscription,
     ) -> impl Iterator<Item = &'a Subscription> {
-        (self.subscriptions()).filter(|it| it.id != subscription.id && it.has_ends_of(subscription))
+        self.subscriptions().filter(|it| it.id != subscription.id && it.has_ends_of(subscription))
     }
 
     /// Returns this schema with an additional subscription. The consumer group and client id get
@@ -236,7 +236,7 @@ impl Subscription {
     /// Whether a request for `wanted` asks for this subscription. Ids and the options that get default values are not
     /// compared.
     pub fn fulfills(&self, wanted: &Self) -> bool {
-        self.has_ends_of(wanted) && (self.chosen_options_for(self.id)).eq(wanted.chosen_options_for(self.id))
+        self.has_ends_of(wanted) && self.chosen_options_for(self.id).eq(wanted.chosen_options_for(self.id))
     }
 
     fn has_ends_of(&self, other: &Self) -> bool {
@@ -245,7 +245,7 @@ impl Subscription {
 
     /// The options that differ from the defaults of the subscription `id`.
     fn chosen_options_for(&self, id: SubscriptionId) -> impl Iterator<Item = (&String, &String)> {
-        (self.options.iter()).filter(move |(name, value)| match name.as_str() {
+        self.options.iter().filter(move |(name, value)| match name.as_str() {
             GROUP_ID => **value != id.to_string(),
             CLIENT_ID => *value != CLIENT_ID_DEFAULT,
             _ => true,

@@ -153,9 +153,9 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
         },
         interval: snapshots.snapshot_interval.or(default_interval),
         records: snapshots.snapshot_interval_num_records.map(Into::into),
-        num_retained: (snapshots.num_retained).map_or(defaults.num_retained, |it| it.get() as usize),
+        num_retained: snapshots.num_retained.map_or(defaults.num_retained, |it| it.get() as usize),
         cleanup: snapshots.enable_cleanup.unwrap_or(defaults.cleanup),
-        concurrent_max: (snapshots.export_concurrency_limit).map_or(defaults.concurrent_max, |it| it.get() as usize),
+        concurrent_max: snapshots.export_concurrency_limit.map_or(defaults.concurrent_max, |it| it.get() as usize),
         staging: config.node_dir().join("exports"),
         durability: match worker.durability_mode.unwrap_or(default) {
             abide_config::DurabilityMode::Balanced => DurabilityMode::Balanced,
@@ -192,9 +192,11 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
             .and_then(|limit| NonZeroUsize::try_from(limit).ok()),
         http2_streams_max: ingress.http2_max_concurrent_streams,
         // A low limit on connections, or on files, says nothing about memory.
-        waiting_streams_max: (Sizing::of(sizing(config).machine).files.clients).max(sizing(config).files.clients),
+        waiting_streams_max: Sizing::of(sizing(config).machine).files.clients.max(sizing(config).files.clients),
         turn_width: NonZeroUsize::new(sizing(config).turn_width).unwrap_or(NonZeroUsize::MIN),
-        allowed_origins: (ingress.allowed_origins.iter())
+        allowed_origins: ingress
+            .allowed_origins
+            .iter()
             .map(|text| text.parse().expect("the configuration is valid"))
             .collect(),
         connections: Limits { connections: files::budget(config).ingress.clone(), ..Limits::default() },
@@ -274,10 +276,7 @@ fn hosts(allowed: &[String], ports: &[BoundPort]) -> Vec<String> {
 /// Adds the path `/` to a URL without a path.
 fn with_path(url: &str) -> String {
     let host = url.split_once("://").map_or(url, |(_, rest)| rest);
-    match host.contains('/') {
-        true => url.to_owned(),
-        false => format!("{url}/"),
-    }
+    if host.contains('/') { url.to_owned() } else { format!("{url}/") }
 }
 
 pub(crate) fn queries(config: &Config) -> QueryOptions {
@@ -345,7 +344,7 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         connections_max: (sockets_max / 2).min(defaults.connections_max),
         concurrency_max: invoker.concurrent_invocations_limit.get() as usize,
         memory_bytes_max: invoker.memory_limit.as_usize(),
-        message_bytes_max: (config.invoker_message_bytes_max().as_usize()).saturating_add(MESSAGE_OVERHEAD),
+        message_bytes_max: config.invoker_message_bytes_max().as_usize().saturating_add(MESSAGE_OVERHEAD),
         message_bytes_warn: invoker.message_size_warning.as_usize(),
         attempt_memory_bytes_max: invoker.per_invocation_memory_limit.as_usize(),
         await_depth_max: invoker.max_awaited_future_depth as usize,

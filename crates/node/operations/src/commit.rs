@@ -87,16 +87,10 @@ pub(crate) async fn apply<T>(
 /// writes it.
 fn transaction(before: &ClusterSnapshot, after: &ClusterSnapshot) -> Txn {
     fn write<D: Document + PartialEq>(txn: Txn, before: &Arc<D>, after: &Arc<D>) -> Txn {
-        match before == after {
-            true => txn,
-            false => txn.replace(&**after),
-        }
+        if before == after { txn } else { txn.replace(&**after) }
     }
     fn require<D: Document + PartialEq>(txn: Txn, before: &Arc<D>, after: &Arc<D>) -> Txn {
-        match before == after {
-            true => txn.expect(D::KEY, before.version()),
-            false => txn.replace(&**after),
-        }
+        if before == after { txn.expect(D::KEY, before.version()) } else { txn.replace(&**after) }
     }
     let txn = require(Txn::new(), &before.nodes, &after.nodes);
     let txn = require(txn, &before.document, &after.document);

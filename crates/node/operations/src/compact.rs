@@ -94,7 +94,7 @@ impl Compactions {
             state.bytes_before = run.bytes_before;
             state.running = run.end.is_none();
             state.took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-            state.problem = (run.end.as_ref()).map_or_else(String::new, |end| end.problem.clone());
+            state.problem = run.end.as_ref().map_or_else(String::new, |end| end.problem.clone());
         }
         state
     }

@@ -53,9 +53,10 @@ impl Drain<'_> {
         }
         let next = entry.next.iter();
         let obstacles: Vec<Obstacle> = next.filter_map(|node| self.replica_obstacle(partition, *node)).collect();
-        match obstacles.is_empty() {
-            true => obstacle("all other replicas have caught up; the replica is about to leave"),
-            false => obstacles,
+        if obstacles.is_empty() {
+            obstacle("all other replicas have caught up; the replica is about to leave")
+        } else {
+            obstacles
         }
     }
 
@@ -79,7 +80,7 @@ impl Drain<'_> {
             return obstacle(behind, format!("{node} is {behind} records behind"));
         }
         let open = self.cluster.chains.get(&partition)?.last()?;
-        let votes = (self.cluster.table.partitions.get(&partition)?.replicas).contains(&node);
+        let votes = self.cluster.table.partitions.get(&partition)?.replicas.contains(&node);
         if !votes && status.stalled_ms.is_some() {
             return obstacle(behind, format!("{node} is still copying the partition"));
         }

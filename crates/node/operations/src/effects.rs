@@ -55,7 +55,7 @@ impl Effects {
                 lowered.entry(loss).or_default().push(*id);
             }
         }
-        let partitions = (lowered.into_iter()).map(|(loss, ids)| (list_partitions(ids), loss));
+        let partitions = lowered.into_iter().map(|(loss, ids)| (list_partitions(ids), loss));
         let metadata = loss(before.metadata.tolerance, after.metadata.tolerance);
         let metadata = metadata.map(|loss| ("the metadata plane".to_owned(), loss));
         let parts = partitions.chain(metadata);
@@ -66,8 +66,10 @@ impl Effects {
 /// `0 nodes instead of 1, and of 0 zones instead of 1`. `None` if nothing is lowered.
 fn loss(before: Tolerance, after: Tolerance) -> Option<String> {
     let nodes = Some((before.nodes, after.nodes, "node"));
-    let zones = (before.zones.zip(after.zones)).map(|(before, after)| (before, after, "zone"));
-    let lowered: Vec<String> = (nodes.into_iter().chain(zones))
+    let zones = before.zones.zip(after.zones).map(|(before, after)| (before, after, "zone"));
+    let lowered: Vec<String> = nodes
+        .into_iter()
+        .chain(zones)
         .filter(|(before, after, _)| after < before)
         .map(|(before, after, noun)| format!("{} instead of {before}", counted(after, noun)))
         .collect();

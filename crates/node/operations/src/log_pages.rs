@@ -47,7 +47,7 @@ impl From<PageError> for Status {
 /// Reads one page.
 pub(crate) async fn read(member: &Member, request: &ReadLog) -> Result<LogPage, PageError> {
     let view = member.metadata.view();
-    let partitions = (view.cluster.as_ref()).map_or(0, |cluster| cluster.partitions);
+    let partitions = view.cluster.as_ref().map_or(0, |cluster| cluster.partitions);
     let partition = u16::try_from(request.partition)
         .ok()
         .filter(|partition| *partition < partitions)

@@ -50,10 +50,7 @@ fn plan(cluster: &ClusterSnapshot, request: &ChangeNode) -> Result<Planned<Chang
         }
         parts.push(NodePlan { node: node.0, name: entry.name.clone(), plan: Some(plan) });
     }
-    let effects = match changed.is_empty() {
-        true => Vec::new(),
-        false => judge(cluster, &after, request, &changed)?,
-    };
+    let effects = if changed.is_empty() { Vec::new() } else { judge(cluster, &after, request, &changed)? };
     let plans = parts.iter().flat_map(|part| &part.plan);
     let lines = plans.flat_map(|plan| &plan.lines).chain(&effects);
     let reply = ChangeNodeReply {
@@ -164,12 +161,12 @@ fn check_removal(
     let survival = after.layout().survival();
     let held = Vec::from_iter(nodes.iter().map(|node| (*node, Held::of(before, *node))));
     let stored = || held.iter().map(|(_, held)| &held.replicas | &held.logs);
-    let is_at_risk = |id: &PartitionId| (survival.partitions.get(id)).is_some_and(|it| !it.has_all_records);
+    let is_at_risk = |id: &PartitionId| survival.partitions.get(id).is_some_and(|it| !it.has_all_records);
     if let Some(partition) = stored().flatten().find(is_at_risk) {
         let nodes = list_nodes(nodes.iter().copied());
         return Err(OperationError::RecordsAtRisk { nodes, partition });
     }
-    let mut with_data = (held.iter().zip(stored())).filter(|(_, stored)| !stored.is_empty());
+    let mut with_data = held.iter().zip(stored()).filter(|(_, stored)| !stored.is_empty());
     match with_data.next() {
         Some(((node, held), _)) if !force => {
             Err(OperationError::StillHolds { node: *node, what: held.to_string(), alive: false })
@@ -184,11 +181,10 @@ fn plan_drain(cluster: &ClusterSnapshot, node: NodeId, entry: &NodeEntry) -> Pla
     }
     let held = Held::of(cluster, node);
     let name = &entry.name;
-    let mut lines = vec![match held.is_empty() {
-        true => format!("{node} ({name}) will be drained. It holds no data."),
-        false => {
-            format!("{node} ({name}) will be drained. Its data moves to other nodes: {held}.")
-        }
+    let mut lines = vec![if held.is_empty() {
+        format!("{node} ({name}) will be drained. It holds no data.")
+    } else {
+        format!("{node} ({name}) will be drained. Its data moves to other nodes: {held}.")
     }];
     if !held.frozen.is_empty() {
         let frozen: Vec<String> = held.frozen.iter().map(PartitionId::to_string).collect();

@@ -107,7 +107,9 @@ fn holding_of(holdings: Holdings, address: String) -> MetadataHolding {
         committed: holdings.committed,
         applied: holdings.applied,
         voters: holdings.voters.iter().map(|voter| voter.0).collect(),
-        voter_sets: (holdings.voter_sets.iter())
+        voter_sets: holdings
+            .voter_sets
+            .iter()
             .map(|set| VoterSet { voters: set.iter().map(|voter| voter.0).collect() })
             .collect(),
         quorum: u32::try_from(holdings.quorum).unwrap_or(u32::MAX),
@@ -145,7 +147,7 @@ fn has_quorum(best: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
         quorums.push(Quorum { nodes: ids(&best.voters), needed: best.quorum as usize });
     }
     Quorum::all_met(&quorums, |node| {
-        (servers.iter()).any(|found| found.node == node.0 && found.fingerprint == best.fingerprint)
+        servers.iter().any(|found| found.node == node.0 && found.fingerprint == best.fingerprint)
     })
 }
 

@@ -31,7 +31,7 @@ pub(crate) async fn salvage(member: &Member, partition: PartitionId, is_dry_run:
     let node = choose(&replicas.collect())?;
     let request = Request { partition: partition.0.into(), kind: Some(request::Kind::SalvageDryRun(is_dry_run)) };
     let payload = request.encode_to_vec().into();
-    match (member.fabric.call(node, Service::Partition, payload, SALVAGED_WITHIN)).await {
+    match member.fabric.call(node, Service::Partition, payload, SALVAGED_WITHIN).await {
         Ok(answer) => match SalvageReply::decode(answer) {
             Ok(reply) => Ok(SalvageReply { node: node.0, ..reply }),
             Err(error) => Err(format!("invalid answer of {node}: {error}")),

@@ -131,7 +131,7 @@ impl Schedule {
 
     /// The number of backups that the schedule keeps, or kept before it was turned off.
     pub fn keep(&self) -> Option<u32> {
-        (self.settings.as_ref().map(|it| it.keep)).or(self.former_keep)
+        self.settings.as_ref().map(|it| it.keep).or(self.former_keep)
     }
 
     /// Notes what an operator has done with a backup at `url`. Returns whether the document has changed.

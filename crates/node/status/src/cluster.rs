@@ -25,11 +25,12 @@ pub async fn current(state: &NodeState, member: &Member, with_load: bool) -> Clu
     cluster.tolerance = Some(tolerance(&survival));
     let (status, rules) = (cluster.clone(), member.metadata.view().partition_rules.clone());
     let plan_moves = move || moves::of(&status, &rules);
-    cluster.moves = match abide_clock::simulated::is_active() {
+    cluster.moves = if abide_clock::simulated::is_active() {
         // The simulation has one thread.
-        true => Some(plan_moves()),
+        Some(plan_moves())
+    } else {
         // Planning all moves of a large cluster takes too long for a thread that runs leaders.
-        false => tokio::task::spawn_blocking(plan_moves).await.ok(),
+        tokio::task::spawn_blocking(plan_moves).await.ok()
     };
     cluster.problems = find::problems(&cluster, &layout, &survival);
     cluster.judged = true;
@@ -54,7 +55,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
     for node in &mut cluster.nodes {
         node.failure = state.failures.of(NodeId(node.node));
     }
-    let local_leader = (state.server.get()).and_then(|server| *server.leader().borrow());
+    let local_leader = state.server.get().and_then(|server| *server.leader().borrow());
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let schedule = Schedule::of(&view).unwrap_or_default();
     let origin = Origin::of(&view, PartitionId(0));
@@ -72,7 +73,11 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
         }),
         backups: schedule.status(now),
         paused: view.raw(keys::PAUSED).is_some(),
-        broken_links: (member.controller.connectivity().broken.iter())
+        broken_links: member
+            .controller
+            .connectivity()
+            .broken
+            .iter()
             .map(|(one, other)| BrokenLink { one: one.0, other: other.0 })
             .collect(),
         ..cluster

@@ -39,7 +39,7 @@ pub fn budget(config: &Config) -> &'static FileBudget {
             (config.log_server.rocksdb_max_open_files, sizing.files.log),
         ];
         let is_lowered =
-            (options.into_iter()).any(|(wanted, granted)| wanted.is_some_and(|wanted| granted < wanted.get() as usize));
+            options.into_iter().any(|(wanted, granted)| wanted.is_some_and(|wanted| granted < wanted.get() as usize));
         if limit < LIMIT_MIN || is_lowered {
             tracing::warn!(
                 limit,

@@ -38,19 +38,17 @@ impl ClusterHistory {
 
     /// Records that a node failed, or that it is reachable again.
     pub fn node_changed(&self, node: NodeId, failed: bool) {
-        let (kind, message) = match failed {
-            true => (ClusterEventKind::NodeFailed, format!("{node} has failed")),
-            false => (ClusterEventKind::NodeReturned, format!("{node} is reachable again")),
+        let (kind, message) = if failed {
+            (ClusterEventKind::NodeFailed, format!("{node} has failed"))
+        } else {
+            (ClusterEventKind::NodeReturned, format!("{node} is reachable again"))
         };
         self.record(ClusterEvent { node: Some(node), ..event(kind, message) });
     }
 
     /// Records that a problem appeared, or that it is resolved.
     pub(crate) fn problem_changed(&self, problem: &Problem, resolved: bool) {
-        let kind = match resolved {
-            true => ClusterEventKind::ProblemResolved,
-            false => ClusterEventKind::Problem,
-        };
+        let kind = if resolved { ClusterEventKind::ProblemResolved } else { ClusterEventKind::Problem };
         self.record(ClusterEvent {
             code: Some(problem.code.clone()),
             subjects: problem.subjects.clone(),

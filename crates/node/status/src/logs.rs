@@ -10,7 +10,7 @@ use crate::peer_calls::NodeStatuses;
 
 /// The logs of `partitions`, or of all partitions if none is named. Skips partitions that do not exist.
 pub fn describe(view: &View, partitions: &[u32], statuses: &NodeStatuses) -> Vec<LogEntry> {
-    let count = (view.cluster.as_ref()).map_or(0, |cluster| cluster.partitions);
+    let count = view.cluster.as_ref().map_or(0, |cluster| cluster.partitions);
     (0..count)
         .filter(|partition| partitions.is_empty() || partitions.contains(&u32::from(*partition)))
         .map(|partition| log(view, PartitionId(partition), statuses))
@@ -21,8 +21,8 @@ pub fn describe(view: &View, partitions: &[u32], statuses: &NodeStatuses) -> Vec
 pub(super) fn lost(view: &View, node: NodeId, storage: StorageId) -> Vec<u32> {
     let is_lost = |partition: &&PartitionId| {
         chain(view, **partition).is_some_and(|chain| {
-            let is_replica = (chain.last()).is_some_and(|last| last.nodes().any(|it| it == node));
-            is_replica && (chain.known_storage(node)).is_some_and(|known| known != storage)
+            let is_replica = chain.last().is_some_and(|last| last.nodes().any(|it| it == node));
+            is_replica && chain.known_storage(node).is_some_and(|known| known != storage)
         })
     };
     let lost = view.partition_table.partitions.keys().filter(is_lost);

@@ -22,11 +22,11 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
     let before = cluster.table.clone();
     settle(&mut cluster);
     let mut moves = Moves::default();
-    let is_draining = |id: &NodeId| (status.nodes.iter()).any(|node| node.node == id.0 && node.state == "draining");
+    let is_draining = |id: &NodeId| status.nodes.iter().any(|node| node.node == id.0 && node.state == "draining");
     // The first placement of a partition copies nothing.
     for (partition, before) in before.iter().filter(|(_, it)| !it.replicas.is_empty()) {
         let after = &cluster.table[partition];
-        let new = (after.replicas.iter()).filter(|node| !before.holds(**node));
+        let new = after.replicas.iter().filter(|node| !before.holds(**node));
         moves.replicas_waiting += new.count() as u32;
         let leader = |placement: &Placement| placement.leader.map(|leader| leader.node);
         moves.leaders_waiting += u32::from(leader(before) != leader(after));
@@ -38,7 +38,7 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
         let learners = placement(entry).learners().count();
         let replaced = entry.replicas.len().saturating_sub(entry.next.len());
         moves.replicas_copying += learners.max(replaced).max(1) as u32;
-        let replicas = (status.nodes.iter()).filter_map(|node| replica(node, entry.partition));
+        let replicas = status.nodes.iter().filter_map(|node| replica(node, entry.partition));
         let unfinished = replicas.filter(|replica| replica.stalled_ms.is_some());
         moves.copied_bytes += unfinished.map(|replica| replica.copied_bytes).sum::<u64>();
     }
@@ -70,12 +70,12 @@ pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> C
         write_quorum: configured(status.write_quorum),
         spread: Spread { zones: status.zones as usize, regions: status.regions as usize },
         partitions: status.partitions_count as u16,
-        nodes: (nodes.map(|node| (NodeId(node.node), member(status, node)))).collect(),
-        table: (table.map(|it| (PartitionId(it.partition as u16), placement(it)))).collect(),
-        rules: (rules.map(|(partition, it)| (*partition, rule(it)))).collect(),
+        nodes: nodes.map(|node| (NodeId(node.node), member(status, node))).collect(),
+        table: table.map(|it| (PartitionId(it.partition as u16), placement(it))).collect(),
+        rules: rules.map(|(partition, it)| (*partition, rule(it))).collect(),
         limits: MoveLimits { copies: usize::MAX, takeovers: usize::MAX },
         balances: true,
-        has_learners: (status.features.iter()).any(|name| Feature::Learners.name() == Some(name)),
+        has_learners: status.features.iter().any(|name| Feature::Learners.name() == Some(name)),
         ..Cluster::default()
     }
 }
@@ -157,7 +157,7 @@ mod tests {
     fn frozen(partitions: u16) -> PartitionRules {
         let rule = PartitionRule { placement_frozen: Some("test".to_owned()), ..PartitionRule::default() };
         let mut rules = PartitionRules::default();
-        (rules.partitions).extend((0..partitions).map(|it| (PartitionId(it), rule.clone())));
+        rules.partitions.extend((0..partitions).map(|it| (PartitionId(it), rule.clone())));
         rules
     }
 

@@ -24,7 +24,7 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         commit: state.commit.to_owned(),
         uptime_ms: replicas::millis(abide_clock::now() - state.started),
         state: state.phase().name().to_owned(),
-        metadata_server: (state.server.get()).map(metadata_server),
+        metadata_server: state.server.get().map(metadata_server),
         metadata_version: member.map_or(0, |member| member.metadata.view().version),
         replicas: member.map(replicas::statuses).unwrap_or_default(),
         logs: member.map(logs).unwrap_or_default(),
@@ -78,10 +78,13 @@ fn clock(fault: ClockFault) -> ClockStatus {
     let (fault, offset_ms, postponed) = match fault {
         ClockFault::Wrong { offset_ms } => (Fault::Wrong, offset_ms, None),
         ClockFault::Disputed { offset_ms } => (Fault::Disputed, offset_ms, None),
-        ClockFault::Jumped { offset_ms, was_stopped, left } => match was_stopped {
-            true => (Fault::JumpedWhileStopped, offset_ms, Some(left)),
-            false => (Fault::Jumped, offset_ms, Some(left)),
-        },
+        ClockFault::Jumped { offset_ms, was_stopped, left } => {
+            if was_stopped {
+                (Fault::JumpedWhileStopped, offset_ms, Some(left))
+            } else {
+                (Fault::Jumped, offset_ms, Some(left))
+            }
+        }
     };
     ClockStatus { fault: fault.into(), offset_ms, postponed_ms: postponed.map_or(0, replicas::millis) }
 }
@@ -118,7 +121,7 @@ fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
         applied: status.applied,
         snapshot: status.snapshot,
         voters: ids(&status.voters),
-        voter_sets: (sets.iter().map(|set| VoterSet { voters: ids(set) })).collect(),
+        voter_sets: sets.iter().map(|set| VoterSet { voters: ids(set) }).collect(),
         learners: ids(&status.learners),
         diverged_from: ids(&conflicts.diverged_from),
         foreign_addresses: conflicts.foreign_addresses,

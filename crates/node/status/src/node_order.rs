@@ -22,12 +22,11 @@ impl NodeOrder {
             let is_number = first.is_ascii_digit();
             let end = rest.find(|next: char| next.is_ascii_digit() != is_number);
             let (part, next) = rest.split_at(end.unwrap_or(rest.len()));
-            parts.push(match is_number {
-                true => {
-                    let digits = part.trim_start_matches('0');
-                    Part::Number(digits.len(), digits.to_owned())
-                }
-                false => Part::Text(part.to_owned()),
+            parts.push(if is_number {
+                let digits = part.trim_start_matches('0');
+                Part::Number(digits.len(), digits.to_owned())
+            } else {
+                Part::Text(part.to_owned())
             });
             rest = next;
         }

@@ -82,7 +82,9 @@ fn metadata_leader(nodes: &[NodeReport]) -> u32 {
 }
 
 fn partition_table(table: &PartitionTable, replication: Replication) -> Vec<PartitionEntry> {
-    (table.partitions.iter())
+    table
+        .partitions
+        .iter()
         .map(|(partition, entry)| PartitionEntry {
             partition: partition.0.into(),
             epoch: entry.epoch.0,

@@ -84,10 +84,7 @@ fn for_each_change(known: &[Problem], found: &[Problem], change: impl Fn(&Proble
 
 fn log(problem: &Problem, resolved: bool) {
     let Problem { severity, code, message, .. } = problem;
-    match resolved {
-        false => tracing::warn!(severity, code, "{message}"),
-        true => tracing::info!(code, "resolved: {message}"),
-    }
+    if resolved { tracing::info!(code, "resolved: {message}") } else { tracing::warn!(severity, code, "{message}") }
 }
 
 fn count(former: &[Problem], problems: &[Problem]) {

@@ -40,10 +40,7 @@ pub(crate) fn unready_reason(state: &NodeState) -> Option<String> {
     if let Some(reason) = member.controller.connectivity().isolation {
         return Some(reason);
     }
-    match state.config.roles.contains(&Role::Worker) {
-        true => pending_takeovers(member),
-        false => None,
-    }
+    if state.config.roles.contains(&Role::Worker) { pending_takeovers(member) } else { None }
 }
 
 /// Names the partitions that this node should lead but does not serve yet.
@@ -54,7 +51,10 @@ fn pending_takeovers(member: &Member) -> Option<String> {
     let own = member.incarnation();
     let view = member.metadata.view();
     let statuses = processors.statuses();
-    let pending: Vec<String> = (view.partition_table.partitions.iter())
+    let pending: Vec<String> = view
+        .partition_table
+        .partitions
+        .iter()
         .filter(|(_, entry)| entry.leader == Some(own))
         .filter(|(partition, entry)| !statuses.get(partition).is_some_and(|status| status.serves(entry.epoch)))
         .map(|(partition, _)| partition.to_string())

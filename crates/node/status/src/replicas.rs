@@ -72,8 +72,8 @@ fn committed(member: &Member, partition: PartitionId) -> Option<Lsn> {
 /// `committed` is the end of the committed records that this node's log server knows of.
 fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Lsn>) -> ReplicaStatus {
     // The log server of a learner stores none of the records.
-    let committed = (status.learner.map(|it| it.committed).or(committed)).unwrap_or(Lsn::ZERO);
-    let is_learning = (status.learner).is_some_and(|target| !target.is_reached(status.applied));
+    let committed = status.learner.map(|it| it.committed).or(committed).unwrap_or(Lsn::ZERO);
+    let is_learning = status.learner.is_some_and(|target| !target.is_reached(status.applied));
     let tail = match status.role {
         PartitionRole::Leader => status.tail,
         _ => committed.max(status.applied.next()),
@@ -101,7 +101,7 @@ fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Ls
         damage: status.damage.unwrap_or_default(),
         restore_failure: status.restore_failure.unwrap_or_default(),
         rule_book_version: status.rule_book_version,
-        uncommitted_ms: (status.load.oldest_uncommitted).map_or(0, |since| millis(now() - since)),
+        uncommitted_ms: status.load.oldest_uncommitted.map_or(0, |since| millis(now() - since)),
         expiry_lag_ms: millis(status.load.expiry_lag),
         log_copies: match status.role {
             PartitionRole::Leader => log_copies(&status.log_copies),

@@ -173,7 +173,7 @@ impl Member {
     /// The number of partitions of the cluster; 0 until this node knows it.
     pub fn partition_count(&self) -> u16 {
         let view = self.metadata.view();
-        (view.cluster.as_ref()).map_or(0, |cluster| cluster.partitions)
+        view.cluster.as_ref().map_or(0, |cluster| cluster.partitions)
     }
 }
 

@@ -153,7 +153,7 @@ impl Figures {
     /// The totals as metrics. `labels` are those of the node, as `name="value"` with commas between them.
     pub fn to_prometheus(&self, labels: &str) -> String {
         let book = self.book();
-        let totals = (book.series.iter()).map(|(names, series)| (names.clone(), series.total.clone()));
+        let totals = book.series.iter().map(|(names, series)| (names.clone(), series.total.clone()));
         let totals: Vec<_> = totals.collect();
         drop(book);
         prometheus::write(&totals, labels)
@@ -191,7 +191,7 @@ impl Book {
         let (at, periods) = recent.take();
         for ((service, handler, deployment), period) in periods {
             let subject = Subject { service: &service, handler: &handler, deployment };
-            (self.series_of(subject, at)).count(at, |sum| sum.add(&period));
+            self.series_of(subject, at).count(at, |sum| sum.add(&period));
         }
     }
 
@@ -212,7 +212,7 @@ impl Book {
 
     fn position(&self, subject: Subject<'_>) -> Result<usize, usize> {
         let wanted = (subject.service, subject.handler, subject.deployment);
-        (self.series).binary_search_by(|((service, handler, id), _)| (&**service, &**handler, *id).cmp(&wanted))
+        self.series.binary_search_by(|((service, handler, id), _)| (&**service, &**handler, *id).cmp(&wanted))
     }
 
     fn series_of(&mut self, mut subject: Subject<'_>, now: Timestamp) -> &mut Series {

@@ -28,10 +28,12 @@ pub(crate) fn write(totals: &[(Names, Period)], of_node: &str) -> String {
     }
     let head = |name: &str, kind: &str, help: &str| format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
     let mut completions = head(COMPLETIONS, "counter", "Completed invocations by outcome: succeeded or failed.");
-    let mut plain = PLAIN.map(|(name, help, _)| match name.ends_with("_total") {
-        true => head(name, "counter", help),
-        false => head(name, "gauge", help),
-    });
+    let mut plain =
+        PLAIN.map(
+            |(name, help, _)| {
+                if name.ends_with("_total") { head(name, "counter", help) } else { head(name, "gauge", help) }
+            },
+        );
     let mut durations = head(DURATION, "histogram", "Time from when an invocation was due until it completed.");
     for ((service, handler, deployment), total) in totals {
         let deployment = deployment.map(|id| id.to_string()).unwrap_or_default();

@@ -58,7 +58,7 @@ impl Recent {
     pub(crate) fn period(&mut self, wanted: (&str, &str, Option<DeploymentId>), now: Timestamp) -> &mut Period {
         self.at = now;
         let position =
-            (self.periods).binary_search_by(|((service, handler, id), _)| (&**service, &**handler, *id).cmp(&wanted));
+            self.periods.binary_search_by(|((service, handler, id), _)| (&**service, &**handler, *id).cmp(&wanted));
         let index = position.unwrap_or_else(|index| {
             let names = (wanted.0.to_owned(), wanted.1.to_owned(), wanted.2);
             self.periods.insert(index, (names, Period::default()));

@@ -125,8 +125,8 @@ impl Report {
     /// The same, complemented by the [`Review`] of the ramp, and that review.
     pub fn reviewed(&self, candidate: DeploymentId, ramp: &Ramp) -> (Evidence, Option<&Review>) {
         let mut evidence = self.counted(candidate, ramp);
-        let review = (self.reviews.iter())
-            .find(|it| it.candidate == candidate.to_string() && it.started_at == ramp.started_at.0);
+        let review =
+            self.reviews.iter().find(|it| it.candidate == candidate.to_string() && it.started_at == ramp.started_at.0);
         if let Some(review) = review {
             evidence.complement(&evidence_of(&review.stored, candidate, ramp));
         }
@@ -196,7 +196,7 @@ impl Period {
             &other.state_bytes,
             &other.replayed_bytes,
         ];
-        for (sum, term) in (sums.into_iter().zip(terms)).chain(self.durations.iter_mut().zip(&other.durations)) {
+        for (sum, term) in sums.into_iter().zip(terms).chain(self.durations.iter_mut().zip(&other.durations)) {
             *sum = sum.saturating_add(*term);
         }
     }

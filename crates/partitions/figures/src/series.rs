@@ -47,7 +47,7 @@ impl Series {
 
     /// Also drops the periods that a wrong clock has put into the future.
     fn age(&mut self, now: Timestamp) {
-        (self.periods).retain(|at, _| now.0.abs_diff(*at) <= KEPT_MS);
+        self.periods.retain(|at, _| now.0.abs_diff(*at) <= KEPT_MS);
         let fine = now.0.saturating_sub(FINE_MS);
         let mut recent = self.periods.split_off(&(fine - fine % COARSE_PERIOD_MS));
         self.periods = joined(self.periods.values(), COARSE_PERIOD_MS);

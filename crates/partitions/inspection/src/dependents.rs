@@ -52,10 +52,7 @@ pub async fn dependents(
             })
             .await?;
     }
-    match found.waiting.is_empty() {
-        true => stored_dependents(client, schema, deployment).await,
-        false => Ok(found),
-    }
+    if found.waiting.is_empty() { stored_dependents(client, schema, deployment).await } else { Ok(found) }
 }
 
 async fn stored_dependents(

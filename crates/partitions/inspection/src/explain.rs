@@ -120,16 +120,13 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
                 further = links_of(client, next, path.len()).await?;
             }
         }
-        let is_better = (best.last()).is_none_or(|(_, cause)| needs_repair && !cause.needs_repair());
+        let is_better = best.last().is_none_or(|(_, cause)| needs_repair && !cause.needs_repair());
         if further.is_empty() && is_better {
             best.clone_from(&path);
         }
         pending.extend(further);
     }
-    let end = match LINKS_MAX < best.len() {
-        true => ChainEnd::Cut,
-        false => ChainEnd::Cause,
-    };
+    let end = if LINKS_MAX < best.len() { ChainEnd::Cut } else { ChainEnd::Cause };
     best.truncate(LINKS_MAX);
     Ok(Chain { links: best, end, is_complete })
 }

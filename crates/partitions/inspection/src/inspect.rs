@@ -117,7 +117,7 @@ impl Inspected {
             key: info.target.key.clone(),
             handler: info.target.handler.clone(),
             // A journal with only the input fits each version.
-            protocol: (protocol.and_then(ProtocolVersion::from_number)).unwrap_or(ProtocolVersion::MIN),
+            protocol: protocol.and_then(ProtocolVersion::from_number).unwrap_or(ProtocolVersion::MIN),
             random_seed: row.random_seed,
             scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
             limit_key: row.flow.as_ref().and_then(|flow| flow.limit_key.clone()),
@@ -138,7 +138,7 @@ impl Inspected {
 
     /// The awakeables for which the handler is known to wait. SDKs before protocol 7 tell that only when they suspend.
     pub fn awakeables(&self) -> Vec<AwakeableId> {
-        let signals = (self.awaited.iter().flatten()).filter_map(NotificationId::awakeable);
+        let signals = self.awaited.iter().flatten().filter_map(NotificationId::awakeable);
         signals.map(|signal| self.awakeable(signal)).collect()
     }
 
@@ -153,7 +153,7 @@ impl Inspected {
     pub fn may_await_awakeable(&self) -> bool {
         let last = self.stored.row.last_awakeable;
         let mut awaited = (NotificationId::FIRST_AWAKEABLE..=last).map(NotificationId::Signal);
-        let mut completed = (self.outline.results.keys()).filter_map(NotificationId::awakeable);
+        let mut completed = self.outline.results.keys().filter_map(NotificationId::awakeable);
         self.hides_wait()
             || !self.awakeables().is_empty()
             || awaited.any(|id| !self.has_result(&id))
@@ -165,7 +165,7 @@ impl Inspected {
     /// Whether its attempt may have ended in a wait that it has not reported.
     fn hides_wait(&self) -> bool {
         let Stored { info, row, .. } = &self.stored;
-        let has_trees = (row.pinned.as_ref()).is_some_and(|it| u32::from(ProtocolVersion::V7.number()) <= it.protocol);
+        let has_trees = row.pinned.as_ref().is_some_and(|it| u32::from(ProtocolVersion::V7.number()) <= it.protocol);
         match &info.last_failure {
             _ if self.awaited.is_some() => false,
             // The handler has thrown an error, so that it did not wait.
@@ -182,7 +182,7 @@ impl Inspected {
         let prefix = &example[..example.len() - 7];
         self.journal.iter().any(|entry| {
             let text = String::from_utf8_lossy(&entry.payload);
-            let ids = (text.match_indices(prefix)).filter_map(|(at, _)| text.get(at..at + example.len()));
+            let ids = text.match_indices(prefix).filter_map(|(at, _)| text.get(at..at + example.len()));
             ids.flat_map(str::parse).any(|id: AwakeableId| !self.has_result(&NotificationId::Signal(id.signal)))
         })
     }

@@ -63,7 +63,7 @@ impl Outline {
                 (completion, OpenStep::Call { callee, is_keyed })
             }
             Command::Call(call) => {
-                (self.unnamed_calls).insert(call.invocation_id_completion, call.completion);
+                self.unnamed_calls.insert(call.invocation_id_completion, call.completion);
                 let (callee, is_keyed) = (None, !call.key.is_empty());
                 (call.completion, OpenStep::Call { callee, is_keyed })
             }

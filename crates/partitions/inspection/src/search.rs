@@ -114,10 +114,7 @@ pub async fn search_page(
         }
         let visit = |stored: Stored| {
             page.extend(Some(stored).filter(|stored| may_read(&stored.info)));
-            match page.len() < limit {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
-            }
+            if page.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
         visit_matches(client, search, partition, after, visit).await?;
     }
@@ -202,7 +199,7 @@ async fn candidates(
     let of_keys: BTreeSet<_> = names.iter().map(|name| PartitionKey::of_key(name)).filter(owned).collect();
     ids.retain(|id: &InvocationId| owned(&id.partition_key()) && !of_keys.contains(&id.partition_key()));
     let prefixes =
-        (of_keys.iter().map(|key| keys::ids_of(Table::Invocation, *key))).chain(ids.iter().map(keys::invocation));
+        of_keys.iter().map(|key| keys::ids_of(Table::Invocation, *key)).chain(ids.iter().map(keys::invocation));
     let prefixes: BTreeSet<_> = prefixes.collect();
     let ranges = prefixes.into_iter().map(|prefix| prefix.clone()..keys::prefix_end(&prefix));
     Ok(Some((ranges.collect(), until)))
@@ -221,19 +218,19 @@ fn between(ranges: Vec<Range<Bytes>>, after: Option<InvocationId>, until: Option
     let behind = |id: InvocationId| only_key(keys::invocation(&id)).end;
     let start = after.map_or(Bytes::new(), behind);
     let end = until.map_or(keys::table_end(Table::Invocation), behind);
-    let ranges = (ranges.into_iter()).map(|it| it.start.max(start.clone())..it.end.min(end.clone()));
+    let ranges = ranges.into_iter().map(|it| it.start.max(start.clone())..it.end.min(end.clone()));
     ranges.filter(|range| range.start < range.end).collect()
 }
 
 impl Search {
     fn matches(&self, stored: &Stored) -> bool {
         let (info, target) = (&stored.info, &stored.info.target);
-        (self.service.as_ref()).is_none_or(|service| *service == target.service)
+        self.service.as_ref().is_none_or(|service| *service == target.service)
             && (self.key.is_none() || self.key == target.key)
-            && (self.handler.as_ref()).is_none_or(|handler| *handler == target.handler)
+            && self.handler.as_ref().is_none_or(|handler| *handler == target.handler)
             && self.status.is_none_or(|status| status.matches(info))
             && self.deployment.is_none_or(|it| stored.deployment() == Some(it))
-            && (self.name.as_deref()).is_none_or(|name| has_name(stored, name))
+            && self.name.as_deref().is_none_or(|name| has_name(stored, name))
             && self.incident.is_none_or(|it| incident_of(stored) == Some(it))
     }
 }
@@ -241,7 +238,7 @@ impl Search {
 fn has_name(stored: &Stored, text: &str) -> bool {
     let (info, target) = (&stored.info, &stored.info.target);
     let is_label = |(name, value): (&str, &str)| {
-        value == text || (text.split_once('=')).is_some_and(|it| it.0.eq_ignore_ascii_case(name) && it.1 == value)
+        value == text || text.split_once('=').is_some_and(|it| it.0.eq_ignore_ascii_case(name) && it.1 == value)
     };
     let is_key = |key: &str| {
         let rest = text.strip_prefix(&target.service).and_then(|it| it.strip_prefix('/')?.strip_prefix(key));

@@ -31,7 +31,7 @@ pub async fn stranded(
     let statuses = vec![Status::Invoked, Status::Suspended];
     for_each_invocation(client, Vec::from_iter(services), statuses, |stored| {
         // Without a stored step, the next attempt goes to the current deployment.
-        let running_at = (stored.attempt.deployment).filter(|_| stored.attempt.in_flight);
+        let running_at = stored.attempt.deployment.filter(|_| stored.attempt.in_flight);
         let target = &stored.info.target;
         if let Some(id) = stored.info.deployment.or(running_at)
             && withdrawn.contains(&(id, target.service.clone()))

@@ -78,7 +78,7 @@ impl Invoker {
             idle_limits: IdleLimits::default(),
             request_limits: RequestLimits::default(),
             outages: probes::outages(shared.clone()),
-            _key_reloader: (options.identity.clone()).map(|identity| {
+            _key_reloader: options.identity.clone().map(|identity| {
                 let reloads = identity.reload_on_change(RELOAD_INTERVAL);
                 let reloads = abide_supervisor::guard("request identity", reloads);
                 AbortOnDropHandle::new(tokio::spawn(reloads))

@@ -173,7 +173,7 @@ impl Outages {
 
     fn remove(&self, entries: &mut BTreeMap<DeploymentId, Entry>, id: DeploymentId) {
         entries.remove(&id);
-        (self.has_entries).store(!entries.is_empty(), Ordering::Relaxed);
+        self.has_entries.store(!entries.is_empty(), Ordering::Relaxed);
     }
 
     /// The next probe for the entry with `demand`. `None` if that entry is gone.

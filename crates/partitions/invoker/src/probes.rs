@@ -36,7 +36,7 @@ async fn watch(shared: Weak<Shared>, id: DeploymentId, demand: Weak<()>) {
         if probe != Probe::Attempts {
             let probed = timeout(PROBE_TIMEOUT, send(&shared, &schema, deployment, probe)).await;
             let timed_out = |_| Err(ConnectError::TimedOut(PROBE_TIMEOUT).to_string());
-            (shared.outages).probed(id, probe, probed.unwrap_or_else(timed_out));
+            shared.outages.probed(id, probe, probed.unwrap_or_else(timed_out));
         }
     }
 }

@@ -462,7 +462,7 @@ fn into_command(invocation: NewInvocation) -> state::Invoke {
         invoked_by: Bytes::new(),
         request_id: request_id(),
         flow: invocation.flow.map(|flow| Box::new(flow.into())),
-        trace: (invocation.trace).map(|trace| Box::new(trace.as_ref().into())),
+        trace: invocation.trace.map(|trace| Box::new(trace.as_ref().into())),
         client: invocation.client.unwrap_or_default(),
         ..Default::default()
     }

@@ -208,7 +208,7 @@ impl FakePartitions {
     /// Answers with the input of the call. The call ends early if the client stops waiting.
     fn call(&self, invoke: state::Invoke, responder: Responder) {
         let target = InvocationTarget::from(&invoke.target.clone().unwrap_or_default());
-        if (target.key.as_ref()).is_some_and(|key| key.starts_with(OVERLOADED_KEYS)) {
+        if target.key.as_ref().is_some_and(|key| key.starts_with(OVERLOADED_KEYS)) {
             return responder.answer(Response::Refused(crate::Refusal::Key));
         }
         let waits = target.key.as_deref() == Some(WAITING_KEY);

@@ -163,10 +163,8 @@ impl Service {
         // Of several changes of an instance, the last one counts.
         let mut last = BTreeMap::new();
         for change in changes {
-            let instance = match change.instance.is_empty() {
-                true => None,
-                false => Some(Arc::new(Instance::decode(change.instance)?)),
-            };
+            let instance =
+                if change.instance.is_empty() { None } else { Some(Arc::new(Instance::decode(change.instance)?)) };
             last.insert(change.id, instance);
         }
         let mut state = self.state.lock();
@@ -213,9 +211,9 @@ fn difference(before: &[Arc<Instance>], after: &[Arc<Instance>]) -> InstanceUpda
         let place = list.binary_search_by(|known| known.id.as_str().cmp(id));
         place.ok().map(|place| list[place].position)
     };
-    let registered = (after.iter()).filter(|instance| find(before, &instance.id) != Some(instance.position)).cloned();
+    let registered = after.iter().filter(|instance| find(before, &instance.id) != Some(instance.position)).cloned();
     let removed =
-        (before.iter()).filter(|instance| find(after, &instance.id).is_none()).map(|instance| instance.id.clone());
+        before.iter().filter(|instance| find(after, &instance.id).is_none()).map(|instance| instance.id.clone());
     InstanceUpdate { registered: registered.collect(), removed: removed.collect(), text: SharedText::default() }
 }
 

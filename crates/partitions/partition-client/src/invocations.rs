@@ -51,10 +51,7 @@ impl PartitionClient {
             self.for_each_row(partition, request.clone(), |row| {
                 let info = read(partition, row, now)?;
                 found.extend(info.filter(|info| matches(&filter, info) && may_read(info)));
-                Ok(match found.len() < limit {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(()),
-                })
+                Ok(if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             })
             .await?;
             if limit <= found.len() {
@@ -181,7 +178,7 @@ impl Stored {
 
     /// The names and values of its labels.
     pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
-        (self.row.labels.iter()).map(|label| (label.key.as_str(), label.value.as_str()))
+        self.row.labels.iter().map(|label| (label.key.as_str(), label.value.as_str()))
     }
 
     /// The deployment to which it is pinned, or else that of its last attempt.
@@ -245,8 +242,8 @@ impl InvocationStatus {
 }
 
 fn matches(filter: &InvocationFilter, info: &InvocationInfo) -> bool {
-    (filter.service.as_ref()).is_none_or(|service| *service == info.target.service)
-        && (filter.key.as_ref()).is_none_or(|key| Some(key) == info.target.key.as_ref())
+    filter.service.as_ref().is_none_or(|service| *service == info.target.service)
+        && filter.key.as_ref().is_none_or(|key| Some(key) == info.target.key.as_ref())
         && filter.status.is_none_or(|status| status == info.status)
 }
 

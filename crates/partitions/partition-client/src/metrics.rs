@@ -55,10 +55,7 @@ impl ClientMetrics {
 
     /// Counts an attempt to send a new invocation to a leader.
     pub(crate) fn routed(&self, is_local: bool) {
-        match is_local {
-            true => self.routed_locally.increment(1),
-            false => self.forwarded.increment(1),
-        }
+        if is_local { self.routed_locally.increment(1) } else { self.forwarded.increment(1) }
     }
 
     pub(crate) fn ended(&self, partition: PartitionId, how: AttemptResult) {

@@ -25,7 +25,7 @@ impl PartitionClient {
             return Ok(None);
         }
         let prefixes: BTreeSet<_> = names.iter().map(|name| keys::named(name)).collect();
-        let ranges = (prefixes.iter()).map(|prefix| prefix.clone()..keys::prefix_end(prefix));
+        let ranges = prefixes.iter().map(|prefix| prefix.clone()..keys::prefix_end(prefix));
         let state = only_key(keys::table_start(Table::Name));
         let request = page_of(std::iter::once(state).chain(ranges).collect());
         let mut found = None;

@@ -79,7 +79,7 @@ impl PartitionClient {
         })
         .await?;
         let Some(key) = key else { return Ok(None) };
-        let entry = (self.row(partition, key).await?).map(|row| decode_entry(partition, row));
+        let entry = self.row(partition, key).await?.map(|row| decode_entry(partition, row));
         Ok(entry.transpose()?.and_then(|entry| entry.output_payload()))
     }
 

@@ -119,7 +119,7 @@ impl<'a> Merged<'a> {
         // Behind this position, other partitions would have invocations and this one would not.
         let filter = self.filter;
         let is_known =
-            |listed: &Listed| (self.forgotten).is_none_or(|forgotten| filter.compare(listed, &forgotten).is_lt());
+            |listed: &Listed| self.forgotten.is_none_or(|forgotten| filter.compare(listed, &forgotten).is_lt());
         latest.retain(is_known);
         latest.sort_unstable_by(|one, other| filter.compare(one, other));
         let has_more = self.has_more || filter.limit < latest.len();

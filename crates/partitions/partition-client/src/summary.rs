@@ -30,10 +30,7 @@ impl SummaryFilter {
     /// Compares two positions: the one that is listed first is less.
     #[must_use]
     pub fn compare(&self, one: &Listed, other: &Listed) -> Ordering {
-        match self.oldest_first {
-            true => one.cmp(other),
-            false => other.cmp(one),
-        }
+        if self.oldest_first { one.cmp(other) } else { other.cmp(one) }
     }
 }
 

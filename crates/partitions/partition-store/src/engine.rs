@@ -104,7 +104,7 @@ impl Settings {
 
     /// Makes closing the database lose what is not in files, as a crash does.
     pub fn lose_memory_on_close(&mut self) {
-        let database = (self.database).get_options_from_string("avoid_flush_during_shutdown=true");
+        let database = self.database.get_options_from_string("avoid_flush_during_shutdown=true");
         self.database = database.expect("the option is constant and supported by the linked RocksDB");
     }
 }
@@ -132,7 +132,7 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize, parallelism: 
     options.set_max_background_jobs(i32::try_from(parallelism.background_jobs).unwrap_or(i32::MAX));
     options.set_max_subcompactions(u32::try_from(parallelism.sub_compactions).unwrap_or(u32::MAX));
     options.set_max_open_files(i32::try_from(open_files_max).unwrap_or(i32::MAX));
-    let file_shards = (parallelism.cache_shards).min((open_files_max / FILES_PER_SHARD).max(4));
+    let file_shards = parallelism.cache_shards.min((open_files_max / FILES_PER_SHARD).max(4));
     options.set_table_cache_num_shard_bits(shard_bits(file_shards));
     // Do not read table files when opening, because a restarted node has to serve requests within a
     // second.

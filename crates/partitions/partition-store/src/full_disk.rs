@@ -19,6 +19,6 @@ pub(crate) struct FullDisk {
 impl FullDisk {
     /// The time within which changes must be flushed, if a full disk limits it.
     pub(crate) fn flush_limit(&self) -> Option<Duration> {
-        (self.is_full.load(Ordering::Relaxed)).then_some(FLUSH_WITHIN)
+        self.is_full.load(Ordering::Relaxed).then_some(FLUSH_WITHIN)
     }
 }

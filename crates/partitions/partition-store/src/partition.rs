@@ -153,7 +153,7 @@ impl PartitionStore {
             return Ok(());
         }
         self.join_writer(true)?;
-        (self.shared.write_frozen()).map_err(|source| self.shared.error("write rows", source))?;
+        self.shared.write_frozen().map_err(|source| self.shared.error("write rows", source))?;
         let mut current = self.shared.current.lock();
         current.active = Arc::default();
         current.applied = current.spilled;
@@ -212,10 +212,7 @@ impl PartitionStore {
         let key = key.into();
         let mut current = self.shared.current.lock();
         current.settled = false;
-        let below = match current.tables.contains(Tables::of(&key)) {
-            true => Below::Likely,
-            false => Below::Absent,
-        };
+        let below = if current.tables.contains(Tables::of(&key)) { Below::Likely } else { Below::Absent };
         Arc::make_mut(&mut current.active).delete(&key, below);
     }
 
@@ -569,7 +566,7 @@ mod tests {
     fn a_preloaded_row_is_in_memory_and_can_be_deleted() {
         let dir = tempfile::tempdir().expect("a directory");
         let stores = PartitionStores::open(dir.path(), StoreOptions::default());
-        let mut store = (stores.expect("a new database").partition(PartitionId(1))).expect("a new partition");
+        let mut store = stores.expect("a new database").partition(PartitionId(1)).expect("a new partition");
         store.put(vec![1, 1], "row");
         store.set_applied(Lsn(1));
         store.flush().expect("the disk has room");

@@ -92,7 +92,7 @@ impl PartitionStore {
         }
         assert!(self.load == Load::Beside, "a load must be begun first");
         self.write_replacement([(APPLIED_KEY, &encode_applied(applied, history)[..])])?;
-        let flushed = (self.shared.stores).make_durable(self.shared.replacement_name());
+        let flushed = self.shared.stores.make_durable(self.shared.replacement_name());
         flushed.map_err(|source| self.shared.other_error("flush a replacement", source))?;
         self.verify_replacement()?;
         self.load = Load::installing();
@@ -134,7 +134,7 @@ impl PartitionStore {
         let shared = Arc::clone(&self.shared);
         let failed = |source| shared.other_error("read a replacement", source);
         let db = shared.stores.db();
-        let replacement = (shared.stores.family(shared.replacement_name())).map_err(failed)?;
+        let replacement = shared.stores.family(shared.replacement_name()).map_err(failed)?;
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         let mut rows = db.raw_iterator_cf_opt(&replacement, options);
@@ -152,7 +152,8 @@ impl PartitionStore {
             return Ok(());
         }
         let row = db.get_cf(&replacement, APPLIED_KEY).map_err(failed)?;
-        let (applied, history) = (row.and_then(|row| decode_applied(&row).ok()))
+        let (applied, history) = row
+            .and_then(|row| decode_applied(&row).ok())
             .ok_or_else(|| shared.bare_error("find the applied record of a replacement"))?;
         self.finish_own(applied, history)?;
         shared.flush(true)?;
@@ -230,25 +231,27 @@ impl PartitionStore {
     }
 
     fn drop_replacement(&self) -> Result<(), StoreError> {
-        let dropped = (self.shared.stores).drop_family(self.shared.replacement_name());
+        let dropped = self.shared.stores.drop_family(self.shared.replacement_name());
         dropped.map_err(|source| self.shared.other_error("drop a replacement", source))
     }
 
     fn write_replacement<'r>(&self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<(), StoreError> {
         let shared = &self.shared;
         let failed = |source| shared.other_error("write a replacement", source);
-        let family = (shared.stores.family(shared.replacement_name())).map_err(failed)?;
+        let family = shared.stores.family(shared.replacement_name()).map_err(failed)?;
         let mut batch = WriteBatch::default();
         for (key, value) in rows {
             batch.put_cf(&family, key, value);
         }
-        (shared.stores.db().write_opt(batch, &without_wal())).map_err(failed)
+        shared.stores.db().write_opt(batch, &without_wal()).map_err(failed)
     }
 
     fn write_own<'r>(&self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<(), StoreError> {
         let shared = &self.shared;
         let mut tables = shared.current.lock().tables;
-        let family = (shared.stores.family(shared.family_name()))
+        let family = shared
+            .stores
+            .family(shared.family_name())
             .map_err(|source| shared.error("create a column family", source))?;
         let mut batch = WriteBatch::default();
         let mut wants_blobs = false;
@@ -257,8 +260,8 @@ impl PartitionStore {
             tables.insert(Tables::of(key));
             batch.put_cf(&family, key, value);
         }
-        (shared.blobs.lock()).adjust(shared.stores.db(), &family, wants_blobs);
-        (shared.stores.db()).write_opt(batch, &without_wal()).map_err(|source| shared.error("load rows", source))?;
+        shared.blobs.lock().adjust(shared.stores.db(), &family, wants_blobs);
+        shared.stores.db().write_opt(batch, &without_wal()).map_err(|source| shared.error("load rows", source))?;
         shared.current.lock().tables = tables;
         Ok(())
     }

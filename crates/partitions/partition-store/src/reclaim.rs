@@ -41,7 +41,7 @@ impl PartitionStores {
     /// Tells the stores whether their disk is full. While it is, they flush their changes within seconds, so that
     /// [`Self::reclaim`] finds the deletions and the logs can be trimmed.
     pub fn set_disk_full(&self, is_full: bool) {
-        (self.full_disk.is_full).store(is_full, Ordering::Relaxed);
+        self.full_disk.is_full.store(is_full, Ordering::Relaxed);
     }
 
     /// Compacts the open, intact partitions whose compaction fits into `room`, which returns the bytes that may be used
@@ -54,7 +54,7 @@ impl PartitionStores {
         let names = self.intact_partitions().map(family_name);
         let mut families: Vec<_> = names.filter_map(|it| self.db().cf_handle(&it)).collect();
         families.sort_by_cached_key(|family| self.step_bytes(family));
-        let results = (families.iter()).map(|it| self.reclaim_family(it, &EVERYTHING, room));
+        let results = families.iter().map(|it| self.reclaim_family(it, &EVERYTHING, room));
         results.filter_map(Result::err).min().map_or(Ok(()), Err)
     }
 
@@ -91,9 +91,10 @@ impl PartitionStores {
             let deleted = self.deleted_pieces.lock().counts.insert(partition, 0);
             // The sizes of deleted pieces are unknown, because a deletion reads nothing.
             let most = deleted.map_or(blobs, |count| blobs.min(count * LEAF_BYTES_MAX as u64));
-            let keys = match is_due || is_half_deleted(&files, partition) {
-                true => Some(&EVERYTHING),
-                false => Some(&pieces).filter(|_| all / 4 < most),
+            let keys = if is_due || is_half_deleted(&files, partition) {
+                Some(&EVERYTHING)
+            } else {
+                Some(&pieces).filter(|_| all / 4 < most)
             };
             if keys.is_none_or(|keys| self.reclaim_family(&family, keys, room).is_err()) {
                 self.note_deleted_pieces(partition, deleted.unwrap_or(0));
@@ -148,13 +149,13 @@ impl PartitionStores {
             }
         };
         set(overrides.iter().map(|it| (it.0, it.1)).collect());
-        (self.db()).compact_range_cf_opt(family, Some(&keys.start), Some(&keys.end), options);
+        self.db().compact_range_cf_opt(family, Some(&keys.start), Some(&keys.end), options);
         set(overrides.iter().map(|it| (it.0, it.2)).collect());
     }
 
     /// The most space that a compaction of the table files needs at one time.
     fn step_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
-        (self.number(family, "rocksdb.live-sst-files-size")).min(STEP_BYTES_MAX)
+        self.number(family, "rocksdb.live-sst-files-size").min(STEP_BYTES_MAX)
     }
 
     fn number(&self, family: &impl AsColumnFamilyRef, property: &str) -> u64 {

@@ -50,13 +50,13 @@ impl PartitionStore {
         let shared = self.shared.clone();
         let failed = |source| shared.other_error("list the files", source);
         // A compaction that is still running must not delete a file before its keys are read.
-        (shared.stores.db().disable_file_deletions()).map_err(failed)?;
+        shared.stores.db().disable_file_deletions().map_err(failed)?;
         let mut unreadable = Unreadable::default();
         let copied = shared
             .table_files(shared.family_name())
             .map_err(failed)
-            .and_then(|files| (files.iter()).try_for_each(|file| self.load_rows_of(file, &mut unreadable)));
-        (shared.stores.db().enable_file_deletions()).map_err(failed)?;
+            .and_then(|files| files.iter().try_for_each(|file| self.load_rows_of(file, &mut unreadable)));
+        shared.stores.db().enable_file_deletions().map_err(failed)?;
         copied.map(|()| unreadable)
     }
 
@@ -68,7 +68,7 @@ impl PartitionStore {
     pub fn keep_files(&self, now: Timestamp) -> Result<PathBuf, StoreError> {
         let files = self.shared.files();
         let files = files.map_err(|source| self.shared.other_error("list the files", source))?;
-        let aside = (self.shared.stores.dir()).with_extension(format!("salvaged-{}", now.0));
+        let aside = self.shared.stores.dir().with_extension(format!("salvaged-{}", now.0));
         let keep = |file: &PathBuf| {
             let kept = aside.join(file.file_name().unwrap_or_default());
             match fs::hard_link(file, &kept).or_else(|_| fs::copy(file, &kept).map(drop)) {
@@ -116,7 +116,7 @@ impl PartitionStore {
             return Ok(());
         };
         for block in 0..table.block_count() {
-            let (rows, is_intact) = (self.unless_damaged(table.rows(block))?).unwrap_or_default();
+            let (rows, is_intact) = self.unless_damaged(table.rows(block))?.unwrap_or_default();
             unreadable.has_unknown_keys |= !is_intact;
             let found = self.read_current(rows, unreadable)?;
             self.load(found.iter().map(|row| (&row.key[..], &row.value[..])))?;

@@ -70,12 +70,13 @@ impl Shared {
     /// Reads the applied LSN of a partition, which is empty if it does not exist. Damage is noted and is not an error.
     pub fn open(stores: Arc<PartitionStores>, partition: PartitionId) -> Result<Self, OpenError> {
         let health = stores.health(partition);
-        let note_damage = |source: rocksdb::Error| match is_damage(&source) {
-            true => {
+        let note_damage = |source: rocksdb::Error| {
+            if is_damage(&source) {
                 health.note_damage(source.into_string());
                 Ok(())
+            } else {
+                Err(open_error(stores.dir(), source))
             }
-            false => Err(open_error(stores.dir(), source)),
         };
         let family = family_name(partition);
         let (mut position, mut tables) = (Some((Lsn::ZERO, Epoch(0))), Tables::default());
@@ -227,7 +228,7 @@ impl Shared {
         // The rows are sorted, so each is inserted into the memtable next to the previous one.
         options.set_memtable_insert_hint_per_batch(true);
         db.write_opt(batch, &options)?;
-        (self.stores).note_deleted_pieces(self.partition, deleted_pieces);
+        self.stores.note_deleted_pieces(self.partition, deleted_pieces);
         let mut current = self.current.lock();
         current.frozen = None;
         current.spilled = frozen.applied;

@@ -120,9 +120,10 @@ impl PartitionStores {
         }
         current::restore(&dir)?;
         let has_files = dir.join(CURRENT_FILE).exists();
-        let mut families = match has_files {
-            true => Db::list_cf(&Options::default(), &dir).map_err(|source| open_error(&dir, source))?,
-            false => vec![DEFAULT_COLUMN_FAMILY_NAME.to_owned()],
+        let mut families = if has_files {
+            Db::list_cf(&Options::default(), &dir).map_err(|source| open_error(&dir, source))?
+        } else {
+            vec![DEFAULT_COLUMN_FAMILY_NAME.to_owned()]
         };
         let partitions = families.len().max(options.expected_partitions.into());
         let budget = Budget::of(options.memory_bytes, partitions);
@@ -175,7 +176,7 @@ impl PartitionStores {
         let _lock = PartitionLock::take(self, partition)?;
         // The replacement first: without the own family, the next start would install it.
         for name in [replacement_name(partition), family_name(partition)] {
-            (self.drop_family(&name)).map_err(|source| open_error(&self.dir, source))?;
+            self.drop_family(&name).map_err(|source| open_error(&self.dir, source))?;
         }
         self.health.lock().remove(&partition);
         Ok(())
@@ -209,10 +210,7 @@ impl PartitionStores {
 
     /// Deletes a column family with all its rows, if it exists.
     pub(crate) fn drop_family(&self, name: &str) -> Result<(), rocksdb::Error> {
-        match self.db.cf_handle(name).is_some() {
-            true => self.db.drop_cf(name),
-            false => Ok(()),
-        }
+        if self.db.cf_handle(name).is_some() { self.db.drop_cf(name) } else { Ok(()) }
     }
 
     /// Waits until the rows that were written to a column family survive a crash.
@@ -284,7 +282,7 @@ impl PartitionStores {
             let everything = None::<&[u8]>;
             // Skip partitions that were dropped meanwhile.
             if let Some(family) = self.db.cf_handle(&family_name(partition)) {
-                (self.db).compact_range_cf(&family, everything, everything);
+                self.db.compact_range_cf(&family, everything, everything);
             }
         }
     }
@@ -326,7 +324,7 @@ impl PartitionStores {
 
     /// Whether a failure has stopped all writes. RocksDB recovers by itself only from a full disk.
     pub(crate) fn is_read_only(&self) -> bool {
-        (self.try_write()).is_err_and(|it| it.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&it))
+        self.try_write().is_err_and(|it| it.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&it))
     }
 
     /// Whether damage has stopped all writes.
@@ -430,8 +428,5 @@ fn parse_family(name: &str) -> Option<PartitionId> {
 
 pub(crate) fn open_error(dir: &Path, source: rocksdb::Error) -> OpenError {
     let dir = dir.to_owned();
-    match is_damage(&source) {
-        true => OpenError::Corrupt { dir, source },
-        false => OpenError::Failed { dir, source },
-    }
+    if is_damage(&source) { OpenError::Corrupt { dir, source } } else { OpenError::Failed { dir, source } }
 }

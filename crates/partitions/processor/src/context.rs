@@ -137,14 +137,14 @@ impl Context {
 
     /// Sends a message to the leader of a partition. Nothing reports a lost message: the sender repeats it.
     pub(crate) fn post(&self, to: PartitionId, kind: wire::post::Kind) {
-        let leader = (self.views.borrow().partition_table.partitions.get(&to)).and_then(|entry| entry.leader);
+        let leader = self.views.borrow().partition_table.partitions.get(&to).and_then(|entry| entry.leader);
         let Some(leader) = leader else { return };
         let post = wire::Post { kind: Some(kind) };
         if leader.node == self.node.node {
             self.inbox.post(leader.node, post);
             return;
         }
-        let sent = (self.fabric).send(leader.node, Service::Partition, post.encode_to_vec().into());
+        let sent = self.fabric.send(leader.node, Service::Partition, post.encode_to_vec().into());
         if let Err(error) = sent {
             tracing::debug!(partition = %to, node = %leader.node, %error, "message not sent");
         }

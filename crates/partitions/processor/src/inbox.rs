@@ -53,7 +53,7 @@ impl Inbox {
     }
 
     pub(crate) fn insert(&self, partition: PartitionId, senders: Senders, reader: PartitionReader) {
-        (self.partitions.write()).insert(partition, Entry { senders, reader });
+        self.partitions.write().insert(partition, Entry { senders, reader });
     }
 
     pub(crate) fn remove(&self, partition: PartitionId) {
@@ -63,7 +63,7 @@ impl Inbox {
     /// Reads the rows of a partition of this node.
     pub(crate) fn reader(&self, partition: PartitionId) -> Option<PartitionReader> {
         let partitions = self.partitions.read();
-        (partitions.get(&partition)).map(|entry| entry.reader.clone())
+        partitions.get(&partition).map(|entry| entry.reader.clone())
     }
 
     /// Ends the transfers of state to other nodes, because they keep the stores open.
@@ -97,7 +97,7 @@ impl Inbox {
     fn ask_about_snapshots(&self, partition: PartitionId, request: wire::ArchiveRequest, responder: Responder) {
         let sender = {
             let partitions = self.partitions.read();
-            (partitions.get(&partition)).map(|entry| entry.senders.snapshot_requests.clone())
+            partitions.get(&partition).map(|entry| entry.senders.snapshot_requests.clone())
         };
         let Some(sender) = sender else {
             return responder.answer(Response::NotLeader);
@@ -161,7 +161,7 @@ impl Inbox {
 
     fn events_of(&self, partition: PartitionId) -> Option<Sender<Event>> {
         let partitions = self.partitions.read();
-        (partitions.get(&partition)).map(|entry| entry.senders.events.clone())
+        partitions.get(&partition).map(|entry| entry.senders.events.clone())
     }
 
     /// Serves a transfer beside the partition's task, which it must not delay.
@@ -173,7 +173,7 @@ impl Inbox {
         });
         match reader {
             Some((partition, reader)) => {
-                (self.transfers).serve(from, partition, &reader, fetch, reply);
+                self.transfers.serve(from, partition, &reader, fetch, reply);
             }
             None => reply.send(unavailable("the partition is not on this node")),
         }

@@ -86,7 +86,7 @@ pub struct ProcessorOptions {
 impl ProcessorOptions {
     /// The largest command. A larger one could not be replicated, and no later one either.
     pub(crate) fn command_bytes_max(&self) -> usize {
-        (self.message_bytes_max).saturating_sub(RECORDS_BYTES_MAX + HEADERS_BYTES_MAX)
+        self.message_bytes_max.saturating_sub(RECORDS_BYTES_MAX + HEADERS_BYTES_MAX)
     }
 }
 

@@ -139,7 +139,10 @@ pub(crate) fn abandoned_end(view: &View, partition: PartitionId) -> Option<Lsn> 
 
 fn abandoned(chain: &LogChain, replicas: &[NodeId]) -> Option<Lsn> {
     let left = |node: NodeId| !replicas.contains(&node);
-    (chain.segments().iter().rev())
+    chain
+        .segments()
+        .iter()
+        .rev()
         .filter_map(|segment| Some((segment.end()?, segment)))
         .find(|(_, segment)| segment.nodes().any(left))
         .map(|(end, _)| end)

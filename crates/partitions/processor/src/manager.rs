@@ -76,7 +76,7 @@ impl PartitionManager {
         let inbox = Arc::new(Inbox::new(&dependencies.options));
         dependencies.fabric.register(Service::Partition, inbox.clone());
         let figures = Arc::<Figures>::default();
-        (dependencies.fabric).register(Service::Figures, figures.clone());
+        dependencies.fabric.register(Service::Figures, figures.clone());
         let router = PartitionClient::new(
             dependencies.fabric.clone(),
             watch_leaders(dependencies.metadata.watch()),
@@ -143,7 +143,7 @@ impl PartitionManager {
 
     /// Whether the replica with this status could replace any other replica of the partition.
     pub fn has_caught_up(&self, partition: PartitionId, status: &PartitionStatus) -> bool {
-        (self.context.as_ref()).is_some_and(|context| replica::has_caught_up(context, partition, status))
+        self.context.as_ref().is_some_and(|context| replica::has_caught_up(context, partition, status))
     }
 
     /// The time since a replica of this node has last fetched data, also a file of a snapshot that is not loaded yet.
@@ -159,7 +159,7 @@ impl PartitionManager {
 
     /// The number of partitions that this node leads.
     pub fn leading(&self) -> usize {
-        (self.context.as_ref()).map_or(0, |context| context.statuses.leading())
+        self.context.as_ref().map_or(0, |context| context.statuses.leading())
     }
 
     /// Stops all partitions and waits until their stores are flushed.
@@ -203,7 +203,9 @@ impl Placement {
         let mut leftovers = Leftovers::new(self.client.clone(), stored);
         loop {
             let table = views.borrow_and_update().partition_table.clone();
-            let here: BTreeSet<PartitionId> = (table.partitions.iter())
+            let here: BTreeSet<PartitionId> = table
+                .partitions
+                .iter()
                 .filter(|(_, entry)| entry.holds(own))
                 .map(|(partition, _)| *partition)
                 .collect();
@@ -220,10 +222,7 @@ impl Placement {
             leftovers.update(&table, own);
             tokio::select! {
                 () = self.stop.cancelled() => break,
-                partition = leftovers.next() => match is_elsewhere(&table, partition, own) {
-                    true => self.delete(partition),
-                    false => leftovers.add(partition),
-                },
+                partition = leftovers.next() => if is_elsewhere(&table, partition, own) {self.delete(partition)} else {leftovers.add(partition)},
                 changed = views.changed() => if changed.is_err() {
                     break;
                 },
@@ -267,7 +266,7 @@ impl Placement {
         context.metrics.placed();
         let opened = self.stores.partition(partition).map(|store| {
             let (senders, incoming) = queues(&context.options);
-            (context.inbox).insert(partition, senders, store.reader());
+            context.inbox.insert(partition, senders, store.reader());
             Replica::new(context.clone(), metadata.clone(), store, incoming, stop.clone())
         });
         let stopped = stop.clone();

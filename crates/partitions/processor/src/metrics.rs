@@ -138,7 +138,7 @@ impl Metrics {
             takeovers_failed: counter!("abide_partition_takeovers_total", "outcome" => "failed"),
             takeover: histogram!("abide_partition_takeover_duration_seconds"),
             timers_fired: counter!("abide_timers_fired_total"),
-            refused: (Refusal::ALL).map(|it| counter!("abide_calls_refused_total", "reason" => it.name())),
+            refused: Refusal::ALL.map(|it| counter!("abide_calls_refused_total", "reason" => it.name())),
             outbox_sent: counter!("restate_partition_shuffle_message_total"),
             rebuilds: counter!("abide_partition_rebuilds_total"),
             copied_bytes: counter!("abide_partition_copied_bytes_total"),
@@ -300,9 +300,10 @@ impl Metrics {
 
     /// The log was taken over, or not.
     pub(crate) fn took_over(&self, took: Duration, done: bool) {
-        match done {
-            true => self.takeovers.increment(1),
-            false => self.takeovers_failed.increment(1),
+        if done {
+            self.takeovers.increment(1)
+        } else {
+            self.takeovers_failed.increment(1)
         }
         self.takeover.record(took);
     }

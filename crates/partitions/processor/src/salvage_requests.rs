@@ -33,7 +33,7 @@ impl SalvageRequests {
         let sender = partition.and_then(|partition| self.0.lock().get(&partition).cloned());
         match sender.as_ref().map(Sender::try_reserve) {
             Some(Ok(permit)) => permit.send(request),
-            _ => (request.reply).refuse("the replica does not run, or another salvage is waiting"),
+            _ => request.reply.refuse("the replica does not run, or another salvage is waiting"),
         }
     }
 }

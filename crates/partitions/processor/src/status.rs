@@ -172,9 +172,10 @@ impl LogCopies {
     /// Each copy, and for how long it has lacked a committed record. This is zero for a complete copy.
     pub fn iter(&self, now: Instant) -> impl Iterator<Item = (&LogCopy, Duration)> {
         self.copies.iter().map(move |copy| {
-            let behind = match copy.acknowledged < self.committed {
-                true => now.saturating_duration_since(copy.checkpoint.1),
-                false => Duration::ZERO,
+            let behind = if copy.acknowledged < self.committed {
+                now.saturating_duration_since(copy.checkpoint.1)
+            } else {
+                Duration::ZERO
             };
             (copy, behind)
         })

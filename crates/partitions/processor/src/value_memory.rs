@@ -62,7 +62,7 @@ impl Pool {
     fn pages_for(&self, bytes: usize) -> u32 {
         match bytes {
             ..=FREE_BYTES => 0,
-            _ => (u32::try_from(bytes.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX)).min(self.pages_max),
+            _ => u32::try_from(bytes.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX).min(self.pages_max),
         }
     }
 }

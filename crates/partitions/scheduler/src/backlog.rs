@@ -106,9 +106,10 @@ impl Scheduler {
         let has_arrived = self.entries.get(id).is_some_and(
             |entry| matches!(entry.seat, Some((to, Stage::Deferring(_))) if to == lane && entry.holds == 0),
         );
-        match has_arrived {
-            true => self.remove(id),
-            false => self.set_stored(id, Some(lane)),
+        if has_arrived {
+            self.remove(id)
+        } else {
+            self.set_stored(id, Some(lane))
         }
         has_arrived
     }
@@ -116,7 +117,7 @@ impl Scheduler {
     /// The row of an invocation is deleted.
     pub fn on_undeferred(&mut self, id: &InvocationId, lane: LaneId) {
         self.set_stored(id, None);
-        (self.lanes).change(lane, |it| it.rows.length = it.rows.length.saturating_sub(1));
+        self.lanes.change(lane, |it| it.rows.length = it.rows.length.saturating_sub(1));
         self.settle(lane);
     }
 
@@ -133,14 +134,14 @@ impl Scheduler {
             lane: id,
             from: lane.rows.unread.as_ref()?.from.clone(),
             count: self.window(lane).saturating_sub(lane.head.len()),
-            retries_deferred_at: (lane.description.retries).then_some(Timestamp(lane.rows.deferred_at)),
+            retries_deferred_at: lane.description.retries.then_some(Timestamp(lane.rows.deferred_at)),
         })
     }
 
     /// A lane was read up to `unread`.
     pub fn on_read(&mut self, id: LaneId, unread: Option<Unread>) {
         let head_min = self.window(&self.lanes[id]) / 2;
-        (self.lanes).change(id, |it| (it.rows.unread, it.rows.head_min) = (unread, head_min));
+        self.lanes.change(id, |it| (it.rows.unread, it.rows.head_min) = (unread, head_min));
     }
 
     /// Takes an [added](Self::add) invocation from the rows of its lane. If it is a retry, it has to `wait` this long.

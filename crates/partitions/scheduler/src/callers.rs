@@ -61,7 +61,7 @@ struct Caller {
 
 impl Caller {
     fn queues(&self) -> impl Iterator<Item = u64> + use<> {
-        let of_handler = (self.is_in_handler_queue).then_some(self.call.handler_queue);
+        let of_handler = self.is_in_handler_queue.then_some(self.call.handler_queue);
         self.call.key_queue.into_iter().chain(of_handler)
     }
 }
@@ -91,12 +91,12 @@ impl Callers {
 
     pub(crate) fn enter(&mut self, id: InvocationId, call: Admitted, handlers: &Handlers, now: Instant) {
         self.leave(&id);
-        let has_few = |key| (self.queues.get(&key)).is_none_or(|it| it.waiting.len() < self.few);
+        let has_few = |key| self.queues.get(&key).is_none_or(|it| it.waiting.len() < self.few);
         self.arrivals += 1;
         let caller = Caller {
             call,
             number: self.arrivals,
-            is_in_handler_queue: (call.key_queue).is_none_or(|key| call.is_shared && has_few(key)),
+            is_in_handler_queue: call.key_queue.is_none_or(|key| call.is_shared && has_few(key)),
             has_client: true,
         };
         for name in caller.queues() {
@@ -108,7 +108,7 @@ impl Callers {
                 overloaded_until: Mutex::default(),
             });
             queue.waiting.insert(caller.number, (now, queue.left));
-            (queue.on_node.iter_mut()).for_each(|part| part.set(queue.waiting.len()));
+            queue.on_node.iter_mut().for_each(|part| part.set(queue.waiting.len()));
         }
         self.calls.insert(id, caller);
     }
@@ -152,7 +152,7 @@ impl Callers {
             let queue = self.queues.get_mut(&name).expect("a call has its queues");
             queue.waiting.remove(&caller.number);
             queue.left += u64::from(is_progress);
-            (queue.on_node.iter_mut()).for_each(|part| part.set(queue.waiting.len()));
+            queue.on_node.iter_mut().for_each(|part| part.set(queue.waiting.len()));
             if queue.waiting.is_empty() {
                 self.queues.remove(&name);
             }

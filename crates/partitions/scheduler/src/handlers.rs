@@ -91,7 +91,7 @@ impl Handler {
             Gate::Sends => {
                 // The id of a lane without clients is its stored one.
                 let first = self.parked[gate as usize].iter().next()?;
-                (self.load.desertions.holds_sends(first.lane, now)).then(|| now + LOOK_AGAIN_AFTER)
+                self.load.desertions.holds_sends(first.lane, now).then(|| now + LOOK_AGAIN_AFTER)
             }
         }
     }
@@ -171,7 +171,7 @@ impl Handlers {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (HandlerId, &Handler)> {
-        (self.all.iter().enumerate()).map(|(index, handler)| (HandlerId(index), handler))
+        self.all.iter().enumerate().map(|(index, handler)| (HandlerId(index), handler))
     }
 }
 

@@ -30,7 +30,7 @@ impl Scheduler {
                 Stage::Held(_) | Stage::Deferring(_) => 0 < entry.holds,
                 Stage::BackingOff(at) => self.backing_off.contains(&(at, *id)),
                 Stage::Running(_) => {
-                    (lane.levels.iter()).for_each(|it| *levels.entry(it).or_default() += 1);
+                    lane.levels.iter().for_each(|it| *levels.entry(it).or_default() += 1);
                     true
                 }
             };

@@ -225,10 +225,7 @@ impl Keeper {
         subject.set_rate(limits, self.leases, self.begun, now);
         let free = limits.concurrency.map(|limit| {
             let running: u32 = subject.running.values().sum();
-            match knows_all {
-                true => limit.get().saturating_sub(running),
-                false => 0,
-            }
+            if knows_all { limit.get().saturating_sub(running) } else { 0 }
         });
         let patience = PATIENCE + self.leases.start.saturating_sub(LEASES.start);
         let mut grant = subject.grant(need, free, patience, now);
@@ -256,7 +253,7 @@ impl Keeper {
             return;
         }
         let (leases, begun) = (self.leases, self.begun);
-        (self.subjects).retain(|_, subject| !subject.is_unused(leases, begun, now));
+        self.subjects.retain(|_, subject| !subject.is_unused(leases, begun, now));
         self.subjects_max = SUBJECTS_MIN.max(2 * self.subjects.len());
     }
 }
@@ -296,9 +293,12 @@ impl Subject {
         let (places, mut parties) = (&self.line.places, BTreeSet::new());
         let own = &places[&leader];
         let earlier = places.values().filter(|other| other.rank() < own.rank());
-        let starts = earlier.map(|other| match other.stays_before(own, now) {
-            true => other.note.wanted,
-            false => u32::from(other.party == own.party || parties.insert(other.party)),
+        let starts = earlier.map(|other| {
+            if other.stays_before(own, now) {
+                other.note.wanted
+            } else {
+                u32::from(other.party == own.party || parties.insert(other.party))
+            }
         });
         starts.fold(0, u32::saturating_add)
     }
@@ -309,12 +309,12 @@ impl Subject {
         let Need { from, wanted, .. } = need;
         self.line.places.retain(|_, place| now < place.note.until);
         let until = now;
-        (self.line).join(from, need.claim, Waiter { wanted, until }, now);
+        self.line.join(from, need.claim, Waiter { wanted, until }, now);
         let (places, earlier) = (&self.line.places, self.starts_before(from, now));
         let rivals =
-            (places.iter()).filter(|(leader, other)| **leader != from && !places[&from].stays_before(other, now));
+            places.iter().filter(|(leader, other)| **leader != from && !places[&from].stays_before(other, now));
         let others = u32::try_from(rivals.count()).unwrap_or(u32::MAX);
-        let allowed = (self.bucket.as_ref()).map_or(u32::MAX, |bucket| bucket.available(now));
+        let allowed = self.bucket.as_ref().map_or(u32::MAX, |bucket| bucket.available(now));
         let available = allowed.min(free.unwrap_or(u32::MAX));
         if allowed < wanted {
             probe::reached(Probe::HeldByRate);
@@ -346,7 +346,7 @@ impl Subject {
         let (wanted, until) = (wanted - starts, now + ask_again + patience);
         match wanted {
             0 => self.line.leave(from),
-            _ => (self.line).join(from, need.claim, Waiter { wanted, until }, now),
+            _ => self.line.join(from, need.claim, Waiter { wanted, until }, now),
         }
         Grant { starts, ask_again, standing: None }
     }
@@ -380,10 +380,7 @@ impl Subject {
 
     /// The leaders that have to return their standing grants, because another one waits. They count until then.
     fn recall(&mut self) -> Vec<PartitionId> {
-        match self.line.places.is_empty() {
-            true => Vec::new(),
-            false => std::mem::take(&mut self.standing).into_iter().collect(),
-        }
+        if self.line.places.is_empty() { Vec::new() } else { std::mem::take(&mut self.standing).into_iter().collect() }
     }
 
     /// The first `count` leaders that wait, without `from`.

@@ -101,7 +101,7 @@ pub(crate) struct Lane {
 /// The levels of a scope with its limit key, the deepest first: `scope/level1/level2`, `scope/level1`, `scope`.
 pub(crate) fn levels_of(flow: &ConcurrencyScope) -> impl Iterator<Item = String> {
     let (scope, (first, second)) = (&flow.scope, flow.levels());
-    let deepest = (first.zip(second)).map(|(first, second)| format!("{scope}/{first}/{second}"));
+    let deepest = first.zip(second).map(|(first, second)| format!("{scope}/{first}/{second}"));
     let middle = first.map(|first| format!("{scope}/{first}"));
     [deepest, middle, Some(scope.clone())].into_iter().flatten()
 }
@@ -179,7 +179,7 @@ impl Lane {
     fn read_at(&self) -> Option<Instant> {
         let rows = &self.rows;
         let has_room = self.head.len() <= rows.head_min && self.backing_off <= rows.backing_off_max;
-        (rows.unread.as_ref().filter(|_| has_room)).map(|unread| unread.due)
+        rows.unread.as_ref().filter(|_| has_room).map(|unread| unread.due)
     }
 }
 

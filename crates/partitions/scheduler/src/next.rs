@@ -34,10 +34,10 @@ impl Scheduler {
     /// The next invocation that may start. It counts as running from now on.
     pub fn next(&mut self, now: Instant) -> Option<InvocationId> {
         self.tickets.advance(now);
-        let running = (self.lacks_slots).then(|| self.handlers.node.running());
+        let running = self.lacks_slots.then(|| self.handlers.node.running());
         while self.wants_slot() {
             let has_slot =
-                |turn: &Turn| (running.as_ref()).is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it));
+                |turn: &Turn| running.as_ref().is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it));
             let turn = self.turns.iter().find(has_slot)?;
             if let Some(position) = self.obstacle(turn) {
                 self.turns.remove(turn);
@@ -70,7 +70,7 @@ impl Scheduler {
         let quarter = running.values().sum::<usize>() / 4;
         let left_thirds = [3.0, 2.0, 1.0].into_iter().zip(counts);
         let mut left_thirds = left_thirds.filter(|(_, count)| quarter < *count);
-        (left_thirds.next()).is_none_or(|(thirds, _)| thirds / 3.0 < self.free_reserve)
+        left_thirds.next().is_none_or(|(thirds, _)| thirds / 3.0 < self.free_reserve)
     }
 
     /// Makes a lane wait for the first thing that keeps its head from starting, and returns that.
@@ -109,9 +109,10 @@ impl Scheduler {
     fn serve(&mut self, turn: Turn) -> Option<InvocationId> {
         let (lane, now) = (&self.lanes[turn.lane], self.tickets.now);
         let desertions = &self.handlers[lane.handler].load.desertions;
-        let first = match lane.clients == Clients::Any && desertions.on_call(lane.stored, lane.head.len(), now) {
-            true => lane.head.values().next_back(),
-            false => lane.head.values().next(),
+        let first = if lane.clients == Clients::Any && desertions.on_call(lane.stored, lane.head.len(), now) {
+            lane.head.values().next_back()
+        } else {
+            lane.head.values().next()
         };
         let id = *first.expect("a lane in turn has a head");
         debug_assert!(
@@ -119,9 +120,10 @@ impl Scheduler {
             "a lane delays each other party by one turn"
         );
         let is_retry = lane.description.retries;
-        match is_retry {
-            true => self.handlers[lane.handler].take_retry(&self.limits, now),
-            false => self.rules.enter(&lane.levels, now),
+        if is_retry {
+            self.handlers[lane.handler].take_retry(&self.limits, now)
+        } else {
+            self.rules.enter(&lane.levels, now)
         }
         let served = self.tickets.number();
         self.lanes.change(turn.lane, |lane| (lane.served, lane.has_pass) = (served, false));
@@ -170,7 +172,7 @@ impl Scheduler {
     /// Whether a running attempt counts toward a limit on concurrency. It then has to give up its place while it only
     /// waits for others, which may need that place.
     pub fn has_limited_place(&self, id: &InvocationId) -> bool {
-        (self.lane_of(id)).is_some_and(|lane| self.rules.limits_concurrency(&self.lanes[lane].levels))
+        self.lane_of(id).is_some_and(|lane| self.rules.limits_concurrency(&self.lanes[lane].levels))
     }
 
     /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.

@@ -57,10 +57,7 @@ impl Pace {
     /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.
     pub(crate) fn on_commit(&mut self, waited: Duration, is_full: bool, now: Instant) {
         self.waited = waited;
-        self.pressure.observe(match is_full {
-            true => waited.max(self.pressure.late()),
-            false => waited,
-        });
+        self.pressure.observe(if is_full { waited.max(self.pressure.late()) } else { waited });
         self.advance(false, now);
         self.pressure.adjust(self.recent(), now);
     }

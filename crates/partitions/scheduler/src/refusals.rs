@@ -142,6 +142,6 @@ impl Scheduler {
 
     /// An admitted call has created an invocation. It counts until that starts or is [removed](Self::remove).
     pub fn accept(&mut self, id: InvocationId, call: Admitted) {
-        (self.callers).enter(id, call, &self.handlers, self.tickets.now);
+        self.callers.enter(id, call, &self.handlers, self.tickets.now);
     }
 }

@@ -83,7 +83,9 @@ impl Rules {
     /// Lets pauses end at their dates after the time of day has jumped.
     pub(crate) fn set_time(&mut self, time: Timestamp, tickets: &mut Tickets) {
         self.context.clock = (tickets.now, time);
-        let moved = (self.levels.iter_mut())
+        let moved = self
+            .levels
+            .iter_mut()
             .filter_map(|(name, level)| level.set_time(name, &self.context).then(|| name.clone()));
         for name in moved.collect::<BTreeSet<_>>() {
             self.wake_one(&name, tickets);
@@ -91,9 +93,10 @@ impl Rules {
     }
 
     pub(crate) fn pause(&mut self, queue: QueueId, is_paused: bool) {
-        match is_paused {
-            true => self.paused.insert(queue),
-            false => self.paused.remove(&queue),
+        if is_paused {
+            self.paused.insert(queue)
+        } else {
+            self.paused.remove(&queue)
         };
     }
 
@@ -141,7 +144,7 @@ impl Rules {
     pub(crate) fn would_block(&self, levels: &[String], turn: Turn, now: Instant) -> bool {
         levels.iter().any(|name| {
             let new = || Level::new(name, &self.context).room(turn, now);
-            let room = (self.levels.get(name)).map_or_else(new, |level| level.room(turn, now));
+            let room = self.levels.get(name).map_or_else(new, |level| level.room(turn, now));
             matches!(room, Room::Full | Room::At(_))
         })
     }
@@ -215,14 +218,14 @@ impl Rules {
     ) -> Vec<(String, Need)> {
         let mut asked = Vec::new();
         if is_complete {
-            let counted = (self.levels.iter()).filter(|(_, level)| level.is_counted_by_keeper());
-            (self.asking).extend(counted.map(|(name, _)| name.clone()));
+            let counted = self.levels.iter().filter(|(_, level)| level.is_counted_by_keeper());
+            self.asking.extend(counted.map(|(name, _)| name.clone()));
         }
         for name in std::mem::take(&mut self.asking) {
             let Some(level) = self.levels.get_mut(&name) else {
                 continue;
             };
-            let lanes = (level.blocked.iter()).filter(|turn| level.pause(*turn, now).is_none());
+            let lanes = level.blocked.iter().filter(|turn| level.pause(*turn, now).is_none());
             let wanted = lanes.map(&wanted).sum::<usize>().min(WANTED_MAX) as u32;
             let need = Need {
                 from,

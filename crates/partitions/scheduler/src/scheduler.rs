@@ -117,10 +117,7 @@ impl Scheduler {
             return;
         };
         let (entry, found) = (&self.entries[id], &self.lanes[lane]);
-        let stage = match self.overflows(entry, found) {
-            true => Stage::Deferring(None),
-            false => entry.ready(entry.age),
-        };
+        let stage = if self.overflows(entry, found) { Stage::Deferring(None) } else { entry.ready(entry.age) };
         if self.rules.restricts(found.queue, &found.levels) {
             // Such a wait does not show an overload.
             self.callers.leave(id);
@@ -152,9 +149,10 @@ impl Scheduler {
         let Some(lane) = self.lane_for(id, true) else {
             return;
         };
-        let stage = match self.overflows(&self.entries[id], &self.lanes[lane]) {
-            true => Stage::Deferring(Some(at)),
-            false => Stage::BackingOff(at),
+        let stage = if self.overflows(&self.entries[id], &self.lanes[lane]) {
+            Stage::Deferring(Some(at))
+        } else {
+            Stage::BackingOff(at)
         };
         self.seat(id, Some((lane, stage)));
     }
@@ -284,7 +282,7 @@ impl Scheduler {
         if self.lanes.get(id).is_none() {
             let name = [&*description.service, &*description.handler].join("/");
             let handler = self.handlers.id(&name);
-            (self.lanes).insert(id, Lane::new(description, stored, clients, handler));
+            self.lanes.insert(id, Lane::new(description, stored, clients, handler));
         }
         id
     }
@@ -367,11 +365,8 @@ impl Scheduler {
         };
         match (&lane.position, lane.head.is_empty()) {
             (Position::Aside, false) if !self.is_queue_paused(lane) => {
-                let precedence = match lane.description.cancelled {
-                    true => Precedence::Cancelled,
-                    false => Precedence::Normal,
-                };
-                let place = (self.tickets).place(precedence, self.rules.head_start(&lane.levels));
+                let precedence = if lane.description.cancelled { Precedence::Cancelled } else { Precedence::Normal };
+                let place = self.tickets.place(precedence, self.rules.head_start(&lane.levels));
                 let (party, lane) = (lane.party, id);
                 return self.give_turn(Turn { place, party, lane });
             }
@@ -397,7 +392,7 @@ impl Scheduler {
 
     pub(crate) fn give_turn(&mut self, turn: Turn) {
         self.turns.insert(turn);
-        (self.lanes).change(turn.lane, |lane| lane.position = Position::InTurn(turn));
+        self.lanes.change(turn.lane, |lane| lane.position = Position::InTurn(turn));
     }
 
     /// Notes that a lane no longer takes turns. It may be the one that an open gate or level had let through, so each

@@ -124,7 +124,8 @@ impl Turns {
     /// Whether a party with the same rank as `turn` has been waiting since before the ticket with this number.
     pub(crate) fn has_earlier(&self, turn: Turn, number: u64) -> bool {
         let rank = |place: Place| (place.precedence, place.head_start);
-        (self.order.iter())
+        self.order
+            .iter()
             .any(|&(place, party)| party != turn.party && place.number < number && rank(place) == rank(turn.place))
     }
 

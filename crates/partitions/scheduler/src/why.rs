@@ -104,10 +104,7 @@ impl Scheduler {
     pub fn why_in(&self, lane: LaneId, is_due: bool) -> Option<Waiting<'_>> {
         let lane = self.lanes.get(lane)?;
         let retries = lane.description.retries;
-        let blocked = match retries && !is_due {
-            true => Blocked::BackOff,
-            false => self.blocked(lane),
-        };
+        let blocked = if retries && !is_due { Blocked::BackOff } else { self.blocked(lane) };
         let rule = match &lane.position {
             Position::AtLevel(_, level, _) => self.rules.pattern(level),
             _ => None,
@@ -139,7 +136,7 @@ impl Scheduler {
     pub fn retry_at(&self, id: &InvocationId) -> Option<Instant> {
         match self.entries.get(id)?.seat? {
             (_, Stage::BackingOff(at) | Stage::Deferring(Some(at))) => Some(at),
-            (lane, _) => (self.lanes[lane].description.retries).then_some(self.tickets.now),
+            (lane, _) => self.lanes[lane].description.retries.then_some(self.tickets.now),
         }
     }
 
@@ -153,10 +150,8 @@ impl Scheduler {
     pub fn waiting(&self) -> [u64; Blocked::ALL.len()] {
         let mut counts = [0; _];
         for (_, lane) in self.lanes.iter() {
-            let blocked = match lane.description.retries && lane.head.is_empty() {
-                true => Blocked::BackOff,
-                false => self.blocked(lane),
-            };
+            let blocked =
+                if lane.description.retries && lane.head.is_empty() { Blocked::BackOff } else { self.blocked(lane) };
             counts[blocked as usize] += lane.waiting();
             counts[Blocked::BackOff as usize] += lane.backing_off as u64;
         }
@@ -184,6 +179,6 @@ impl Scheduler {
             backlogs.entry(&handler.service).or_default().running += running as u64;
         }
         backlogs.retain(|_, backlog| *backlog != Backlog::default());
-        (backlogs.into_iter().map(|(name, it)| (name.to_owned(), it))).collect()
+        backlogs.into_iter().map(|(name, it)| (name.to_owned(), it)).collect()
     }
 }

@@ -165,10 +165,12 @@ impl Await {
             let future = proto::Future::decode(bytes).map_err(|error| AwaitError::Malformed(error.to_string()))?;
             let index = nodes.len();
             unread.extend(future.nested_futures.into_iter().map(|nested| (nested, index, depth + 1)));
-            let leaves: Vec<_> = (future.waiting_completions.into_iter())
+            let leaves: Vec<_> = future
+                .waiting_completions
+                .into_iter()
                 .map(NotificationId::Completion)
                 .chain(future.waiting_signals.into_iter().map(NotificationId::Signal))
-                .chain((future.waiting_named_signals.into_iter()).map(NotificationId::NamedSignal))
+                .chain(future.waiting_named_signals.into_iter().map(NotificationId::NamedSignal))
                 .collect();
             has_leaf |= !leaves.is_empty();
             nodes.push(Node { combinator: Combinator::from_wire(future.combinator_type), parent, leaves });
@@ -263,10 +265,7 @@ impl Progress {
 
     /// Adds a notification. Only the first one with an id counts.
     pub fn complete(&mut self, id: &NotificationId, IsFailure(failed): IsFailure) {
-        let state = match failed {
-            true => State::Failure,
-            false => State::Success,
-        };
+        let state = if failed { State::Failure } else { State::Success };
         for index in self.waiting.remove(id).unwrap_or_default() {
             self.change(index, State::Pending, state);
         }

@@ -36,7 +36,7 @@ impl RawEntry {
             let start = std::mem::replace(&mut end, payload.len() - rest.len());
             let header = field.bytes.filter(|_| field.number == u64::from(number));
             let header = header.and_then(|bytes| proto::Header::decode(bytes).ok());
-            let change = (header.as_ref()).map_or(HeaderChange::Keep, |header| change(&header.key, &header.value));
+            let change = header.as_ref().map_or(HeaderChange::Keep, |header| change(&header.key, &header.value));
             if change == HeaderChange::Keep {
                 if let Some(changed) = &mut changed {
                     changed.extend_from_slice(&payload[start..end]);

@@ -25,7 +25,7 @@ pub enum LabelError {
 
 /// Checks the labels among headers.
 pub fn check(headers: &[(String, String)]) -> Result<(), LabelError> {
-    let labels = (headers.iter()).filter_map(|(header, value)| Some((name_of(header)?, value)));
+    let labels = headers.iter().filter_map(|(header, value)| Some((name_of(header)?, value)));
     for (index, (name, value)) in labels.enumerate() {
         if LABELS_MAX <= index {
             return Err(LabelError::TooMany);
@@ -60,7 +60,7 @@ pub fn of_input(mut input: &[u8]) -> Vec<(String, String)> {
 }
 
 fn has_prefix(header: &[u8]) -> bool {
-    (header.get(..PREFIX.len())).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX.as_bytes()))
+    header.get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX.as_bytes()))
 }
 
 fn name_of(header: &str) -> Option<&str> {

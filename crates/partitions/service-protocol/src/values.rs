@@ -39,7 +39,7 @@ impl RawEntry {
 
     /// The bytes of an input that precede a value of `size` bytes, which completes the entry.
     pub fn input_head(headers: Vec<(String, String)>, size: u64) -> Self {
-        let headers = (headers.into_iter()).map(|(key, value)| proto::Header { key, value });
+        let headers = headers.into_iter().map(|(key, value)| proto::Header { key, value });
         let message = proto::InputCommand { headers: headers.collect(), ..Default::default() };
         let mut head = message.encode_to_vec();
         put_value_prefix(INPUT_VALUE, size, &mut head);

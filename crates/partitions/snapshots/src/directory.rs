@@ -74,13 +74,14 @@ pub(crate) fn list(dir: &Path, found: &mut Vec<(PathBuf, fs::Metadata)>) -> io::
         if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
             continue;
         }
-        match entry.file_type()?.is_dir() {
-            true => list(&entry.path(), found)?,
-            false => match fs::metadata(entry.path()) {
+        if entry.file_type()?.is_dir() {
+            list(&entry.path(), found)?
+        } else {
+            match fs::metadata(entry.path()) {
                 // The file was deleted meanwhile.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 metadata => found.push((entry.path(), metadata?)),
-            },
+            }
         }
     }
     Ok(())

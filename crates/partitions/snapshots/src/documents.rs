@@ -221,12 +221,13 @@ fn checksum(document: &mut Value) -> String {
 }
 
 pub(crate) fn compare_checksum(path: &str, expected: &str, found: &str) -> Result<(), RepositoryError> {
-    match expected == found {
-        true => Ok(()),
-        false => Err(RepositoryError::Damaged {
+    if expected == found {
+        Ok(())
+    } else {
+        Err(RepositoryError::Damaged {
             path: path.to_owned(),
             problem: format!("its SHA-256 is {found} instead of {expected}"),
-        }),
+        })
     }
 }
 

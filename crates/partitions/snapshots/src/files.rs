@@ -138,11 +138,12 @@ pub(crate) async fn stored_checksum(destination: &Destination, object: &str) -> 
 }
 
 pub(crate) fn compare_size(path: &str, expected: u64, found: u64) -> Result<(), RepositoryError> {
-    match expected == found {
-        true => Ok(()),
-        false => Err(RepositoryError::Damaged {
+    if expected == found {
+        Ok(())
+    } else {
+        Err(RepositoryError::Damaged {
             path: path.to_owned(),
             problem: format!("it has {found} bytes instead of {expected}"),
-        }),
+        })
     }
 }

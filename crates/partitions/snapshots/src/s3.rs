@@ -28,10 +28,7 @@ pub(crate) fn builder(
     for (key, value) in variables.into_iter().chain(options) {
         builder = builder.with_config(key, value);
     }
-    match settings.aws_allow_http {
-        true => builder.with_allow_http(true),
-        false => builder,
-    }
+    if settings.aws_allow_http { builder.with_allow_http(true) } else { builder }
 }
 
 fn parse((name, value): (OsString, OsString)) -> Option<(Key, String)> {

@@ -83,9 +83,10 @@ impl Transaction<'_> {
             return Ok(());
         }
         self.notify(id, &mut invocation, answer)?;
-        match is_completed {
-            true => self.save_unmodified(id, &invocation),
-            false => self.save(id, &mut invocation),
+        if is_completed {
+            self.save_unmodified(id, &invocation)
+        } else {
+            self.save(id, &mut invocation)
         }
         Ok(())
     }
@@ -93,7 +94,7 @@ impl Transaction<'_> {
     /// Whether a completed invocation can still be restarted from one of its steps.
     fn has_steps_to_copy(&self, invocation: &Invocation) -> bool {
         let is_workflow =
-            (invocation.target.as_ref()).is_some_and(|target| target.service_kind() == ServiceKind::Workflow);
+            invocation.target.as_ref().is_some_and(|target| target.service_kind() == ServiceKind::Workflow);
         !is_workflow
             && invocation.pinned.is_some()
             && 0 < invocation.journal_length

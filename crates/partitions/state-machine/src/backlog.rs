@@ -38,10 +38,7 @@ impl Transaction<'_> {
             return Ok(());
         };
         self.unlist(&id, &mut invocation)?;
-        let (order, index) = match lane.retries {
-            true => (defer.due, 0),
-            false => (self.incarnation(), self.unique().1),
-        };
+        let (order, index) = if lane.retries { (defer.due, 0) } else { (self.incarnation(), self.unique().1) };
         let deferred = proto::Deferred {
             lane: Bytes::copy_from_slice(&lane.id().0.to_be_bytes()),
             order,

@@ -85,10 +85,7 @@ impl Transaction<'_> {
         let was_cancelled = invocation.cancelled && self.has(Feature::Safeguards);
         // In a bulk cancellation, its caller can have been faster.
         if has_request(&invocation, &request) || is_completed && was_cancelled && origin == Origin::Bulk {
-            return Ok(match is_completed {
-                true => OperateOutcome::Done,
-                false => OperateOutcome::Appended,
-            });
+            return Ok(if is_completed { OperateOutcome::Done } else { OperateOutcome::Appended });
         }
         if is_forgotten(&invocation, self.expiry()) {
             return Ok(OperateOutcome::NotFound);
@@ -209,10 +206,7 @@ impl Transaction<'_> {
             let kill = proto::Operate {
                 id: Bytes::from(callee),
                 operation: Operation::Kill as i32,
-                caller: match self.has(Feature::Safeguards) {
-                    true => Bytes::from(id),
-                    false => Bytes::new(),
-                },
+                caller: if self.has(Feature::Safeguards) { Bytes::from(id) } else { Bytes::new() },
                 ..Default::default()
             };
             self.send(&callee, proto::message::Kind::Operate(kill));
@@ -240,7 +234,10 @@ fn callee_in(entry: &RawEntry) -> Option<InvocationId> {
 /// A loop that starts its own handler again has tolerated the failure of its callee and continues its work. Otherwise
 /// one killed callee would protect all later rounds from bulk cancellations.
 pub(crate) fn calls_compensation(caller: &Invocation, callee: Option<&proto::Target>) -> bool {
-    let is_next_round = (caller.target.as_ref().zip(callee))
+    let is_next_round = caller
+        .target
+        .as_ref()
+        .zip(callee)
         .is_some_and(|(own, to)| own.service == to.service && own.handler == to.handler);
     caller.cancelled || !caller.compensating_caller.is_empty() || caller.has_interrupted_callee && !is_next_round
 }

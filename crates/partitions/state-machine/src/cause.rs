@@ -39,10 +39,7 @@ fn word_length(text: &str) -> usize {
     // The part of an email address before the `@` has at most 64 bytes.
     let is_local = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_-.+".contains(byte);
     let local = text.as_bytes().iter().take(64).take_while(is_local).count();
-    match 0 < local && text[local..].starts_with('@') {
-        true => length("_-.+@"),
-        false => length("_-"),
-    }
+    if 0 < local && text[local..].starts_with('@') { length("_-.+@") } else { length("_-") }
 }
 
 /// Whether a word is a number or an id. Random ids can lack digits: they are hexadecimal, or mix the cases unlike a

@@ -57,7 +57,7 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         awaiting: &Bytes,
     ) -> Result<(), StoreError> {
-        let has_trees = (invocation.pinned.as_ref()).is_some_and(|pinned| pinned.protocol >= PROTOCOL_WITH_TREES);
+        let has_trees = invocation.pinned.as_ref().is_some_and(|pinned| pinned.protocol >= PROTOCOL_WITH_TREES);
         if !has_trees {
             return Ok(());
         }

@@ -90,7 +90,7 @@ impl Transaction<'_> {
                 None => {
                     let ids = addition.ids;
                     self.heads.expiry.note(&key);
-                    break (self.store).create(key, ExpiryPage { ids, ..first }.encode_to_vec().into());
+                    break self.store.create(key, ExpiryPage { ids, ..first }.encode_to_vec().into());
                 }
             }
         }
@@ -116,10 +116,7 @@ impl Transaction<'_> {
                     page.ids.pop();
                 }
             }
-            match page.ids.is_empty() {
-                true => self.store.delete(key),
-                false => self.store.put(key, page.encode_to_vec().into()),
-            }
+            if page.ids.is_empty() { self.store.delete(key) } else { self.store.put(key, page.encode_to_vec().into()) }
         }
         Ok(deleted)
     }
@@ -133,10 +130,9 @@ impl Transaction<'_> {
         rows: &mut usize,
     ) -> Result<Step, StoreError> {
         match self.load(id)?.filter(|row| row.status() == Status::Completed) {
-            Some(row) if expires_at(&row) <= self.expiry() => Ok(match self.forget_within(id, row, rows)? {
-                true => Step::Deleted,
-                false => Step::Unfinished,
-            }),
+            Some(row) if expires_at(&row) <= self.expiry() => {
+                Ok(if self.forget_within(id, row, rows)? { Step::Deleted } else { Step::Unfinished })
+            }
             Some(mut row) if page_time(journal_expires_at(&row)) == due => {
                 *rows -= usize::from(row.journal_length == 0);
                 self.shorten_journal(id, &mut row, rows)?;

@@ -63,7 +63,7 @@ impl Head {
             })?;
             self.from = next;
         }
-        Ok((first.filter(|_| !self.is_later(&self.from, until))).map(|value| (self.from.clone(), value)))
+        Ok(first.filter(|_| !self.is_later(&self.from, until)).map(|value| (self.from.clone(), value)))
     }
 
     /// Deletes up to `rows` rows whose numbers are at most `until`.

@@ -155,7 +155,7 @@ impl Transaction<'_> {
             return Ok(());
         }
         let (of_handler, mut causes) = (&own[..own.len() - size_of::<u64>()], 0);
-        (self.store).scan(of_handler, &keys::prefix_end(of_handler), &mut |_, _| {
+        self.store.scan(of_handler, &keys::prefix_end(of_handler), &mut |_, _| {
             causes += 1;
             ControlFlow::Continue(())
         })?;
@@ -173,7 +173,7 @@ impl Transaction<'_> {
         let trouble = Trouble::of(row);
         let tally_id = TallyId::of(row, trouble.as_ref());
         let mut tally = self.load_tally(tally_id)?.unwrap_or_else(|| Tally {
-            service: (row.target.as_ref()).map_or_else(String::new, |it| it.service.clone()),
+            service: row.target.as_ref().map_or_else(String::new, |it| it.service.clone()),
             failures: trouble.as_ref().map(Failures::of),
             has_other_causes: trouble.is_some() && row.tally_kind() == TallyKind::OtherCauses,
             ..Tally::default()

@@ -23,7 +23,7 @@ impl Transaction<'_> {
         run[32..].copy_from_slice(&self.at.0.to_be_bytes());
         let hash = xxh3_128(&run);
         invocation.random_seed = (hash as u64).max(1);
-        let is_workflow = (invocation.target.as_ref()).is_some_and(|target| target.handler_kind() == HandlerKind::Run);
+        let is_workflow = invocation.target.as_ref().is_some_and(|target| target.handler_kind() == HandlerKind::Run);
         if is_workflow || invocation.idempotency_key.is_some() {
             invocation.run = ((hash >> 64) as u32).max(1);
         }

@@ -137,7 +137,7 @@ impl Check<'_> {
 
     fn restarts(&mut self) -> Result<(), CheckError> {
         let found: BTreeSet<Bytes> = self.rows(Table::Restart)?.into_keys().collect();
-        let expected = (self.invocations.iter()).filter_map(|(id, row)| restart_key(id, row));
+        let expected = self.invocations.iter().filter_map(|(id, row)| restart_key(id, row));
         let expected: BTreeSet<Bytes> = expected.collect();
         ensure!(found == expected, "the restarts are {found:x?} instead of {expected:x?}");
         Ok(())
@@ -264,7 +264,7 @@ impl Check<'_> {
         let indexed = (0..).zip(journal).skip(row.indexed_from as usize);
         let expected = indexed.filter_map(|(at, entry)| notification_index::row_of(id, at, entry));
         let (prefix, mut found) = (keys::rows_of(Table::Notification, id), BTreeMap::new());
-        (self.store).scan(&prefix, &keys::prefix_end(&prefix), &mut |key, value| {
+        self.store.scan(&prefix, &keys::prefix_end(&prefix), &mut |key, value| {
             found.insert(Bytes::copy_from_slice(key), value.clone());
             ControlFlow::Continue(())
         })?;

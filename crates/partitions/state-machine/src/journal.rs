@@ -133,7 +133,7 @@ impl Transaction<'_> {
     ) -> Result<bool, StoreError> {
         // The invoker decoded it before it was proposed. If it fails here nevertheless, resume: a
         // spurious wake-up is harmless, a missed one blocks the handler forever.
-        let Some(mut wait) = (self.waits.take(id, invocation)).or_else(|| Wait::of(invocation)) else {
+        let Some(mut wait) = self.waits.take(id, invocation).or_else(|| Wait::of(invocation)) else {
             return Ok(true);
         };
         if newest.is_none_or(|newest| wait.progress.awaits(newest)) {
@@ -174,10 +174,7 @@ impl Transaction<'_> {
         };
         if name == NotificationId::CANCEL {
             // Earlier versions ignored the id.
-            let request = match self.has(Feature::Terms) {
-                true => signal.request_id.clone(),
-                false => Bytes::new(),
-            };
+            let request = if self.has(Feature::Terms) { signal.request_id.clone() } else { Bytes::new() };
             return self.cancel(&id, Origin::of(&signal), false, request).map(drop);
         }
         if name.awakeable().is_some() && self.has(Feature::RestartedAwakeables) {

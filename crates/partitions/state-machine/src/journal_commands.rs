@@ -50,7 +50,7 @@ impl Transaction<'_> {
         };
         self.undefer(&id, &mut invocation)?;
         self.span = effects.span;
-        self.state_limits = (effects.state_limits).filter(|_| self.has(Feature::StateLimits)).unwrap_or_default();
+        self.state_limits = effects.state_limits.filter(|_| self.has(Feature::StateLimits)).unwrap_or_default();
         for effect in effects.effects {
             use attempt_effect::Kind;
             match effect.kind {
@@ -138,7 +138,7 @@ impl Transaction<'_> {
     }
 
     fn can_share(&self, sharing: &proto::Sharing) -> Result<bool, StoreError> {
-        let value = (sharing.value.as_ref()).filter(|_| self.has(Feature::SharedValues));
+        let value = sharing.value.as_ref().filter(|_| self.has(Feature::SharedValues));
         value.map_or(Ok(false), |value| self.is_available(value, &sharing.pieces))
     }
 
@@ -180,7 +180,7 @@ impl Transaction<'_> {
             // Their results are in the entry, or arrive as a proposal.
             Command::Input { .. } | Command::GetEagerState | Command::GetEagerStateKeys | Command::Run { .. } => Ok(()),
             // The last output takes effect.
-            Command::Output(outcome) => (self.set_outcome(invocation, outcome_to_stored(outcome))).map(drop),
+            Command::Output(outcome) => self.set_outcome(invocation, outcome_to_stored(outcome)).map(drop),
             Command::GetLazyState { key, completion } => {
                 let value = match object(invocation) {
                     Some(object) => self.share_state(keys::state(&object.service, &object.key, &key))?,
@@ -288,7 +288,7 @@ impl Transaction<'_> {
         let is_compensation =
             self.has(Feature::Compensations) && calls_compensation(invocation, callee.target.as_ref());
         // The callee refers to the large parameter that the caller's journal has stored.
-        let shared = (entry.shared).filter(|it| it.size == request.parameter.len() as u64);
+        let shared = entry.shared.filter(|it| it.size == request.parameter.len() as u64);
         let input = match &shared {
             Some(value) => RawEntry::input_head(request.headers, value.size).payload,
             None => RawEntry::input(request.headers, request.parameter).payload,
@@ -324,9 +324,10 @@ impl Transaction<'_> {
     ) {
         use proto::signal::Signal;
         let is_inherited = signal == NotificationId::CANCEL && sender.cancelled && self.has(Feature::Safeguards);
-        let bulk_sender = match is_inherited && sender.interruption() == Interruption::InBulk {
-            true => Bytes::from(sender_id),
-            false => Bytes::new(),
+        let bulk_sender = if is_inherited && sender.interruption() == Interruption::InBulk {
+            Bytes::from(sender_id)
+        } else {
+            Bytes::new()
         };
         let signal = match signal {
             NotificationId::Signal(index) => Signal::Index(index),

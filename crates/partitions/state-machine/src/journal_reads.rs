@@ -30,7 +30,7 @@ impl StoredEntry {
     /// The entry with an empty value instead of a shared one.
     pub fn outline(&self) -> RawEntry {
         match &self.shared {
-            Some(value) => (self.rest).outline(value.offset as usize, value.size as usize),
+            Some(value) => self.rest.outline(value.offset as usize, value.size as usize),
             None => self.rest.clone(),
         }
     }
@@ -79,7 +79,7 @@ pub(crate) fn visit_journal(
 ) -> Result<(), StoreError> {
     let mut visit_row = |row: Bytes, indexes: Range<u32>| {
         let entries = unpack_entries(id, row)?.take(indexes.end as usize);
-        (entries.skip(indexes.start as usize)).for_each(|entry| visit(entry.into()));
+        entries.skip(indexes.start as usize).for_each(|entry| visit(entry.into()));
         Ok(())
     };
     let later = later_rows(invocation);

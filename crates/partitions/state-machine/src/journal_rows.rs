@@ -30,8 +30,8 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         mut rest: RawEntry,
     ) -> Result<(u32, StoredEntry), StoreError> {
-        let value = (self.is_large(rest.payload.len())).then(|| rest.value_range());
-        let shared = (value.flatten().filter(|it| self.is_large(it.len()))).map(|range| {
+        let value = self.is_large(rest.payload.len()).then(|| rest.value_range());
+        let shared = value.flatten().filter(|it| self.is_large(it.len())).map(|range| {
             let value = self.store_value(&rest.payload[range.clone()]);
             let around = [&rest.payload[..range.start], &rest.payload[range.end..]];
             rest.payload = around.concat().into();
@@ -96,7 +96,7 @@ impl Transaction<'_> {
             self.store.put(key, longer.into());
             invocation.packed_entries = index;
         } else {
-            (self.store).put(keys::journal(id, index), entry.encode_to_vec().into());
+            self.store.put(keys::journal(id, index), entry.encode_to_vec().into());
         }
         Ok(index)
     }

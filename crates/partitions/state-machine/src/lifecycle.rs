@@ -74,7 +74,7 @@ impl Transaction<'_> {
         if from == to {
             return;
         }
-        let service = (invocation.target.as_ref()).map(|target| target.service.clone());
+        let service = invocation.target.as_ref().map(|target| target.service.clone());
         self.actions.push(Action::StatusChanged {
             id: *id,
             service: service.unwrap_or_default(),
@@ -126,10 +126,7 @@ impl Transaction<'_> {
             subscription: invoke.producer.map(|producer| producer.subscription),
             flow: invoke.flow,
             trace: invoke.trace,
-            client: match self.has(Feature::Rules) {
-                true => invoke.client,
-                false => String::new(),
-            },
+            client: if self.has(Feature::Rules) { invoke.client } else { String::new() },
             ..Default::default()
         };
         self.identify(&id, &mut invocation);
@@ -209,10 +206,7 @@ impl Transaction<'_> {
     ) -> Result<Reply, StoreError> {
         let same_request = is_same_request(&existing, &invoke);
         let completed = existing.status() == Status::Completed;
-        let outcome = match completed {
-            true => self.retained_outcome(id, &mut existing)?,
-            false => None,
-        };
+        let outcome = if completed { self.retained_outcome(id, &mut existing)? } else { None };
         if let Some(caller) = self.compensating_caller(&invoke).filter(|_| !completed) {
             existing.compensating_caller = caller;
             self.save_unmodified(id, &existing);
@@ -285,13 +279,13 @@ impl Transaction<'_> {
 
     /// Asks the leader for an attempt of the last start. `subjects` are those whose rules are known to apply.
     pub(crate) fn ask_for_attempt(&mut self, id: &InvocationId, invocation: &Invocation, subjects: Vec<String>) {
-        let flow = (invocation.flow.as_deref()).map(|flow| flow.clone().into());
+        let flow = invocation.flow.as_deref().map(|flow| flow.clone().into());
         let has_queue = flow.is_some() || !subjects.is_empty();
         self.actions.push(Action::Start {
             id: *id,
             incarnation: invocation.incarnation,
             start: invocation.starts,
-            handler: (invocation.target.as_ref()).map_or_else(String::new, proto::Target::name),
+            handler: invocation.target.as_ref().map_or_else(String::new, proto::Target::name),
             queue: has_queue.then(|| Box::new(Queue { flow, subjects })),
             is_cancelled: invocation.cancelled,
         });
@@ -350,7 +344,7 @@ impl Transaction<'_> {
             target: InvocationTarget::from(invocation.target.as_ref().unwrap_or(&proto::Target::default())),
             outcome,
             trace: invocation.trace.clone(),
-            deployment: (invocation.pinned.as_ref()).map(|pinned| pinned.deployment.clone()),
+            deployment: invocation.pinned.as_ref().map(|pinned| pinned.deployment.clone()),
             took: self.at.since(Timestamp(invocation.created_at.max(invocation.execute_at))),
         });
         if invocation.journal_retention_ms == 0 {

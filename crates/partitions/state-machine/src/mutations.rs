@@ -221,10 +221,7 @@ impl Transaction<'_> {
         if entry_version(name, current.as_deref()) == *expected {
             return Ok(None);
         }
-        Ok(Some(match current == change.value {
-            true => OperateOutcome::Done,
-            false => OperateOutcome::WrongState,
-        }))
+        Ok(Some(if current == change.value { OperateOutcome::Done } else { OperateOutcome::WrongState }))
     }
 
     fn change_entry(&mut self, change: &MutateEntry) -> Result<(), StoreError> {

@@ -122,9 +122,10 @@ impl Transaction<'_> {
         }
         if self.has(Feature::History) {
             let key = keys::table_start(keys::Table::StateUse);
-            match expire.position.is_empty() {
-                true => self.store.delete(key),
-                false => self.store.put(key, Bytes::copy_from_slice(&expire.position)),
+            if expire.position.is_empty() {
+                self.store.delete(key)
+            } else {
+                self.store.put(key, Bytes::copy_from_slice(&expire.position))
             }
         }
         let mut rows = expire.rows_max as usize;

@@ -16,10 +16,7 @@ impl Transaction<'_> {
         let Some(id) = InvocationId::from_bytes(&operate.id) else {
             return Ok(Reply::OperateOutcome(OperateOutcome::NotFound));
         };
-        let origin = match operate.is_bulk {
-            true => Origin::Bulk,
-            false => Origin::Operator,
-        };
+        let origin = if operate.is_bulk { Origin::Bulk } else { Origin::Operator };
         let operated = match operate.operation() {
             Operation::Cancel => self.cancel(&id, origin, operate.waits, operate.request_id)?,
             Operation::EndCancelled if self.has(Feature::Terms) => self.end_cancelled(&id)?,
@@ -201,9 +198,10 @@ impl Transaction<'_> {
         } else {
             self.with_journal_rows(|this, rows| this.forget_within(id, invocation, rows))?
         };
-        Ok(match is_done {
-            true => Reply::OperateOutcome(OperateOutcome::Done),
-            false => Reply::Repeat(Box::new(proto::command::Kind::Operate(purge))),
+        Ok(if is_done {
+            Reply::OperateOutcome(OperateOutcome::Done)
+        } else {
+            Reply::Repeat(Box::new(proto::command::Kind::Operate(purge)))
         })
     }
 

@@ -78,7 +78,7 @@ impl Transaction<'_> {
     /// The value has no stack trace, so that it is also the failure of a notification.
     fn store_failure(&mut self, failure: &mut Failure) -> Option<SharedValue> {
         let stacktrace = failure.stacktrace.take();
-        let value = (self.is_large(failure.encoded_len())).then(|| {
+        let value = self.is_large(failure.encoded_len()).then(|| {
             let value = self.store_value(&failure.encode_to_vec());
             let kept = failure.message.floor_char_boundary(MESSAGE_BYTES_KEPT);
             (failure.message, failure.metadata) = (failure.message[..kept].to_owned(), Vec::new());

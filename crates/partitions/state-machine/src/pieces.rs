@@ -41,10 +41,7 @@ pub(crate) fn is_node(id: &[u8]) -> bool {
 
 /// The names in a piece. A leaf has none.
 pub(crate) fn children<'a>(id: &[u8], content: &'a [u8]) -> &'a [PieceId] {
-    match is_node(id) {
-        true => content.as_chunks().0,
-        false => &[],
-    }
+    if is_node(id) { content.as_chunks().0 } else { &[] }
 }
 
 /// A row of [`Table::PieceUse`].
@@ -111,7 +108,7 @@ impl ValueReader {
                 return Ok(Some(content));
             }
             let children = children(&id, &content).iter().rev();
-            (self.open).extend(children.map(|child| content.slice_ref(child)));
+            self.open.extend(children.map(|child| content.slice_ref(child)));
         }
         match self.bytes_left {
             0 => Ok(None),
@@ -131,7 +128,8 @@ pub(crate) fn splice_value(
     value: &SharedValue,
     rest: &[u8],
 ) -> Result<Bytes, StoreError> {
-    let (before, after) = (rest.split_at_checked(value.offset as usize))
+    let (before, after) = rest
+        .split_at_checked(value.offset as usize)
         .ok_or_else(|| StoreError::contradiction("assemble a value", &value.root))?;
     let size = value.size as usize + rest.len();
     let (mut reader, mut whole) = (ValueReader::new(value), Vec::new());

@@ -131,7 +131,7 @@ impl Transaction<'_> {
     ) -> Result<(), StoreError> {
         let promise = self.load_promise(id, invocation, name)?;
         let mut promise = promise.unwrap_or_default();
-        let refused = (promise.outcome.is_some()).then(|| Failure::new(409, "promise was already completed"));
+        let refused = promise.outcome.is_some().then(|| Failure::new(409, "promise was already completed"));
         // An invocation without a key stores no promise, so nothing would release the value.
         if refused.is_none() && object(invocation).is_some() {
             let outcome = self.set_outcome(&mut promise, outcome_to_stored(outcome))?;

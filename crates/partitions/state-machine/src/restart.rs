@@ -154,7 +154,7 @@ fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[Store
 
 /// Why the invocation cannot be restarted, as far as its row shows.
 fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOutcome> {
-    let is_workflow = (old.target.as_ref()).is_some_and(|target| target.service_kind() == proto::ServiceKind::Workflow);
+    let is_workflow = old.target.as_ref().is_some_and(|target| target.service_kind() == proto::ServiceKind::Workflow);
     match old.status() {
         Status::Scheduled | Status::Inboxed => Some(RestartOutcome::NotStarted),
         Status::Invoked | Status::Suspended | Status::Paused => Some(RestartOutcome::StillRunning),

@@ -72,7 +72,7 @@ impl Transaction<'_> {
         {
             return Ok(ScheduleOutcome::Done);
         }
-        if (change.expected_version).is_some_and(|expected| expected != version) {
+        if change.expected_version.is_some_and(|expected| expected != version) {
             return Ok(ScheduleOutcome::Conflict(version));
         }
         let schedule = match (existing, &change.change) {
@@ -177,7 +177,7 @@ impl Transaction<'_> {
             schedule.queued = 0;
         }
         let backfill_waits =
-            self.has(Feature::BackfillQueue) && (schedule.backfill).is_some_and(|backfill| backfill.running == 0);
+            self.has(Feature::BackfillQueue) && schedule.backfill.is_some_and(|backfill| backfill.running == 0);
         let due = match (backfill_waits, schedule.problem.is_empty()) {
             (true, true) => self.at.0,
             (false, _) if ended => 0,

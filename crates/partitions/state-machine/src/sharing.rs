@@ -118,11 +118,10 @@ fn value_in(entry: &Entry) -> Option<(Bytes, Bytes)> {
 /// The root of a value's tree, and all its pieces.
 fn split(value: &Bytes, by_content: bool) -> (PieceId, BTreeMap<PieceId, Bytes>) {
     let [least, usual, most] = LEAF_BYTES;
-    let leaves: Vec<Bytes> = match by_content {
-        true => {
-            FastCDC::new(value, least, usual, most).map(|it| value.slice(it.offset..it.offset + it.length)).collect()
-        }
-        false => (value.chunks(LEAF_BYTES_MAX).map(|it| value.slice_ref(it))).collect(),
+    let leaves: Vec<Bytes> = if by_content {
+        FastCDC::new(value, least, usual, most).map(|it| value.slice(it.offset..it.offset + it.length)).collect()
+    } else {
+        value.chunks(LEAF_BYTES_MAX).map(|it| value.slice_ref(it)).collect()
     };
     let mut pieces = BTreeMap::new();
     let mut add = |id, content| {

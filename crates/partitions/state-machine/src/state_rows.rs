@@ -36,10 +36,7 @@ impl StateValue {
 
     /// The entry that has this key and row.
     fn of(rows: &(impl Lookup + ?Sized), key: &[u8], row: Bytes) -> Result<Self, StoreError> {
-        let shared = match row.is_empty() {
-            true => reference_of(rows, key)?,
-            false => None,
-        };
+        let shared = if row.is_empty() { reference_of(rows, key)? } else { None };
         Ok(shared.map_or(Self::Inline(row), Self::Shared))
     }
 
@@ -122,10 +119,8 @@ impl Transaction<'_> {
     pub(crate) fn share_state(&mut self, key: Bytes) -> Result<Option<StateValue>, StoreError> {
         match StateValue::read(self.store, &key)? {
             Some(StateValue::Inline(value)) if SHARED_BYTES_MIN <= value.len() && self.has(Feature::SharedValues) => {
-                let value = match self.is_large(value.len()) {
-                    true => self.store_value(&value),
-                    false => self.retain_whole(value)?,
-                };
+                let value =
+                    if self.is_large(value.len()) { self.store_value(&value) } else { self.retain_whole(value)? };
                 self.refer_to(key, value.clone());
                 Ok(Some(StateValue::Shared(value)))
             }

@@ -49,17 +49,19 @@ impl Term {
         let version = announce.state_machine_version.max(self.version);
         // The number follows the epoch, also across terms whose records were lost. Only the epochs
         // of a cluster that was restored from a backup start again, while its rows have old terms.
-        let passed = (announce.epoch.checked_sub(self.epoch)).unwrap_or(announce.epoch);
-        (Feature::Terms.is_in(version)).then_some(Self {
+        let passed = announce.epoch.checked_sub(self.epoch).unwrap_or(announce.epoch);
+        Feature::Terms.is_in(version).then_some(Self {
             version,
             number: self.number.saturating_add(passed),
             epoch: announce.epoch,
-            keeper_leases: (announce.keeper_leases)
+            keeper_leases: announce
+                .keeper_leases
                 .filter(|_| Feature::KeeperLeases.is_in(version))
                 .or(self.keeper_leases),
-            service_keys: match announce.has_many_service_keys && Feature::Spread.is_in(version) {
-                true => ServiceKeys::Many,
-                false => self.service_keys,
+            service_keys: if announce.has_many_service_keys && Feature::Spread.is_in(version) {
+                ServiceKeys::Many
+            } else {
+                self.service_keys
             },
         })
     }
@@ -93,9 +95,10 @@ impl Term {
             version: row.try_get_u32().ok()?,
             number: row.try_get_u64().ok()?,
             epoch: row.try_get_u64().ok()?,
-            keeper_leases: match row.len() <= 1 {
-                true => None,
-                false => Some(KeeperLeases { start_ms: row.try_get_u32().ok()?, keeper_ms: row.try_get_u32().ok()? }),
+            keeper_leases: if row.len() <= 1 {
+                None
+            } else {
+                Some(KeeperLeases { start_ms: row.try_get_u32().ok()?, keeper_ms: row.try_get_u32().ok()? })
             },
             service_keys: match row {
                 [] => ServiceKeys::Few,

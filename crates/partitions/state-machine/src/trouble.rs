@@ -30,7 +30,7 @@ impl Trouble {
                 Some(Self {
                     documented_code: last.map(|it| it.documented_code.clone()).unwrap_or_default(),
                     // An invocation is pinned only with its first step.
-                    deployment: (trouble.deployment).or_else(|| DeploymentId::from_bytes(&last?.deployment)),
+                    deployment: trouble.deployment.or_else(|| DeploymentId::from_bytes(&last?.deployment)),
                     ..trouble
                 })
             }
@@ -80,7 +80,7 @@ impl Trouble {
             kind,
             failure: failure.map(|it| (it.code, first_line(&it.message).to_owned())),
             documented_code: String::new(),
-            deployment: (row.pinned.as_ref()).and_then(|it| DeploymentId::from_bytes(&it.deployment)),
+            deployment: row.pinned.as_ref().and_then(|it| DeploymentId::from_bytes(&it.deployment)),
             since: Timestamp(row.modified_at),
             until: Timestamp(u64::MAX),
         }

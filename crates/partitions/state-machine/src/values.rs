@@ -23,7 +23,7 @@ use crate::store::StoreError;
 
 /// The pieces that a command brings, by their names.
 fn by_id(pieces: &[Piece]) -> BTreeMap<&[u8], &[u8]> {
-    (pieces.iter()).map(|piece| (&piece.id[..], &piece.content[..])).collect()
+    pieces.iter().map(|piece| (&piece.id[..], &piece.content[..])).collect()
 }
 
 impl Transaction<'_> {
@@ -86,7 +86,7 @@ impl Transaction<'_> {
 
     /// Moves a large value out of a message, and leaves it empty there.
     pub(crate) fn store_if_large(&mut self, value: &mut Bytes) -> Option<SharedValue> {
-        (self.is_large(value.len())).then(|| self.store_value(&std::mem::take(value)))
+        self.is_large(value.len()).then(|| self.store_value(&std::mem::take(value)))
     }
 
     fn store_piece(&mut self, kind: u8, content: &[u8]) -> PieceId {

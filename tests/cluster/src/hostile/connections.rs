@@ -158,12 +158,11 @@ impl Attacker {
         );
         let length = self.size(BODY_BYTES_MAX);
         let claimed = self.choose(&[length as u64, u64::MAX, i64::MAX as u64, 1 << 32]);
-        let (framing, part) = match self.random.random_bool(0.5) {
-            true => (format!("content-length: {claimed}\r\n\r\n"), vec![b'['; 1 << 16]),
-            false => {
-                let part = [b"10000\r\n", vec![b'['; 1 << 16].as_slice(), b"\r\n"].concat();
-                ("transfer-encoding: chunked\r\n\r\n".to_owned(), part)
-            }
+        let (framing, part) = if self.random.random_bool(0.5) {
+            (format!("content-length: {claimed}\r\n\r\n"), vec![b'['; 1 << 16])
+        } else {
+            let part = [b"10000\r\n", vec![b'['; 1 << 16].as_slice(), b"\r\n"].concat();
+            ("transfer-encoding: chunked\r\n\r\n".to_owned(), part)
         };
         let mut connection = self.connect(port).await?;
         connection.stream.write_all((head + &framing).as_bytes()).await?;

@@ -83,12 +83,11 @@ impl Targets {
         let node = self.choose(random);
         let with_tls = node.is_protected || random.random_bool(0.5);
         let stream = open(node.address(port), random).await?;
-        let stream: Box<dyn Io> = match with_tls {
-            true => {
-                let name = ServerName::from(node.address(port).ip());
-                Box::new(self.connector.connect(name, stream).await?)
-            }
-            false => Box::new(stream),
+        let stream: Box<dyn Io> = if with_tls {
+            let name = ServerName::from(node.address(port).ip());
+            Box::new(self.connector.connect(name, stream).await?)
+        } else {
+            Box::new(stream)
         };
         Ok(Connection { stream, is_protected: node.is_protected })
     }

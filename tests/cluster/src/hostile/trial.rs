@@ -79,10 +79,7 @@ impl Trial {
         );
         let certificates = Certificates::create(&cluster).await;
         for node in 0..NODES {
-            let (tls, access) = match node == PROTECTED {
-                true => ("required", "required"),
-                false => ("accept", "watch"),
-            };
+            let (tls, access) = if node == PROTECTED { ("required", "required") } else { ("accept", "watch") };
             let mut variables = certificates.variables(cluster.name(node), tls);
             let own = [
                 ("ABIDE_ACCESS__MODE", access),
@@ -186,9 +183,10 @@ impl Trial {
         }
         let breaches = lock(&self.targets.breaches).join("\n");
         let violations = self.clients.violations().join("\n");
-        match breaches.is_empty() && violations.is_empty() {
-            true => Ok(()),
-            false => Err(format!("{breaches}\nordinary clients saw errors:\n{violations}")),
+        if breaches.is_empty() && violations.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("{breaches}\nordinary clients saw errors:\n{violations}"))
         }
     }
 

@@ -56,7 +56,7 @@ fn config(snapshots: &Path) -> String {
 async fn nothing_grows_under_a_constant_load() {
     let minutes = std::env::var("ABIDE_TEST_MINUTES").map_or(15, |it| it.parse().unwrap());
     let (place, services) = (TempDir::new().unwrap(), Services::start(Language::Age).await);
-    let options = (Options::small().with_partitions(PARTITIONS)).with_config(config(&place.path().join("snapshots")));
+    let options = Options::small().with_partitions(PARTITIONS).with_config(config(&place.path().join("snapshots")));
     let load = Load {
         profile: Profile::Soak,
         ingresses: Some(RESTARTED),
@@ -126,7 +126,7 @@ async fn shop(ingress: String) {
             called.unwrap();
         }
         // Letters, because digits do not count toward the cause of a failure.
-        let name: String = (number.to_string().bytes()).map(|it| char::from(it - b'0' + b'k')).collect();
+        let name: String = number.to_string().bytes().map(|it| char::from(it - b'0' + b'k')).collect();
         let (path, status) = match number % 4 {
             0 => ("Shop/find".to_owned(), 404),
             1 => ("Shop/fetch".to_owned(), 200),
@@ -175,9 +175,10 @@ fn add_files(sample: &mut Sample, folder: &Path, prefix: &str) {
             continue;
         };
         add(sample, &format!("number of {kind}"), 1.0, 10.0);
-        match metadata.is_dir() {
-            true => add_files(sample, &entry.path(), &kind),
-            false => add(sample, &format!("KiB in {kind}"), metadata.len() as f64 / 1024.0, 64.0),
+        if metadata.is_dir() {
+            add_files(sample, &entry.path(), &kind)
+        } else {
+            add(sample, &format!("KiB in {kind}"), metadata.len() as f64 / 1024.0, 64.0)
         }
     }
 }
@@ -186,10 +187,7 @@ fn add_files(sample: &mut Sample, folder: &Path, prefix: &str) {
 fn kind_of(name: &str) -> String {
     let words = name.split_inclusive(['-', '.', '/']).map(|word| {
         let end = word.trim_end_matches(['-', '.', '/']).len();
-        match word.contains(|it: char| it.is_ascii_digit()) {
-            true => format!("*{}", &word[end..]),
-            false => word.to_owned(),
-        }
+        if word.contains(|it: char| it.is_ascii_digit()) { format!("*{}", &word[end..]) } else { word.to_owned() }
     });
     words.collect()
 }

@@ -95,7 +95,7 @@ async fn kill_leader(cluster: &mut Cluster) -> usize {
     let url = format!("http://{}/metrics", cluster.node_address(leader));
     eventually("invocations wait on disk", async || {
         let metrics = cluster.api().get(&url).await.text();
-        let line = (metrics.lines()).find(|line| line.starts_with("abide_invocations_on_disk"));
+        let line = metrics.lines().find(|line| line.starts_with("abide_invocations_on_disk"));
         let count = line.and_then(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
         require(count > Some(WAITING / 2), line)
     })

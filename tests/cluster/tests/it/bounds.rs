@@ -34,7 +34,7 @@ impl World {
         cluster.set_api(Api::new(Duration::from_secs(300)));
         cluster.register(&services.uri()).await;
         // The version of the state machine is raised shortly after the start.
-        (cluster.configure(Method::PUT, "/api/v1/state/Reader/other/value", &json!(1))).await;
+        cluster.configure(Method::PUT, "/api/v1/state/Reader/other/value", &json!(1)).await;
         let digest = cluster.call(0, "Values/digest", &json!(size)).await.expect_success();
         World { cluster, size, digest, _services: services }
     }
@@ -162,7 +162,7 @@ impl World {
         assert_eq!(self.call("Reader/k/get", json!(4)).await, self.digest);
         let download = async |_| {
             let path = "/api/v1/state/Reader/k/value";
-            (self.cluster.ask(0, Method::GET, path, &Value::Null).await.body).len()
+            self.cluster.ask(0, Method::GET, path, &Value::Null).await.body.len()
         };
         assert_eq!(join_all((0..READERS).map(download)).await, [self.size; READERS]);
         // Queries have an eighth of the memory, which a value of 30 MB and its copies exceed.

@@ -111,7 +111,7 @@ async fn timers_fire_once_despite_wrong_clocks() {
             let url = format!("{}/DrillCounter/timer{timers}/add/send?delay=3s", load.cluster.ingress(node));
             let key = format!("timer-{timers}");
             let headers = [("idempotency-key", key.as_str())];
-            let sent = (load.cluster.api()).request(Method::POST, &url, &headers, "").await;
+            let sent = load.cluster.api().request(Method::POST, &url, &headers, "").await;
             sent.unwrap().expect_success();
             timers += 1;
         }

@@ -29,10 +29,7 @@ async fn placement(cluster: &Cluster) -> Vec<BTreeSet<String>> {
     let rows = cluster.operator("partitions placement show").await;
     let names = |row: &Value| {
         let next = row["next"].as_array().unwrap();
-        let names = match next.is_empty() {
-            true => row["replicas"].as_array().unwrap().iter(),
-            false => next.iter(),
-        };
+        let names = if next.is_empty() { row["replicas"].as_array().unwrap().iter() } else { next.iter() };
         names.map(|name| name.as_str().unwrap().to_owned()).collect()
     };
     rows.iter().map(names).collect()

@@ -139,7 +139,7 @@ impl World {
     /// Sends a request as a client. Returns the ID of the invocation.
     async fn send_as(&self, client: &[(&'static str, String)], node: usize, number: usize) -> String {
         let url = format!("{}/Metered/hold/send", self.cluster.ingress(node));
-        let headers: Vec<_> = (client.iter()).map(|(name, value)| (*name, value.as_str())).collect();
+        let headers: Vec<_> = client.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let sent = self.cluster.api().request(Method::POST, &url, &headers, json!(number).to_string());
         let sent = sent.await.unwrap().expect_success();
         sent["invocationId"].as_str().unwrap().to_owned()

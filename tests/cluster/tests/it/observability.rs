@@ -84,10 +84,7 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
     .await;
     assert_eq!((&found["nodes_total"], &found["nodes_alive"]), (&json!(3), &json!(2)));
     for member in found["members"].as_array().unwrap() {
-        let expected = match member["name"] == "node3" {
-            true => "dead",
-            false => "alive",
-        };
+        let expected = if member["name"] == "node3" { "dead" } else { "alive" };
         assert_eq!(member["status"], expected, "{member}");
     }
     assert_eq!(found["leader_name"].as_str().map(|name| &name[..4]), Some("node"));

@@ -17,7 +17,8 @@ async fn only_compactions_have_a_lower_priority() {
         Some((name.to_owned(), niceness))
     };
     let (_, usual) = name_and_niceness(&process).unwrap();
-    let mut found: Vec<_> = (fs::read_dir(process.join("task")).unwrap())
+    let mut found: Vec<_> = fs::read_dir(process.join("task"))
+        .unwrap()
         .filter_map(|thread| name_and_niceness(&thread.ok()?.path()))
         .filter(|(name, niceness)| *niceness != usual || name.starts_with("rocksdb:"))
         .collect();

@@ -249,7 +249,7 @@ async fn clients_reach_the_ingress_through_a_proxy() {
         let call = async |target: &str, key: &str, input: Value| {
             let url = format!("{}/{target}", proxy.uri());
             let headers = [("content-type", "application/json"), ("idempotency-key", key)];
-            let answer = (cluster.api()).request(Method::POST, &url, &headers, input.to_string());
+            let answer = cluster.api().request(Method::POST, &url, &headers, input.to_string());
             answer.await.unwrap().expect_success()
         };
         let large = json!("x".repeat(500_000));

@@ -132,9 +132,10 @@ async fn feed(api: Api, ingresses: Vec<String>, stamps: Stamps, sent: Arc<Atomic
 async fn call(api: Api, ingress: String, answers: Arc<AtomicUsize>) {
     let url = format!("{ingress}/Unlimited/echo");
     loop {
-        match post(&api, &url, 7).await {
-            true => _ = answers.fetch_add(1, Ordering::Relaxed),
-            false => sleep(Duration::from_millis(50)).await,
+        if post(&api, &url, 7).await {
+            _ = answers.fetch_add(1, Ordering::Relaxed)
+        } else {
+            sleep(Duration::from_millis(50)).await
         }
     }
 }

@@ -130,7 +130,7 @@ async fn call(cluster: &Cluster, clients: usize, count: usize) {
     let clients = (0..clients).map(async |client| {
         for number in 0..count {
             let text = format!("{client}-{number}");
-            let answer = (cluster.call(client % 3, "RustBasics/steps", &json!(text))).await;
+            let answer = cluster.call(client % 3, "RustBasics/steps", &json!(text)).await;
             let steps = [1, 2, 3].map(|step| format!("{text}-{step}"));
             assert_eq!(answer.expect_success(), json!(steps));
         }

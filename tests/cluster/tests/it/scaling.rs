@@ -50,7 +50,7 @@ async fn wait_until_balanced(cluster: &Cluster, nodes: usize) {
             }
         }
         let is_done = |row: &Value| row["state"] == "active" && row["replicas"][3].is_null();
-        (partitions.iter()).try_for_each(|row| require(is_done(row), row))?;
+        partitions.iter().try_for_each(|row| require(is_done(row), row))?;
         [led, held].iter().try_for_each(|counts| {
             let difference = counts.values().max().unwrap() - counts.values().min().unwrap();
             require(counts.len() == nodes && difference <= 1, counts)
@@ -143,9 +143,9 @@ async fn state_moves_from_snapshots_in_spite_of_kills() {
     let drill = start(config).await;
     large_values::write(&drill.cluster).await;
     eventually("all logs are trimmed", async || {
-        (drill.cluster.try_operator("snapshots create --trim-log")).await?;
+        drill.cluster.try_operator("snapshots create --trim-log").await?;
         let logs = drill.cluster.try_operator("logs describe").await?;
-        (logs.iter()).try_for_each(|log| require(Some(0) < log["trimmed"].as_u64(), log))
+        logs.iter().try_for_each(|log| require(Some(0) < log["trimmed"].as_u64(), log))
     })
     .await;
     scale_with_kills(drill).await;
@@ -166,7 +166,7 @@ async fn the_zone_in_which_replicas_move_can_be_lost() {
     zone.into_iter().for_each(|node| drill.cluster.kill(node));
     large_values::check(&drill.cluster).await;
     drill.wait_for_progress("without a zone").await;
-    (zone.into_iter()).for_each(|node| drill.cluster.start_node(node));
+    zone.into_iter().for_each(|node| drill.cluster.start_node(node));
     wait_until_balanced(&drill.cluster, 3).await;
     drill.finish().await;
 }
@@ -179,9 +179,10 @@ async fn the_only_replica_keeps_serving_when_a_new_node_dies_during_its_copy() {
     let new = drill.cluster.add_node();
     for is_killed in [true, false] {
         wait_for_copied_bytes(&drill.cluster).await;
-        match is_killed {
-            true => drill.cluster.kill(new),
-            false => drill.cluster.terminate(new).await,
+        if is_killed {
+            drill.cluster.kill(new)
+        } else {
+            drill.cluster.terminate(new).await
         }
         observe::rows(&drill.cluster, show, |rows| *rows == before).await;
         large_values::check(&drill.cluster).await;

@@ -40,10 +40,7 @@ mod services {
             let mut attempts = self.0.lock().unwrap();
             let fails = tenant == "broken" || !attempts.contains(&tenant);
             attempts.push(tenant);
-            match fails {
-                true => Err(std::io::Error::other("no connection").into()),
-                false => Ok(()),
-            }
+            if fails { Err(std::io::Error::other("no connection").into()) } else { Ok(()) }
         }
     }
 
@@ -88,7 +85,7 @@ async fn limit(cluster: &Cluster, pattern: &str) {
     let rules = [pattern, "service:Unused"].map(|it| json!({"pattern": it, "limits": {"concurrency": 1}}));
     eventually("the rule is set", async || {
         let headers = [("content-type", "application/json")];
-        let set = (cluster.api()).request(Method::PATCH, &url, &headers, json!(rules).to_string());
+        let set = cluster.api().request(Method::PATCH, &url, &headers, json!(rules).to_string());
         let set = set.await.map_err(|error| error.to_string())?;
         require(set.status.is_success(), set.text())
     })

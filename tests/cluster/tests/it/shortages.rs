@@ -118,7 +118,7 @@ async fn clients_above_a_low_hard_limit_are_rejected_and_storage_continues() {
     }
     assert_probes_succeed(&cluster).await;
     // The clients of one invocation leave a fifth of the 417 connections to others.
-    (cluster.call(0, "TsBasics/echo", &json!("x")).await).expect_success();
+    cluster.call(0, "TsBasics/echo", &json!("x")).await.expect_success();
     // Several flushes.
     sleep(Duration::from_secs(3)).await;
     cluster.operate(0, &id, "cancel").await;

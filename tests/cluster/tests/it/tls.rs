@@ -66,10 +66,7 @@ impl Secured {
     async fn tool(&self, node: usize, arguments: impl CommandLine) -> ToolOutput {
         let certificates = ["--certificates", self.certificates.folder()];
         let with_tls = [certificates.to_vec(), arguments.words()].concat();
-        match self.has_tls {
-            true => self.cluster.tool(node, &with_tls).await,
-            false => self.cluster.tool(node, arguments).await,
-        }
+        if self.has_tls { self.cluster.tool(node, &with_tls).await } else { self.cluster.tool(node, arguments).await }
     }
 
     /// Changes the modes of a node from its next start.

@@ -28,10 +28,7 @@ fn has_random_numbers(language: Language, _: Setting) -> Result<(), &'static str
 }
 
 fn suspends(_: Language, setting: Setting) -> Result<(), &'static str> {
-    match setting.always_suspends() {
-        true => Ok(()),
-        false => Err("only a suspension shows that the handler waited"),
-    }
+    if setting.always_suspends() { Ok(()) } else { Err("only a suspension shows that the handler waited") }
 }
 
 async fn answers(world: &World) {

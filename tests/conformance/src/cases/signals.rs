@@ -68,11 +68,12 @@ async fn of_idempotent_request(world: &World) {
     for is_by_handler in [true, false] {
         let key = world.key();
         let target = format!("Holder/{key}/waitHeld");
-        let accepted = (world.submit(&target, &[("idempotency-key", &key)], None)).await;
+        let accepted = world.submit(&target, &[("idempotency-key", &key)], None).await;
         let awakeable = world.wait_until_held(&key).await;
-        let path = match is_by_handler {
-            true => format!("Holder/{key}/release"),
-            false => format!("restate/awakeables/{awakeable}/resolve"),
+        let path = if is_by_handler {
+            format!("Holder/{key}/release")
+        } else {
+            format!("restate/awakeables/{awakeable}/resolve")
         };
         world.call(&path, json!("word")).await.expect_success();
         let id = accepted["invocationId"].as_str().expect("an id");

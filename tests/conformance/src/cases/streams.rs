@@ -17,7 +17,7 @@ pub(super) fn cases() -> Vec<Case> {
 /// The path of a new stream.
 async fn new_stream(world: &World) -> String {
     let settings = json!({"streams": true});
-    (world.admin(Method::PATCH, "/services/Relay", Some(&settings)).await).expect_success();
+    world.admin(Method::PATCH, "/services/Relay", Some(&settings)).await.expect_success();
     format!("Relay/{}/out", world.key())
 }
 

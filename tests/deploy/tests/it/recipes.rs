@@ -58,7 +58,7 @@ fn the_examples_have_the_sdks_of_the_conformance_tests() {
     let pinned = Regex::new(r#"restate-sdk(?:-clients|\[client\])?(?:": "|==)([^"\n]+)"#).unwrap();
     let versions = |path: &str| {
         let text = fs::read_to_string(root().join(path)).unwrap();
-        let mut versions: Vec<_> = (pinned.captures_iter(&text)).map(|found| found[1].to_owned()).collect();
+        let mut versions: Vec<_> = pinned.captures_iter(&text).map(|found| found[1].to_owned()).collect();
         versions.dedup();
         assert_eq!(versions.len(), 1, "{path}");
         versions

@@ -38,8 +38,5 @@ async fn main() -> ExitCode {
     })
     .await;
     println!("{report}");
-    match report.violations.is_empty() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
-    }
+    if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

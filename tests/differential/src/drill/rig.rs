@@ -33,10 +33,7 @@ impl Rig {
             ..Options::default()
         };
         let mut cluster = Cluster::prepare(plan.nodes, options);
-        let clocks = match plan.only_signals {
-            true => Vec::new(),
-            false => Clock::install(&mut cluster),
-        };
+        let clocks = if plan.only_signals { Vec::new() } else { Clock::install(&mut cluster) };
         let load = Load { clients: 1, pause: Duration::from_millis(100), ..Load::default() };
         let load = UnderLoad::with(cluster, load).await;
         observe::healthy(&load.cluster).await;
@@ -65,7 +62,7 @@ impl Rig {
         self.end(round);
         let cluster = &mut self.load.cluster;
         for (victim, _) in &round.faults {
-            (cluster.wait_until_node_serves_within(*victim, RESTART_TIMEOUT)).await;
+            cluster.wait_until_node_serves_within(*victim, RESTART_TIMEOUT).await;
         }
         // After signals, the next fault may hit while a node still catches up.
         if round.faults.iter().any(|(_, fault)| !fault.is_signal()) {

@@ -107,10 +107,7 @@ impl Schedule {
         Round {
             faults,
             round_trip: round_trip.copied().map(Duration::from_millis),
-            length: match is_short {
-                true => rest,
-                false => LONGER_THAN_THE_FAILURE_TIMEOUT,
-            },
+            length: if is_short { rest } else { LONGER_THAN_THE_FAILURE_TIMEOUT },
             rest,
         }
     }

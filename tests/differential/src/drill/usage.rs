@@ -15,7 +15,7 @@ impl Usage {
         let processes = || (0..cluster.len()).filter_map(|node| cluster.id(node));
         let memory = processes().map(|it| memory_mib(it, "RssAnon")).max();
         let descriptors = processes().map(descriptors).max();
-        (self.0).add([memory.unwrap_or(0) as f64, descriptors.unwrap_or(0) as f64]);
+        self.0.add([memory.unwrap_or(0) as f64, descriptors.unwrap_or(0) as f64]);
     }
 
     /// Prints the usage, and describes each resource that still grows.

@@ -13,10 +13,7 @@ use crate::program::Finale;
 impl<'a, O: Ops<'a>> Interpreter<'a, O> {
     /// With an operator, longer than a timeout that has lost its race.
     pub(super) fn duration(&self, ms: u64) -> Duration {
-        match self.ledger.is_operated() {
-            true => 2 * HOUR,
-            false => Duration::from_millis(ms),
-        }
+        if self.ledger.is_operated() { 2 * HOUR } else { Duration::from_millis(ms) }
     }
 
     pub(super) fn sleep(&self, ms: u64, label: &str) -> Durable<'a> {
@@ -37,9 +34,10 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
 
     /// Whether a step that fails some `times` does so now.
     pub(super) fn is_broken(&self, label: &str, times: u8) -> bool {
-        match self.ledger.is_operated() {
-            true => !self.ledger.history(self.ops.id(), |it| it.is_repaired),
-            false => self.ledger.attempt(&self.run, label) <= u32::from(times),
+        if self.ledger.is_operated() {
+            !self.ledger.history(self.ops.id(), |it| it.is_repaired)
+        } else {
+            self.ledger.attempt(&self.run, label) <= u32::from(times)
         }
     }
 

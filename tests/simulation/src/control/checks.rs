@@ -126,7 +126,7 @@ impl Checks {
             let (epoch, Some(leader)) = (entry.epoch, entry.leader) else {
                 continue;
             };
-            let granted = *(state.granted.entry((*partition, epoch))).or_insert(leader);
+            let granted = *state.granted.entry((*partition, epoch)).or_insert(leader);
             if granted != leader {
                 state.fail(format!("{epoch} of partition {partition} was granted to {granted} and to {leader}"));
             }

@@ -534,7 +534,7 @@ impl ControlPlane {
 
     /// Whether a node has joined and does not find itself cut off.
     pub fn is_ready(&self, host: HostId) -> bool {
-        (self.connectivity(host)).is_some_and(|known| known.isolation.is_none())
+        self.connectivity(host).is_some_and(|known| known.isolation.is_none())
     }
 
     /// The number of metadata servers that vote.
@@ -612,9 +612,10 @@ impl ControlPlane {
         holds: impl Fn(&Self) -> bool,
     ) -> Result<Duration, Violation> {
         let begun = now();
-        match self.run_until(begun + at_most, holds)? {
-            true => Ok(now() - begun),
-            false => Err(Violation(format!("{what} within {at_most:?}: {}", self.describe()))),
+        if self.run_until(begun + at_most, holds)? {
+            Ok(now() - begun)
+        } else {
+            Err(Violation(format!("{what} within {at_most:?}: {}", self.describe())))
         }
     }
 

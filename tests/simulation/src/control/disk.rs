@@ -150,9 +150,10 @@ struct Open {
 impl Open {
     fn access<T>(&self, access: impl FnOnce(&mut Tables) -> T) -> io::Result<T> {
         let mut tables = self.tables.lock();
-        match tables.opened == self.opened {
-            true => Ok(access(&mut tables)),
-            false => Err(io::Error::other("another process has opened the database")),
+        if tables.opened == self.opened {
+            Ok(access(&mut tables))
+        } else {
+            Err(io::Error::other("another process has opened the database"))
         }
     }
 }
@@ -191,10 +192,7 @@ impl DiskDatabase for Open {
 
     fn sync(&self, done: Synced) {
         let random = &self.disk.0.random;
-        let delay = match random.chance(0.02) {
-            true => random.millis(5..100),
-            false => random.millis(0..3),
-        };
+        let delay = if random.chance(0.02) { random.millis(5..100) } else { random.millis(0..3) };
         let written = self.access(|tables| tables.written());
         let (tables, opened) = (Arc::clone(&self.tables), self.opened);
         let stalled_until = *self.disk.0.stalled_until.lock();

@@ -171,9 +171,10 @@ async fn answer(links: Links, host: HostId, routes: Routes, call: Call) {
         let Some(Ok(frame)) = frame else {
             return;
         };
-        match is_attached {
-            true => links.wait_until_open(host, call.from).await,
-            false => links.pass_grpc(host, call.from).await,
+        if is_attached {
+            links.wait_until_open(host, call.from).await
+        } else {
+            links.pass_grpc(host, call.from).await
         }
         // Without acknowledgements, a stream stops.
         links.pass_firewall(host).await;

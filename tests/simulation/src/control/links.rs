@@ -53,9 +53,10 @@ impl Links {
     /// Cuts or restores the direction from one host to another.
     pub fn set_cut(&self, from: HostId, to: HostId, is_cut: bool) {
         let mut state = self.0.state.lock();
-        match is_cut {
-            true => state.cuts.insert((from, to)),
-            false => state.cuts.remove(&(from, to)),
+        if is_cut {
+            state.cuts.insert((from, to))
+        } else {
+            state.cuts.remove(&(from, to))
         };
     }
 
@@ -87,9 +88,10 @@ impl Links {
     /// Turns a host on or off. A host that is off does not answer at all.
     pub fn set_on(&self, host: HostId, is_on: bool) {
         let mut state = self.0.state.lock();
-        match is_on {
-            true => state.off.remove(&host),
-            false => state.off.insert(host),
+        if is_on {
+            state.off.remove(&host)
+        } else {
+            state.off.insert(host)
         };
     }
 

@@ -127,8 +127,9 @@ pub fn cause_fault(cluster: &mut ControlPlane) {
 /// One of them has moved more than `moves_max` times.
 pub fn check_moves(cluster: &ControlPlane, moves_max: u32) -> Result<(), Violation> {
     let moves = cluster.checks().take_moves();
-    match moves.values().all(|count| *count <= moves_max) {
-        true => Ok(()),
-        false => Err(Violation(format!("leaders moved too often: {moves:?}"))),
+    if moves.values().all(|count| *count <= moves_max) {
+        Ok(())
+    } else {
+        Err(Violation(format!("leaders moved too often: {moves:?}")))
     }
 }

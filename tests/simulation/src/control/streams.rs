@@ -91,10 +91,7 @@ impl Streams {
         let listener = self.listeners.lock().get(address).cloned();
         let accepted = listener.is_some_and(|listener| listener.accepted.send(far).is_ok());
         self.links.pass(to, from).await;
-        match accepted {
-            true => Ok(near),
-            false => Err(io::ErrorKind::ConnectionRefused.into()),
-        }
+        if accepted { Ok(near) } else { Err(io::ErrorKind::ConnectionRefused.into()) }
     }
 
     fn pair(&self, near: HostId, far: HostId) -> (End, End) {
@@ -190,9 +187,10 @@ impl Pipe {
         }
         while let Some((at, packet)) = state.packets.front_mut() {
             if now() < *at {
-                match buffer.filled().is_empty() {
-                    true => return Err(Some(*at)),
-                    false => break,
+                if buffer.filled().is_empty() {
+                    return Err(Some(*at));
+                } else {
+                    break;
                 }
             }
             let count = packet.len().min(buffer.remaining());
@@ -284,7 +282,7 @@ impl AsyncRead for End {
                     let end = &mut *self;
                     if let Some((frames, _)) = &mut end.frames {
                         let read = &buffer.filled()[filled..];
-                        (end.incoming.links).count(|traffic| frames.count(read, traffic));
+                        end.incoming.links.count(|traffic| frames.count(read, traffic));
                     }
                     return Poll::Ready(Ok(()));
                 }
@@ -303,7 +301,7 @@ impl AsyncWrite for End {
         let end = self.get_mut();
         let written = ready!(end.outgoing.write(context, bytes))?;
         if let Some((_, frames)) = &mut end.frames {
-            (end.outgoing.links).count(|traffic| frames.count(&bytes[..written], traffic));
+            end.outgoing.links.count(|traffic| frames.count(&bytes[..written], traffic));
         }
         Poll::Ready(Ok(written))
     }

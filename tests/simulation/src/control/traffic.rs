@@ -52,10 +52,7 @@ impl Frames {
             if let Some(&[a, b, c, d, kind, ..]) = self.header.first_chunk::<HEADER_BYTES>() {
                 self.payload_bytes = u32::from_be_bytes([a, b, c, d]) as usize;
                 self.header.clear();
-                match HEARTBEATS.contains(&kind) {
-                    true => traffic.heartbeats += 1,
-                    false => traffic.frames += 1,
-                }
+                if HEARTBEATS.contains(&kind) { traffic.heartbeats += 1 } else { traffic.frames += 1 }
             }
         }
     }

@@ -110,10 +110,7 @@ impl Schedule {
     pub(super) async fn run(&self) {
         let end = now() + self.random.millis(2000..15_000);
         // Replicas must also catch up if no further record tells them what they missed.
-        let idle_at = match self.random.chance(0.5) {
-            true => end - self.random.millis(0..1000),
-            false => end,
-        };
+        let idle_at = if self.random.chance(0.5) { end - self.random.millis(0..1000) } else { end };
         while now() < end {
             if idle_at <= now() {
                 self.cluster.workload.set_over(true);
@@ -166,7 +163,7 @@ impl Schedule {
                 let writes: VecDeque<u32> =
                     (0..random.number(1..4)).map(|_| random.number(1..longest) as u32).collect();
                 tracing::info!(node = %machine.node, ?writes, "crash at writes");
-                (machine.disk).set_faults(|faults| faults.crash_at_writes = writes);
+                machine.disk.set_faults(|faults| faults.crash_at_writes = writes);
             }
             Fault::Freeze => {
                 let duration = random.millis(100..5000);
@@ -291,9 +288,8 @@ impl Schedule {
         let leader = assignment.leader.map(|leader| leader.node);
         let is_replica = |node: &NodeId| assignment.replicas.contains(node);
         let others: Vec<NodeId> =
-            (self.machines.iter().map(|machine| machine.node)).filter(|node| !is_replica(node)).collect();
-        let followers: Vec<NodeId> =
-            (assignment.replicas.iter().copied()).filter(|node| Some(*node) != leader).collect();
+            self.machines.iter().map(|machine| machine.node).filter(|node| !is_replica(node)).collect();
+        let followers: Vec<NodeId> = assignment.replicas.iter().copied().filter(|node| Some(*node) != leader).collect();
         if let (Some(new), Some(old)) = (self.random.pick(&others), self.random.pick(&followers)) {
             if self.kinds.contains(&Fault::Wipe) {
                 self.copy_store(log, *old, *new);

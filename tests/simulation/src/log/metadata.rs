@@ -75,10 +75,7 @@ const REMOTE_DELAY_MS: u64 = 2000;
 impl MetadataFaults {
     /// The maximum delay of the news and changes of `node` in milliseconds.
     fn delay_ms(&self, node: NodeId) -> u64 {
-        match self.remote == Some(node) {
-            true => REMOTE_DELAY_MS,
-            false => self.delay_ms,
-        }
+        if self.remote == Some(node) { REMOTE_DELAY_MS } else { self.delay_ms }
     }
 }
 
@@ -286,10 +283,7 @@ impl ChainStore for MetadataClient {
             }
             let published = self.metadata.replace(partition, expected, chain);
             // The response can be lost although the change was made.
-            match self.metadata.request().await {
-                true => published,
-                false => Err(unavailable()),
-            }
+            if self.metadata.request().await { published } else { Err(unavailable()) }
         })
     }
 

@@ -114,7 +114,7 @@ impl Context {
         for record in records {
             let last = self.stores.get(self.log).last;
             assert!(record.lsn() <= last.next(), "the reader skipped a record");
-            (self.history).on_committed(self.own, self.log, record.lsn(), record.payload());
+            self.history.on_committed(self.own, self.log, record.lsn(), record.payload());
             self.stores.set(self.log, last.max(record.lsn()));
         }
     }
@@ -157,7 +157,7 @@ impl Context {
     }
 
     async fn lead_with(&self, current: &Assignment, taken: Taken) {
-        (self.history).on_leader(self.own, self.log, current.epoch, taken.tail);
+        self.history.on_leader(self.own, self.log, current.epoch, taken.tail);
         self.catch_up(&taken).await;
         let chains: Arc<dyn abide_log::ChainStore> = self.metadata.clone();
         let client = self.client.clone();

@@ -90,9 +90,10 @@ async fn check_all(server: &Arc<LogServer>, progress: &Progress) -> Result<(), V
         }
     }
     let damaged = progress.damaged_files.load(Ordering::Relaxed);
-    match corrupt <= damaged * FILE_RECORDS {
-        true => Ok(()),
-        false => Err(Violation(format!("{corrupt} records are corrupt, with {damaged} damaged files"))),
+    if corrupt <= damaged * FILE_RECORDS {
+        Ok(())
+    } else {
+        Err(Violation(format!("{corrupt} records are corrupt, with {damaged} damaged files")))
     }
 }
 

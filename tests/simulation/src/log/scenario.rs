@@ -56,7 +56,7 @@ pub async fn run_with(world: World, flaw: Option<Flaw>) -> Result<(), Violation>
         let write_quorum = write_quorum.min(replicas.len());
         cluster.metadata.create(*log, replicas, write_quorum);
     }
-    let machines: Vec<Arc<Machine>> = (nodes.iter()).map(|node| Machine::new(&cluster, *node)).collect();
+    let machines: Vec<Arc<Machine>> = nodes.iter().map(|node| Machine::new(&cluster, *node)).collect();
     for machine in &machines {
         tokio::spawn(machine.clone().run());
     }
@@ -79,7 +79,7 @@ async fn control(cluster: Cluster, machines: Vec<Arc<Machine>>, random: Random) 
             if *ticks < 5 && assignment.leader.is_some() {
                 continue;
             }
-            let replicas: Vec<_> = (running.iter()).filter(|found| assignment.replicas.contains(&found.node)).collect();
+            let replicas: Vec<_> = running.iter().filter(|found| assignment.replicas.contains(&found.node)).collect();
             if let Some(leader) = random.pick(&replicas) {
                 *ticks = 0;
                 let leader = Some(**leader);
@@ -115,9 +115,10 @@ async fn recover(cluster: &Cluster, machines: &[Arc<Machine>]) -> Result<(), Vio
     };
     let before = epochs();
     sleep(QUIET_TIME).await;
-    match before == epochs() {
-        true => incomplete().map_or(Ok(()), |problem| Err(Violation(problem))),
-        false => Err(Violation(format!("leaders move without a reason: epochs were {before:?}, now {:?}", epochs()))),
+    if before == epochs() {
+        incomplete().map_or(Ok(()), |problem| Err(Violation(problem)))
+    } else {
+        Err(Violation(format!("leaders move without a reason: epochs were {before:?}, now {:?}", epochs())))
     }
 }
 

@@ -164,9 +164,10 @@ impl Durability {
         // A segment on a node that has left is trimmed without a snapshot.
         let is_abandoned = !settings.has_fixed_replicas() && log.bases.contains(&trimmed.next());
         let covered = log.covered(settings.trim_delay());
-        let is_stored = match settings.has_snapshots && !is_abandoned {
-            true => trimmed <= covered,
-            false => trimmed <= covered || disks.iter().any(has_it),
+        let is_stored = if settings.has_snapshots && !is_abandoned {
+            trimmed <= covered
+        } else {
+            trimmed <= covered || disks.iter().any(has_it)
         };
         let needs_all = settings.has_fixed_replicas() && settings.trims_behind_all_replicas();
         if !is_stored || needs_all && !disks.iter().all(has_it) {
@@ -189,7 +190,7 @@ impl Log {
             let mut later = self.recoveries.range(Epoch(snapshot.epoch).next()..);
             later.all(|(_, at)| snapshot.lsn < at.0)
         };
-        let old = (self.published.iter()).filter(|(at, _)| *at + delay <= now() + INTERVAL);
+        let old = self.published.iter().filter(|(at, _)| *at + delay <= now() + INTERVAL);
         let oldest = old.filter_map(|(_, retained)| retained.iter().find(is_usable));
         Lsn(oldest.map(|snapshot| snapshot.lsn).max().unwrap_or(0))
     }

@@ -92,9 +92,10 @@ pub fn survive(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting) -> Res
     cluster.run_for(CONNECTED_AFTER)?;
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     let leader = cluster.metadata_leader().unwrap_or(0);
-    let host = match fault == Lasting::LeaderInMinority || cluster.random().chance(0.3) {
-        true => leader,
-        false => cluster.random().index(cluster.count()),
+    let host = if fault == Lasting::LeaderInMinority || cluster.random().chance(0.3) {
+        leader
+    } else {
+        cluster.random().index(cluster.count())
     };
     if !tolerates(cluster, parts, fault, host) {
         return Ok(());
@@ -183,7 +184,7 @@ fn cause(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting, host: HostId
             expected.wrong_clock = Some(host);
         }
         Lasting::SlowDisk => {
-            (parts.engines[host].disk()).set_faults(|it| it.slow = Duration::from_secs(3));
+            parts.engines[host].disk().set_faults(|it| it.slow = Duration::from_secs(3));
         }
         Lasting::FullDisk => parts.engines[host].disk().set_faults(|it| it.is_full = true),
         Lasting::OldDisks => {
@@ -228,7 +229,7 @@ fn repair(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
     cluster.set_firewall(host, false);
     cluster.set_latency(parts.settings().latency);
     cluster.set_skew(host, 0);
-    (parts.engines[host].disk()).set_faults(|faults| *faults = Default::default());
+    parts.engines[host].disk().set_faults(|faults| *faults = Default::default());
     cluster.start_all();
 }
 
@@ -252,7 +253,7 @@ fn check_service(cluster: &mut ControlPlane, parts: &Parts, expected: &Expected)
     }
     // The controller can move a running leader for balance at any time. Only its requests get more time.
     let current = cluster.leaders();
-    let has_moved = |id| (leaders.get(&id)).is_some_and(|host| current.get(&id) != Some(host));
+    let has_moved = |id| leaders.get(&id).is_some_and(|host| current.get(&id) != Some(host));
     let extended = deadline + expected.round_trip * HANDOVER_ROUND_TRIPS;
     requests.sort_by_key(|(_, partition, _)| has_moved(*partition));
     for (host, partition, request) in requests {

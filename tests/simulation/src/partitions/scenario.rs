@@ -171,7 +171,7 @@ fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     cluster.wait("the lists were not read", RECOVERY_MAX, |_| clients.are_lists_checked())?;
     cluster.skip(UNTIL_DELETED)?;
     wait_for(cluster, "rows did not expire", RECOVERY_MAX, |view| replicas.unfinished(view, true))?;
-    (cluster.ask(clients.clone().check_retained())?).map_err(Violation)?;
+    cluster.ask(clients.clone().check_retained())?.map_err(Violation)?;
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| replicas.unequal(view))?;
     replicas.compare().map_err(Violation)?;

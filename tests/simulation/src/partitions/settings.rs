@@ -209,10 +209,7 @@ impl Settings {
 
     /// How long records are kept after a snapshot. The delay is only for replicas that are left behind.
     pub(super) fn trim_delay(&self) -> Duration {
-        match self.trims_behind_all_replicas() {
-            true => Duration::ZERO,
-            false => self.archive.trim_delay,
-        }
+        if self.trims_behind_all_replicas() { Duration::ZERO } else { self.archive.trim_delay }
     }
 
     /// Whether each node has a replica of each partition from the beginning to the end, and loses no disk.

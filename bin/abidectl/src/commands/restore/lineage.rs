@@ -40,14 +40,11 @@ impl<'a> Lineage<'a> {
                     // A recovery of the metadata gives the cluster that was backed up a new fingerprint.
                     let may_be_recovered = other.cluster == latest.cluster
                         && other.restored_from.is_none()
-                        && (latest.restored_from.as_ref()).is_some_and(|it| it.backup < other.id);
+                        && latest.restored_from.as_ref().is_some_and(|it| it.backup < other.id);
                     may_be_recovered || ancestors_of(other, backups).keys().any(is_shared)
                 }
             };
-            match is_fork {
-                true => lineage.forks.push(other),
-                false => lineage.strangers.push(other),
-            }
+            if is_fork { lineage.forks.push(other) } else { lineage.strangers.push(other) }
         }
         lineage
     }
@@ -57,7 +54,7 @@ impl<'a> Lineage<'a> {
 fn ancestors_of<'a>(backup: &'a Backup, backups: &'a [Backup]) -> BTreeMap<&'a str, &'a str> {
     let (mut ancestors, mut origin) = (BTreeMap::new(), backup.restored_from.as_ref());
     while let Some(restored) = origin
-        && (ancestors.insert(&*restored.fingerprint, &*restored.backup)).is_none()
+        && ancestors.insert(&*restored.fingerprint, &*restored.backup).is_none()
     {
         let of_ancestor = backups.iter().filter(|it| it.fingerprint == restored.fingerprint);
         origin = of_ancestor.filter_map(|it| it.restored_from.as_ref()).next();

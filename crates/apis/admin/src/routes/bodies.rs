@@ -154,7 +154,7 @@ pub(super) fn registered(schema: &Schema, deployment: &Deployment) -> RegisterDe
         min_protocol_version: deployment.min_protocol_version,
         max_protocol_version: deployment.max_protocol_version,
         sdk_version: deployment.sdk_version.clone(),
-        info: (notes(deployment.notes()).into_iter()).chain(repeated_random_values(deployment)).collect(),
+        info: notes(deployment.notes()).into_iter().chain(repeated_random_values(deployment)).collect(),
     }
 }
 
@@ -225,16 +225,17 @@ fn offered_service(view: &ServiceView, offer: Offer<'_>) -> ServiceMetadata {
         // A retention of zero is shown only if the service sets it.
         journal_retention: (!settings.journal_retention.is_zero() || service.overrides.journal_retention.is_some())
             .then(|| duration::format(settings.journal_retention)),
-        inactivity_timeout: duration::format(match offer.is_never_idle() {
-            true => Duration::ZERO,
-            false => settings.inactivity_timeout,
+        inactivity_timeout: duration::format(if offer.is_never_idle() {
+            Duration::ZERO
+        } else {
+            settings.inactivity_timeout
         }),
         abort_timeout: duration::format(settings.abort_timeout),
-        state_retention: (view.state_limits.expiry).map(|expiry| duration::format(expiry.after)),
+        state_retention: view.state_limits.expiry.map(|expiry| duration::format(expiry.after)),
         state_size_limit: view.state_limits.size_max,
         streams: view.streams.enabled,
-        stream_retention: (view.streams.enabled).then(|| duration::format(view.streams.retention)),
-        stream_size_limit: (view.streams.enabled).then_some(view.streams.size_max),
+        stream_retention: view.streams.enabled.then(|| duration::format(view.streams.retention)),
+        stream_size_limit: view.streams.enabled.then_some(view.streams.size_max),
         enable_lazy_state: service.overrides.enable_lazy_state.unwrap_or_default(),
         state_preload_policy: preload_policy(settings.eager_state.clone()),
         retry_policy: retry_policy(&settings.retry),

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Groups invocations so that each is in a later group than its caller.
 pub(super) async fn callers_first(context: &Context, ids: &[InvocationId]) -> Vec<Vec<InvocationId>> {
     let described = context.engine.partitions().describe(ids, TIMEOUT).await;
-    let callers = (described.into_iter()).filter_map(|(id, info)| Some((id, info?.invoked_by?)));
+    let callers = described.into_iter().filter_map(|(id, info)| Some((id, info?.invoked_by?)));
     by_depth(ids, &callers.collect())
 }
 

@@ -249,7 +249,9 @@ impl ClusterStats {
     pub fn of(cluster: &ClusterStatus) -> Self {
         let has = |severity| cluster.problems.iter().any(|it| it.severity == severity);
         let alive = cluster.nodes.iter().filter(|node| node.liveness == "alive").count();
-        let active = (cluster.partitions.iter())
+        let active = cluster
+            .partitions
+            .iter()
             .filter(|entry| leader_of(cluster, entry).is_some_and(|leader| leader.state == "active"))
             .count();
         Self {
@@ -279,8 +281,10 @@ impl ClusterStats {
                 .tolerance
                 .map(|tolerance| ClusterTolerance { nodes: tolerance.nodes, zones: tolerance.zones }),
             members: cluster.nodes.iter().map(member).collect(),
-            partitions: (cluster.partitions.iter()).map(|entry| partition(cluster, entry)).collect(),
-            problems: (cluster.problems.iter())
+            partitions: cluster.partitions.iter().map(|entry| partition(cluster, entry)).collect(),
+            problems: cluster
+                .problems
+                .iter()
                 .map(|problem| ClusterProblem {
                     severity: problem.severity.clone(),
                     code: problem.code.clone(),

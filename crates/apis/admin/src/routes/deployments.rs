@@ -237,10 +237,7 @@ async fn register(
         breaking: body.breaking,
         routing_headers,
     };
-    let add = match body.standby {
-        true => register_standby,
-        false => abide_schema::register,
-    };
+    let add = if body.standby { register_standby } else { abide_schema::register };
     let mut registered = Registered::Created(options.id);
     let change = |schema: &Schema| {
         let (next, outcome) = add(schema, discovered.clone(), &options)?;
@@ -249,10 +246,7 @@ async fn register(
             Registered::Unchanged(id) if id == options.id => Registered::Created(id),
             outcome => outcome,
         };
-        match body.keep_private {
-            true => Ok(keep_restrictions(schema, &next)),
-            false => Ok(next),
-        }
+        if body.keep_private { Ok(keep_restrictions(schema, &next)) } else { Ok(next) }
     };
     let next = store(&context, body.dry_run, change).await?;
     warn_of_ended_ramps(&warnings, &schema, &next);
@@ -290,10 +284,7 @@ async fn store(
     dry_run: bool,
     mut change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
 ) -> Result<Schema, AdminError> {
-    match dry_run {
-        true => change(&context.stored_schema().await?),
-        false => context.change_schema(change).await,
-    }
+    if dry_run { change(&context.stored_schema().await?) } else { context.change_schema(change).await }
 }
 
 /// The response to a registration.

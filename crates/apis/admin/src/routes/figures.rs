@@ -60,7 +60,7 @@ async fn figures(
         return Err(invalid("figures are kept for a day".to_owned()));
     }
     let schema = context.schema();
-    if !(schema.deployments()).any(|deployment| deployment.services.contains_key(&service)) {
+    if !schema.deployments().any(|deployment| deployment.services.contains_key(&service)) {
         return Err(AdminError::ServiceNotFound(service));
     }
     let period_ms = if last <= HOUR { MINUTE_MS } else { 10 * MINUTE_MS };
@@ -69,7 +69,7 @@ async fn figures(
     let query = FiguresQuery { service, since, period_ms };
     let figures = abide_figures::collect(context.engine.partitions(), &query).await;
     let mut series = figures.report.series;
-    series.retain(|series| (selection.handler.as_ref()).is_none_or(|it| *it == series.handler));
+    series.retain(|series| selection.handler.as_ref().is_none_or(|it| *it == series.handler));
     Ok(Json(ServiceFigures {
         from: time_of(Timestamp(since)),
         to: time_of(now),

@@ -56,7 +56,7 @@ async fn incidents(
     Readable(visible): Readable,
     Query(query): Query<IncidentQuery>,
 ) -> Result<Json<Incidents>, AdminError> {
-    let is_wanted = |service: &str| (query.service.as_deref()).is_none_or(|it| it == service);
+    let is_wanted = |service: &str| query.service.as_deref().is_none_or(|it| it == service);
     let is_listed = |service: &str, handler: &str| {
         let handler = Handler { service, handler: Some(handler), scope: None };
         is_wanted(service) && visible.covers(handler)
@@ -69,11 +69,11 @@ async fn incidents(
     found.retain(|signature, _| is_listed(&signature.service, &signature.handler));
     // Invocations are not counted by scope.
     let sees_all = visible.services().map_or(!visible.is_limited(), |services| {
-        (services.into_iter()).all(|it| !is_wanted(it) || visible.covers_service(it))
+        services.into_iter().all(|it| !is_wanted(it) || visible.covers_service(it))
     });
     let has_all_causes = found.keys().all(|it| it.cause.is_some());
     let mut all: Vec<_> =
-        (found.into_iter()).map(|(signature, incident)| body(&schema, &visible, signature, incident)).collect();
+        found.into_iter().map(|(signature, incident)| body(&schema, &visible, signature, incident)).collect();
     for ((service, handler, id), tally) in stranded.iter().flat_map(|it| it.iter()) {
         if is_listed(service, handler) {
             all.push(stranded_body(&schema, &visible, [service, handler], *id, tally));
@@ -119,10 +119,7 @@ fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Grou
     let count = |kind| incident.kinds.get(&kind).copied().unwrap_or(0);
     Incident {
         id: signature.id().map(|id| id.to_string()),
-        kind: match signature.has_failed {
-            true => Kind::Failed,
-            false => Kind::Stuck,
-        },
+        kind: if signature.has_failed { Kind::Failed } else { Kind::Stuck },
         service: signature.service,
         handler: signature.handler,
         error_code: Some(signature.documented_code).filter(|it| !it.is_empty()),
@@ -131,7 +128,7 @@ fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Grou
         paused: count(TroubleKind::Paused),
         since: time_of(incident.tally.since),
         latest: time_of(incident.tally.latest),
-        cause: (incident.tally.message.or(signature.cause)).filter(|it| !it.is_empty()),
+        cause: incident.tally.message.or(signature.cause).filter(|it| !it.is_empty()),
         deployments,
         action: advice.as_ref().and_then(action),
         move_to: None,
@@ -169,7 +166,7 @@ fn releases(
 /// The same advice as for one of its invocations.
 fn advice(schema: &Schema, signature: &Signature, releases: &[IncidentDeployment]) -> Option<Advice> {
     let cause = signature.cause.as_ref()?;
-    let current = (schema.resolve_retained(&signature.service, &signature.handler)).ok();
+    let current = schema.resolve_retained(&signature.service, &signature.handler).ok();
     if signature.has_failed {
         return (current?.service_kind != ServiceKind::Workflow).then_some(Advice::Restart);
     }

@@ -72,10 +72,7 @@ async fn create(State(context): State<Arc<Context>>, Json(body): Json<CreateBody
         .change_schema(|schema| {
             // An earlier attempt succeeded, but its acknowledgement was lost.
             let is_done = std::mem::replace(&mut tried, true) && schema.kafka_cluster(&cluster.name) == Some(&cluster);
-            match is_done {
-                true => Ok(schema.clone()),
-                false => Ok(schema.add_kafka_cluster(cluster.clone())?),
-            }
+            if is_done { Ok(schema.clone()) } else { Ok(schema.add_kafka_cluster(cluster.clone())?) }
         })
         .await?;
     tracing::info!(cluster = cluster.name, "Kafka cluster created");

@@ -25,7 +25,7 @@ pub(super) struct LargeFailures(BTreeMap<usize, InvocationId>);
 
 impl LargeFailures {
     pub(super) fn of<'a>(list: impl IntoIterator<Item = &'a InvocationInfo>) -> Self {
-        let large = (list.into_iter().enumerate()).filter(|(_, info)| info.may_lack_failure_text());
+        let large = list.into_iter().enumerate().filter(|(_, info)| info.may_lack_failure_text());
         Self(large.map(|(index, info)| (index, info.id)).collect())
     }
 

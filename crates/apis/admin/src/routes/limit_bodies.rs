@@ -174,11 +174,14 @@ impl RuleRequest {
         let known = book.get(&self.pattern);
         let limits = known.map(|rule| rule.limits.clone()).unwrap_or_default();
         let kept = known.filter(|_| missing == Missing::Keep);
-        let closed_until = (self.closed_until()).map_or(limits.closed_until, |until| until.map(|at| at.0));
+        let closed_until = self.closed_until().map_or(limits.closed_until, |until| until.map(|at| at.0));
         let limits = Limits {
-            concurrency: (self.limits.concurrency.or(self.concurrency))
+            concurrency: self
+                .limits
+                .concurrency
+                .or(self.concurrency)
                 .unwrap_or_else(|| kept.and_then(|rule| rule.limits.concurrency)),
-            rate: (self.rate()).map_or(limits.rate, |written| written.map(|it| it.rate)),
+            rate: self.rate().map_or(limits.rate, |written| written.map(|it| it.rate)),
             burst: self.limits.burst.or(self.burst).unwrap_or(limits.burst),
             priority: self.priority.unwrap_or(limits.priority),
             paused: self.paused.unwrap_or(limits.paused),
@@ -193,7 +196,7 @@ impl RuleRequest {
             pattern: self.pattern.clone(),
             limits,
             description: description.unwrap_or_else(|| kept.and_then(|rule| rule.description.clone())),
-            disabled: (self.disabled).unwrap_or_else(|| kept.is_some_and(|rule| rule.disabled)),
+            disabled: self.disabled.unwrap_or_else(|| kept.is_some_and(|rule| rule.disabled)),
             precondition: match self.precondition {
                 PreconditionBody::None => Precondition::None,
                 PreconditionBody::Matches { version } => Precondition::Matches(version),

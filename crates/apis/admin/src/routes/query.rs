@@ -73,9 +73,10 @@ async fn query(
         return Err(AdminError::Unavailable("/query"));
     };
     let wants_json = headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json");
-    let (format, content_type) = match wants_json {
-        true => (SqlFormat::Json, "application/json"),
-        false => (SqlFormat::Arrow, "application/vnd.apache.arrow.stream"),
+    let (format, content_type) = if wants_json {
+        (SqlFormat::Json, "application/json")
+    } else {
+        (SqlFormat::Arrow, "application/vnd.apache.arrow.stream")
     };
     let rows = match sql.query(body.query, format, visible).await {
         Ok(rows) => rows,

@@ -41,9 +41,10 @@ pub(crate) fn router() -> RouteTable {
 async fn wake(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
     let id = parse_id(&id)?;
     let inspected = unfinished(&context, id).await?;
-    match abide_inspection::inspect::wake(context.engine.partitions(), &inspected).await? {
-        true => Ok(StatusCode::OK),
-        false => Err(ReleaseError::NotSleeping(id).into()),
+    if abide_inspection::inspect::wake(context.engine.partitions(), &inspected).await? {
+        Ok(StatusCode::OK)
+    } else {
+        Err(ReleaseError::NotSleeping(id).into())
     }
 }
 
@@ -102,9 +103,10 @@ async fn complete(
     let own = AwakeableId { invocation: id, run: inspected.run(), signal: awakeable.signal };
     // The grant covers only the invocation of the path. A restart has the awakeables of its original.
     if awakeable != own && awakeable != inspected.awakeable(awakeable.signal) {
-        return Err(match awakeable.invocation == id {
-            true => invalid(format!("it belongs to an earlier run of {id}")),
-            false => foreign(),
+        return Err(if awakeable.invocation == id {
+            invalid(format!("it belongs to an earlier run of {id}"))
+        } else {
+            foreign()
         });
     }
     // The restarts of a completed invocation receive its answers.

@@ -164,7 +164,7 @@ async fn run(
         let tested = TESTED_SDKS.map(|(name, [a, b, c])| format!("{name}/{a}.{b}.{c}"));
         return Err(ReleaseError::UntestedSdk(id, sdk, tested.join(", ")).into());
     }
-    let _permit = (context.replays.requests.try_acquire()).map_err(|_| ReleaseError::Busy)?;
+    let _permit = context.replays.requests.try_acquire().map_err(|_| ReleaseError::Busy)?;
     let check = &Check { context, schema: &schema, deployment, moves, begun: Instant::now() };
     // The first error drops the other replays.
     let results = stream::iter(ids).map(|id| check.run(id)).buffered(REPLAYS_MAX);
@@ -232,10 +232,13 @@ impl Check<'_> {
             Verdict::Incompatible(difference) | Verdict::OtherResult(difference) => {
                 set_difference(&mut result, VerdictName::Incompatible, difference);
             }
-            Verdict::FailsAfterwards(code, message) => match self.is_new_failure(&inspected, &message).await? {
-                true => result.reason = Some(failed(code, &message)),
-                false => result.verdict = VerdictName::Compatible,
-            },
+            Verdict::FailsAfterwards(code, message) => {
+                if self.is_new_failure(&inspected, &message).await? {
+                    result.reason = Some(failed(code, &message))
+                } else {
+                    result.verdict = VerdictName::Compatible
+                }
+            }
             Verdict::Unknown(reason) => result.reason = Some(reason),
             Verdict::Escaped(message) => return Err(ReleaseError::Escaped(id, message).into()),
         }
@@ -282,7 +285,7 @@ impl Check<'_> {
     /// result. It is harmless if the invocation has ended, or also fails there at its own deployment.
     async fn is_new_failure(&self, inspected: &Inspected, message: &str) -> Result<bool, AdminError> {
         let info = &inspected.stored.info;
-        let is_known = (info.last_failure.as_ref()).is_some_and(|(_, known, _)| known == message);
+        let is_known = info.last_failure.as_ref().is_some_and(|(_, known, _)| known == message);
         if is_known || info.status == InvocationStatus::Completed {
             return Ok(false);
         }

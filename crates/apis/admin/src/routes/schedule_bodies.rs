@@ -169,7 +169,7 @@ impl DefinitionBody {
         let times = self.times(former.map_or(&[], |times| &times.cron))?;
         let headers = self.headers.into_iter();
         let mut headers: BTreeMap<_, _> = headers.map(|(name, value)| (name.to_ascii_lowercase(), value)).collect();
-        let payload = (self.payload).map_or_else(Bytes::new, |json| json.get().to_owned().into());
+        let payload = self.payload.map_or_else(Bytes::new, |json| json.get().to_owned().into());
         if !payload.is_empty() {
             let content_type = headers.entry("content-type".to_owned());
             content_type.or_insert_with(|| "application/json".to_owned());
@@ -308,7 +308,7 @@ fn run(run: &ScheduleRun) -> Run {
         },
         started_at: (!is_skipped).then(|| shown(run.started_at)),
         invocation_id: id.map(|id| id.to_string()),
-        failure: (run.failure.as_ref()).map(|failure| failure.message.clone()),
+        failure: run.failure.as_ref().map(|failure| failure.message.clone()),
         backfill: run.is_backfill.then_some(true),
         reason: is_skipped.then(|| match run.skip_reason() {
             SkipReason::Missed => Skip::Missed,

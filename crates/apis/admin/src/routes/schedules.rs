@@ -73,10 +73,7 @@ fn upcoming(schedule: &Schedule, from: Timestamp, count: usize) -> Vec<Time> {
 }
 
 fn body(schedule: Schedule) -> ScheduleBody {
-    let next = match schedule.paused {
-        true => None,
-        false => upcoming(&schedule, now(), 1).pop(),
-    };
+    let next = if schedule.paused { None } else { upcoming(&schedule, now(), 1).pop() };
     ScheduleBody::new(schedule, next)
 }
 
@@ -124,10 +121,7 @@ impl Context {
     /// The schedule, if the sender may read it.
     async fn readable_schedule(&self, name: &str, visible: &Visible) -> Result<Schedule, AdminError> {
         let schedule = self.schedule(name).await?;
-        match is_visible(&schedule, visible) {
-            true => Ok(schedule),
-            false => Err(ScheduleError::NotFound(name.to_owned()).into()),
-        }
+        if is_visible(&schedule, visible) { Ok(schedule) } else { Err(ScheduleError::NotFound(name.to_owned()).into()) }
     }
 
     async fn change_schedule(
@@ -199,7 +193,7 @@ async fn write(
         return Ok(Json(body(Schedule { definition: Some(definition), ..schedule })));
     }
     let change = Change::Put(definition);
-    (context.change_schedule(&name, expected_version, change)).await?;
+    context.change_schedule(&name, expected_version, change).await?;
     Ok(Json(body(context.schedule(&name).await?)))
 }
 
@@ -261,7 +255,7 @@ async fn delete(
     Query(query): Query<DeleteQuery>,
 ) -> Result<StatusCode, AdminError> {
     let change = Change::Delete(Empty {});
-    (context.change_schedule(&name, query.expected_version, change)).await?;
+    context.change_schedule(&name, query.expected_version, change).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -84,16 +84,17 @@ async fn summary(
 ) -> Result<Response, AdminError> {
     let filter = SummaryFilter {
         service: query.service.filter(|service| !service.is_empty()),
-        status: (query.status.as_deref()).filter(|status| !status.is_empty()).map(parse_status).transpose()?,
-        before: (query.before.as_deref()).filter(|before| !before.is_empty()).map(parse_position).transpose()?,
+        status: query.status.as_deref().filter(|status| !status.is_empty()).map(parse_status).transpose()?,
+        before: query.before.as_deref().filter(|before| !before.is_empty()).map(parse_position).transpose()?,
         limit: query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX),
         oldest_first: query.order == Order::Oldest,
         lists_invoked: false,
         counts_troubles: false,
     };
-    let summary = match visible.is_limited() {
-        true => summarize_visible(&context, &filter, &visible).await?,
-        false => context.engine.summary(filter).await?,
+    let summary = if visible.is_limited() {
+        summarize_visible(&context, &filter, &visible).await?
+    } else {
+        context.engine.summary(filter).await?
     };
     let counts = summary.counts.into_iter().map(|count| InvocationCount {
         service: count.service,
@@ -122,7 +123,7 @@ async fn summarize_visible(
         visible.needs_everything().map_err(AdminError::Denied)?;
     }
     let mut merged = Summary { counts: Vec::new(), latest: Vec::new(), next: None, complete: true };
-    let is_wanted = |service: &&str| (filter.service.as_deref()).is_none_or(|it| it == *service);
+    let is_wanted = |service: &&str| filter.service.as_deref().is_none_or(|it| it == *service);
     merged.complete = !in_part.iter().any(is_wanted);
     for service in services.into_iter().filter(is_wanted) {
         let service = Some(service.to_owned());
@@ -133,8 +134,8 @@ async fn summarize_visible(
         merged.next = merged.next.or(summary.next);
         merged.complete &= summary.complete;
     }
-    (merged.counts).retain(|count| visible.covers_service(&count.service));
-    (merged.latest).retain(|info| visible.covers_invocation(info.id, &info.target));
+    merged.counts.retain(|count| visible.covers_service(&count.service));
+    merged.latest.retain(|info| visible.covers_invocation(info.id, &info.target));
     merged.latest.sort_unstable_by(|one, other| filter.compare(&Listed::from(one), &Listed::from(other)));
     let has_more = merged.next.is_some() || merged.latest.len() > filter.limit;
     merged.latest.truncate(filter.limit);
@@ -163,8 +164,8 @@ pub(super) fn summarized(info: InvocationInfo) -> SummarizedInvocation {
         deployment: info.deployment.map(|deployment| deployment.to_string()),
         retry_count: info.retry_count,
         next_retry_at: info.next_retry_at.map(time_of),
-        last_failure_error_code: (info.last_failure.as_ref()).and_then(|(_, _, code)| code.clone()),
-        last_failure: (info.last_failure).map(|(code, message, _)| format!("[{code}] {message}")),
+        last_failure_error_code: info.last_failure.as_ref().and_then(|(_, _, code)| code.clone()),
+        last_failure: info.last_failure.map(|(code, message, _)| format!("[{code}] {message}")),
     }
 }
 

@@ -52,7 +52,7 @@ pub(crate) fn router() -> RouteTable {
 async fn show(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Json<Traffic> {
     let schema = context.schema();
     let figures = figures_of_ramps(&context, &schema).await;
-    let shares = (schema.deployments()).map(|deployment| share(&schema, deployment, &figures, &visible));
+    let shares = schema.deployments().map(|deployment| share(&schema, deployment, &figures, &visible));
     Json(Traffic {
         deployments: shares.filter(|it| !visible.is_limited() || !it.services.is_empty()).collect(),
         releases: releases(&schema, Timestamp(0), |service| visible.covers_service(service)),
@@ -207,7 +207,7 @@ async fn figures_of_ramps(context: &Context, schema: &Schema) -> Collected {
 
 fn share(schema: &Schema, deployment: &Deployment, figures: &Collected, visible: &Visible) -> DeploymentTraffic {
     let id = deployment.id;
-    let services = (deployment.services.values()).filter(|service| visible.covers_service(&service.name));
+    let services = deployment.services.values().filter(|service| visible.covers_service(&service.name));
     let services = services.map(|service| ServiceTraffic {
         name: service.name.clone(),
         revision: service.revision,
@@ -225,7 +225,7 @@ fn share(schema: &Schema, deployment: &Deployment, figures: &Collected, visible:
         created_at: time_of(deployment.created_at),
         state: match schema.ramp(id) {
             Some(_) => TrafficState::Candidate,
-            None if (deployment.services.keys()).any(|it| schema.is_standby(id, it)) => TrafficState::Standby,
+            None if deployment.services.keys().any(|it| schema.is_standby(id, it)) => TrafficState::Standby,
             None if schema.has_traffic(deployment) => TrafficState::Current,
             None => TrafficState::Previous,
         },
@@ -282,17 +282,18 @@ fn service_in(text: &str) -> Option<&str> {
 
 /// A judgement, unless it is about a service that the client may not read.
 fn readable(judgement: &str, may_read: impl Fn(&str) -> bool) -> String {
-    match service_in(judgement).is_none_or(may_read) {
-        true => judgement.to_owned(),
-        false => "a handler of another service has not passed".to_owned(),
+    if service_in(judgement).is_none_or(may_read) {
+        judgement.to_owned()
+    } else {
+        "a handler of another service has not passed".to_owned()
     }
 }
 
 /// The registrations and the changes of the traffic from `since` on that concern a wanted service.
 pub(super) fn releases(schema: &Schema, since: Timestamp, is_wanted: impl Fn(&str) -> bool) -> Vec<Release> {
-    let registered = (schema.deployments()).filter(|it| it.services.keys().any(|name| is_wanted(name)));
+    let registered = schema.deployments().filter(|it| it.services.keys().any(|name| is_wanted(name)));
     let registered = registered.map(|it| (it.created_at, it.id, "registered", ""));
-    let changed = (schema.releases().iter()).filter(|it| it.services.iter().any(|name| is_wanted(name)));
+    let changed = schema.releases().iter().filter(|it| it.services.iter().any(|name| is_wanted(name)));
     let changed = changed.map(|release| {
         let kind = match release.kind {
             ReleaseKind::Promoted => "promoted",

@@ -59,7 +59,7 @@ impl Moment {
         let now = jiff::Timestamp::try_from(abide_clock::time_of_day()).unwrap_or_default();
         let at = time::parse(&self.0, &Context { zone, now, direction });
         let at = u64::try_from(at.map_err(|error| error.to_string())?.as_millisecond());
-        (at.map(Timestamp)).map_err(|_| "the time must not be before 1970".to_owned())
+        at.map(Timestamp).map_err(|_| "the time must not be before 1970".to_owned())
     }
 }
 
@@ -72,7 +72,7 @@ impl From<Timestamp> for Moment {
 impl<'de> Deserialize<'de> for Moment {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let moment = Self(String::deserialize(deserializer)?);
-        (moment.in_zone(TimeZone::UTC, Direction::Future)).map_err(de::Error::custom)?;
+        moment.in_zone(TimeZone::UTC, Direction::Future).map_err(de::Error::custom)?;
         Ok(moment)
     }
 }

@@ -38,9 +38,10 @@ async fn document(State(context): State<Arc<Context>>, request: HeaderMap) -> Re
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
         (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
     ];
-    match is_known {
-        true => (StatusCode::NOT_MODIFIED, headers).into_response(),
-        false => (headers, abide_ui::document()).into_response(),
+    if is_known {
+        (StatusCode::NOT_MODIFIED, headers).into_response()
+    } else {
+        (headers, abide_ui::document()).into_response()
     }
 }
 

@@ -383,7 +383,7 @@ fn with_all(options: AdminOptions, defaults: Defaults, ports: Ports) -> Api {
         asked: asked.clone(),
         gate: gate.clone(),
         schedules: Mutex::default(),
-        partitions: (ports.partitions.unwrap_or_else(|| FakePartitions::new(1))).client(),
+        partitions: ports.partitions.unwrap_or_else(|| FakePartitions::new(1)).client(),
         state_machine: state_machine.clone(),
     };
     let metrics: MetricsText = Arc::new(|| "up 1\n".to_owned());

@@ -56,7 +56,7 @@ impl Cluster {
             received[to] += 1;
             forwarded += usize::from(to != from);
             if let Some(report) = self.ingresses[from].take_report() {
-                (self.reports).push_back((self.now + self.delay, from, report));
+                self.reports.push_back((self.now + self.delay, from, report));
                 reports += 1;
             }
         }

@@ -306,7 +306,7 @@ fn headers_can_be_in_utf8_or_latin_1() {
     let invocation = |value: &[u8]| {
         let mut parts = parts("POST", "/greeter/greet", &[]);
         for name in ["idempotency-key", "x-abide-label-customer"] {
-            (parts.headers).insert(name, HeaderValue::from_bytes(value).unwrap());
+            parts.headers.insert(name, HeaderValue::from_bytes(value).unwrap());
         }
         let Ok(Operation::Invoke(callee)) = operation(&parts, &schema, ServiceKeys::Few) else {
             panic!("expected a call");

@@ -189,9 +189,10 @@ pub(crate) fn callee_completion(entry: &RawEntry) -> Option<u32> {
 pub(crate) fn invoked_target(entry: &RawEntry, schema: &Schema) -> Option<String> {
     let call = Call::read(entry)?;
     let Call { service, key, handler, .. } = &call;
-    Some(match call.kinds(schema).0.is_keyed() {
-        true => format!("{service}/{key}/{handler}"),
-        false => format!("{service}/{handler}"),
+    Some(if call.kinds(schema).0.is_keyed() {
+        format!("{service}/{key}/{handler}")
+    } else {
+        format!("{service}/{handler}")
     })
 }
 

@@ -223,15 +223,12 @@ impl Row {
         self.invocation.status() == Status::Invoked
             && self.invocation.flow.is_some()
             && self.invocation.pinned.is_none()
-            && (self.attempt.as_ref()).is_some_and(|attempt| attempt.started == 0 && !attempt.in_flight)
+            && self.attempt.as_ref().is_some_and(|attempt| attempt.started == 0 && !attempt.in_flight)
     }
 
     /// When it left its queue for the first attempt; 0 if it still waits.
     pub(super) fn first_attempt_at(&self) -> u64 {
-        match self.is_queued() {
-            true => 0,
-            false => self.invocation.running_at,
-        }
+        if self.is_queued() { 0 } else { self.invocation.running_at }
     }
 
     /// When it started to wait. An invocation with a scope waits from its creation.
@@ -497,7 +494,7 @@ fn sys_invocation() -> Vec<Column<Row>> {
     columns.extend(completion());
     columns.push(Column::live("waits_for_rule", Ty::Text, |row| {
         let attempt = row.attempt.as_ref();
-        (attempt.and_then(|attempt| attempt.waits_for_rule.as_ref())).into()
+        attempt.and_then(|attempt| attempt.waits_for_rule.as_ref()).into()
     }));
     columns.push(Column::new("client", Ty::Text, |row| {
         let client = &row.invocation.client;

@@ -126,9 +126,8 @@ fn sys_journal() -> Vec<Column<Entry>> {
         Column::new("id", Ty::Text, |row| row.id.to_string().into()),
         Column::new("index", Ty::U32, |row| row.index.into()),
         Column::new("entry_type", Ty::Text, |row| json::entry_type(&row.entry).into()),
-        Column::new("name", Ty::Text, |row| match row.entry.is_command() {
-            true => row.entry.command_name().into(),
-            false => Cell::Null,
+        Column::new("name", Ty::Text, |row| {
+            if row.entry.is_command() { row.entry.command_name().into() } else { Cell::Null }
         }),
         Column::null("completed", Ty::Bool),
         Column::null("invoked_id", Ty::Text),

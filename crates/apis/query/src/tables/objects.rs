@@ -130,7 +130,7 @@ fn read_promises(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row<state::Promi
 /// Reads ids. What follows an id in a lock is its former position in the inbox.
 fn read_holders(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row<InvocationId>>, String> {
     read(page, |value| {
-        (value.get(..InvocationId::LENGTH)).and_then(InvocationId::from_bytes).ok_or_else(|| malformed("invocation id"))
+        value.get(..InvocationId::LENGTH).and_then(InvocationId::from_bytes).ok_or_else(|| malformed("invocation id"))
     })
 }
 

@@ -57,7 +57,7 @@ fn read(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row>, String> {
 }
 
 fn is_running(row: &Row) -> bool {
-    (row.started()).is_some_and(|attempt| attempt.in_flight)
+    row.started().is_some_and(|attempt| attempt.in_flight)
 }
 
 fn stage(row: &Row) -> &'static str {
@@ -110,7 +110,7 @@ fn attempts(row: &Row) -> u64 {
 }
 
 fn latest_attempt(row: &Row) -> u64 {
-    let live = (row.started()).and_then(|attempt| attempt.last_start_at);
+    let live = row.started().and_then(|attempt| attempt.last_start_at);
     live.map_or(row.first_attempt_at(), |at| at.0)
 }
 
@@ -286,7 +286,9 @@ impl Queue {
 }
 
 fn is_visible(queue: &mut Queue, visible: &Visible) -> bool {
-    (queue.service.as_ref())
+    queue
+        .service
+        .as_ref()
         .is_some_and(|service| visible.covers(Handler { service, handler: None, scope: queue.scope.as_deref() }))
 }
 

@@ -89,7 +89,7 @@ impl Rows {
 
     pub(crate) fn attempt(&mut self, id: InvocationId, attempt: AttemptInfo) {
         let partition = partition_of(id.partition_key(), PARTITIONS);
-        (self.0).insert_attempt(partition, keys::invocation(&id), attempt);
+        self.0.insert_attempt(partition, keys::invocation(&id), attempt);
     }
 
     pub(crate) fn entry(&mut self, id: InvocationId, index: u32, entry: RawEntry) {
@@ -303,6 +303,6 @@ impl Sql {
         self.partitions.forget_scans();
         self.rows(text).await;
         let scans = self.partitions.scans();
-        (scans.iter()).map(|(partition, _)| partition).collect::<BTreeSet<_>>().len()
+        scans.iter().map(|(partition, _)| partition).collect::<BTreeSet<_>>().len()
     }
 }

@@ -27,7 +27,7 @@ fn sql(complete: u16) -> Sql {
     }
     for partition in 0..PARTITIONS {
         let state = if partition < complete { NAMES_COMPLETE } else { NAMES_INCOMPLETE };
-        (rows.0).insert_row(PartitionId(partition), keys::table_start(Table::Name), state.into());
+        rows.0.insert_row(PartitionId(partition), keys::table_start(Table::Name), state.into());
     }
     sql_with(rows, QueryOptions::default())
 }
@@ -77,14 +77,8 @@ fn sql_with_a_large_partition() -> Sql {
     let mut rows = Rows::default();
     let statuses = [Scheduled, Inboxed, Invoked, Suspended, Paused, Completed];
     for number in 0..9000 {
-        let target = match number < 60 {
-            true => target("S", None, "h"),
-            false => target("O", Some("k"), "h"),
-        };
-        let status = match number < 120 {
-            true => statuses[number as usize % 6],
-            false => Completed,
-        };
+        let target = if number < 60 { target("S", None, "h") } else { target("O", Some("k"), "h") };
+        let status = if number < 120 { statuses[number as usize % 6] } else { Completed };
         let id = rows.invocation(number, &target, status, |row| row.completed_at = CREATED);
         if status == Invoked && number % 4 == 0 {
             let attempt = AttemptInfo { started: 1, in_flight: number % 8 == 0, ..AttemptInfo::default() };

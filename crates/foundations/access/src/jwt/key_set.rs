@@ -79,14 +79,11 @@ impl KeySet {
         let fits = |key: &&PublicKey| {
             key.key.family() == algorithm.family()
                 && (id.is_none() || key.id.as_deref() == id)
-                && (key.algorithm.as_ref()).is_none_or(|name| name.parse::<Algorithm>() == Ok(algorithm))
+                && key.algorithm.as_ref().is_none_or(|name| name.parse::<Algorithm>() == Ok(algorithm))
         };
         let keys = known.keys.iter().filter(fits).take(CANDIDATES_MAX);
         let keys: Vec<_> = keys.map(|key| key.key.clone()).collect();
-        match keys.is_empty() {
-            true => Err(InvalidJwt::UnknownKey),
-            false => Ok(keys),
-        }
+        if keys.is_empty() { Err(InvalidJwt::UnknownKey) } else { Ok(keys) }
     }
 
     /// Increases when the keys change. Reads old ones again in the background.

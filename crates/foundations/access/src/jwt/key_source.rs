@@ -150,9 +150,10 @@ async fn read_file(path: &Path) -> Result<Vec<u8>, KeySourceError> {
     let mut document = Vec::new();
     let limit = DOCUMENT_BYTES_MAX as u64 + 1;
     let read = file.take(limit).read_to_end(&mut document).await;
-    match read.map_err(cannot)? > DOCUMENT_BYTES_MAX {
-        true => Err(KeySourceError::TooLarge(path.display().to_string())),
-        false => Ok(document),
+    if read.map_err(cannot)? > DOCUMENT_BYTES_MAX {
+        Err(KeySourceError::TooLarge(path.display().to_string()))
+    } else {
+        Ok(document)
     }
 }
 

@@ -71,9 +71,10 @@ impl Signer<Vec<u8>> for RingSigner {
 }
 
 fn verifier_factory(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>> {
-    match algorithm.family() == key.family() {
-        true => Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
-        false => Err(new_error(ErrorKind::InvalidAlgorithm)),
+    if algorithm.family() == key.family() {
+        Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() }))
+    } else {
+        Err(new_error(ErrorKind::InvalidAlgorithm))
     }
 }
 

@@ -200,9 +200,10 @@ async fn start_private_provider(keys: Value) -> (String, String) {
             while !head.ends_with("\r\n\r\n") {
                 head.push(stream.read_u8().await.unwrap().into());
             }
-            let response = match head.contains("authorization: Bearer secret\r\n") {
-                true => format!("HTTP/1.0 200 OK\r\n\r\n{keys}"),
-                false => "HTTP/1.0 401 Unauthorized\r\n\r\n".to_owned(),
+            let response = if head.contains("authorization: Bearer secret\r\n") {
+                format!("HTTP/1.0 200 OK\r\n\r\n{keys}")
+            } else {
+                "HTTP/1.0 401 Unauthorized\r\n\r\n".to_owned()
             };
             stream.write_all(response.as_bytes()).await.unwrap();
             let _ = stream.shutdown().await;

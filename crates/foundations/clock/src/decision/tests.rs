@@ -36,7 +36,7 @@ impl Node {
     }
 
     fn receive(&mut self, members: usize, others: &[Reading]) {
-        (self.agreement).compare(self.now(), self.clock(self.own), members, others);
+        self.agreement.compare(self.now(), self.clock(self.own), members, others);
         self.elapsed += 1;
     }
 

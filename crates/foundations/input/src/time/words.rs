@@ -43,7 +43,7 @@ pub(super) fn read(text: &str, context: &Context) -> Result<(DateTime, TimeZone)
         added.or_else(|| set(&mut parts.zone, word)).ok_or(FORMATS)?;
     }
     let named = parts.zone.and_then(zone);
-    let zone = (parts.offset.map(TimeZone::fixed).or_else(|| named.clone())).unwrap_or_else(|| context.zone.clone());
+    let zone = parts.offset.map(TimeZone::fixed).or_else(|| named.clone()).unwrap_or_else(|| context.zone.clone());
     let local = parts.local(zone.to_datetime(context.now), context.direction)?;
     let is_abbreviation = |name: &str| {
         let at = zone.to_timestamp(local);
@@ -125,7 +125,7 @@ impl Parts<'_> {
     fn local(&self, now: DateTime, direction: Direction) -> Result<DateTime, &'static str> {
         let clock = self.clock.unwrap_or_default();
         let after = |days: i8| now.date().saturating_add(i64::from(days).days());
-        let is_weekday = |date: &Date| (self.weekday).is_none_or(|it| it == date.weekday().to_sunday_zero_offset());
+        let is_weekday = |date: &Date| self.weekday.is_none_or(|it| it == date.weekday().to_sunday_zero_offset());
         let date = match (self.year, self.month, self.day, self.days_from_today) {
             (Some(year), Some(month), Some(day), None) => Date::new(year, month, day)
                 .map_err(|_| "the calendar has no such day: use a date such as 2027-01-31")?,
@@ -140,9 +140,10 @@ impl Parts<'_> {
             }
             _ => return Err(FORMATS),
         };
-        match is_weekday(&date) {
-            true => Ok(date.to_datetime(clock)),
-            false => Err("that date is another weekday: leave out the weekday"),
+        if is_weekday(&date) {
+            Ok(date.to_datetime(clock))
+        } else {
+            Err("that date is another weekday: leave out the weekday")
         }
     }
 }
@@ -155,7 +156,7 @@ fn set<T>(part: &mut Option<T>, value: T) -> Option<()> {
 /// The index of a name, of which three letters are enough.
 fn position(word: &str, names: &[&str]) -> Option<i8> {
     let word = word.trim_end_matches('.');
-    let index = (names.iter()).position(|name| 3 <= word.len() && name.starts_with(word));
+    let index = names.iter().position(|name| 3 <= word.len() && name.starts_with(word));
     index?.try_into().ok()
 }
 

@@ -53,7 +53,7 @@ fn find(cluster: &Cluster, node: u32, lsn: u64) -> (PathBuf, u64) {
     let mut found = files.filter_map(|file| {
         let path = file.unwrap().path();
         let content = fs::read(&path).ok()?;
-        let block = (content.chunks(4096)).position(|block| *block == [lsn as u8; 4096])?;
+        let block = content.chunks(4096).position(|block| *block == [lsn as u8; 4096])?;
         Some((path, block as u64 * 4096))
     });
     found.next().expect("a journal file has the record")

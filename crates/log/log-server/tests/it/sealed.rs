@@ -363,7 +363,7 @@ fn a_directory_continues_on_a_disk_with_other_sectors() {
     let node = Node::new();
     let mut end = 1;
     for has_large_sectors in [false, true, true, false] {
-        (node.counts.has_large_sectors).store(has_large_sectors, Relaxed);
+        node.counts.has_large_sectors.store(has_large_sectors, Relaxed);
         // Without sealing, the files from the other disk are reused.
         let server = node.start_unsealed();
         for lsn in end..end + 150 {

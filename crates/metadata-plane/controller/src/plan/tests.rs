@@ -74,7 +74,7 @@ impl TestCluster {
         for (partition, placement) in &cluster.table {
             for node in placement.replicas.iter().chain(&placement.next) {
                 let place = (*partition, *node);
-                let alive = (cluster.nodes.get(node)).is_some_and(|node| node.health.answers());
+                let alive = cluster.nodes.get(node).is_some_and(|node| node.health.answers());
                 if alive && !cluster.behind.contains(&place) {
                     cluster.caught_up.insert(place);
                 }

@@ -20,7 +20,7 @@ impl Replicas<'_> {
     pub(super) fn balance(&mut self) {
         let table = &self.cluster.table;
         let changes = |(partition, set): &(&PartitionId, &Vec<NodeId>)| {
-            (table.get(partition)).is_none_or(|placement| placement.replicas != **set)
+            table.get(partition).is_none_or(|placement| placement.replicas != **set)
         };
         let mut moving = Moving {
             partitions: self.sets.iter().filter(changes).map(|it| *it.0).collect(),

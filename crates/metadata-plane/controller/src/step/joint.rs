@@ -16,7 +16,7 @@ impl Steps<'_> {
     pub(super) fn joint(&mut self, partition: PartitionId, current: &Placement, goal: Vec<NodeId>) -> Step {
         // Do not wait for lost replicas, which may never return, unless there are no others.
         let mut voters: BTreeSet<NodeId> =
-            (current.replicas.iter().copied()).filter(|node| self.cluster.health(*node) != Health::Lost).collect();
+            current.replicas.iter().copied().filter(|node| self.cluster.health(*node) != Health::Lost).collect();
         if voters.is_empty() {
             voters.extend(&current.replicas);
         }
@@ -24,13 +24,12 @@ impl Steps<'_> {
         if voters.iter().all(stays) || self.can_leave_joint(partition, current, &goal) {
             return self.last_step(goal);
         }
-        let new: Vec<NodeId> = (goal.iter().copied()).filter(|node| !current.holds(*node)).collect();
-        let (replicas, next) = match self.try_start(partition, &new) {
-            true => {
-                voters.extend(&goal);
-                (voters.into_iter().collect(), goal)
-            }
-            false => (current.replicas.clone(), current.next.clone()),
+        let new: Vec<NodeId> = goal.iter().copied().filter(|node| !current.holds(*node)).collect();
+        let (replicas, next) = if self.try_start(partition, &new) {
+            voters.extend(&goal);
+            (voters.into_iter().collect(), goal)
+        } else {
+            (current.replicas.clone(), current.next.clone())
         };
         let kept = if next.is_empty() { &replicas } else { &next };
         Step { write_quorum: self.joint_quorum(&replicas, kept), replicas, next }
@@ -47,9 +46,12 @@ impl Steps<'_> {
         // They cannot report that they have caught up until it ends.
         let dead = current.replicas.iter().filter(|node| is_dead(node)).count();
         let is_blocked = dead.max(current.replicas.len() - dead) < current.write_quorum;
-        let settled = |node: &NodeId| match loses_only_dead && is_blocked {
-            true => current.replicas.contains(node) && !is_dead(node),
-            false => cluster.is_settled(partition, *node),
+        let settled = |node: &NodeId| {
+            if loses_only_dead && is_blocked {
+                current.replicas.contains(node) && !is_dead(node)
+            } else {
+                cluster.is_settled(partition, *node)
+            }
         };
         let is_excused = |node: &NodeId| loses_only_dead && is_dead(node) && current.replicas.contains(node);
         let ready = goal.iter().filter(|node| settled(node)).count();
@@ -67,9 +69,6 @@ impl Steps<'_> {
         let least = quorum.max(cluster.quorum_of(replicas.len()).min(2));
         // A replica and its successor are often in one zone. Its loss must not take records that only they have.
         let crowd = cluster.most_in_a_zone(replicas);
-        match cluster.most_in_a_zone(kept) < quorum && crowd < replicas.len() {
-            true => least.max(crowd + 1),
-            false => least,
-        }
+        if cluster.most_in_a_zone(kept) < quorum && crowd < replicas.len() { least.max(crowd + 1) } else { least }
     }
 }

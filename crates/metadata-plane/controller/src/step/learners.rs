@@ -27,7 +27,7 @@ impl Steps<'_> {
             return self.last_step(goal);
         }
         let new: Vec<NodeId> =
-            (goal.iter().copied()).filter(|node| !voters.contains(node) && !current.holds(*node)).collect();
+            goal.iter().copied().filter(|node| !voters.contains(node) && !current.holds(*node)).collect();
         let next = if waits_for_node {
             Vec::new()
         } else if keeps_all || self.try_start(partition, &new) {
@@ -103,7 +103,7 @@ impl Steps<'_> {
         let cluster = self.cluster;
         let is_absent = |node: NodeId| !cluster.takes_replicas(node) && !goal.contains(&node);
         let mut absent =
-            (cluster.nodes.iter()).filter(|(node, member)| member.eligible && is_absent(**node)).map(|(node, _)| *node);
+            cluster.nodes.iter().filter(|(node, member)| member.eligible && is_absent(**node)).map(|(node, _)| *node);
         absent.any(|node| {
             goal.len() < cluster.replicas_configured()
                 || cluster.in_zone_of(node, goal) + 1 < cluster.most_in_a_zone(goal)

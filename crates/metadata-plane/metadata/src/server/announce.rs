@@ -125,7 +125,7 @@ async fn look_for_other_cluster(core: &Core, address: &str) {
     let reply = reply.unwrap_or_default();
     check(core, &reply);
     // Another cluster may have got the former address of a member, for example that of a pod.
-    let is_configured = (core.options.addresses.iter()).any(|it| host_and_port(it) == address);
+    let is_configured = core.options.addresses.iter().any(|it| host_and_port(it) == address);
     if is_configured || member.is_some_and(|(_, entry)| entry.name == reply.name) {
         core.note_server(address, reply.fingerprint, reply.node);
     }

@@ -49,7 +49,7 @@ impl ForeignServers {
     }
 
     fn current(&self, now: Instant) -> impl Iterator<Item = (&String, ForeignServer)> {
-        let current = (self.0.iter()).filter(move |(_, (_, seen))| now < *seen + FORGET_AFTER);
+        let current = self.0.iter().filter(move |(_, (_, seen))| now < *seen + FORGET_AFTER);
         current.map(|(address, (server, _))| (address, *server))
     }
 }

@@ -44,7 +44,7 @@ impl Core {
             let had_flag = turn.0.load(Ordering::SeqCst);
             let replies = self.ask_all_addresses(silence).await?;
             // A configured address can be another name of this server.
-            let rivals = (replies.iter()).filter(|reply| ![0, own.1].contains(&reply.founder));
+            let rivals = replies.iter().filter(|reply| ![0, own.1].contains(&reply.founder));
             let first_rival = rivals.map(|it| (it.name.as_str(), it.founder)).min();
             match first_rival {
                 None if had_flag => return Ok(turn),

@@ -35,7 +35,7 @@ pub(super) fn load(database: &Database, directory: u64) -> io::Result<Progress> 
 
 /// Counts up from the registration on. Ends with the server.
 pub(super) async fn count(core: Arc<Core>) {
-    let _ = (core.registered.subscribe().wait_for(|it| *it).await).map(drop);
+    let _ = core.registered.subscribe().wait_for(|it| *it).await.map(drop);
     let mut stored_at = abide_clock::now();
     loop {
         abide_clock::sleep(MARK_INTERVAL).await;
@@ -61,7 +61,7 @@ impl Core {
             self.fail(ServerFailure::Diverged { node: NodeId(peer) });
         }
         let mut memory = Memory::Unchecked;
-        (self.progress).send_modify(|progress| memory = progress.compare(peer, marks));
+        self.progress.send_modify(|progress| memory = progress.compare(peer, marks));
         memory
     }
 
@@ -91,7 +91,7 @@ impl Core {
             let _ = abide_clock::timeout(LEADER_WAIT, arrived).await.map(drop);
         }
         let mut may_serve = false;
-        (self.progress).send_modify(|progress| may_serve = progress.join());
+        self.progress.send_modify(|progress| may_serve = progress.join());
         if !may_serve || self.failure().borrow().is_some() {
             std::future::pending::<()>().await;
         }
@@ -125,8 +125,8 @@ impl Core {
         self.progress.send_modify(|progress| {
             record = progress.advance(Timestamp::from_system(time).0, is_trusted);
         });
-        (self.database.put_durably(Key::Progress, record.encode_to_vec())).await?;
-        (self.progress).send_modify(|progress| progress.stored(&record));
+        self.database.put_durably(Key::Progress, record.encode_to_vec()).await?;
+        self.progress.send_modify(|progress| progress.stored(&record));
         Ok(())
     }
 }

@@ -196,7 +196,9 @@ fn draining_with_replicas(core: &Core) -> BTreeSet<u64> {
 fn answering(raft: &Raft, is_recent: impl Fn(Instant) -> bool) -> BTreeSet<u64> {
     let own = raft.server_metrics().borrow_watched().id;
     let heard = raft.data_metrics().borrow_watched().heartbeat.clone();
-    let others = (heard.into_iter().flatten())
+    let others = heard
+        .into_iter()
+        .flatten()
         .filter(|(_, at)| at.is_some_and(|at| is_recent(at.into_inner().0)))
         .map(|(node, _)| node);
     others.chain([own]).collect()

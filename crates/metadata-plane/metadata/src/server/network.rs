@@ -140,7 +140,7 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
             previous: rpc.prev_log_id.as_ref().map(log_id_to),
             entries: rpc.entries.iter().map(entry_to).collect(),
             committed: rpc.leader_commit.as_ref().map(log_id_to),
-            outdated: (self.network.core.upgrade()).is_some_and(|core| !core.is_current()),
+            outdated: self.network.core.upgrade().is_some_and(|core| !core.is_current()),
         };
         let reply: pb::AppendReply =
             self.call(message, timeout, |mut client, request| async move { client.append(request).await }).await?;

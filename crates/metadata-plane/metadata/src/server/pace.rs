@@ -22,7 +22,7 @@ const FIRST_ELECTIONS: u32 = 3;
 
 /// The longest interval that openraft accepts beside the election timeout.
 pub(super) fn reply_timeout(options: &MetadataOptions) -> Duration {
-    (options.election_timeout_min).saturating_sub(options.heartbeat_interval / 2) * 3 / 4
+    options.election_timeout_min.saturating_sub(options.heartbeat_interval / 2) * 3 / 4
 }
 
 /// Sends the heartbeats of a leader, and lets a follower start elections unless it has reason to be patient. Ends with
@@ -78,7 +78,8 @@ impl Unconfirmed {
     fn is_silent(self, options: &MetadataOptions, patience: Duration) -> bool {
         let tried = options.heartbeat_interval.saturating_mul(self.rounds);
         let period = options.election_timeout_max * 2;
-        (tried.checked_sub(options.election_timeout_max + patience))
+        tried
+            .checked_sub(options.election_timeout_max + patience)
             .is_some_and(|beyond| (beyond.as_nanos() / period.as_nanos()).is_multiple_of(2))
     }
 }

@@ -158,10 +158,7 @@ impl Progress {
             // The copy is from an earlier start than the mark.
             None => former.last().is_some_and(is_later),
         };
-        match has_served_since || self.has_joined {
-            true => Memory::Diverged,
-            false => Memory::Outdated,
-        }
+        if has_served_since || self.has_joined { Memory::Diverged } else { Memory::Outdated }
     }
 }
 
@@ -200,7 +197,7 @@ mod tests {
 
         /// Returns what the other server remembers.
         fn ask(&mut self, other: &mut Self) -> Memory {
-            let memory = (other.1).compare(self.0, &self.1.marks(self.0, Memory::Unchecked));
+            let memory = other.1.compare(self.0, &self.1.marks(self.0, Memory::Unchecked));
             self.1.compare(other.0, &other.1.marks(other.0, memory));
             memory
         }

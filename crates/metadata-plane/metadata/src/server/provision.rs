@@ -85,10 +85,7 @@ impl Core {
         settings: ProvisionSettings,
         documents: Vec<pb::FirstDocument>,
     ) -> Result<u64, ProvisionError> {
-        let silence = match documents.is_empty() {
-            true => Silence::Blocks,
-            false => Silence::Expected,
-        };
+        let silence = if documents.is_empty() { Silence::Blocks } else { Silence::Expected };
         self.create(settings, documents, silence).await
     }
 
@@ -224,7 +221,7 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
     if has_many_keys && spec.documents.is_empty() {
         first = first.put(keys::MANY_SERVICE_KEYS, bytes::Bytes::from_static(b"{}"));
     }
-    (spec.documents.iter()).fold(first, |txn, document| txn.put(&document.key, document.value.clone()))
+    spec.documents.iter().fold(first, |txn, document| txn.put(&document.key, document.value.clone()))
 }
 
 /// The partition keys of plain services. A restore, which brings `documents`, keeps those of its backup.

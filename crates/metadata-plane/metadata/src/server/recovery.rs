@@ -132,7 +132,7 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
         committed,
         applied,
         quorum: sets.iter().map(|set| set.len() / 2 + 1).max().unwrap_or(0),
-        voter_sets: (sets.iter()).map(|set| set.iter().copied().map(to_node).collect()).collect(),
+        voter_sets: sets.iter().map(|set| set.iter().copied().map(to_node).collect()).collect(),
         voters: voters.into_iter().collect(),
         documents,
         servers: core.addresses.all().into_iter().map(|(node, _, address)| (node, address)).collect(),
@@ -169,7 +169,7 @@ pub(crate) async fn execute_order(
     mut identity: pb::IdentityRecord,
     order: pb::RecoveryOrder,
 ) -> io::Result<pb::IdentityRecord> {
-    let ordered = (order.last.as_ref()).map(log_id_from).transpose().map_err(|error| database.corrupt(error))?;
+    let ordered = order.last.as_ref().map(log_id_from).transpose().map_err(|error| database.corrupt(error))?;
     let ordered = ordered.map(LogPosition::of).unwrap_or_default();
     let last = log.last()?;
     if majority_has_returned(log, state.applied, ordered)? {
@@ -183,10 +183,10 @@ pub(crate) async fn execute_order(
     }
     let own = u64::from(identity.node);
     let leader = LeaderId {
-        term: 1
-            + (log.stored_vote()?)
-                .map_or(0, |vote| vote.leader_id.term)
-                .max(last.map_or(0, |last| last.leader_id.term)),
+        term: 1 + log
+            .stored_vote()?
+            .map_or(0, |vote| vote.leader_id.term)
+            .max(last.map_or(0, |last| last.leader_id.term)),
         node_id: own,
     };
     let next = last.map_or(0, |last| last.index + 1);
@@ -260,9 +260,10 @@ fn changed_documents(state: &State, survivor: u32, fingerprint: u64) -> Result<p
     }
     cluster["fingerprint"] = format!("{fingerprint:016x}").into();
     let partitions = cluster["partitions"].as_u64().unwrap_or_default();
-    let table = match state.documents.contains_key(PartitionTable::KEY) {
-        true => read(PartitionTable::KEY)?,
-        false => serde_json::json!({ "partitions": {} }),
+    let table = if state.documents.contains_key(PartitionTable::KEY) {
+        read(PartitionTable::KEY)?
+    } else {
+        serde_json::json!({ "partitions": {} })
     };
     let table = with_new_epochs(table, partitions, fingerprint)?;
     let mut nodes = read(Nodes::KEY)?;
@@ -298,13 +299,13 @@ fn with_new_epochs(
     fingerprint: u64,
 ) -> Result<serde_json::Value, String> {
     let invalid = || format!("document '{}' is invalid", PartitionTable::KEY);
-    let entries = (table["partitions"].as_object_mut()).ok_or_else(invalid)?;
+    let entries = table["partitions"].as_object_mut().ok_or_else(invalid)?;
     let granted = entries.values().filter_map(|entry| entry["epoch"].as_u64());
     let last = Epoch(granted.max().unwrap_or_default());
     let ranges = NonZeroU16::new(fingerprint as u16).unwrap_or(NonZeroU16::MIN);
-    let next = (last.next_range(ranges)).ok_or("no epochs are left")?;
+    let next = last.next_range(ranges).ok_or("no epochs are left")?;
     for partition in 0..partitions {
-        let entry = (entries.entry(partition.to_string())).or_insert_with(|| serde_json::json!({}));
+        let entry = entries.entry(partition.to_string()).or_insert_with(|| serde_json::json!({}));
         entry["epoch"] = next.0.into();
     }
     Ok(table)
@@ -329,7 +330,9 @@ pub(crate) async fn rename_if_superseded(
     let own = host_and_port(&node.address);
     let known = addresses.all();
     let known = known.iter().map(|(_, _, address)| address.as_str());
-    let asked: BTreeSet<&str> = (options.addresses.iter())
+    let asked: BTreeSet<&str> = options
+        .addresses
+        .iter()
         .map(|address| host_and_port(address))
         .chain(known)
         .filter(|address| *address != own)
@@ -349,7 +352,7 @@ pub(crate) async fn rename_if_superseded(
     let directory = database.directory();
     let aside = backup_directory(&*options.disk, directory, fingerprint);
     database.close();
-    (options.disk.rename(directory, &aside)).map_err(|error| StartError::Corrupt {
+    options.disk.rename(directory, &aside).map_err(|error| StartError::Corrupt {
         directory: directory.to_owned(),
         detail: format!(
             "the cluster was recovered without this store, which cannot be moved to {}: {error}",

@@ -22,7 +22,8 @@ impl Core {
     fn first_index(&self) -> Result<u64, StartError> {
         let value = self.database.value(Key::Joined, |bytes| Ok(bytes.to_vec()));
         let value = value.map_err(|error| self.database.start_error(&error))?;
-        let index = (value.as_deref())
+        let index = value
+            .as_deref()
             .and_then(|value| value.strip_prefix(&self.fingerprint().to_be_bytes()))
             .and_then(|index| index.try_into().ok());
         Ok(index.map_or(0, u64::from_be_bytes))
@@ -31,7 +32,7 @@ impl Core {
     /// Whether the log ends before this directory has joined. No membership until then applies to it.
     pub(super) fn is_replaying(&self, raft: &Raft) -> bool {
         let last = raft.metrics().borrow_watched().last_log_index;
-        !(self.first_index()).is_ok_and(|first| first <= last.unwrap_or(0))
+        !self.first_index().is_ok_and(|first| first <= last.unwrap_or(0))
     }
 }
 

@@ -78,9 +78,10 @@ impl Service {
 
     /// Rejects a message of raft while this directory may be outdated.
     fn check_sender(&self, vote: &Vote) -> Result<(), Status> {
-        match self.core.admits(vote.leader_id.node_id) {
-            true => Ok(()),
-            false => Err(Status::cancelled("the server has not verified that its data directory is current")),
+        if self.core.admits(vote.leader_id.node_id) {
+            Ok(())
+        } else {
+            Err(Status::cancelled("the server has not verified that its data directory is current"))
         }
     }
 

@@ -103,10 +103,8 @@ impl Node {
         let server = soon("opening the store", opened).await;
         let routes = server.routes();
         let behind = server.clone();
-        let gate = move |request| match is_open(&behind) {
-            true => Ok(request),
-            false => Err(tonic::Status::unavailable("closed")),
-        };
+        let gate =
+            move |request| if is_open(&behind) { Ok(request) } else { Err(tonic::Status::unavailable("closed")) };
         let serving = tokio::spawn(async move {
             Server::builder()
                 .layer(tonic::service::InterceptorLayer::new(gate))

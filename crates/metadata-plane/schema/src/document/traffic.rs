@@ -78,7 +78,7 @@ impl From<&Traffic> for TrafficDoc {
             reason: release.reason.clone(),
         });
         Self {
-            standby: (standby.map(|(id, name)| (id.to_string(), name.clone()))).collect(),
+            standby: standby.map(|(id, name)| (id.to_string(), name.clone())).collect(),
             ramps: ramps.collect(),
             releases: releases.collect(),
         }

@@ -151,10 +151,7 @@ impl Trial {
             drawn < sum
         });
         let handler = handler.unwrap();
-        let side = match random.random_ratio(self.ramp.percent().into(), 100) {
-            true => Side::Candidate,
-            false => Side::Current,
-        };
+        let side = if random.random_ratio(self.ramp.percent().into(), 100) { Side::Candidate } else { Side::Current };
         let troubles =
             [Fails, Fails, Fails, SucceedsAfterRetry, SucceedsAfterRetry, RetriesForever, Hangs, IsCancelled];
         let defect = self.defect.filter(|_| handler == 0 && side == Side::Candidate);

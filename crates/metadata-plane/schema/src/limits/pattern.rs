@@ -146,7 +146,7 @@ fn is_subject(kind: &str, name: &str) -> bool {
     match kind {
         "service" => name.split('/').count() <= 2 && name.split('/').all(is_name),
         // A key can contain any character.
-        "key" => (name.split_once('/')).is_some_and(|(service, _)| is_name(service)),
+        "key" => name.split_once('/').is_some_and(|(service, _)| is_name(service)),
         "deployment" => name.parse::<DeploymentId>().is_ok(),
         // Identity providers use any characters.
         "client" => !name.is_empty(),

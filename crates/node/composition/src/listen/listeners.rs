@@ -95,9 +95,12 @@ impl Listeners {
     /// Binds the ports and sockets that the node's roles need.
     pub(crate) fn bind(config: &Config) -> Result<Self, ListenError> {
         let directory = config.node_dir();
-        let clients = |role, mode, port, address, name| match config.roles.contains(&role) {
-            true => ClientListeners::bind(mode, port, address, &directory.join(name)),
-            false => Ok(ClientListeners::NONE),
+        let clients = |role, mode, port, address, name| {
+            if config.roles.contains(&role) {
+                ClientListeners::bind(mode, port, address, &directory.join(name))
+            } else {
+                Ok(ClientListeners::NONE)
+            }
         };
         Ok(Self {
             node: ports::bind(Port::Node, config.node_bind())?,
@@ -110,7 +113,7 @@ impl Listeners {
             )?,
             admin: clients(Role::Admin, config.admin_listen_mode(), Port::Admin, config.admin_bind(), "admin.sock")?
                 .listen()?,
-            metrics: (config.metrics.bind_address).map(|address| ports::bind(Port::Metrics, address)).transpose()?,
+            metrics: config.metrics.bind_address.map(|address| ports::bind(Port::Metrics, address)).transpose()?,
         })
     }
 

@@ -116,13 +116,12 @@ impl NodePort {
 /// The response to clients that need a certificate.
 pub(crate) async fn unauthenticated(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
     const REASON: &str = "a client certificate is required; `abidectl access ca issue NAME` creates one";
-    Ok(match is_grpc(&request) {
-        true => tonic::Status::unauthenticated(REASON).into_http(),
-        false => {
-            let mut response = http::Response::new(Body::from(format!("{REASON}\n")));
-            *response.status_mut() = http::StatusCode::UNAUTHORIZED;
-            response
-        }
+    Ok(if is_grpc(&request) {
+        tonic::Status::unauthenticated(REASON).into_http()
+    } else {
+        let mut response = http::Response::new(Body::from(format!("{REASON}\n")));
+        *response.status_mut() = http::StatusCode::UNAUTHORIZED;
+        response
     })
 }
 

@@ -73,10 +73,7 @@ fn flatten(name: String, value: &Value, settings: &mut Vec<(String, String)>) {
     match value {
         Value::Object(members) => {
             for (member, value) in members {
-                let name = match name.is_empty() {
-                    true => member.clone(),
-                    false => format!("{name}.{member}"),
-                };
+                let name = if name.is_empty() { member.clone() } else { format!("{name}.{member}") };
                 flatten(name, value, settings);
             }
         }

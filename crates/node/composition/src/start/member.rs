@@ -106,7 +106,7 @@ impl<'a> MemberParts<'a> {
         // With the clients, because the node waits for their tasks before it exits.
         let clients = &self.running.clients;
         let kept = figures::keep(Arc::clone(processors.figures()), state.config.node_dir(), clients.clone());
-        (self.running.client_tasks).spawn(abide_supervisor::supervise("figures", clients.clone(), kept));
+        self.running.client_tasks.spawn(abide_supervisor::supervise("figures", clients.clone(), kept));
         if let Some(server) = state.server.get().cloned() {
             let leads = move || server.is_leader();
             let parts = abide_ramps::Parts {

@@ -55,7 +55,7 @@ pub(crate) fn finish(node: &Path) -> io::Result<()> {
 
 fn read(file: &Path) -> io::Result<Option<u64>> {
     match fs::read_to_string(file) {
-        Ok(text) => (u64::from_str_radix(text.trim(), 16).map(Some)).map_err(io::Error::other),
+        Ok(text) => u64::from_str_radix(text.trim(), 16).map(Some).map_err(io::Error::other),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

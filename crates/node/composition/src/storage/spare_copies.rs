@@ -187,7 +187,7 @@ fn read_blocks(copy: &File, mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>)
         let [length, checksum] = header.map(u32::from_be_bytes);
         let is_possible = (1..=BLOCK_BYTES_MAX).contains(&length.into());
         let mut block = is_possible.then(|| vec![0; length as usize])?;
-        (copy.read_exact_at(&mut block, at + HEADER_BYTES as u64)).ok()?;
+        copy.read_exact_at(&mut block, at + HEADER_BYTES as u64).ok()?;
         (crc32c::crc32c(&block) == checksum).then_some(block)
     };
     let mut extent = Extent::default();

@@ -61,7 +61,7 @@ impl Runner<'_> {
             if seen.0 != schedule.claim {
                 seen = (schedule.claim.clone(), Instant::now());
             }
-            let leads = (self.state.server.get()).is_some_and(|server| server.is_leader());
+            let leads = self.state.server.get().is_some_and(|server| server.is_leader());
             let is_free = schedule.claim.is_none() || ABANDONED_AFTER <= seen.1.elapsed();
             let is_next = leads && is_free && schedule.is_due(now());
             let Some(settings) = schedule.settings.clone().filter(|_| is_next) else {
@@ -160,7 +160,7 @@ impl Runner<'_> {
     }
 
     async fn create(&self, id: &str, destination: Destination) -> Result<(), String> {
-        let processors = (self.state.member.get()).and_then(|member| member.processors.get());
+        let processors = self.state.member.get().and_then(|member| member.processors.get());
         let router = processors.ok_or("the node is starting")?.router();
         let order = Order { id: id.to_owned(), destination, key: read_key(&self.state.config)?, is_scheduled: true };
         let (progress, mut steps) = mpsc::channel(1);

@@ -51,5 +51,5 @@ impl Pods {
 }
 
 fn is_removed(nodes: &Nodes, node: NodeId) -> bool {
-    (nodes.nodes.get(&node)).is_some_and(|entry| entry.state == abide_metadata::NodeState::Removed)
+    nodes.nodes.get(&node).is_some_and(|entry| entry.state == abide_metadata::NodeState::Removed)
 }

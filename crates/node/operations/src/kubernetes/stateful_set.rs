@@ -73,7 +73,7 @@ impl StatefulSet {
             return Ok(0..0);
         };
         let start = set.spec.ordinals.and_then(|it| it.start).unwrap_or(0);
-        let replicas = (set.metadata.deletion_timestamp).map_or(set.spec.replicas, |_| 0);
+        let replicas = set.metadata.deletion_timestamp.map_or(set.spec.replicas, |_| 0);
         Ok(start..start.saturating_add(replicas))
     }
 }

@@ -111,9 +111,10 @@ impl Snapshots for SnapshotsService {
     async fn list_backups(&self, request: Request<ListBackupsRequest>) -> Result<Response<ListBackupsReply>, Status> {
         let request = request.into_inner();
         let backups = self.backups(&request.url)?;
-        let listed = match request.manifests_only {
-            true => (backups.list().await).map(|all| all.iter().map(verify::summary).collect()),
-            false => verify::list(&backups, self.repository.known_files()).await,
+        let listed = if request.manifests_only {
+            backups.list().await.map(|all| all.iter().map(verify::summary).collect())
+        } else {
+            verify::list(&backups, self.repository.known_files()).await
         };
         let backups = listed.map_err(|error| to_status(&error))?;
         Ok(Response::new(ListBackupsReply { backups }))
@@ -221,10 +222,7 @@ impl Snapshots for SnapshotsService {
         let now = Timestamp::from_system(abide_clock::time_of_day());
         let mut surplus = 0;
         let change = |schedule: &mut Schedule| {
-            let keep = match is_keep_omitted {
-                true => schedule.keep().unwrap_or(keep.max(existing)),
-                false => keep,
-            };
+            let keep = if is_keep_omitted { schedule.keep().unwrap_or(keep.max(existing)) } else { keep };
             surplus = existing.saturating_sub(keep);
             let settings = (!url.is_empty()).then(|| Settings { url: url.clone(), every_ms, keep });
             schedule.set(settings, now);
@@ -261,7 +259,7 @@ impl SnapshotsService {
     /// The number of backups at `url` that this cluster's schedule may delete.
     async fn count_scheduled(&self, url: &str) -> Result<u32, Status> {
         let view = self.state.joined()?.metadata.view();
-        let cluster = (view.cluster.as_ref()).map(|it| ClusterId::new(&it.name, it.fingerprint));
+        let cluster = view.cluster.as_ref().map(|it| ClusterId::new(&it.name, it.fingerprint));
         let cluster = cluster.ok_or_else(|| Status::unavailable("the node is starting"))?;
         let count = self.backups(url)?.count_scheduled(&cluster).await;
         let count = count.map_err(|error| to_status(&error))?;

@@ -284,10 +284,7 @@ mod tests {
         let mut table = "| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
         for Family { name, kind, labels, help, when } in FAMILIES {
             let labels: Vec<_> = labels.iter().map(|label| format!("`{label}`")).collect();
-            let only = match when.is_empty() {
-                true => String::new(),
-                false => format!(" *Only: {when}.*"),
-            };
+            let only = if when.is_empty() { String::new() } else { format!(" *Only: {when}.*") };
             let (labels, kind) = (labels.join(", "), kind.name());
             table.push_str(&format!("| `{name}` | {kind} | {labels} | {help}{only} |\n"));
         }

@@ -46,7 +46,7 @@ impl Gauges {
 
 fn cluster(member: &Member, status: &NodeStatus) {
     let partitions = member.partition_count();
-    let led = (status.replicas.iter()).filter(|replica| replica.role == "leader" && replica.state == "active");
+    let led = status.replicas.iter().filter(|replica| replica.role == "leader" && replica.state == "active");
     gauge!("restate_num_partitions").set(f64::from(partitions));
     gauge!("restate_num_active_partitions").set(count(status.replicas.len()));
     gauge!("restate_num_active_partition_leaders").set(count(led.count()));

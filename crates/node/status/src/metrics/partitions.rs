@@ -31,7 +31,7 @@ impl PartitionGauges {
             let not_durable = replica.applied.saturating_sub(replica.durable);
             set_lags(replica.partition, lag, not_durable);
         }
-        let mut reported = (self.reported.lock()).unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         for gone in reported.iter().filter(|known| !statuses.contains_key(known)) {
             set_lags(gone.0.into(), 0, 0);
             set_status_age(*gone, Duration::ZERO);

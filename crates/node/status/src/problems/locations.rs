@@ -22,10 +22,7 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, report: &mut Repor
 fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
     let (zones, regions) = (cluster.zones as usize, cluster.regions as usize);
     let crowded = cluster.partitions.iter().filter(|entry| {
-        let goal = match entry.next.is_empty() {
-            true => &entry.replicas,
-            false => &entry.next,
-        };
+        let goal = if entry.next.is_empty() { &entry.replicas } else { &entry.next };
         let spread = layout.spread(goal.iter().copied().map(NodeId));
         spread.zones < zones || spread.regions < regions
     });

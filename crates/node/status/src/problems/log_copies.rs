@@ -68,22 +68,23 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
     };
     let (name, plural) = (node_name(node), if count == 1 { "" } else { "s" });
     let records = format!("{count} damaged record{plural} of {}", list_partitions(&partitions));
-    let (severity, code, message, advice) = match is_damaged {
-        true => (
+    let (severity, code, message, advice) = if is_damaged {
+        (
             Severity::Warning,
             "log-copies-damaged",
             format!("the log server of {name} has {records}"),
             "check the disk of the node, and keep its files; the node restores the records as soon as it reaches an intact copy. Without one, create a backup",
-        ),
-        false => (
+        )
+    } else {
+        (
             Severity::Notice,
             "log-copies-restored",
             format!("the log server of {name} has restored {records}"),
             "check the disk of the node, and replace it if this happens again",
-        ),
+        )
     };
     let subjects = vec![node_subject(node.node)];
-    (report.add(severity, code, subjects, message, advice)).partitions(&partitions).with("records", &count.to_string());
+    report.add(severity, code, subjects, message, advice).partitions(&partitions).with("records", &count.to_string());
 }
 
 /// Reports leaders that reach a quorum and still cannot commit.
@@ -138,7 +139,7 @@ mod tests {
         let mut report = Report::default();
         check(&cluster, &mut report);
         let problems = report.into_problems().into_iter();
-        (problems.map(|it| format!("{} {}: {}", it.severity, it.code, it.message))).collect()
+        problems.map(|it| format!("{} {}: {}", it.severity, it.code, it.message)).collect()
     }
 
     #[test]

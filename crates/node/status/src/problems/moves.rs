@@ -29,15 +29,15 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
 pub(super) fn has_spare_replica(cluster: &ClusterStatus, survival: &Survival, partition: u32) -> bool {
     let judged = survival.partitions.get(&PartitionId(partition as u16));
     let copies = judged.map_or(0, |it| it.verdict.copies);
-    (cluster.partitions.iter()).any(|entry| entry.partition == partition && (1..=copies).contains(&entry.next.len()))
+    cluster.partitions.iter().any(|entry| entry.partition == partition && (1..=copies).contains(&entry.next.len()))
 }
 
 /// Whether the takeover by `leader` has just begun, while the cluster balances itself and no node has failed.
 pub(super) fn is_handover(cluster: &ClusterStatus, entry: &PartitionEntry, leader: &NodeEntry) -> bool {
     let is_balancing =
-        (cluster.moves.as_ref()).is_some_and(|it| 0 < it.replicas_copying + it.replicas_waiting + it.leaders_waiting);
+        cluster.moves.as_ref().is_some_and(|it| 0 < it.replicas_copying + it.replicas_waiting + it.leaders_waiting);
     let has_other_table =
-        (leader.status.as_ref()).is_some_and(|status| status.metadata_version != cluster.metadata_version);
+        leader.status.as_ref().is_some_and(|status| status.metadata_version != cluster.metadata_version);
     let is_recent = |replica: &ReplicaStatus| match replica.state.as_str() {
         "taking-over" => replica.epoch_age_ms.is_some_and(|age| age <= HANDOVER_MS_MAX),
         "active" => replica.epoch != entry.epoch && has_other_table,
@@ -48,7 +48,7 @@ pub(super) fn is_handover(cluster: &ClusterStatus, entry: &PartitionEntry, leade
 
 /// The copies of a node share its bandwidth, so one that waits for the others is not stuck.
 fn check_copies(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) {
-    let awaited = (cluster.partitions.iter()).filter(|entry| entry.next.contains(&node.node));
+    let awaited = cluster.partitions.iter().filter(|entry| entry.next.contains(&node.node));
     let copies = awaited.filter_map(|entry| replica(node, entry.partition));
     let copies: Vec<_> = copies.filter(|it| it.stalled_ms.is_some()).collect();
     let stalled = copies.iter().filter_map(|copy| copy.stalled_ms).min();

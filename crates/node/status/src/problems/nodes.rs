@@ -16,7 +16,7 @@ const FAILURE_REPORTED_MS: u64 = 3_600_000;
 pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut Report) {
     // A partition that was never placed has no records to lose.
     let mut placed =
-        (cluster.partitions.iter()).filter_map(|entry| survival.partitions.get(&PartitionId(entry.partition as u16)));
+        cluster.partitions.iter().filter_map(|entry| survival.partitions.get(&PartitionId(entry.partition as u16)));
     let allows_removal = survival.metadata.serves && placed.all(|it| it.has_all_records);
     for node in &cluster.nodes {
         check_reachability(node, allows_removal, report);
@@ -72,9 +72,10 @@ fn check_reachability(node: &NodeEntry, allows_removal: bool, report: &mut Repor
 
 /// The advice for a node that does not answer. It names a removal only if that would be accepted.
 fn restart_or_remove(node: &NodeEntry, allows_removal: bool) -> String {
-    match node.liveness == "dead" && allows_removal {
-        true => format!("start it again, or run `abidectl nodes remove N{} --force` if it is lost for good", node.node),
-        false => "start it again".to_owned(),
+    if node.liveness == "dead" && allows_removal {
+        format!("start it again, or run `abidectl nodes remove N{} --force` if it is lost for good", node.node)
+    } else {
+        "start it again".to_owned()
     }
 }
 
@@ -87,7 +88,7 @@ fn wait_and_remove(cluster: &ClusterStatus, id: u32, status: Option<&NodeStatus>
     }
     // An operator may have taken the votes of all others. The drain would then wait for ever.
     let can_succeed = |it: &&NodeEntry| {
-        let is_server = (it.status.as_ref()).is_some_and(|it| it.metadata_server.is_some());
+        let is_server = it.status.as_ref().is_some_and(|it| it.metadata_server.is_some());
         it.state == "active" && is_server
     };
     match cluster.nodes.iter().find(can_succeed) {

@@ -111,10 +111,7 @@ impl Partitions {
             "partitions-without-quorum",
             &self.without_quorum,
             |partitions| format!("too few reachable replicas to commit: {partitions}"),
-            match self.needs_recovery {
-                true => "start the dead nodes again; if their disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority",
-                false => "start the dead nodes again; if they are lost for good, remove them, because the other replicas have all records",
-            },
+            if self.needs_recovery {"start the dead nodes again; if their disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority"} else {"start the dead nodes again; if they are lost for good, remove them, because the other replicas have all records"},
         );
         report.add_partitions(
             Severity::Critical,

@@ -54,19 +54,20 @@ fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaSta
     let is_intact = |it: &ReplicaStatus| it.damage.is_empty() && !matches!(&*it.state, "rebuilding" | "stopped");
     let mut reachable = cluster.nodes.iter().filter(|node| is_reachable(node));
     let has_source = reachable.any(|node| replica(node, partition).is_some_and(is_intact));
-    let (severity, code, advice) = match has_source {
-        true => (
+    let (severity, code, advice) = if has_source {
+        (
             Severity::Warning,
             "store-damaged",
             "wait: the node copies the partition from another replica; check its disk".to_owned(),
-        ),
-        false => (
+        )
+    } else {
+        (
             Severity::Critical,
             "last-store-damaged",
             format!(
                 "start the other replicas if there are any, and check the disk. Unless a snapshot repairs the store within a minute, run `abidectl storage salvage {partition}`, which lists what is lost and asks before it changes anything"
             ),
-        ),
+        )
     };
     let message = format!("the store of partition {partition} on {} is damaged: {cause}", node_name(node));
     let subjects = vec![node_subject(node.node), format!("partition {partition}")];

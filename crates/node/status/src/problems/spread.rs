@@ -78,19 +78,20 @@ fn check_hot_spots(cluster: &ClusterStatus, report: &mut Report) {
     for (partition, per_second, spot, sign) in saturated.take(HOT_SPOTS_MAX) {
         // The name is a user's text, which must not break lines in logs and terminals.
         let (name, service) = (format!("{:?}", spot.name), &spot.service);
-        let (code, kind, subject, advice) = match service.is_empty() {
-            true => (
+        let (code, kind, subject, advice) = if service.is_empty() {
+            (
                 "hot-scope",
                 "scope",
                 format!("the scope {name}"),
                 "divide the calls among several scopes, or limit the scope with a rule; more nodes do not help, because a scope belongs to one partition",
-            ),
-            false => (
+            )
+        } else {
+            (
                 "hot-key",
                 "key",
                 format!("the key {name} of {service}"),
                 "divide the calls among several keys, combine them, or use shared handlers for reads; more nodes do not help, because a key belongs to one partition",
-            ),
+            )
         };
         let message = format!(
             "{subject} saturates partition {partition} with {} of its {per_second} calls a second: {sign}",

@@ -123,7 +123,7 @@ impl Layout {
     /// The layout after all members have returned, all takeovers have ended and all copies are complete.
     #[must_use]
     pub fn healed(mut self) -> Self {
-        (self.nodes.values_mut()).for_each(|node| node.liveness = Liveness::Up);
+        self.nodes.values_mut().for_each(|node| node.liveness = Liveness::Up);
         self.partitions.values_mut().for_each(Partition::catch_up);
         self
     }
@@ -155,7 +155,7 @@ impl Layout {
         let Some(partition) = self.partitions.get(&partition) else {
             return false;
         };
-        let has_removed = |nodes: &BTreeSet<NodeId>| (nodes.iter()).any(|node| !self.nodes.contains_key(node));
+        let has_removed = |nodes: &BTreeSet<NodeId>| nodes.iter().any(|node| !self.nodes.contains_key(node));
         let is_needed = |segment: &ClosedSegment| {
             let mut voters = partition.write.nodes.iter().filter(|it| self.answers(**it));
             voters.any(|node| {
@@ -178,7 +178,7 @@ impl Layout {
 
     /// Whether `node` is a member that is not down.
     pub fn answers(&self, node: NodeId) -> bool {
-        (self.nodes.get(&node)).is_some_and(|node| node.liveness != Liveness::Down)
+        self.nodes.get(&node).is_some_and(|node| node.liveness != Liveness::Down)
     }
 
     fn judge_metadata(&self) -> Verdict {
@@ -200,7 +200,7 @@ impl Layout {
         let has_quorum = partition.write.is_met(answers) && (has_leader || can_fence);
 
         let mut write = partition.write.clone();
-        (write.nodes).retain(|node| self.nodes.get(node).is_some_and(|node| !node.is_full));
+        write.nodes.retain(|node| self.nodes.get(node).is_some_and(|node| !node.is_full));
         let can_lead = |(_, store): (&NodeId, &Store)| {
             store.condition != Condition::Stopped && partition.is_readable_after(store.applied, answers)
         };
@@ -241,7 +241,7 @@ impl Layout {
 
     /// The failures that leave `quorum` met, if they hit the zones with the most of its nodes.
     fn reserve(&self, quorum: &Quorum) -> Tolerance {
-        let members = || (quorum.nodes.iter()).filter_map(|id| Some((*id, self.nodes.get(id)?)));
+        let members = || quorum.nodes.iter().filter_map(|id| Some((*id, self.nodes.get(id)?)));
         let mut working: BTreeMap<NodeId, &Node> = members().collect();
         working.retain(|_, node| node.liveness == Liveness::Up);
         // Two nodes without a link cannot form a quorum together.
@@ -257,7 +257,7 @@ impl Layout {
         }
         let mut sizes: Vec<usize> = by_zone.into_values().collect();
         sizes.sort_unstable();
-        let zones = (sizes.iter().rev()).scan(nodes, |left, size| {
+        let zones = sizes.iter().rev().scan(nodes, |left, size| {
             *left = left.checked_sub(*size)?;
             Some(())
         });
@@ -305,7 +305,7 @@ impl Partition {
 
     /// Whether `node` needs a closed segment from another node to continue after the record `last`.
     fn borrows(&self, node: NodeId, last: Lsn) -> bool {
-        (self.closed.iter()).any(|segment| segment.is_missing_on(node, last))
+        self.closed.iter().any(|segment| segment.is_missing_on(node, last))
     }
 
     /// Whether each closed segment with records after `last` has a holder that works.

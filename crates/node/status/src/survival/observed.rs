@@ -32,7 +32,7 @@ pub fn chains(view: &View) -> Chains {
 ///
 /// The term does not show which server that is, because a server without a majority can have the highest term.
 pub fn voter_sets<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Vec<Quorum> {
-    let servers = (statuses.into_iter()).filter_map(|status| status.metadata_server.as_ref());
+    let servers = statuses.into_iter().filter_map(|status| status.metadata_server.as_ref());
     let servers = servers.filter(|server| !server.voters.is_empty());
     let latest = servers.max_by_key(|it| (it.applied, it.last_log, it.voter_sets.len()));
     let majority = |voters: &[u32]| Quorum::majority(voters.iter().copied().map(NodeId));
@@ -40,7 +40,7 @@ pub fn voter_sets<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Vec
         None => Vec::new(),
         // Older versions report only the union of the sets.
         Some(server) if server.voter_sets.is_empty() => vec![majority(&server.voters)],
-        Some(server) => (server.voter_sets.iter()).map(|set| majority(&set.voters)).collect(),
+        Some(server) => server.voter_sets.iter().map(|set| majority(&set.voters)).collect(),
     }
 }
 
@@ -48,7 +48,8 @@ impl Layout {
     /// The layout of a cluster. A partition without a chain is judged by its entry in the partition table.
     pub fn of(cluster: &ClusterStatus, chains: &Chains) -> Self {
         let nodes = cluster.nodes.iter();
-        let reports: Reports<'_> = (nodes.clone())
+        let reports: Reports<'_> = nodes
+            .clone()
             .filter(|node| node.liveness != "dead")
             .filter_map(|node| Some((NodeId(node.node), node.status.as_ref()?)))
             .collect();
@@ -66,7 +67,7 @@ impl Layout {
         }
         Self {
             nodes: nodes.map(|it| (NodeId(it.node), node(it))).collect(),
-            broken_links: (cluster.broken_links.iter()).map(|link| (NodeId(link.one), NodeId(link.other))).collect(),
+            broken_links: cluster.broken_links.iter().map(|link| (NodeId(link.one), NodeId(link.other))).collect(),
             voter_sets: voter_sets(reports.values().copied()),
             partitions,
         }
@@ -124,7 +125,7 @@ impl Observed<'_> {
         if let Some((chain, open)) = self.chain.zip(open) {
             partition.fence = self.fence(open);
             // The acknowledgements of a new disk count only after the chain has recorded it.
-            (partition.write.nodes).retain(|node| !self.has_other_disk(*node, chain.known_storage(*node)));
+            partition.write.nodes.retain(|node| !self.has_other_disk(*node, chain.known_storage(*node)));
             let segments = chain.segments().iter();
             partition.closed = segments.filter_map(|it| self.closed(it)).collect();
         }

@@ -71,7 +71,7 @@ fn a_failure_counts_if_it_prevents_a_write_or_a_takeover() {
 #[test]
 fn a_joint_membership_needs_both_majorities() {
     let mut layout = layout("abcde", 3);
-    (layout.voter_sets).push(Quorum::majority([1, 2, 4, 5].map(NodeId)));
+    layout.voter_sets.push(Quorum::majority([1, 2, 4, 5].map(NodeId)));
     assert_eq!(tolerance(&layout), (1, Some(1)));
     let layout = layout.with(NodeId(4), Liveness::Down);
     assert!(layout.with(NodeId(5), Liveness::Down).survival().outage().metadata);

@@ -343,7 +343,7 @@ impl<'a> Driver<'a> {
                 }
                 Poll::Ready(Some(Err(error))) => return Err(self.broken(&error)),
                 Poll::Ready(None) => {
-                    (self.decoder.finish()).map_err(|error| self.frame_error(&error))?;
+                    self.decoder.finish().map_err(|error| self.frame_error(&error))?;
                     self.blame_instance();
                     return Err(self.cut(AttemptError::incomplete()));
                 }
@@ -365,9 +365,10 @@ impl<'a> Driver<'a> {
         self.has_head = true;
         let status = response.status();
         metrics.answered(ty, status);
-        match head::is_unavailable(status) {
-            true => self.demand = Some(outages.failed(deployment, Cause::status(status))),
-            false => outages.reached(deployment),
+        if head::is_unavailable(status) {
+            self.demand = Some(outages.failed(deployment, Cause::status(status)))
+        } else {
+            outages.reached(deployment)
         }
         let checked = head::check(status, response.headers(), self.plan.version, time_of_day());
         let Err(error) = checked else {
@@ -379,7 +380,7 @@ impl<'a> Driver<'a> {
         }
         Err(match (status, self.reducible_bytes) {
             (StatusCode::PAYLOAD_TOO_LARGE, Some(bytes)) => {
-                (self.shared.request_limits).on_rejected(deployment, bytes, now());
+                self.shared.request_limits.on_rejected(deployment, bytes, now());
                 error.resending()
             }
             _ if head::is_timeout(status) => self.cut(error),
@@ -388,7 +389,7 @@ impl<'a> Driver<'a> {
     }
 
     fn await_probe(&mut self, error: AttemptError) {
-        (self.effects).extend(self.demand.take().map(Effect::Unreachable));
+        self.effects.extend(self.demand.take().map(Effect::Unreachable));
         self.end();
         self.unavailable = Some(Box::new(Unavailable {
             error,
@@ -453,9 +454,10 @@ impl<'a> Driver<'a> {
                 let message = "the memory budget for incomplete messages is exhausted";
                 let error = AttemptError::coded(ErrorCode::Rt0001, message);
                 // If the message fits on its own, other invocations are the cause.
-                match needed <= memory_units(self.shared.options.message_memory_bytes()) {
-                    true => error.not_started(),
-                    false => error.not_counted(),
+                if needed <= memory_units(self.shared.options.message_memory_bytes()) {
+                    error.not_started()
+                } else {
+                    error.not_counted()
                 }
             })?;
         self.hold(Some(more));
@@ -534,10 +536,7 @@ impl<'a> Driver<'a> {
                 }
                 match sent {
                     Poll::Ready(Ok(())) if last => {
-                        self.phase = match end {
-                            true => Phase::Closed,
-                            false => Phase::Open,
-                        };
+                        self.phase = if end { Phase::Closed } else { Phase::Open };
                         // Poll the leader's messages, which were ignored until now.
                         self.more_messages = true;
                         return Ok(());
@@ -685,11 +684,8 @@ impl<'a> Driver<'a> {
         if !was_open || silence < IDLE_MIN || self.session.is_running_step() {
             return error;
         }
-        (self.shared.idle_limits).on_cut(self.plan.deployment, silence, now);
-        match self.idle_limit.is_none() && self.session.may_wait() {
-            true => error.resending(),
-            false => error,
-        }
+        self.shared.idle_limits.on_cut(self.plan.deployment, silence, now);
+        if self.idle_limit.is_none() && self.session.may_wait() { error.resending() } else { error }
     }
 
     fn blame_instance(&self) {

@@ -39,10 +39,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn request_type(&self) -> RequestType {
-        match self.request_response {
-            true => RequestType::RequestResponse,
-            false => RequestType::Bidirectional,
-        }
+        if self.request_response { RequestType::RequestResponse } else { RequestType::Bidirectional }
     }
 }
 
@@ -58,7 +55,7 @@ pub(crate) fn plan<'s>(schema: &'s Schema, attempt: &Attempt) -> Result<(Plan, &
                 format!("the invocation is bound to deployment {}, which is no longer registered", pinned.deployment);
             (no_deployment(message), Some(pinned.deployment))
         })?,
-        None => (schema.deployment_for(&attempt.invocation, target)).and_then(|id| schema.deployment(id)).ok_or_else(
+        None => schema.deployment_for(&attempt.invocation, target).and_then(|id| schema.deployment(id)).ok_or_else(
             || {
                 let message = format!("no deployment has the service {}", target.service);
                 (no_deployment(message), None)
@@ -114,10 +111,7 @@ fn version(deployment: &Deployment, pinned: Option<PinnedDeployment>) -> Result<
                     ProtocolVersion::MAX.number(),
                 );
                 let dropped = deployment.max_protocol_version < ProtocolVersion::MIN.number().into();
-                let code = match dropped {
-                    true => ErrorCode::Rt0020,
-                    false => ErrorCode::Rt0013,
-                };
+                let code = if dropped { ErrorCode::Rt0020 } else { ErrorCode::Rt0013 };
                 AttemptError::coded(code, message).not_counted()
             })
         }
@@ -175,10 +169,7 @@ pub(crate) fn start_message(attempt: Attempt, known_entries: usize, version: Pro
 /// Adds the trace headers. `tracestate` is always present, even if it is empty.
 fn put_trace(context: &TraceContext, headers: &mut HeaderMap) {
     let value = |text: String| HeaderValue::from_maybe_shared(Bytes::from(text));
-    let state = match context.state.len() <= HEADER_BYTES_MAX {
-        true => context.state.clone(),
-        false => String::new(),
-    };
+    let state = if context.state.len() <= HEADER_BYTES_MAX { context.state.clone() } else { String::new() };
     if let (Ok(parent), Ok(state)) = (value(context.parent()), value(state)) {
         headers.insert("traceparent", parent);
         headers.insert("tracestate", state);

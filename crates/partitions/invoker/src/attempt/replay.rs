@@ -34,7 +34,7 @@ pub(crate) async fn replay(
         let remote = shared.remote(&schema, deployment).await;
         let remote = remote.map_err(|error| error.to_string())?;
         let mut request = request(shared, &remote, &plan, &attempt);
-        (request.headers_mut()).insert(HEADER, HeaderValue::from_static("true"));
+        request.headers_mut().insert(HEADER, HeaderValue::from_static("true"));
         let exchange = Exchange::start(&remote, plan.http_version, request).await;
         let exchange = exchange.map_err(|error| error.to_string())?;
         match exchange_probe(exchange, probe, &recording).await? {

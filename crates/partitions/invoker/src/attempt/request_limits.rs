@@ -35,7 +35,7 @@ struct Limit {
 impl RequestLimits {
     /// Removes the entries of the state for which the request has no room.
     pub(crate) fn fit_state(&self, attempt: &mut Attempt, deployment: DeploymentId, is_function: bool, now: Instant) {
-        let learned = (self.0.read().get(&deployment)).and_then(|limit| (now < limit.until).then_some(limit.bytes));
+        let learned = self.0.read().get(&deployment).and_then(|limit| (now < limit.until).then_some(limit.bytes));
         let known = is_function.then_some(FUNCTION_BYTES_MAX);
         let Some(limit) = learned.into_iter().chain(known).min() else {
             return;

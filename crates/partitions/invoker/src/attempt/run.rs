@@ -87,7 +87,7 @@ pub(crate) async fn run(
     close(shared, invocation, driver, ended).await;
     if let Some(unavailable) = unavailable {
         // Boxed, so that it does not enlarge the tasks of all other attempts.
-        (token.run_until_cancelled(Box::pin(unavailable.settle(shared)))).await;
+        token.run_until_cancelled(Box::pin(unavailable.settle(shared))).await;
     }
 }
 
@@ -126,7 +126,7 @@ async fn start_exchange(
     let (plan, deployment) = plan(&schema, attempt)?;
     if !attempt.state.is_empty() {
         let is_function = FunctionArn::is_arn(&deployment.uri);
-        (shared.request_limits).fit_state(attempt, plan.deployment, is_function, now());
+        shared.request_limits.fit_state(attempt, plan.deployment, is_function, now());
     }
     check_state(&shared.options, attempt).map_err(|error| (error, Some(plan.deployment)))?;
     let mut instances_left = INSTANCES_MAX;

@@ -117,10 +117,11 @@ impl Session {
             wants_ack: BTreeSet::new(),
             open_runs,
             has_awaited: false,
-            has_waits: (journal.iter()).any(|entry| entry.message_type().is_some_and(is_wait)),
+            has_waits: journal.iter().any(|entry| entry.message_type().is_some_and(is_wait)),
             waits: Waits::of(journal),
             yields_place: false,
-            wakes_up_at: (journal.last())
+            wakes_up_at: journal
+                .last()
                 .filter(|entry| entry.ty == MessageType::Sleep.code())
                 .and_then(|entry| wakes_up_at(&Command::decode(entry).ok()?)),
         }
@@ -138,7 +139,7 @@ impl Session {
 
     /// The end of the handler's sleep, if it waits for no step and no call besides.
     pub(crate) fn sleeps_until(&self) -> Option<Timestamp> {
-        (self.wakes_up_at).filter(|_| self.open_runs == 0 && self.waits.calls == 0)
+        self.wakes_up_at.filter(|_| self.open_runs == 0 && self.waits.calls == 0)
     }
 
     /// Whether the handler only waits for something that an invocation may need its place to do.

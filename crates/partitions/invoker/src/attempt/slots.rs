@@ -155,7 +155,9 @@ impl Slots {
             return;
         };
         let long_running = self.long_running.lock();
-        let mut waiting: Vec<_> = (long_running.attempts.values())
+        let mut waiting: Vec<_> = long_running
+            .attempts
+            .values()
             .map(|progress| (progress.active_at.load(Ordering::Relaxed), progress))
             .filter(|(active_at, _)| *active_at <= quiet_since)
             .collect();
@@ -170,8 +172,8 @@ impl Slots {
     /// Claims the memory that the start of an attempt needs. It counts at once, so that a leader stops reading
     /// journals.
     pub(crate) fn claim(&self, slot: OwnedSemaphorePermit, attempt: &Attempt) -> Claim {
-        let journal: usize = (attempt.journal.iter()).map(|entry| entry.payload.len()).sum();
-        let state: usize = (attempt.state.iter()).map(|(key, value)| key.len() + value.len()).sum();
+        let journal: usize = attempt.journal.iter().map(|entry| entry.payload.len()).sum();
+        let state: usize = attempt.state.iter().map(|(key, value)| key.len() + value.len()).sum();
         let values: usize = attempt.large_values.values().map(|it| it.size).sum();
         // Large values are sent piece by piece, except in the event for a function.
         // The start message is a second copy of the state.

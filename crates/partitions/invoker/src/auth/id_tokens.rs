@@ -184,9 +184,10 @@ async fn text(request: RequestBuilder) -> Result<String, String> {
     let response = request.send().await.map_err(|error| cause(&error))?;
     let status = response.status();
     let text = response.text().await.map_err(|error| cause(&error))?;
-    match status.is_success() {
-        true => Ok(text.trim().to_owned()),
-        false => Err(format!("Google responded with {status}: {}", text.trim())),
+    if status.is_success() {
+        Ok(text.trim().to_owned())
+    } else {
+        Err(format!("Google responded with {status}: {}", text.trim()))
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) async fn open_socket(address: &Address) -> Result<QuickAckStream, Con
     let failed = |reason: String| ConnectError::Connect { authority: address.shown(), reason };
     let (host, port) = (address.host(), address.port());
     let stream = match &address.proxy {
-        None => (connect_tcp(host, port, address.next_turn()).await).map_err(|it| it.to_string()),
+        None => connect_tcp(host, port, address.next_turn()).await.map_err(|it| it.to_string()),
         Some(proxy) => proxy.tunnel(host, port).await,
     };
     QuickAckStream::new(stream.map_err(failed)?).map_err(|error| failed(error.to_string()))
@@ -74,7 +74,7 @@ async fn connect_tcp(host: &str, port: u16, turn: usize) -> io::Result<TcpStream
 /// The order in which to try addresses: the families alternate, starting with the one that the resolver prefers.
 fn in_turn(addresses: Vec<SocketAddr>, turn: usize) -> Vec<SocketAddr> {
     let prefers_v4 = addresses.first().is_some_and(SocketAddr::is_ipv4);
-    let families: (Vec<_>, Vec<_>) = (addresses.into_iter()).partition(|address| address.is_ipv4() == prefers_v4);
+    let families: (Vec<_>, Vec<_>) = addresses.into_iter().partition(|address| address.is_ipv4() == prefers_v4);
     let mut ordered = Vec::new();
     for mut family in [families.0, families.1] {
         // Name servers shuffle their answers.

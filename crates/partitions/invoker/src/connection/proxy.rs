@@ -62,7 +62,7 @@ impl Proxy {
             hosts.push(host);
         }
         Ok(Self {
-            host: (authority.host()).trim_start_matches('[').trim_end_matches(']').to_owned(),
+            host: authority.host().trim_start_matches('[').trim_end_matches(']').to_owned(),
             port: authority.port_u16().unwrap_or(80),
             credentials: credentials.map(|(user, _)| BASE64_STANDARD.encode(user)),
             exceptions: hosts,
@@ -84,10 +84,7 @@ impl Proxy {
         let failed = |what: &str| format!("the proxy {host}:{port} {what}");
         let broken = |error: std::io::Error| failed(&format!("is unreachable: {error}"));
         let mut stream = TcpStream::connect((host.as_str(), *port)).await.map_err(broken)?;
-        let target = match to.contains(':') {
-            true => format!("[{to}]:{to_port}"),
-            false => format!("{to}:{to_port}"),
-        };
+        let target = if to.contains(':') { format!("[{to}]:{to_port}") } else { format!("{to}:{to_port}") };
         let mut request = format!("CONNECT {target} HTTP/1.1\r\nhost: {target}\r\n");
         if let Some(credentials) = &self.credentials {
             request.push_str(&format!("proxy-authorization: Basic {credentials}\r\n"));

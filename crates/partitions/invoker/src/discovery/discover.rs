@@ -278,10 +278,8 @@ impl EndpointRequest<'_> {
         if let Some(function) = &self.address.function {
             return self.call(function).await;
         }
-        let versions: &[HttpVersion] = match self.use_http_11 {
-            true => &[HttpVersion::Http11],
-            false => &[HttpVersion::Http2, HttpVersion::Http11],
-        };
+        let versions: &[HttpVersion] =
+            if self.use_http_11 { &[HttpVersion::Http11] } else { &[HttpVersion::Http2, HttpVersion::Http11] };
         let connecting = timeout(self.options.connect_timeout, connect(&self.address, versions));
         let transport = connecting
             .await

@@ -62,7 +62,7 @@ impl Lambda {
     ) -> Result<Response<Bytes>, LambdaError> {
         let environment = self.environment.get_or_init(Environment::of_process);
         let http = self.http.get_or_init(connect);
-        let http = (http.as_ref()).map_err(|reason| LambdaError::Unreachable(reason.clone()))?;
+        let http = http.as_ref().map_err(|reason| LambdaError::Unreachable(reason.clone()))?;
         let region = function.arn.region();
         let role = function.role.as_deref();
         let credential = self.credentials.get(environment, http, region, role).await?;

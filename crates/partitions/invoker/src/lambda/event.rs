@@ -57,9 +57,10 @@ pub(crate) fn decode(result: &[u8]) -> Result<Response<Bytes>, LambdaError> {
     let invalid = |reason: String| LambdaError::Response(reason);
     let result: FunctionResult = serde_json::from_slice(result).map_err(|error| invalid(error.to_string()))?;
     let body = result.body.unwrap_or_default();
-    let body = match result.is_base64_encoded {
-        true => STANDARD.decode(body).map_err(|error| invalid(format!("its body is not valid Base64: {error}")))?,
-        false => body.into_bytes(),
+    let body = if result.is_base64_encoded {
+        STANDARD.decode(body).map_err(|error| invalid(format!("its body is not valid Base64: {error}")))?
+    } else {
+        body.into_bytes()
     };
     let mut response = Response::new(Bytes::from(body));
     *response.status_mut() = StatusCode::from_u16(result.status_code)

@@ -119,16 +119,10 @@ impl Exchange {
 impl Http2 {
     async fn start(remote: &std::sync::Arc<Remote>, request: Request<()>) -> Result<Self, ExchangeError> {
         let is_large = size(&remote.address.headers) + SHARED_HEADER_BYTES_MAX < size(request.headers());
-        let own_connection = match is_large {
-            true => remote.own_connection().await,
-            false => None,
-        };
+        let own_connection = if is_large { remote.own_connection().await } else { None };
         let mut connections = 0;
         loop {
-            let lease = match is_large {
-                true => remote.isolated_stream().await?,
-                false => remote.stream().await?,
-            };
+            let lease = if is_large { remote.isolated_stream().await? } else { remote.stream().await? };
             let sent = match lease.sender().ready().await {
                 Ok(mut sender) => sender.send_request(clone_head(&request), false),
                 Err(error) => Err(error),
@@ -215,10 +209,7 @@ impl Http2 {
 /// the streams after the last one that it names.
 fn before_response(error: h2::Error) -> ExchangeError {
     let is_refused = error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM);
-    match error.is_remote() && is_refused {
-        true => ExchangeError::Refused(error.to_string()),
-        false => error.into(),
-    }
+    if error.is_remote() && is_refused { ExchangeError::Refused(error.to_string()) } else { error.into() }
 }
 
 fn size(headers: &HeaderMap) -> usize {

@@ -80,7 +80,7 @@ impl Aws {
         }
         self.event_bytes.store(body.len(), Ordering::Relaxed);
         let is_too_large = (6 << 20) < body.len();
-        let refusal = (self.refusals.lock().unwrap().pop()).or(is_too_large.then_some((413, "")));
+        let refusal = self.refusals.lock().unwrap().pop().or(is_too_large.then_some((413, "")));
         if let Some((status, text)) = refusal {
             let mut response = Response::builder().status(status);
             if status == 200 {

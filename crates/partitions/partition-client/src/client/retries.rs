@@ -152,7 +152,7 @@ impl PartitionClient {
 
     async fn ask_remote(&self, node: NodeId, partition: PartitionId, request: Request) -> Option<Response> {
         let payload = request.encode(partition);
-        let answer = (self.inner.fabric).call(node, Service::Partition, payload, RESPONSE_TIMEOUT).await;
+        let answer = self.inner.fabric.call(node, Service::Partition, payload, RESPONSE_TIMEOUT).await;
         let answer = match answer {
             Ok(answer) => answer,
             Err(CallError::Full) => return Some(Response::Overloaded),
@@ -172,8 +172,5 @@ impl PartitionClient {
 async fn replaced(leaders: &mut watch::Receiver<Leaders>, partition: PartitionId, node: NodeId) {
     let other = leaders.wait_for(|leaders| leaders.node_of(partition) != Some(node));
     let is_replaced = other.await.is_ok();
-    match is_replaced {
-        true => sleep(LAST_ANSWERS_WITHIN).await,
-        false => std::future::pending().await,
-    }
+    if is_replaced { sleep(LAST_ANSWERS_WITHIN).await } else { std::future::pending().await }
 }

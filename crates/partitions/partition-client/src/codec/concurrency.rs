@@ -25,7 +25,7 @@ pub(super) fn into_wire(state: ConcurrencyState) -> wire::ConcurrencyState {
         scope: queue.flow.scope,
         limit_key: queue.flow.limit_key,
         waiting: queue.waiting,
-        head: (queue.head).map_or_else(Bytes::new, Bytes::from),
+        head: queue.head.map_or_else(Bytes::new, Bytes::from),
         blocked: queue.blocked.map(|blocked| wire::ConcurrencyBlocked {
             level: blocked.level,
             rule: blocked.rule,
@@ -35,7 +35,7 @@ pub(super) fn into_wire(state: ConcurrencyState) -> wire::ConcurrencyState {
     wire::ConcurrencyState {
         levels: levels.collect(),
         queues: queues.collect(),
-        paused: (state.paused.iter()).map(Bytes::from).collect(),
+        paused: state.paused.iter().map(Bytes::from).collect(),
     }
 }
 
@@ -64,8 +64,7 @@ pub(super) fn from_wire(partition: PartitionId, state: wire::ConcurrencyState) -
             }),
         }
     });
-    let paused = (state.paused.iter())
-        .map(|id| QueueId::from_bytes(id).ok_or(Malformed("queue id")))
-        .collect::<Result<_, _>>()?;
+    let paused =
+        state.paused.iter().map(|id| QueueId::from_bytes(id).ok_or(Malformed("queue id"))).collect::<Result<_, _>>()?;
     Ok(ConcurrencyState { partition, levels: levels.collect(), queues: queues.collect(), paused })
 }

@@ -13,12 +13,10 @@ use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 impl ScanRequest {
     pub(crate) fn into_wire(self) -> wire::Scan {
         wire::Scan {
-            ranges: (self.ranges.into_iter())
-                .map(|range| wire::KeyRange { from: range.start, to: range.end })
-                .collect(),
+            ranges: self.ranges.into_iter().map(|range| wire::KeyRange { from: range.start, to: range.end }).collect(),
             attempts: self.attempts,
             services: self.services,
-            statuses: (self.statuses.into_iter()).map(|status| status as u32).collect(),
+            statuses: self.statuses.into_iter().map(|status| status as u32).collect(),
             rows_max: u32::try_from(self.rows_max).unwrap_or(u32::MAX),
             bytes_max: u32::try_from(self.bytes_max).unwrap_or(u32::MAX),
             scoped: self.scoped,
@@ -32,10 +30,10 @@ impl ScanRequest {
             status.and_then(|status| Status::try_from(status).ok())
         };
         Ok(Self {
-            ranges: (scan.ranges.into_iter()).map(|range| range.from..range.to).collect(),
+            ranges: scan.ranges.into_iter().map(|range| range.from..range.to).collect(),
             attempts: scan.attempts,
             services: scan.services,
-            statuses: (scan.statuses.into_iter()).map(status).collect::<Option<_>>().ok_or(Malformed("status"))?,
+            statuses: scan.statuses.into_iter().map(status).collect::<Option<_>>().ok_or(Malformed("status"))?,
             rows_max: scan.rows_max as usize,
             bytes_max: scan.bytes_max as usize,
             scoped: scan.scoped,
@@ -107,9 +105,10 @@ impl AttemptInfo {
             last_start_at: at(attempt.last_start_at),
             next_retry_at: at(attempt.next_retry_at),
             deployment: DeploymentId::from_bytes(&attempt.deployment),
-            failure: match attempt.failure.is_empty() {
-                true => None,
-                false => Some(state::AttemptFailure::decode(attempt.failure).map_err(|_| Malformed("failure"))?),
+            failure: if attempt.failure.is_empty() {
+                None
+            } else {
+                Some(state::AttemptFailure::decode(attempt.failure).map_err(|_| Malformed("failure"))?)
             },
             awaiting: Bytes::copy_from_slice(&attempt.awaiting),
             blocked: Blocked::ALL.into_iter().find(|it| it.name() == attempt.blocked),

@@ -82,7 +82,7 @@ impl PartitionSummary {
             ids.collect::<Option<_>>().ok_or(Malformed("invocation id"))
         };
         Ok(Self {
-            counts: (summary.counts.into_iter().map(count)).collect::<Result<_, _>>()?,
+            counts: summary.counts.into_iter().map(count).collect::<Result<_, _>>()?,
             latest: latest.collect::<Result<_, _>>()?,
             forgotten: summary.forgotten.map(Listed::from_wire).transpose()?,
             invoked: summary.invoked.map(invoked).transpose()?,
@@ -100,7 +100,7 @@ impl TroubleCounts {
             kind: index_of(&KINDS, part.kind),
             cause: part.signature.cause,
             documented_code: part.signature.documented_code,
-            deployment: (part.deployment).map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
+            deployment: part.deployment.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
             count: tally.count,
             since: tally.since.0,
             latest: tally.latest.0,
@@ -132,7 +132,7 @@ impl TroubleCounts {
             Ok((part, tally))
         };
         Ok(Self {
-            counts: (troubles.counts.into_iter().map(count)).collect::<Result<_, _>>()?,
+            counts: troubles.counts.into_iter().map(count).collect::<Result<_, _>>()?,
             complete: troubles.complete,
         })
     }

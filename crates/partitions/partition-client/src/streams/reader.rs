@@ -66,15 +66,12 @@ impl Reader {
         tokio::select! {
             biased;
             page = self.wait() => page,
-            () = timeout => match self.has_answer_after(since) {
-                true => self.next().await,
-                false => self.ask_leader().await,
-            },
+            () = timeout => if self.has_answer_after(since) {self.next().await} else {self.ask_leader().await},
         }
     }
 
     fn has_answer_after(&self, since: Instant) -> bool {
-        (self.tail.as_ref()).is_some_and(|it| since < it.borrow().answered_at)
+        self.tail.as_ref().is_some_and(|it| since < it.borrow().answered_at)
     }
 
     fn find(&mut self) -> Found {

@@ -44,10 +44,7 @@ pub(super) fn check(path: &Path, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
     let mut footer = [0; FOOTER_BYTES];
     file.read_exact(&mut footer)?;
     let (fields, mut stored) = footer.split_at(FOOTER_BYTES - 4);
-    match stored.get_u32_le() == masked(crc32c::crc32c(fields)) {
-        true => Ok(()),
-        false => Err(damaged("the footer", offset)),
-    }
+    if stored.get_u32_le() == masked(crc32c::crc32c(fields)) { Ok(()) } else { Err(damaged("the footer", offset)) }
 }
 
 /// The CRC of the next `size` bytes. They are read in parts, because a value can have many megabytes.

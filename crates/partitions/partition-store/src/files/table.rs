@@ -121,7 +121,7 @@ impl TableFile {
 
     fn intact_content(&mut self, extent: Extent) -> io::Result<Vec<u8>> {
         let block = Some(self.read(extent)?).filter(|block| block.is_intact);
-        (block.and_then(Block::content)).ok_or_else(|| damaged("the block", extent.offset))
+        block.and_then(Block::content).ok_or_else(|| damaged("the block", extent.offset))
     }
 
     fn read(&mut self, Extent { offset, size }: Extent) -> io::Result<Block> {
@@ -198,7 +198,7 @@ fn runs(block: &[u8]) -> Vec<&[u8]> {
         // The highest four bits are flags.
         let count = (u32::from_le_bytes(*count) & 0x0fff_ffff) as usize;
         let (entries, starts) = rest.split_at(rest.len().checked_sub(count * 4)?);
-        let starts = (starts.as_chunks().0.iter()).map(|it| u32::from_le_bytes(*it) as usize);
+        let starts = starts.as_chunks().0.iter().map(|it| u32::from_le_bytes(*it) as usize);
         let ends = starts.clone().skip(1).chain([entries.len()]);
         starts.zip(ends).map(|(start, end)| entries.get(start..end)).collect::<Option<Vec<_>>>()
     };

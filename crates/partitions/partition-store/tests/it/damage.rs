@@ -200,9 +200,10 @@ fn a_missing_or_truncated_file_affects_only_its_partition() {
         write(&mut stores.partition(P1).unwrap(), 0..ROWS, 16);
         drop(stores);
         let table = latest(dir.path(), "sst");
-        match is_missing {
-            true => fs::remove_file(table).unwrap(),
-            false => File::options().write(true).open(table).unwrap().set_len(100).unwrap(),
+        if is_missing {
+            fs::remove_file(table).unwrap()
+        } else {
+            File::options().write(true).open(table).unwrap().set_len(100).unwrap()
         }
         let stores = open(dir.path());
         assert!(stores.partition(P1).unwrap().health().damage().is_some());

@@ -177,7 +177,7 @@ fn deleted_large_values_free_their_space() {
     for file in 1..=4 {
         let rows = (file - 1) * 25..file * 25;
         all = compacted_bytes(file, &|store| {
-            (rows.clone()).for_each(|row| store.put(key(row), vec![1; 10_000]));
+            rows.clone().for_each(|row| store.put(key(row), vec![1; 10_000]));
         });
     }
     // One value of each file remains.

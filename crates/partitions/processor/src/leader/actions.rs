@@ -42,7 +42,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             parts.attempts.start(started, abide_clock::now());
         }
         Action::Deferred { id, key, lane } => {
-            (parts.attempts).on_deferred(&id, key, *lane, partition.context.now());
+            parts.attempts.on_deferred(&id, key, *lane, partition.context.now());
         }
         Action::Undeferred { id, lane } => parts.attempts.on_undeferred(&id, lane),
         Action::PauseQueue { queue, paused } => parts.attempts.scheduler.pause_queue(queue, paused),
@@ -52,7 +52,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             }
             let (entry, large_value) = entries::for_attempt(partition.store, entry);
             let large_value = large_value.map(Box::new);
-            (parts.attempts).notify(&id, ToAttempt::Notification { index, entry, large_value });
+            parts.attempts.notify(&id, ToAttempt::Notification { index, entry, large_value });
         }
         Action::CommandAck { id, command_index } => parts.attempts.notify(&id, ToAttempt::CommandAck { command_index }),
         Action::Stop { id } => stop(partition, &mut parts.attempts, &id),
@@ -81,10 +81,10 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             }
         }
         Action::StatusChanged { id, service, created_at, counted_until, from, to } => {
-            (parts.index).change(service, Listed { created_at, id }, counted_until, from, to)
+            parts.index.change(service, Listed { created_at, id }, counted_until, from, to)
         }
         Action::TroubleChanged { id, from, to } => {
-            (parts.index).change_trouble(&id, from.as_deref(), to.as_deref());
+            parts.index.change_trouble(&id, from.as_deref(), to.as_deref());
         }
         Action::StateExpired => probe::reached(Probe::StateExpired),
         Action::ArmTimer { key, .. } => parts.timers.arm(key),
@@ -98,7 +98,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
                 let (service, id) = (service.clone(), instance.id.clone());
                 parts.registry.leases.register(service, id, instance.position, abide_clock::now());
             }
-            (parts.registry.changes).add(&service, registered.as_deref(), removed);
+            parts.registry.changes.add(&service, registered.as_deref(), removed);
         }
         Action::StreamChanged { id } => parts.stream_readers.on_change(partition, id),
         Action::StreamSendRejected { code } => {
@@ -152,7 +152,7 @@ fn cancel(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &Invocatio
             waits: true,
             ..Default::default()
         };
-        (partition.proposals).propose(Kind::Operate(cancel), Callback::None);
+        partition.proposals.propose(Kind::Operate(cancel), Callback::None);
     } else {
         attempts.cancel(id);
     }
@@ -165,10 +165,10 @@ fn stop(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationI
     if running.is_some_and(|running| running.is_pausing && running.missed_cancellation) {
         let resume =
             state::Operate { id: Bytes::from(id), operation: state::Operation::Resume as i32, ..Default::default() };
-        (partition.proposals).propose(Kind::Operate(resume), Callback::None);
+        partition.proposals.propose(Kind::Operate(resume), Callback::None);
     }
     if let Some((subject, usage)) = attempts.usage(id) {
-        (partition.context.figures).stopped(subject, usage, partition.context.now());
+        partition.context.figures.stopped(subject, usage, partition.context.now());
     }
     attempts.pause(id);
 }

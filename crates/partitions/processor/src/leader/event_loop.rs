@@ -140,7 +140,7 @@ impl<'a> Leader<'a> {
             // Borrowing takes a lock that all leaders share.
             if views.has_changed().unwrap_or(true)
                 && let Some(entry) =
-                    (self.metadata).update(&views.borrow_and_update(), &mut self.partition, &mut self.parts)?
+                    self.metadata.update(&views.borrow_and_update(), &mut self.partition, &mut self.parts)?
             {
                 self.maintenance.set_replicas(&Vec::from_iter(entry.holders()));
                 if self.partition.epoch < entry.epoch {
@@ -173,7 +173,7 @@ impl<'a> Leader<'a> {
                 },
                 Ok(()) = peers.changed() => self.log.follow_connections(),
                 Some((request, responder)) = self.incoming.snapshot_requests.recv(), if self.active => {
-                    (self.maintenance).on_request(request, responder, &mut self.partition, self.log.sequencer_mut());
+                    self.maintenance.on_request(request, responder, &mut self.partition, self.log.sequencer_mut());
                     // It can be the hold of a backup.
                     self.partition.deadlines.touch(Deadline::Backup);
                 }
@@ -181,7 +181,7 @@ impl<'a> Leader<'a> {
                     self.partition.deadlines.touch(Deadline::Attempts);
                 }
                 Some(outcome) = self.maintenance.next_outcome() => {
-                    (self.maintenance).on_outcome(outcome, &mut self.partition, self.log.sequencer_mut());
+                    self.maintenance.on_outcome(outcome, &mut self.partition, self.log.sequencer_mut());
                 }
                 Some(notice) = self.incoming.notices.recv(), if self.active => {
                     self.on_notices(notice);
@@ -237,7 +237,7 @@ impl<'a> Leader<'a> {
                 requests::on_request(partition, parts, request, responder)?;
             }
             Event::Deliveries(deliveries) => {
-                (parts.inbound).receive(deliveries, partition.store, &mut partition.proposals)?;
+                parts.inbound.receive(deliveries, partition.store, &mut partition.proposals)?;
                 partition.deadlines.touch(Deadline::Acknowledgements);
             }
             Event::DeliveryAcks(acks) => {
@@ -278,17 +278,17 @@ impl<'a> Leader<'a> {
     fn apply_committed(&mut self) -> Result<(), PartitionError> {
         let (context, partition) = (self.partition.context, self.partition.id);
         let metrics = &context.metrics;
-        while let Some(record) = (self.partition.proposals).pop_committed(self.log.sequencer().committed()) {
+        while let Some(record) = self.partition.proposals.pop_committed(self.log.sequencer().committed()) {
             let lsn = record.lsn;
             let begun = abide_clock::now();
             let waited = begun.saturating_duration_since(record.appended_at);
             metrics.committed(waited, &record.appended);
             self.parts.hot_spots.committed(waited);
             let is_full = !self.partition.proposals.has_room_to_delete();
-            (self.parts.attempts.scheduler).on_commit(waited, is_full, begun);
+            self.parts.attempts.scheduler.on_commit(waited, is_full, begun);
             self.partition.deadlines.touch(Deadline::Attempts);
             self.rewind.on_record(&record.batch);
-            let applied = (self.machine).apply(self.partition.store, lsn, record.batch)?;
+            let applied = self.machine.apply(self.partition.store, lsn, record.batch)?;
             self.partition.store.set_applied(lsn);
             metrics.expired(applied.expired);
             metrics.took_to_apply(abide_clock::now() - begun);
@@ -357,7 +357,7 @@ impl<'a> Leader<'a> {
             partition.deadlines.touch(Deadline::Attempts);
         }
         if !parts.attempts.scheduler.is_paused {
-            (self.rewind).run(partition.context, partition.store, &mut partition.proposals, time)?;
+            self.rewind.run(partition.context, partition.store, &mut partition.proposals, time)?;
         }
         self.schedule(Deadline::Timers, now);
         // Nearly each pass has records or replies for the log.
@@ -385,7 +385,7 @@ impl<'a> Leader<'a> {
             Deadline::Timers | Deadline::Leases if parts.attempts.scheduler.is_paused => {}
             Deadline::Timers => {
                 let (count, proposals) = (partition.timers_allowed(), &mut partition.proposals);
-                (parts.timers).fire_due(context, partition.store, proposals, count)?;
+                parts.timers.fire_due(context, partition.store, proposals, count)?;
             }
             Deadline::Attempts => {
                 let (attempts, slots) = (&mut parts.attempts, &mut parts.slots);
@@ -461,7 +461,7 @@ impl<'a> Leader<'a> {
             Deadline::Timers if !partition.proposals.has_room() => None,
             // One that is due may have to wait until others are applied.
             Deadline::Timers => {
-                (parts.timers.deadline(partition.context, now)).filter(|at| now < *at || 0 < partition.timers_allowed())
+                parts.timers.deadline(partition.context, now).filter(|at| now < *at || 0 < partition.timers_allowed())
             }
             Deadline::Attempts => parts.attempts.scheduler.next_wake(),
             Deadline::Keeper => parts.grants.next_request(&parts.attempts.scheduler, now),
@@ -499,7 +499,7 @@ impl<'a> Leader<'a> {
             let clock = || context.times(scheduler.is_paused);
             // Not the proposed version: an older program must be able to read the announcement that stops it.
             let version = self.machine.version();
-            (self.partition.proposals).append(self.log.sequencer_mut(), version, clock);
+            self.partition.proposals.append(self.log.sequencer_mut(), version, clock);
         }
         self.log.send();
     }
@@ -548,7 +548,7 @@ impl<'a> Leader<'a> {
             status.tail = self.log.sequencer().next();
             let copies = self.log.sequencer().replicas();
             let copies = copies.map(|(node, connected, _, end)| (node, connected, end));
-            (status.log_copies).update(copies, self.log.sequencer().committed(), now);
+            status.log_copies.update(copies, self.log.sequencer().committed(), now);
             status.invoked = parts.attempts.len();
             let rules = scheduler.book().version();
             status.rule_book_version = Some(rules).filter(|version| *version > 0);

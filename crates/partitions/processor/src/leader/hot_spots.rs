@@ -70,7 +70,7 @@ impl HotSpots {
         }
         let window = std::mem::replace(self, Self::new(now));
         self.candidate = (0 < window.vote.lead).then(|| Candidate::new(window.vote.winner));
-        let majority = (window.candidate).filter(|it| window.completed < 2 * it.completed);
+        let majority = window.candidate.filter(|it| window.completed < 2 * it.completed);
         Some(Throughput {
             per_second: per_second(window.completed, length),
             committing_percent: (window.committing * 100).div_duration_f64(length) as u64,

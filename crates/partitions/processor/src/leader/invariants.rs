@@ -87,7 +87,7 @@ impl Invariants {
         timers.check_invariants(&self.timers, proposals, self.time);
         parts.outbox.check_invariants(&self.outbox, proposals);
         parts.inbound.check_invariants(&self.inbound, proposals);
-        (parts.attempts).check_invariants(&self.invoked, &self.deferred, proposals.commands());
+        parts.attempts.check_invariants(&self.invoked, &self.deferred, proposals.commands());
         parts.waiters.check_invariants();
         maintenance.check_invariants(partition);
         for deadline in Deadline::ALL {

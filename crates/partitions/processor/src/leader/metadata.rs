@@ -53,7 +53,7 @@ impl AppliedMetadata {
             parts.grants.on_keeper(entry.epoch, &mut partition.deadlines);
         }
         for to in parts.outbox.destinations().collect::<Vec<_>>() {
-            let leader = (table.partitions.get(&to)).and_then(|entry| entry.leader).map(|leader| leader.node);
+            let leader = table.partitions.get(&to).and_then(|entry| entry.leader).map(|leader| leader.node);
             if self.leaders.insert(to, leader) != Some(leader) {
                 parts.outbox.resend(to);
                 partition.deadlines.touch(Deadline::Outbox);
@@ -84,7 +84,7 @@ impl AppliedMetadata {
         };
         let adds_subjects = book.adds_subjects(parts.attempts.scheduler.book());
         let (now, time) = (abide_clock::now(), partition.context.now());
-        (parts.attempts.scheduler).set_book(Arc::new(book), now, time);
+        parts.attempts.scheduler.set_book(Arc::new(book), now, time);
         partition.deadlines.touch(Deadline::Attempts);
         if adds_subjects {
             count_running(partition, &mut parts.attempts)?;

@@ -49,13 +49,13 @@ impl<'a> Partition<'a> {
             keeper_leases,
             has_many_service_keys: self.service_keys == ServiceKeys::Many,
         };
-        (self.proposals).propose(Kind::AnnounceLeader(announcement), Callback::None);
+        self.proposals.propose(Kind::AnnounceLeader(announcement), Callback::None);
     }
 
     /// The number of timers that may fire now.
     pub(crate) fn timers_allowed(&self) -> usize {
-        let firing = (self.proposals.commands()).filter(|it| matches!(it, Kind::FireTimer(_)));
-        (self.context.options.timers_fired_max).saturating_sub(firing.count())
+        let firing = self.proposals.commands().filter(|it| matches!(it, Kind::FireTimer(_)));
+        self.context.options.timers_fired_max.saturating_sub(firing.count())
     }
 
     /// The place of an invocation in the backlog. A damaged row has none: it stops the partition when a command uses

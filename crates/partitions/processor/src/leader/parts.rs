@@ -57,7 +57,7 @@ impl<'a> Parts<'a> {
         self.timers = Timers::load(store, context.options.timers_in_memory_max)?;
         self.outbox.load(store)?;
         self.registry.leases = Leases::load(store, abide_clock::now())?;
-        (self.inbound).ask_for_messages(context.partitions, partition.id);
+        self.inbound.ask_for_messages(context.partitions, partition.id);
         Ok(self.attempts.load(store, context.now())?)
     }
 }

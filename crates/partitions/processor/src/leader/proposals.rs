@@ -154,10 +154,7 @@ impl<'a> Proposals<'a> {
     /// Queues a command that nothing waits for, and whose loss equals a slightly earlier crash. It keeps its place in
     /// the order, but gets a record only with another command, when it fills one, or after [`LAZY_WAIT_MAX`].
     pub(crate) fn propose_lazily(&mut self, kind: Kind, callback: Callback) {
-        let until = match self.waiting.is_empty() {
-            true => Some(abide_clock::now() + LAZY_WAIT_MAX),
-            false => self.lazy_until,
-        };
+        let until = if self.waiting.is_empty() { Some(abide_clock::now() + LAZY_WAIT_MAX) } else { self.lazy_until };
         self.propose(kind, callback);
         self.lazy_until = until.filter(|_| self.can_wait());
     }
@@ -186,10 +183,7 @@ impl<'a> Proposals<'a> {
 
     /// The number of small commands that may still be queued.
     pub(crate) fn room(&self) -> usize {
-        match self.has_room() {
-            true => self.options.proposals_max - self.waiting.len(),
-            false => 0,
-        }
+        if self.has_room() { self.options.proposals_max - self.waiting.len() } else { 0 }
     }
 
     /// Like [`Self::has_room`], for commands that delete, which are also accepted while the disks are full.
@@ -244,7 +238,7 @@ impl<'a> Proposals<'a> {
 
     /// Removes the first record, if it lies below `committed`.
     pub(crate) fn pop_committed(&mut self, committed: Lsn) -> Option<Record> {
-        (self.in_flight).pop_front_if(|record| record.lsn < committed)
+        self.in_flight.pop_front_if(|record| record.lsn < committed)
     }
 
     /// Whether all appended records are applied.
@@ -298,7 +292,7 @@ impl<'a> Proposals<'a> {
 
     /// Sends all clients to the next leader. Their commands may still be committed.
     pub(crate) fn dismiss(&mut self) {
-        let appended = (self.in_flight.drain(..)).flat_map(|record| record.callbacks);
+        let appended = self.in_flight.drain(..).flat_map(|record| record.callbacks);
         let waiting = self.waiting.drain(..).map(|next| next.callback);
         appended.chain(waiting).for_each(Callback::dismiss);
     }

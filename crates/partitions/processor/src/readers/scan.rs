@@ -93,7 +93,7 @@ async fn page(
     }
     add_heartbeats(events, &mut page).await?;
     let (indices, invoked): (Vec<usize>, Vec<Invoked>) =
-        (page.rows.iter().enumerate()).filter_map(|(index, row)| Some((index, invoked(row)?))).unzip();
+        page.rows.iter().enumerate().filter_map(|(index, row)| Some((index, invoked(row)?))).unzip();
     if invoked.is_empty() {
         return Ok(page);
     }

@@ -109,7 +109,9 @@ impl Transfers {
 
     fn running(&self, transfer: u64, to: NodeId, partition: PartitionId) -> Result<Sender<Ask>, &'static str> {
         let running = self.running.lock();
-        (running.transfers.get(&transfer))
+        running
+            .transfers
+            .get(&transfer)
             .filter(|transfer| (transfer.to, transfer.partition) == (to, partition))
             .map(|transfer| transfer.asks.clone())
             .ok_or("no such transfer")
@@ -124,7 +126,7 @@ impl Transfers {
     ) -> Result<Sender<Ask>, &'static str> {
         let mut running = self.running.lock();
         // A node that starts a transfer has abandoned its former one.
-        (running.transfers).retain(|_, transfer| (transfer.to, transfer.partition) != (to, partition));
+        running.transfers.retain(|_, transfer| (transfer.to, transfer.partition) != (to, partition));
         if self.running_max <= running.transfers.len() {
             return Err("too many transfers are running");
         }
@@ -137,7 +139,7 @@ impl Transfers {
             transfers.running.lock().transfers.remove(&id);
         });
         let asks = sender.clone();
-        (running.transfers).insert(id, Transfer { to, partition, asks: sender });
+        running.transfers.insert(id, Transfer { to, partition, asks: sender });
         tracing::info!(%partition, %to, "sending the state of a partition to another replica");
         Ok(asks)
     }

@@ -51,10 +51,7 @@ impl<'a> WholeRows<'a> {
         if is(Table::Journal)
             && let Some(entry) = decode::<JournalEntry>(&row).filter(|it| it.shared.is_some())
         {
-            return match is_wanted(entry.shared.as_deref()) {
-                true => self.entry(key),
-                false => Ok(Some(outline(entry))),
-            };
+            return if is_wanted(entry.shared.as_deref()) { self.entry(key) } else { Ok(Some(outline(entry))) };
         }
         if is(Table::State) && row.is_empty() {
             return self.state(key);
@@ -113,7 +110,7 @@ fn decode<Row: Message + Default>(row: &Bytes) -> Option<Row> {
 }
 
 fn has_failed(row: &Bytes) -> bool {
-    (decode::<Invocation>(row).and_then(|mut it| it.take_outcome())).is_some_and(|it| it.is_failure())
+    decode::<Invocation>(row).and_then(|mut it| it.take_outcome()).is_some_and(|it| it.is_failure())
 }
 
 /// An entry with an empty value instead of its shared one.

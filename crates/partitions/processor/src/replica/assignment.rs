@@ -35,7 +35,7 @@ impl Assignment {
     /// The replicas other than `own`, the leader first.
     pub(super) fn others(&self, own: NodeId) -> Vec<NodeId> {
         let leader = self.leader.map(|leader| leader.node);
-        let mut others: Vec<_> = (self.replicas.iter().copied()).filter(|node| *node != own).collect();
+        let mut others: Vec<_> = self.replicas.iter().copied().filter(|node| *node != own).collect();
         others.sort_by_key(|node| Some(*node) != leader);
         others
     }
@@ -56,7 +56,11 @@ pub(super) async fn hand_over_leadership(context: &Context, metadata: &Metadata,
     let replicas = &assignment.replicas;
     let position = replicas.iter().position(|node| *node == own.node);
     let start = position.map_or(0, |position| position + 1);
-    let successor = (replicas.iter().cycle().skip(start).take(replicas.len()))
+    let successor = replicas
+        .iter()
+        .cycle()
+        .skip(start)
+        .take(replicas.len())
         .filter(|node| **node != own.node)
         .filter(|node| peers.get(node).is_some_and(|peer| peer.connected))
         .find_map(|node| {

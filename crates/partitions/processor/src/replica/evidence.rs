@@ -74,7 +74,7 @@ impl Requirement {
 
     /// Whether this node's log server has the records from `from` to `last` in the open segment.
     fn stores_locally(&self, context: &Context, chain: &LogChain, from: Lsn, last: Lsn) -> bool {
-        let trimmed = (context.log.local()).map(|server| server.tail(self.partition).trimmed);
+        let trimmed = context.log.local().map(|server| server.tail(self.partition).trimmed);
         chain.last().is_some_and(|open| open.base() <= from)
             && trimmed.is_some_and(|trimmed| trimmed <= from)
             && self.local_tail(context, chain) > Some(last)
@@ -84,6 +84,6 @@ impl Requirement {
     pub(super) fn local_tail(&self, context: &Context, chain: &LogChain) -> Option<Lsn> {
         let epoch = chain.last().map(Segment::epoch)?;
         let stored = context.log.local()?.tail(self.partition).segments;
-        (stored.iter().find(|segment| segment.epoch == epoch)).map(|segment| segment.tail)
+        stored.iter().find(|segment| segment.epoch == epoch).map(|segment| segment.tail)
     }
 }

@@ -54,7 +54,7 @@ pub(super) async fn follow(
         never = learner.watch_voters(&context, partition, &learning) => match never {},
         end = apply_log(replica, assignment, led, Some(&learner)) => end,
     };
-    (context.statuses).report(partition, |status| status.learner = None);
+    context.statuses.report(partition, |status| status.learner = None);
     end
 }
 
@@ -128,10 +128,7 @@ async fn apply_log(
 
 /// The pause before the next read. A follower that is behind only lets other tasks run.
 fn pause_after(context: &Context, found: &Found) -> Duration {
-    match weight(found) < context.options.read_bytes_max / 2 {
-        true => FOLLOW_INTERVAL,
-        false => Duration::from_millis(1),
-    }
+    if weight(found) < context.options.read_bytes_max / 2 { FOLLOW_INTERVAL } else { Duration::from_millis(1) }
 }
 
 /// Counts records that came from other nodes. Returns when the bandwidth allows the next read.
@@ -162,10 +159,7 @@ async fn read<'a>(
         abide_clock::sleep(DISK_FULL_INTERVAL).await;
     }
     let found = reader.read(from, context.options.read_bytes_max).await?;
-    let permit = match TURN_BYTES < weight(&found) {
-        true => context.catch_ups.follower().await,
-        false => None,
-    };
+    let permit = if TURN_BYTES < weight(&found) { context.catch_ups.follower().await } else { None };
     Ok((found, permit))
 }
 
@@ -189,7 +183,7 @@ impl Schedule {
     }
 
     fn next(&self) -> Instant {
-        (self.request_epoch_at).map_or(self.progress_at, |at| at.min(self.progress_at))
+        self.request_epoch_at.map_or(self.progress_at, |at| at.min(self.progress_at))
     }
 
     fn on_records(&mut self, now: Instant) {
@@ -211,10 +205,8 @@ impl Schedule {
         }
         if self.progress_at <= now {
             let interval = context.options.progress_interval;
-            self.progress_at = match now < self.busy_until {
-                true => now + interval.min(BUSY_PROGRESS_INTERVAL),
-                false => now + interval,
-            };
+            self.progress_at =
+                if now < self.busy_until { now + interval.min(BUSY_PROGRESS_INTERVAL) } else { now + interval };
             store_writes::maintain(&mut replica.store).await?;
             // The leader trims records on nodes that left the replica set as soon as they are durable everywhere.
             let abandoned = abandoned_end(&context.view(), partition);

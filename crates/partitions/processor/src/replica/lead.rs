@@ -50,7 +50,7 @@ pub(super) async fn lead(replica: &mut Replica, assignment: &Assignment) -> Resu
     }
     let mut views = context.views.clone();
     let reassigned = async {
-        let epoch_in = |view: &View| (view.partition_table.partitions.get(&partition)).map(|entry| entry.epoch);
+        let epoch_in = |view: &View| view.partition_table.partitions.get(&partition).map(|entry| entry.epoch);
         // An error means that the node stops.
         let _ = views.wait_for(|view| epoch_in(view).is_some_and(|current| epoch < current)).await;
     };
@@ -132,9 +132,9 @@ pub(super) fn end_term(context: &Context, partition: PartitionId) {
         status.load = PartitionLoad::default();
         status.backlogs = Arc::default();
     });
-    (context.metrics).snapshot_age(partition, Duration::ZERO);
-    (context.metrics).snapshot_overdue(partition, Duration::ZERO);
-    (context.metrics).expiry_lag(partition, Duration::ZERO);
+    context.metrics.snapshot_age(partition, Duration::ZERO);
+    context.metrics.snapshot_overdue(partition, Duration::ZERO);
+    context.metrics.expiry_lag(partition, Duration::ZERO);
 }
 
 /// Applies all records below `tail`. The last of them are `suffix`; the log servers have the others. If they have lost

@@ -355,7 +355,7 @@ async fn rebuild_store(replica: &mut Replica, cause: &Cause, reason: String) -> 
 }
 
 fn report_rebuilding(replica: &Replica, reason: String) {
-    (replica.context.statuses).report(replica.partition, |status| {
+    replica.context.statuses.report(replica.partition, |status| {
         status.role = PartitionRole::Rebuilding;
         status.applied = Lsn::ZERO;
         status.durable = Lsn::ZERO;
@@ -366,7 +366,7 @@ fn report_rebuilding(replica: &Replica, reason: String) {
 fn report_running(replica: &Replica) {
     let applied = replica.store.applied();
     replica.context.metrics.resumed(replica.partition);
-    (replica.context.statuses).report(replica.partition, |status| {
+    replica.context.statuses.report(replica.partition, |status| {
         status.role = PartitionRole::Follower;
         status.applied = applied;
         status.stopped = None;

@@ -23,7 +23,7 @@ pub(super) fn report(context: &Context, store: &PartitionStore, assignment: Opti
     };
     let post = wire::Post { kind: Some(wire::post::Kind::Progress(progress)) };
     // The next report makes up for a lost one.
-    let _ = (context.fabric).send(leader.node, Service::Partition, post.encode_to_vec().into());
+    let _ = context.fabric.send(leader.node, Service::Partition, post.encode_to_vec().into());
 }
 
 /// Whether this replica could replace any other replica of the partition.
@@ -57,5 +57,5 @@ pub(crate) fn has_caught_up(context: &Context, partition: PartitionId, status: &
 /// Counts bytes that the replica has fetched from another node or from a snapshot.
 pub(super) fn count_copied(context: &Context, partition: PartitionId, bytes: usize) {
     context.metrics.copied(bytes);
-    (context.statuses).report(partition, |status| status.copied_bytes += bytes as u64);
+    context.statuses.report(partition, |status| status.copied_bytes += bytes as u64);
 }

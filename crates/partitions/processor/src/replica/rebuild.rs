@@ -57,7 +57,7 @@ impl Cause {
             PartitionError::Read(ReadError::Trimmed { first, .. }) => Some(Self::Trimmed { first: *first }),
             PartitionError::Read(ReadError::Lost { next, .. }) => Some(Self::LogLost { first: *next }),
             PartitionError::Superseded { at, .. } => Some(Self::Superseded { at: *at }),
-            error => (error.of_store().is_some_and(is_corruption)).then(|| Self::Damaged(error_chain(error))),
+            error => error.of_store().is_some_and(is_corruption).then(|| Self::Damaged(error_chain(error))),
         }
     }
 
@@ -71,10 +71,7 @@ impl Cause {
         Requirement {
             partition: store.partition(),
             first,
-            effects: match store.is_position_lost() {
-                true => Effects::Unknown,
-                false => Effects::Until(applied),
-            },
+            effects: if store.is_position_lost() { Effects::Unknown } else { Effects::Until(applied) },
         }
     }
 }
@@ -293,7 +290,7 @@ async fn fetch_piece(
     let mut attempts = 0;
     let answer = loop {
         attempts += 1;
-        let call = (context.fabric).call(node, Service::Partition, payload.clone(), PIECE_WITHIN);
+        let call = context.fabric.call(node, Service::Partition, payload.clone(), PIECE_WITHIN);
         match call.await {
             Ok(answer) => break answer,
             Err(CallError::TimedOut | CallError::Full) if attempts < PIECE_ATTEMPTS => {

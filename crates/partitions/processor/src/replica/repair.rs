@@ -74,10 +74,7 @@ impl Repair {
     /// Fails if the store has been repaired too often to try again.
     pub(super) fn begin(&mut self) -> Result<(), PartitionError> {
         self.show();
-        match self.count < REPAIRS_MAX {
-            true => Ok(()),
-            false => Err(PartitionError::DamagedAgain(REPAIRS_MAX)),
-        }
+        if self.count < REPAIRS_MAX { Ok(()) } else { Err(PartitionError::DamagedAgain(REPAIRS_MAX)) }
     }
 
     /// Notes that the damaged rows were replaced.
@@ -109,6 +106,6 @@ impl Repair {
             tracing::error!(%partition, reason, "the partition store is damaged; keeping its files until an intact copy replaces them");
         }
         self.shown.clone_from(&damage);
-        (self.context.statuses).report(partition, |status| status.damage = damage);
+        self.context.statuses.report(partition, |status| status.damage = damage);
     }
 }

@@ -43,7 +43,7 @@ pub(super) async fn has_snapshot(context: &Context, requirement: &Requirement) -
 
 /// Checks a snapshot before it is downloaded. Only its files tell its history.
 async fn check_position(context: &Context, requirement: &Requirement, snapshot: &SnapshotRef) -> Result<(), String> {
-    (requirement.check(context, Lsn(snapshot.lsn), Epoch(u64::MAX))).await
+    requirement.check(context, Lsn(snapshot.lsn), Epoch(u64::MAX)).await
 }
 
 /// Fills the store from the first usable snapshot that meets the requirement. Returns whether there was one, and adds
@@ -120,7 +120,7 @@ async fn restore(
     let partition = store.partition();
     let _permit = context.snapshots.transfer_permit().await;
     let bandwidth = &context.catch_ups.bandwidth;
-    let fetched = (context.snapshots).fetch(partition, snapshots, snapshot, bandwidth);
+    let fetched = context.snapshots.fetch(partition, snapshots, snapshot, bandwidth);
     let (metadata, staged) = fetched.await?;
     let unexpected = |found: String| ExportError::Unexpected {
         dir: staged.path().to_owned(),
@@ -179,9 +179,10 @@ async fn load(
 
 /// Fails if a second copy of the partition fills the disk, which would stop the node's log server as well.
 pub(super) fn check_room(context: &Context, store: &PartitionStore) -> Result<(), String> {
-    match store.has_content() && (context.disk_full)() {
-        true => Err("the disk has no room for it beside the present store".to_owned()),
-        false => Ok(()),
+    if store.has_content() && (context.disk_full)() {
+        Err("the disk has no room for it beside the present store".to_owned())
+    } else {
+        Ok(())
     }
 }
 

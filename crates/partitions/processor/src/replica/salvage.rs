@@ -73,9 +73,10 @@ async fn position(context: &Context, store: &PartitionStore) -> Result<(Lsn, Epo
     // A garbled number is almost certainly outside of the log.
     let chain = context.chains.subscribe(store.partition()).borrow().clone();
     let is_in_log = requirement.local_tail(context, &chain) > Some(applied);
-    match is_in_log && requirement.check(context, applied, history).await.is_ok() {
-        true => Ok((applied, history)),
-        false => Err(unknown.to_owned()),
+    if is_in_log && requirement.check(context, applied, history).await.is_ok() {
+        Ok((applied, history))
+    } else {
+        Err(unknown.to_owned())
     }
 }
 
@@ -133,7 +134,7 @@ fn reply(losses: BTreeSet<Loss>, unreadable: &Unreadable) -> SalvageReply {
         bytes <= NAMES_BYTES_MAX
     };
     SalvageReply {
-        losses: (files.chain(losses.into_iter().map(item))).take_while(fits).collect(),
+        losses: files.chain(losses.into_iter().map(item)).take_while(fits).collect(),
         count,
         may_lose_more: unreadable.has_unknown_keys,
         ..SalvageReply::default()

@@ -26,10 +26,7 @@ pub(super) struct Scans(Mutex<BTreeMap<PartitionId, Instant>>);
 
 /// Fails if the rows of an export cannot be restored. It reads only the new files, unless one of them is damaged.
 pub(super) async fn check_files(partition: PartitionId, export: &Export) -> Result<(), ExportError> {
-    match may_block(|| export.is_intact()) {
-        true => Ok(()),
-        false => read_rows(partition, export).await,
-    }
+    if may_block(|| export.is_intact()) { Ok(()) } else { read_rows(partition, export).await }
 }
 
 /// Reads all rows as a restore does.

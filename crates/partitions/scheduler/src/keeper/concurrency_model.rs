@@ -159,7 +159,7 @@ impl Space {
             Action::Wait => state.now += STEP,
             Action::TakeOver => {
                 state.fenced = Some(state.now);
-                (state.keepers).push(Keeper::new(self.leases(), state.now, state.now));
+                state.keepers.push(Keeper::new(self.leases(), state.now, state.now));
             }
             Action::Ask(leader, keeper) => {
                 let leader = &mut state.leaders[leader];
@@ -292,7 +292,7 @@ fn explore(is_new: bool, mutation: Mutation) -> impl Checker<Space> {
         Mutation::None => HasDiscoveries::All,
         _ => HasDiscoveries::AnyFailures,
     };
-    (space.checker().threads(2).finish_when(finish)).spawn_bfs().join()
+    space.checker().threads(2).finish_when(finish).spawn_bfs().join()
 }
 
 #[test]

@@ -107,7 +107,7 @@ impl Space {
         let candidate = &mut state.keepers[keeper];
         candidate.keeper.confirm(confirmed);
         let need = Need { from: PartitionId(0), wanted: BURST, running: 0, claim: Claim::default(), standing: None };
-        let (grant, _) = (candidate.keeper).answer("service:S", &limits, need, false, now);
+        let (grant, _) = candidate.keeper.answer("service:S", &limits, need, false, now);
         candidate.granted |= grant.starts > 0;
         for subject in candidate.keeper.subjects.values_mut() {
             // They do not matter for rates, except that the line is fair.
@@ -200,7 +200,7 @@ fn explore(mutation: Mutation) -> impl Checker<Space> {
         Mutation::None => HasDiscoveries::All,
         _ => HasDiscoveries::AnyFailures,
     };
-    (space.checker().threads(2).finish_when(finish)).spawn_bfs().join()
+    space.checker().threads(2).finish_when(finish).spawn_bfs().join()
 }
 
 #[test]

@@ -154,8 +154,8 @@ impl Level {
 
     /// Computes the end of a pause again. Returns whether it has moved.
     pub(super) fn set_time(&mut self, name: &str, context: &Context) -> bool {
-        let until = (context.book.rule(name)).and_then(|(_, rule)| context.end_of_pause(&rule.limits));
-        (self.allowed.as_mut()).is_some_and(|allowed| std::mem::replace(&mut allowed.closed_until, until) != until)
+        let until = context.book.rule(name).and_then(|(_, rule)| context.end_of_pause(&rule.limits));
+        self.allowed.as_mut().is_some_and(|allowed| std::mem::replace(&mut allowed.closed_until, until) != until)
     }
 
     /// Whether invocations of a lane can start.
@@ -166,7 +166,7 @@ impl Level {
         if let Some(pause) = self.pause(turn, now) {
             return pause;
         }
-        if (allowed.concurrency).is_some_and(|limit| limit <= self.running) {
+        if allowed.concurrency.is_some_and(|limit| limit <= self.running) {
             probe::reached(Probe::HeldByConcurrency);
             return Room::Full;
         }
@@ -221,7 +221,8 @@ impl Level {
 
     /// Whether the keeper counts running attempts.
     pub(super) fn is_counted_by_keeper(&self) -> bool {
-        (self.allowed.as_ref())
+        self.allowed
+            .as_ref()
             .is_some_and(|allowed| allowed.concurrency.is_some() && matches!(allowed.starts, Starts::Granted(_)))
     }
 

@@ -93,10 +93,10 @@ impl Cluster {
                 let (grant, next) = self.keeper.answer(SUBJECT, &self.limits, need, true, now);
                 let next = next.into_iter().map(|to| Message::AskNow(to.0.into()));
                 self.network.extend(next);
-                (self.network).push(Message::Answer(need.from.0.into(), number, grant));
+                self.network.push(Message::Answer(need.from.0.into(), number, grant));
             }
             Message::Answer(to, number, grant) => {
-                (self.leaders[to].scheduler).grant(number, (SUBJECT, grant), LEASES.start, now);
+                self.leaders[to].scheduler.grant(number, (SUBJECT, grant), LEASES.start, now);
             }
             Message::AskNow(to) => self.leaders[to].scheduler.ask_now(SUBJECT, now),
         }
@@ -106,7 +106,7 @@ impl Cluster {
         let (leader, now) = (&mut self.leaders[index], self.now);
         (0..calls).for_each(|_| _ = leader.send("S/h for service:S"));
         for number in leader.start() {
-            (self.running).push_back((now + ms(self.duration), index, number));
+            self.running.push_back((now + ms(self.duration), index, number));
             self.starts.push((now, index));
         }
         leader.scheduler.check_invariants();
@@ -115,7 +115,7 @@ impl Cluster {
             let request = (PartitionId(index as u16), self.requests);
             let asked = leader.scheduler.ask_keeper(request, false, now, now + ms(200));
             let asked = asked.into_iter().map(|(_, need)| need);
-            (self.network).extend(asked.map(|need| Message::Ask(request.1, need)));
+            self.network.extend(asked.map(|need| Message::Ask(request.1, need)));
         }
     }
 

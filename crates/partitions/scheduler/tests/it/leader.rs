@@ -161,10 +161,7 @@ impl Leader {
     pub fn cancel(&mut self, number: u64) {
         self.open.get_mut(&number).unwrap().is_cancelled = true;
         self.delete_row(number);
-        match self.load(number) {
-            true => self.scheduler.enqueue(&id(number)),
-            false => self.scheduler.cancel(&id(number)),
-        }
+        if self.load(number) { self.scheduler.enqueue(&id(number)) } else { self.scheduler.cancel(&id(number)) }
     }
 
     /// The invocation succeeds, or is killed.
@@ -215,7 +212,7 @@ impl Leader {
 
     /// Each service has its own deployment.
     pub fn begin(&mut self, id: InvocationId) -> u64 {
-        let (service, _) = (self.scheduler).names(self.open[&id.partition_key().0].handler);
+        let (service, _) = self.scheduler.names(self.open[&id.partition_key().0].handler);
         let deployment = Some(DeploymentId(service.as_bytes()[0].into()));
         let (number, handler) = (id.partition_key().0, self.scheduler.began(&id, deployment).unwrap());
         if self.answers {

@@ -118,7 +118,7 @@ impl Recording {
             id: parse(&export.id)?,
             awakeable_owner: parse(export.awakeable_owner.as_ref().unwrap_or(&export.id))?,
             protocol: ProtocolVersion::from_number(export.protocol).ok_or(ExportError::Damaged("protocol"))?,
-            random_seed: (export.random_seed.parse()).map_err(|_| ExportError::Damaged("seed"))?,
+            random_seed: export.random_seed.parse().map_err(|_| ExportError::Damaged("seed"))?,
             journal: journal.filter(has_input).ok_or(ExportError::Damaged("journal"))?,
             run: export.run.map_or(RunTag::NONE, RunTag),
             service: export.service,

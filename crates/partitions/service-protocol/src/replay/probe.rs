@@ -142,7 +142,7 @@ impl Probe<'_> {
             return Verdict::FailsAfterwards(error.code, text);
         }
         let last = self.last();
-        let ty = (error.related_command_type).and_then(|ty| MessageType::from_code(ty.try_into().ok()?));
+        let ty = error.related_command_type.and_then(|ty| MessageType::from_code(ty.try_into().ok()?));
         let name = error.related_command_name.as_deref().unwrap_or_default();
         let step = match error.related_command_index {
             Some(step) if step <= last => step,
@@ -151,10 +151,11 @@ impl Probe<'_> {
         };
         let recorded = self.commands[step as usize];
         let is_same = ty.map(lazy) == recorded.message_type().map(lazy) && name == recorded.command_name();
-        let is_expected = match self.replaces_last {
-            true => step == last,
+        let is_expected = if self.replaces_last {
+            step == last
+        } else {
             // An SDK reports a wait for a run without a result at that run, also if further commands follow it.
-            false => ty == Some(MessageType::Run) && !self.has_output(),
+            ty == Some(MessageType::Run) && !self.has_output()
         };
         let reason = match ty {
             _ if is_same && is_expected => return Verdict::Compatible,
@@ -174,7 +175,7 @@ impl Probe<'_> {
     }
 
     fn has_output(&self) -> bool {
-        (self.commands.last()).is_some_and(|last| last.ty == MessageType::Output.code())
+        self.commands.last().is_some_and(|last| last.ty == MessageType::Output.code())
     }
 
     /// Whether no wait is legitimate.

@@ -87,9 +87,10 @@ impl Backups {
         // The leaders may have written to directories that only have the same name.
         let known = KnownFiles::default();
         self.check(&known).backup(manifest, Depth::Sizes).await?;
-        match self.destination.replace(&path, encode(manifest), None).await? {
-            true => Ok(()),
-            false => Err(RepositoryError::Malformed { path, reason: "the backup already exists".to_owned() }),
+        if self.destination.replace(&path, encode(manifest), None).await? {
+            Ok(())
+        } else {
+            Err(RepositoryError::Malformed { path, reason: "the backup already exists".to_owned() })
         }
     }
 
@@ -114,7 +115,7 @@ impl Backups {
     /// The store cannot list its objects.
     pub async fn count_scheduled(&self, cluster: &ClusterId) -> Result<usize, RepositoryError> {
         let manifests = self.list().await?.into_iter().flat_map(|it| it.manifest);
-        Ok((manifests.filter(|it| it.scheduled && it.cluster == *cluster)).count())
+        Ok(manifests.filter(|it| it.scheduled && it.cluster == *cluster).count())
     }
 
     /// Returns a backup, or the latest one if `id` is `None`, even if it is damaged.

@@ -97,10 +97,8 @@ impl History {
         while keep < intact.len() {
             // Retries can leave several backups in one interval. They must not displace the oldest one.
             let closest = || (1..intact.len() - 1).min_by_key(|at| intact[*at].1.abs_diff(intact[at + 1].1));
-            let at = match span <= intact[1].1 {
-                true => 0,
-                false => closest().expect("a span needs two backups, and there are more"),
-            };
+            let at =
+                if span <= intact[1].1 { 0 } else { closest().expect("a span needs two backups, and there are more") };
             surplus.push(intact.remove(at));
         }
         let oldest = intact[0].1;

@@ -13,10 +13,7 @@ const MANIFEST: &str = "manifest.json";
 
 /// Validates the id, because it becomes part of a path.
 pub(super) fn manifest_path(id: &str) -> Result<String, RepositoryError> {
-    match is_id(id) {
-        true => Ok(format!("{BACKUPS}/{id}/{MANIFEST}")),
-        false => Err(RepositoryError::Id { id: id.to_owned() }),
-    }
+    if is_id(id) { Ok(format!("{BACKUPS}/{id}/{MANIFEST}")) } else { Err(RepositoryError::Id { id: id.to_owned() }) }
 }
 
 /// The id of the backup, if this is the path of a manifest.

@@ -22,7 +22,7 @@ impl Check<'_> {
             expiring.extend(ids.into_iter().map(|id| (keys::number_in(&key), id)));
         }
         let (mut unfinished, mut counts) = (BTreeSet::new(), BTreeMap::new());
-        for (id, row) in (self.invocations.iter()).filter(|(id, _)| indexed.contains(id)) {
+        for (id, row) in self.invocations.iter().filter(|(id, _)| indexed.contains(id)) {
             if row.status() != Status::Completed {
                 unfinished.insert(keys::unfinished(id));
                 continue;

@@ -136,11 +136,11 @@ impl Findings {
             Status::Invoked | Status::Inboxed | Status::Suspended | Status::Paused => {}
         }
         if let Some(workflow) = object(row).filter(|_| row.mutations_wait) {
-            (self.serving_workflows).insert((workflow.service, workflow.key));
+            self.serving_workflows.insert((workflow.service, workflow.key));
         }
         let needs_lock = row.status() != Status::Scheduled;
         if let Some((service, key)) = exclusive_object(row).filter(|_| needs_lock) {
-            let place = (row.inbox.as_ref()).map(|it| keys::inbox(&service, &key, Lsn(it.lsn), it.index));
+            let place = row.inbox.as_ref().map(|it| keys::inbox(&service, &key, Lsn(it.lsn), it.index));
             store.put(place.unwrap_or_else(|| keys::lock(&service, &key)), Bytes::from(id));
         }
         Ok(())

@@ -20,7 +20,7 @@ impl Schedule {
 
     /// Whether the schedule has started all of its runs.
     pub fn has_ended(&self) -> bool {
-        let runs_max = (self.definition.as_ref()).map_or(0, |definition| definition.runs_max);
+        let runs_max = self.definition.as_ref().map_or(0, |definition| definition.runs_max);
         runs_max > 0 && self.runs >= runs_max
     }
 
@@ -52,7 +52,7 @@ impl Schedule {
         if done_until < self.queued {
             self.queued = 0;
         }
-        (self.history).retain(|run| !run.is_skipped() || run.nominal <= done_until);
+        self.history.retain(|run| !run.is_skipped() || run.nominal <= done_until);
         for run in &mut self.history {
             run.skipped_until = run.skipped_until.min(done_until);
         }

@@ -107,7 +107,7 @@ impl Transaction<'_> {
         change: &ChangeStream,
     ) -> Result<StreamReply, StoreError> {
         let incarnation = Incarnation::of(id, &stream);
-        let key = (change.producer.as_ref()).map(|it| incarnation.producer(&it.id));
+        let key = change.producer.as_ref().map(|it| incarnation.producer(&it.id));
         let row = key.as_ref().map(|key| self.store.get(key)).transpose()?.flatten();
         let mut last = row.map(|row| decode_row("decode a producer", id, row)).transpose()?;
         let status = judge(&stream, change, last.as_ref());
@@ -168,7 +168,7 @@ impl Transaction<'_> {
 ///
 /// A repeated append is recognized first, also after a close. Its writer must not hear that it has failed.
 fn judge(stream: &Stream, change: &ChangeStream, last: Option<&StreamProducer>) -> StreamStatus {
-    let of_producer = (change.producer.as_ref()).map_or(StreamStatus::Done, |it| judge_producer(it, last, stream));
+    let of_producer = change.producer.as_ref().map_or(StreamStatus::Done, |it| judge_producer(it, last, stream));
     let only_closes = change.closes && change.data.is_empty();
     let size_max = change.limits.unwrap_or_default().size_max;
     match of_producer {

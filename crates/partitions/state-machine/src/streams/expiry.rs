@@ -27,7 +27,7 @@ const BYTES_A_ROW: usize = 4 << 10;
 impl Stream {
     /// Whether a read at this time has to postpone the expiry.
     pub fn needs_renewal(&self, now: Timestamp) -> bool {
-        (self.idle_ms()).is_some_and(|idle| self.expires_at < now.0.saturating_add(idle))
+        self.idle_ms().is_some_and(|idle| self.expires_at < now.0.saturating_add(idle))
     }
 
     /// For how long it may be unused, if it expires in that way.
@@ -44,7 +44,7 @@ impl Stream {
     fn expiry_after_use(&self, at: Timestamp) -> u64 {
         match (self.expiry.and_then(|it| it.kind), self.idle_ms()) {
             (Some(stream_expiry::Kind::At(at)), _) => at,
-            (_, Some(idle)) => (at.0.saturating_add(idle)).saturating_add(idle / MARGIN_ONE_OF),
+            (_, Some(idle)) => at.0.saturating_add(idle).saturating_add(idle / MARGIN_ONE_OF),
             (_, None) => u64::MAX,
         }
     }
@@ -127,7 +127,7 @@ impl Transaction<'_> {
                 }
             } else if let Some(mut stream) = self.load_stream(&incarnation.id)? {
                 self.queue_stream(&incarnation.id, &mut stream);
-                (self.store).put(rows::stream_key(&incarnation.id), stream.encode_to_vec().into());
+                self.store.put(rows::stream_key(&incarnation.id), stream.encode_to_vec().into());
             }
         }
         Ok(())

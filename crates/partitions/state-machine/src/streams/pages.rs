@@ -51,10 +51,8 @@ fn page_of(store: &dyn Store, id: &StreamId, stream: &Stream, from: Option<From>
         Some(From::Message(message)) => message,
         Some(From::Now(_)) => end.messages,
     };
-    let chunks = match message < end.messages {
-        true => chunks_from(store, Incarnation::of(id, stream), message)?,
-        false => Vec::new(),
-    };
+    let chunks =
+        if message < end.messages { chunks_from(store, Incarnation::of(id, stream), message)? } else { Vec::new() };
     let start = chunks.first().and_then(|it| it.start).unwrap_or(end);
     if matches!(from, Some(From::Offset(offset)) if offset != start) {
         return Ok(failed(StreamStatus::UnknownOffset));
@@ -93,7 +91,7 @@ fn failed(status: StreamStatus) -> StreamPage {
 impl StreamPage {
     /// The offset at which the next page begins.
     pub fn end(&self) -> StreamOffset {
-        (self.chunks.last().map_or(self.start, |it| it.end)).unwrap_or_default()
+        self.chunks.last().map_or(self.start, |it| it.end).unwrap_or_default()
     }
 
     /// Whether a reader at its start learns nothing from it, and can wait for more.

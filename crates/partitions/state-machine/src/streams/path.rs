@@ -67,13 +67,13 @@ impl StreamPath {
         if name().any(|it| it == "__ds") {
             return Err(PathError::Reserved);
         }
-        (path.scope.as_deref()).map_or(Ok(()), check_name).map_err(PathError::Scope)?;
+        path.scope.as_deref().map_or(Ok(()), check_name).map_err(PathError::Scope)?;
         Ok(path)
     }
 
     /// The scope selects the partition, or else the key, as for a workflow.
     pub fn partition_key(&self) -> PartitionKey {
-        (self.scope.as_deref()).map_or_else(|| PartitionKey::of_key(&self.key), PartitionKey::of_scope)
+        self.scope.as_deref().map_or_else(|| PartitionKey::of_key(&self.key), PartitionKey::of_scope)
     }
 
     /// The id. Its hash is cryptographic, because one tenant must not be able to find a path with the id of another's.

@@ -89,7 +89,7 @@ pub(super) fn request_key(request: &StreamRequest) -> Bytes {
 
 /// The row of a stream, also if it has expired.
 pub(super) fn load(store: &dyn Store, id: &StreamId) -> Result<Option<Stream>, StoreError> {
-    (store.get(&stream_key(id))?).map(|row| decode_stream(id, row)).transpose()
+    store.get(&stream_key(id))?.map(|row| decode_stream(id, row)).transpose()
 }
 
 /// Decodes a row of [`Table::Stream`].

@@ -30,7 +30,8 @@ struct Measured {
 fn replay(partitions: u16, log: impl IntoIterator<Item = (PartitionId, Lsn, Bytes)>) -> Vec<Measured> {
     let mut replicas = BTreeMap::new();
     let measure = |(partition, lsn, record): (PartitionId, Lsn, Bytes)| {
-        let (machine, store) = (replicas.entry(partition))
+        let (machine, store) = replicas
+            .entry(partition)
             .or_insert_with(|| (StateMachine::new(partition, partitions), MapStore::default()));
         let (bytes, batch) = (record.len(), StateMachine::decode(lsn, record).unwrap());
         let commands = Vec::from_iter(batch.commands.iter().filter_map(|it| it.kind.clone()));

@@ -147,9 +147,10 @@ fn a_caller_passes_only_a_cancellation_by_id_on_to_a_compensation() {
         let hotel = callee(&mut world, &trip, call("Hotel", Some("b"), "book", 1), "inv3");
         cancel_in_bulk(&mut world, &hotel);
         act(&mut world, &hotel, vec![failure(), end()]);
-        match is_bulk {
-            true => assert_eq!(cancel_in_bulk(&mut world, &agency), OperateOutcome::Appended),
-            false => drop(world.operate(&agency, Operation::Cancel)),
+        if is_bulk {
+            assert_eq!(cancel_in_bulk(&mut world, &agency), OperateOutcome::Appended)
+        } else {
+            drop(world.operate(&agency, Operation::Cancel))
         }
         act(&mut world, &agency, vec![cancel(&trip)]);
         assert_eq!(is_cancelled(&world, &trip), !is_bulk);

@@ -129,7 +129,7 @@ impl World {
     /// Recovers the log of a partition without its last `lost` records.
     pub fn recover(&mut self, partition: PartitionId, lost: usize) {
         let index = usize::from(partition.0);
-        let records = (self.log.iter()).filter(|(of, ..)| *of == partition);
+        let records = self.log.iter().filter(|(of, ..)| *of == partition);
         let kept = records.clone().count() - lost;
         let kept: Vec<_> = records.take(kept).cloned().collect();
         self.log.retain(|(of, ..)| *of != partition);
@@ -491,7 +491,7 @@ impl World {
     }
 
     pub fn incarnation(&self, id: &InvocationId) -> u64 {
-        (self.starts.get(id)).map_or(0, |(incarnation, _)| *incarnation)
+        self.starts.get(id).map_or(0, |(incarnation, _)| *incarnation)
     }
 
     /// The number of the invocation's last start.

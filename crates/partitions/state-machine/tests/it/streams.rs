@@ -268,7 +268,7 @@ fn a_killed_owner_closes_its_stream_after_its_last_append() {
     let mut world = World::new(8);
     let callers = (0..).map(|key| world.invoke("Obj", Some(&key.to_string()), "go"));
     let callers = Vec::from_iter(callers.take(4));
-    let caller = *(callers.iter().find(|it| world.partition(it) != world.partition(&path().id()))).unwrap();
+    let caller = *callers.iter().find(|it| world.partition(it) != world.partition(&path().id())).unwrap();
     let calls = [(StreamHandler::Own, ""), (StreamHandler::AppendMessage, "[1]"), (StreamHandler::AppendMessage, "2")];
     world.effects(&caller, calls.map(|(handler, text)| call(handler, text, None)).into());
     kill(&mut world, &caller);

@@ -7,7 +7,9 @@ use abide_state_machine::proto as state;
 const CLIENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 fn traced(world: &World, line: &str) -> Vec<String> {
-    (world.transcript.lines())
+    world
+        .transcript
+        .lines()
         .filter(|text| text.contains("trace "))
         .map(|text| text.trim().to_owned())
         .filter(|text| text.contains(line))

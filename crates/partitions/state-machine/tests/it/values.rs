@@ -55,7 +55,7 @@ fn log_bytes(world: &World) -> usize {
 }
 
 fn stored_bytes(world: &World) -> usize {
-    (world.stores[0].0.iter()).map(|(key, row)| key.len() + row.len()).sum()
+    world.stores[0].0.iter().map(|(key, row)| key.len() + row.len()).sum()
 }
 
 /// Lets all journals expire, and deletes the garbage.

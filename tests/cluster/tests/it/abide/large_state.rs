@@ -25,7 +25,7 @@ async fn large_value(cluster: &Cluster, abide: &Abide) {
     let value = format!("\"{}\"", "x".repeat(10_000_000));
     // The version of the state machine is raised shortly after the start.
     eventually("an entry can be set", async || {
-        let set = (cluster.api()).request(Method::PUT, &url, &[], value.clone());
+        let set = cluster.api().request(Method::PUT, &url, &[], value.clone());
         let set = set.await.map_err(|error| error.to_string())?;
         require(set.status == 200, set.text())
     })
@@ -35,7 +35,7 @@ async fn large_value(cluster: &Cluster, abide: &Abide) {
     let listed = abide.prints("state get TsStore large");
     assert!(listed.contains("9.5 MiB") && listed.len() < 300, "{listed}");
     let stale = format!("{url}?version=none");
-    let refused = (cluster.api()).request(Method::PUT, &stale, &[], "1");
+    let refused = cluster.api().request(Method::PUT, &stale, &[], "1");
     refused.await.unwrap().expect_status(409);
 }
 
@@ -64,7 +64,7 @@ async fn held_key(cluster: &Cluster, abide: &Abide) {
         let read = cluster.api().get(&url).await;
         let tag = read.headers.get("etag").map(|tag| tag.to_str().unwrap());
         let url = format!("{url}?version={}", tag.unwrap_or("none"));
-        let queued = (cluster.api()).request(Method::PUT, &url, &[], "100");
+        let queued = cluster.api().request(Method::PUT, &url, &[], "100");
         queued.await.unwrap().expect_status(202);
     }
     let get = "state get TsStore held";

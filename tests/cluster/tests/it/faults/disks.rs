@@ -45,7 +45,7 @@ impl Disks {
         cluster.start_nodes().await;
         cluster.register(&services.uri()).await;
         let change = json!({"journal_retention": retention, "idempotency_retention": retention});
-        (cluster.configure(Method::PATCH, "/services/Brief", &change)).await;
+        cluster.configure(Method::PATCH, "/services/Brief", &change).await;
         let (mut invocations, mut before_last) = (Vec::new(), None);
         for call in 0..CALLS {
             if call == CALLS - 1 {

@@ -41,7 +41,7 @@ impl Node {
     async fn send_once(&self, path: &str, input: &str) -> String {
         let url = format!("{}/{path}", self.cluster.ingress(0));
         let headers = [("content-type", "application/json"), ("idempotency-key", "key")];
-        let sent = (self.cluster.api()).request(Method::POST, &url, &headers, format!("{input:?}"));
+        let sent = self.cluster.api().request(Method::POST, &url, &headers, format!("{input:?}"));
         let accepted = sent.await.unwrap().expect_success();
         accepted["invocationId"].as_str().unwrap().to_owned()
     }

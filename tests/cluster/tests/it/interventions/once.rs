@@ -51,7 +51,7 @@ async fn compensations_finish_in_any_order_of_cancellations() {
             node.operate(ids[index], "cancel").await;
         }
         // Also as a repetition, which follows an interrupted command.
-        (node.abide).prints("invocations cancel --service Trip --yes");
+        node.abide.prints("invocations cancel --service Trip --yes");
         for (id, entries) in ids.into_iter().zip([6, 6, 4]) {
             node.has(id, "journal_size", entries).await;
             node.has(id, "status", "suspended").await;
@@ -103,7 +103,7 @@ async fn many_callers_are_cancelled_before_their_callees() {
         node.send("Trip/plan", ()).await;
     }
     wait_for_all("wait", 2).await;
-    (node.abide).prints("invocations cancel --service Trip --yes");
+    node.abide.prints("invocations cancel --service Trip --yes");
     // Each caller sleeps in its compensation.
     wait_for_all("plan", 7).await;
 }

@@ -39,8 +39,8 @@ async fn a_restart_receives_the_approval_that_its_original_has_asked_for() {
         approved.expect_success();
     };
     approve(&asked[0]).await;
-    (node.abide).prints(&["services", "register", &node.url("changed")]);
-    let restart = |id| (node.abide).prints(&["invocations", "restart", id, "--from", "reserve"]);
+    node.abide.prints(&["services", "register", &node.url("changed")]);
+    let restart = |id| node.abide.prints(&["invocations", "restart", id, "--from", "reserve"]);
     let (early, late) = (restart(&ids[0]), restart(&ids[1]));
     let why = node.waits_for(&late, "signal").await;
     assert_eq!(why["links"][0]["awakeables"], json!([asked[1]]));
@@ -65,11 +65,11 @@ async fn invocations_move_from_a_deleted_deployment_with_a_warning_about_random_
     node.operate(&id, "pause").await;
     let (old, new) = (why["links"][0]["deployment"].as_str().unwrap(), node.url("changed"));
     node.abide.prints(&["services", "register", &new]);
-    (node.abide).prints(&["deployments", "remove", old, "--force", "--yes"]);
+    node.abide.prints(&["deployments", "remove", old, "--force", "--yes"]);
     let moved = node.abide.run(&["deployments", "move", old, "--to", &new, "--resume"]);
     assert_eq!(moved.stdout, "1 of 1 moved\n", "{}", moved.stderr);
     assert!(moved.stderr.contains("ctx.rand"), "{}", moved.stderr);
     node.result(&id).await;
     // Without invocations, the id is as unknown as a mistyped one.
-    (node.abide).rejects(&["deployments", "move", old, "--to", &new], 1, "does not exist");
+    node.abide.rejects(&["deployments", "move", old, "--to", &new], 1, "does not exist");
 }

@@ -82,9 +82,9 @@ async fn only_force_moves_an_invocation_that_needs_an_awakeable() {
     node.abide.prints(&["services", "register", &same]);
     let command = ["deployments", "move", &first, "--to", &same, "--resume"];
     let refused = node.abide.run(&[&command[..], &["--json"]].concat());
-    let is_refused = |id: &String| (refused.stdout.lines()).any(|line| line.contains(id) && line.contains("awakeable"));
+    let is_refused = |id: &String| refused.stdout.lines().any(|line| line.contains(id) && line.contains("awakeable"));
     assert_eq!(ids.iter().map(is_refused).collect::<Vec<_>>(), [true, true, true, true, false], "{}", refused.stdout);
-    let forced = (node.abide).prints(&[&command[..], &["--force", "--yes"]].concat());
+    let forced = node.abide.prints(&[&command[..], &["--force", "--yes"]].concat());
     assert_eq!(forced, "4 of 4 moved");
     assert_eq!(node.result(&ids[0]).await["answer"], 1);
 }

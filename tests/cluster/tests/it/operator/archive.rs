@@ -92,10 +92,7 @@ fn files(folder: &std::path::Path) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten() {
         let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => found.extend(files(&path)),
-            false => found.push(path.display().to_string()),
-        }
+        if path.is_dir() { found.extend(files(&path)) } else { found.push(path.display().to_string()) }
     }
     found
 }

@@ -138,7 +138,7 @@ mod drills {
         // The rule keeps the ramp in its first stage until the backup has it.
         shop.abide.prints("limits pause service:Cart");
         shop.ramp(&["--every", "1s"]);
-        (shop.cluster.operator(&["backup", "create", "--to", &url])).await;
+        shop.cluster.operator(&["backup", "create", "--to", &url]).await;
 
         let options = Options { unprovisioned: true, ..Options::small() };
         shop.cluster = Cluster::start(1, options).await;

@@ -56,7 +56,7 @@ async fn the_printed_command_also_moves_an_invocation_that_has_not_suspended_yet
     let abide = &shop.abide;
     abide.prints(&["services", "register", &shop.url("buggy")]);
     let patient = json!({"inactivity_timeout": "10m"});
-    (shop.cluster).configure(http::Method::PATCH, "/services/Order", &patient).await;
+    shop.cluster.configure(http::Method::PATCH, "/services/Order", &patient).await;
     let id = shop.order("a", "sleep").await;
     let sleeps = "select count(*) as found from sys_journal where entry_type = 'Command: Sleep'";
     abide_test_cluster::observe::wait_for(&shop.cluster, 0, sleeps, 1).await;

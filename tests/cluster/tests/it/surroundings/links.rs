@@ -88,7 +88,7 @@ async fn a_node_behind_a_firewall_loses_its_leaders() {
         scene.begin(&format!("{what} of the metadata is blocked"), &[blocked]);
         let cluster = &scene.load.cluster;
         for from in [one, other] {
-            (scene.network).block_port(from, blocked, cluster.node_port(blocked));
+            scene.network.block_port(from, blocked, cluster.node_port(blocked));
         }
         observe::all_partitions_serve(cluster, &[one, other]).await;
         observe::leaders_leave(cluster, one, &[blocked]).await;
@@ -137,7 +137,7 @@ async fn all_nodes_serve_while_one_link_loses_the_packets_of_one_direction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_serve_while_one_node_cannot_connect_to_another() {
     cut_one_link(|scene, from, to| {
-        (scene.network).block_port(from, to, scene.load.cluster.node_port(to));
+        scene.network.block_port(from, to, scene.load.cluster.node_port(to));
     })
     .await;
 }

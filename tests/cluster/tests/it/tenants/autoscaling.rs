@@ -19,7 +19,7 @@ fn start_prometheus(cluster: &Cluster, address: &str) -> Process {
     let folder = cluster.folder();
     fs::write(folder.join("prometheus.yml"), config.to_string()).unwrap();
     let mut command = Command::new("prometheus");
-    (command.current_dir(folder)).args([
+    command.current_dir(folder).args([
         "--config.file=prometheus.yml",
         "--storage.tsdb.path=prometheus",
         &format!("--web.listen-address={address}"),
@@ -32,7 +32,7 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
     let mut world = World::start(2, "").await;
     let address = format!("127.0.0.1:{}", free_port());
     let _prometheus = start_prometheus(&world.cluster, &address);
-    let recipe = (RECIPE.lines()).find_map(|line| line.trim().strip_prefix("query: "));
+    let recipe = RECIPE.lines().find_map(|line| line.trim().strip_prefix("query: "));
     let recipe = recipe.unwrap().replace("Orders", "Job");
     // KEDA needs exactly one value.
     let shows = async |query: &str, expected: usize| {
@@ -54,7 +54,7 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
     let paused = repeat_n(Target::scoped("paused", "Job/h0"), 20);
     world.send_all(paused, "", &input).await;
     world.send(&job, "?delay=1h", &input).await;
-    (world.send(&Target::new("Calm/work"), "", &work("any", "fail"))).await;
+    world.send(&Target::new("Calm/work"), "", &work("any", "fail")).await;
     // A scope has one partition, so most of these wait on disk.
     let spread = (0..100).map(|it| Target::scoped(format!("tenant{it}"), "Job/h0"));
     let busy = repeat_n(Target::scoped("busy", "Job/h1"), 400);

@@ -189,9 +189,10 @@ impl Trial {
                 if let Some(at) = starts.iter().position(|it| *it == who) {
                     return count(&starts[accepted_at.min(at)..at], "noisy");
                 }
-                match Self::competes(self.misdeed) {
-                    true => world.release_one().await,
-                    false => tokio::time::sleep(Duration::from_millis(10)).await,
+                if Self::competes(self.misdeed) {
+                    world.release_one().await
+                } else {
+                    tokio::time::sleep(Duration::from_millis(10)).await
                 }
             }
         };

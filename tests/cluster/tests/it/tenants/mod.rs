@@ -71,10 +71,8 @@ impl World {
     async fn start(slots: usize, ingress: &str) -> Self {
         let services = Services::start(Language::Tenants).await;
         let config = format!("worker.invoker.concurrent-invocations-limit = {slots}");
-        let options = Options {
-            ingress: ingress.to_owned(),
-            ..(Options::small().with_config(config)).with_partitions(PARTITIONS)
-        };
+        let options =
+            Options { ingress: ingress.to_owned(), ..Options::small().with_config(config).with_partitions(PARTITIONS) };
         let cluster = Cluster::start(3, options).await;
         let shared = cluster.register(&(services.uri() + "/shared")).await;
         cluster.register(&(services.uri() + "/other")).await;
@@ -96,7 +94,7 @@ impl World {
     async fn rule(&self, pattern: &str, mut rule: Value) {
         rule["pattern"] = pattern.into();
         let rules = json!([rule]);
-        (self.cluster.configure(Method::PATCH, "/limits/rules", &rules)).await;
+        self.cluster.configure(Method::PATCH, "/limits/rules", &rules).await;
         let current = "select count(*) as found from partition_state where effective_mode = 'leader' \
                        and applied_rule_book_version >= (select max(version) from sys_rules)";
         wait_for(&self.cluster, 0, current, PARTITIONS).await;

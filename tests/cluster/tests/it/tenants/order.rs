@@ -48,7 +48,7 @@ impl World {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_priority_works_across_partitions_under_a_rule() {
     let world = World::start(1024, "").await;
-    (world.rule("service:Job", json!({"limits": {"concurrency": 2}}))).await;
+    world.rule("service:Job", json!({"limits": {"concurrency": 2}})).await;
     let preferred = world.preferred_starts(world.scopes(false).await).await;
     assert!(76 <= preferred, "{preferred}");
 }
@@ -82,7 +82,7 @@ async fn a_deployment_that_hangs_leaves_slots_to_others_on_each_node() {
 async fn a_wait_for_an_answer_gives_up_its_place_and_a_sleep_keeps_it() {
     let world = World::start(1024, "").await;
     for service in ["service:Approval", "service:Order"] {
-        (world.rule(service, json!({"limits": {"concurrency": 1}}))).await;
+        world.rule(service, json!({"limits": {"concurrency": 1}})).await;
     }
     let parent = Target::new("Approval/parent");
     let kinds = ["awakeable", "timeout", "signal"].map(|kind| json!(kind));
@@ -129,7 +129,7 @@ async fn a_timer_does_not_wait_for_a_flood_of_earlier_ones() {
 #[tokio::test(flavor = "multi_thread")]
 async fn under_a_rule_calls_pass_those_whose_clients_have_left() {
     let world = World::start(1024, "").await;
-    (world.rule("service:Job", json!({"limits": {"concurrency": 1}}))).await;
+    world.rule("service:Job", json!({"limits": {"concurrency": 1}})).await;
     let job = Target::scoped("tenant", "Job/h0");
     let (slow, calls) = (|who| json!({"who": who, "ms": 20}), |count| repeat_n(job.clone(), count));
     world.send(&job, "", &work("first", "hold")).await;

@@ -17,7 +17,7 @@ async fn only_new_calls_of_a_limited_tenant_are_refused() {
     let call = async |key| {
         let headers = [("content-type", "application/json"), ("idempotency-key", key)];
         let api = world.cluster.api();
-        (api.request(Method::POST, &url, &headers, input.to_string()).await).unwrap()
+        api.request(Method::POST, &url, &headers, input.to_string()).await.unwrap()
     };
     call("old").await.expect_status(200);
     world.rule("noisy", json!({"paused": true})).await;

@@ -78,7 +78,7 @@ async fn run(nodes: usize, seeds: Range<u64>) -> BTreeMap<String, usize> {
 async fn send_programs(cluster: &Cluster, seed: u64) {
     let run = format!("seed{seed}");
     let roots = generate::program(seed).roots.into_iter();
-    let requests = (roots.map(|root| (root.target, root.body))).chain(rare_waits());
+    let requests = roots.map(|root| (root.target, root.body)).chain(rare_waits());
     let ends = [Never::Call, Never::Sleep, Never::Awakeable, Never::Signal];
     let sends = requests.map(|request| (request, "send"));
     // Generated programs seldom delay a call.

@@ -228,7 +228,7 @@ impl Operator {
     /// Whether a command succeeds. It may be refused, but must be valid.
     pub(super) async fn abide(&self, arguments: &[&str]) -> bool {
         let mut command = tokio::process::Command::new(beside_the_test("abide"));
-        (command.args(arguments).arg("--yes")).env("ABIDE_ADMIN_URL", self.cluster.admin(0));
+        command.args(arguments).arg("--yes").env("ABIDE_ADMIN_URL", self.cluster.admin(0));
         let output = command.output().await.unwrap();
         assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
         output.status.success()

@@ -133,7 +133,7 @@ impl DataPlane for Engine {
         let settings = &surroundings.settings;
         ArchiveOptions {
             staging: self.0.directory().join("staging"),
-            destination: (settings.has_snapshots).then(|| surroundings.url("snapshots")),
+            destination: settings.has_snapshots.then(|| surroundings.url("snapshots")),
             ..settings.archive.clone()
         }
     }

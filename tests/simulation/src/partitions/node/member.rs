@@ -179,7 +179,7 @@ impl Composition {
             // The simulated endpoint has no discovery.
             contact: Box::new(|_| Box::pin(async { Ok(()) })),
         };
-        let leads = || (self.node.state.server.get()).is_some_and(MetadataServer::is_leader);
+        let leads = || self.node.state.server.get().is_some_and(MetadataServer::is_leader);
         let ramps = abide_ramps::follow(parts, schema.subscribe(), leads);
         tokio::join!(biased; publish, ramps);
     }

@@ -28,7 +28,7 @@ const LEAVING: (Duration, u32) = (Duration::from_millis(100), 20);
 pub(super) async fn support(member: &Member, version: u32) {
     // Both defects were possible before a cluster had learners.
     let flaws = [Flaw::IncompleteCopyVotes, Flaw::WaitIgnoresCopies];
-    let withheld = (Feature::Learners.name()).filter(|_| flaws.into_iter().any(flaw::is_planted));
+    let withheld = Feature::Learners.name().filter(|_| flaws.into_iter().any(flaw::is_planted));
     let features = Feature::names();
     let features = features.filter(|it| version == STATE_MACHINE_VERSION && Some(*it) != withheld);
     let supports =

@@ -162,7 +162,7 @@ pub(crate) fn wait_until_healthy(cluster: &mut ControlPlane, via: HostId) -> Res
         let mut problems = status.problems.into_iter();
         let found = problems.find(|problem| problem.severity != "notice");
         let has_spare = status.tolerance.is_some_and(|it| 0 < it.nodes);
-        (found.map(|problem| problem.message)).or_else(|| (!has_spare).then(|| "no node may fail".to_owned()))
+        found.map(|problem| problem.message).or_else(|| (!has_spare).then(|| "no node may fail".to_owned()))
     };
     poll(cluster, "status does not become healthy", || ctl.status().map(move |status| status.map(find)).boxed())
 }

@@ -128,7 +128,7 @@ pub(super) fn replace_machines(operator: &mut Operator<'_>, count: usize) -> Res
     Command::Replication(0, 0).insist(operator.cluster, via)?;
     operator.grow_to(3)?;
     wait_for_replication(operator.cluster, via)?;
-    let hosts = (operator.cluster.random()).sample(operator.running(), count);
+    let hosts = operator.cluster.random().sample(operator.running(), count);
     for host in hosts {
         let via = (host + 1) % operator.cluster.count();
         wait_until_healthy(operator.cluster, via)?;

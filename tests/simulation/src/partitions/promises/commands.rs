@@ -53,7 +53,7 @@ pub(super) fn command(operator: &mut Operator<'_>, command: &Command) -> Result<
     let (Some(via), before) = (operator.entry(), operator.view()) else {
         return Ok(Answer::Unknown("no node runs".to_owned()));
     };
-    let answer = (operator.cluster).ask(command.send(&operator.cluster.ctl(via)))?;
+    let answer = operator.cluster.ask(command.send(&operator.cluster.ctl(via)))?;
     check_answer(operator, command, &answer, &before)?;
     if has_served {
         operator.expect_service(&format!("{command:?} ({answer:?})"))?;
@@ -70,10 +70,7 @@ fn check_answer(
 ) -> Result<(), Violation> {
     let is_refused = matches!(answer, Answer::Refused(_));
     operator.is_uncertain |= matches!(answer, Answer::Unknown(_));
-    operator.cluster.run_for(match is_refused {
-        true => Duration::from_millis(300),
-        false => NOTICED_AFTER,
-    })?;
+    operator.cluster.run_for(if is_refused { Duration::from_millis(300) } else { NOTICED_AFTER })?;
     if is_refused && !operator.is_uncertain {
         let (before, mut after) = (Settings::of(before), Settings::of(&operator.view()));
         // A node can join at any time.
@@ -99,7 +96,7 @@ impl Settings {
     fn of(view: &View) -> Self {
         let nodes = view.nodes.nodes.iter();
         Self {
-            nodes: (nodes.map(|(id, it)| (*id, (it.state, it.never_votes)))).collect(),
+            nodes: nodes.map(|(id, it)| (*id, (it.state, it.never_votes))).collect(),
             replication: view.cluster.as_ref().map(|it| it.replication),
         }
     }

@@ -38,7 +38,7 @@ pub(super) fn fail_newcomer(operator: &mut Operator<'_>) -> Result<(), Violation
     let pause = operator.cluster.random().one_of([0, 30, 100]);
     operator.cluster.run_for(Duration::from_millis(pause))?;
     // A replica that has caught up may have replaced the only other one.
-    if (parts.settings().partition_ids()).any(|it| engine.has_caught_up(it)) {
+    if parts.settings().partition_ids().any(|it| engine.has_caught_up(it)) {
         return Ok(());
     }
     operator.fail(&[host])?;

@@ -138,7 +138,7 @@ impl<'a> Operator<'a> {
 
     /// Like [`Self::entry`], for a step that has made sure that nodes run.
     pub(super) fn some_entry(&self) -> Result<HostId, Violation> {
-        (self.entry()).ok_or_else(|| Violation("no node runs".to_owned()))
+        self.entry().ok_or_else(|| Violation("no node runs".to_owned()))
     }
 
     /// The nodes that run and have joined.
@@ -170,10 +170,7 @@ impl<'a> Operator<'a> {
     pub(super) fn begin_failure(&mut self, hosts: &[HostId]) {
         for host in hosts {
             coverage::count_fault();
-            match self.cluster.random().chance(0.5) {
-                true => self.cluster.kill(*host),
-                false => self.cluster.cut_power(*host),
-            }
+            if self.cluster.random().chance(0.5) { self.cluster.kill(*host) } else { self.cluster.cut_power(*host) }
         }
     }
 
@@ -190,7 +187,7 @@ impl<'a> Operator<'a> {
             let mut engines = self.parts.engines[..cluster.count()].iter();
             engines.all(|engine| engine.router().is_some())
         };
-        let joined = (self.cluster).wait("a node did not join", RECOVERY_MAX, has_joined);
+        let joined = self.cluster.wait("a node did not join", RECOVERY_MAX, has_joined);
         joined.map(drop)
     }
 

@@ -27,9 +27,10 @@ pub(super) fn fail_as_claimed(operator: &mut Operator<'_>) -> Result<(), Violati
     let before = quorums(operator);
     let (nodes, zones) = claim(&operator.status()?.unwrap_or_default());
     let (random, running) = (operator.cluster.random(), operator.running());
-    let (victims, allowed) = match 0 < zones && random.chance(0.6) {
-        true => (in_zones(operator, zones), format!("{zones} zones")),
-        false => (random.sample(running, nodes), format!("{nodes} nodes")),
+    let (victims, allowed) = if 0 < zones && random.chance(0.6) {
+        (in_zones(operator, zones), format!("{zones} zones"))
+    } else {
+        (random.sample(running, nodes), format!("{nodes} nodes"))
     };
     if victims.is_empty() {
         return Ok(());
@@ -49,7 +50,7 @@ pub(super) fn fail_as_claimed(operator: &mut Operator<'_>) -> Result<(), Violati
 fn in_zones(operator: &Operator<'_>, count: usize) -> Vec<HostId> {
     let (locations, mut hosts) = (&operator.parts.settings().locations, operator.running());
     let zones: BTreeSet<_> = hosts.iter().map(|host| locations.get(*host)).collect();
-    let zones = (operator.cluster.random()).sample(Vec::from_iter(zones), count);
+    let zones = operator.cluster.random().sample(Vec::from_iter(zones), count);
     hosts.retain(|host| zones.contains(&locations.get(*host)));
     hosts
 }
@@ -77,10 +78,7 @@ pub(super) fn lose_disks_after_wait(
     wait_for_replication(operator.cluster, via)?;
     // The nodes that had the data before matter most.
     let (random, lost) = (operator.cluster.random(), write_quorum as usize - 1);
-    let victims = match lost <= old.len() {
-        true => random.sample(old, lost),
-        false => random.sample(operator.running(), lost),
-    };
+    let victims = if lost <= old.len() { random.sample(old, lost) } else { random.sample(operator.running(), lost) };
     operator.parts.durability.check_all().map_err(Violation)?;
     for host in &victims {
         tracing::info!(host, "destroy the disk of the logs and partition stores");

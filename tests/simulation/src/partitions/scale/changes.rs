@@ -89,7 +89,7 @@ impl State {
             for node in stored.iter().filter(|node| !new.contains(node)) {
                 self.copying.remove(&(*partition, *node));
             }
-            let whole = (entry.replicas.iter()).filter(|node| !self.copying.contains(&(*partition, **node)));
+            let whole = entry.replicas.iter().filter(|node| !self.copying.contains(&(*partition, **node)));
             let zones = whole.filter_map(|node| Some(&view.nodes.get(*node)?.location));
             if zones.collect::<BTreeSet<_>>().len() < ZONES.len() {
                 return Err(format!(
@@ -101,7 +101,7 @@ impl State {
             }
         }
         self.counts.copies += begun.len();
-        (begun.into_iter()).try_for_each(|copy| self.check_limit(&last, copy))
+        begun.into_iter().try_for_each(|copy| self.check_limit(&last, copy))
     }
 
     fn count_writes(&mut self, last: &View, view: &View) {

@@ -60,10 +60,7 @@ impl<'a> Loaded<'a> {
         self.run_all(partitions.map(|partition| appends.clone().check(partition)))?;
         self.wait("replicas did not catch up", |loaded, view| loaded.parts.replicas.unequal(view))?;
         self.parts.replicas.compare().map_err(Violation)?;
-        match self.missed.is_empty() {
-            true => Ok(()),
-            false => Err(Violation(self.missed.join("; "))),
-        }
+        if self.missed.is_empty() { Ok(()) } else { Err(Violation(self.missed.join("; "))) }
     }
 
     /// Fails the run in the end unless a figure is within its limit.
@@ -117,7 +114,9 @@ impl<'a> Loaded<'a> {
     /// Also waits until leaders and replicas each differ by at most one.
     pub(super) fn wait_until_balanced(&mut self) -> Result<(), Violation> {
         self.wait("the cluster is not balanced", |loaded, view| {
-            (loaded.hosts().find_map(|host| loaded.unready(view, host)))
+            loaded
+                .hosts()
+                .find_map(|host| loaded.unready(view, host))
                 .or_else(|| loaded.imbalance(view))
                 .or_else(|| (!loaded.cluster.has_all_leaders()).then(|| "a takeover".to_owned()))
         })

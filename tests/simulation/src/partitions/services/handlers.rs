@@ -269,10 +269,7 @@ async fn swap(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
 /// Replaces a large value with a similar one. Only some calls read it first, so that not all journals keep the former
 /// one.
 async fn edit_page(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
-    let former = match token.is_multiple_of(2) {
-        true => context.get("text").await?,
-        false => Bytes::new(),
-    };
+    let former = if token.is_multiple_of(2) { context.get("text").await? } else { Bytes::new() };
     context.set("text", page(token))?;
     Ok(former)
 }

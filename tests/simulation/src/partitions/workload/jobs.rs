@@ -392,9 +392,10 @@ impl Tools {
         let (former, read) = join(call("Page/edit", second), call("Page/read", early)).await;
         let (former, read, last) = (former?, read?, call("Page/read", late).await?);
         let (first, second) = (page(first), page(second));
-        match (former.is_empty() || former == first) && (read == first || read == second) && last == second {
-            true => Ok(()),
-            false => Err(format!("the page {} has other bytes than were stored", decode(&first))),
+        if (former.is_empty() || former == first) && (read == first || read == second) && last == second {
+            Ok(())
+        } else {
+            Err(format!("the page {} has other bytes than were stored", decode(&first)))
         }
     }
 

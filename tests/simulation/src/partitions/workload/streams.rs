@@ -118,9 +118,10 @@ impl Tools {
         self.read_to_end(id, &mut seen).await?;
         let count = if is_killed { seen.messages.len().min(NARRATED) } else { NARRATED };
         let texts = seen.messages.iter().map(|(text, _)| text.clone());
-        match texts.eq((0..count).map(|it| it.to_string())) {
-            true => Ok(()),
-            false => Err(format!("the stream of a handler has {seen:?}")),
+        if texts.eq((0..count).map(|it| it.to_string())) {
+            Ok(())
+        } else {
+            Err(format!("the stream of a handler has {seen:?}"))
         }
     }
 
@@ -171,7 +172,7 @@ impl Tools {
 
     /// Follows a stream through one node for a while.
     async fn read_on(&self, id: StreamId, seen: &mut Seen) -> Result<(), String> {
-        let from = (seen.messages.last()).and_then(|(_, end)| end.map(Start::Offset));
+        let from = seen.messages.last().and_then(|(_, end)| end.map(Start::Offset));
         let follow = |client: PartitionClient, (id, from)| async move {
             let mut reader = Reader::new(&Tails::new(client), id, from);
             let mut pages = vec![reader.wait().await.ok()?];
@@ -190,8 +191,7 @@ impl Tools {
                 status => return Err(format!("a reader that has seen {seen:?} gets {status:?}")),
             }
             seen.is_closed = page.is_closed;
-            (seen.messages)
-                .extend(page.chunks.iter().map(|it| (String::from_utf8_lossy(&it.data).into_owned(), it.end)));
+            seen.messages.extend(page.chunks.iter().map(|it| (String::from_utf8_lossy(&it.data).into_owned(), it.end)));
         }
         Ok(())
     }

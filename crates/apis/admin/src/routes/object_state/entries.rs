@@ -33,7 +33,7 @@ const LIMIT_MAX: usize = 1000;
 
 pub(super) fn router() -> RouteTable {
     // The server has limited the body already: see `is_value`.
-    let entry = (get(value).put(set).delete(remove)).layer(DefaultBodyLimit::disable());
+    let entry = get(value).put(set).delete(remove).layer(DefaultBodyLimit::disable());
     RouteTable::default()
         .route("/api/v1/state-entries/{service}/{key}", get(page))
         .route("/api/v1/state/{service}/{key}/{name}", entry)
@@ -95,13 +95,13 @@ pub(super) async fn page(
     let range = EntryRange {
         prefix: query.prefix.as_deref().unwrap_or_default(),
         from: &from,
-        limit: (query.limit).map_or(LIMIT_DEFAULT, |limit| limit.get().min(LIMIT_MAX)),
+        limit: query.limit.map_or(LIMIT_DEFAULT, |limit| limit.get().min(LIMIT_MAX)),
     };
     let partitions = context.engine.partitions();
     let _permit = context.value_reads.permit().await;
     let page = partitions.state_page(&service, &key, range).await?;
     let bytes_max = query.value_bytes.unwrap_or(usize::MAX);
-    let entries = (page.entries.iter()).map(|(name, value)| entry(name, value, bytes_max));
+    let entries = page.entries.iter().map(|(name, value)| entry(name, value, bytes_max));
     Ok(Json(StatePage { entries: entries.collect(), next: page.next.map(|name| BASE64_URL_SAFE_NO_PAD.encode(name)) }))
 }
 
@@ -197,11 +197,12 @@ async fn change(
         key,
         name,
         value,
-        version: (query.version).map(|version| version.trim_matches('"').to_owned()),
+        version: query.version.map(|version| version.trim_matches('"').to_owned()),
     };
-    let outcome = match !context.engine.has(Feature::EntryChanges) {
-        true => replace_state(context, change).await?,
-        false => context.engine.partitions().change_entry(change).await?,
+    let outcome = if !context.engine.has(Feature::EntryChanges) {
+        replace_state(context, change).await?
+    } else {
+        context.engine.partitions().change_entry(change).await?
     };
     let (code, status) = match outcome {
         EntryOutcome::Applied => (StatusCode::OK, "applied"),
@@ -229,7 +230,7 @@ async fn replace_state(context: &Context, change: EntryChange) -> Result<EntryOu
     while let Some(from) = next {
         let range = EntryRange { prefix: "", from: &from, limit: LIMIT_MAX };
         let partitions = context.engine.partitions();
-        let page = (partitions.state_page(&change.service, &change.key, range)).await?;
+        let page = partitions.state_page(&change.service, &change.key, range).await?;
         entries.extend(page.entries);
         next = page.next;
     }

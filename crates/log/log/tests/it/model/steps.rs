@@ -252,7 +252,7 @@ impl Space {
                 self.give_up(&mut state, writer);
             }
             for replica in self.set(writer) {
-                while (self.append(&mut state, writer, *replica, false)).is_some() {}
+                while self.append(&mut state, writer, *replica, false).is_some() {}
             }
             self.publish(&mut state, writer);
             if let Phase::Leading(_) = state.writers[writer].phase {

@@ -75,10 +75,7 @@ impl TestCluster {
         for (partition, placement) in &changes {
             let before = self.cluster.table.get(partition).cloned().unwrap_or_default();
             let segment = |it: &Placement| (it.leader, it.replicas.clone(), it.write_quorum);
-            let epoch = match segment(&before) == segment(placement) {
-                true => before.epoch,
-                false => before.epoch.next(),
-            };
+            let epoch = if segment(&before) == segment(placement) { before.epoch } else { before.epoch.next() };
             prop_assert_eq!(placement.epoch, epoch, "each segment has its own epoch");
             let distinct: BTreeSet<_> = placement.replicas.iter().collect();
             prop_assert_eq!(distinct.len(), placement.replicas.len());
@@ -108,7 +105,7 @@ impl TestCluster {
         after: &Placement,
     ) -> Result<(), TestCaseError> {
         let settled = |node: &&NodeId| self.cluster.is_settled(partition, **node);
-        let removed = (before.replicas.iter()).filter(|node| !after.replicas.contains(node)).filter(settled).count();
+        let removed = before.replicas.iter().filter(|node| !after.replicas.contains(node)).filter(settled).count();
         let kept = after.replicas.iter().filter(settled).count();
         prop_assert!(removed == 0 || after.write_quorum <= kept, "{partition}: {before:?} became {after:?}");
         prop_assert!(self.cluster.has_learners || after.learners().next().is_none());

@@ -59,7 +59,7 @@ impl TestCluster {
     }
 
     fn assert_balanced(&self) {
-        let nodes = || (self.cluster.nodes.keys()).filter(|it| self.cluster.takes_replicas(**it));
+        let nodes = || self.cluster.nodes.keys().filter(|it| self.cluster.takes_replicas(**it));
         let led: Vec<usize> = nodes().map(|node| self.led()[node]).collect();
         let held: Vec<usize> = nodes().map(|node| self.held(*node)).collect();
         for counts in [led, held] {

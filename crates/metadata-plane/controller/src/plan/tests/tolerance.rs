@@ -83,7 +83,7 @@ impl History {
             Event::Undrain(node) if is_member(node) => self.test.member(node).eligible = true,
             Event::Copy(node) if !is_dead(node) => {
                 let held = cluster.table.iter().filter(|(_, it)| it.holds(id(node)));
-                (self.complete).extend(held.map(|(partition, _)| (*partition, id(node))));
+                self.complete.extend(held.map(|(partition, _)| (*partition, id(node))));
             }
             Event::Replicate if self.can_hold(self.replicas() + 2, None) => {
                 self.test.cluster.replicas = Some(self.replicas() + 2);
@@ -99,7 +99,8 @@ impl History {
     /// Whether the members other than `drained` can spread this number of replicas evenly over all zones.
     fn can_hold(&self, replicas: usize, drained: Option<u32>) -> bool {
         let nodes = self.test.cluster.nodes.iter();
-        let homes: Vec<u32> = (nodes.filter(|(_, member)| member.eligible))
+        let homes: Vec<u32> = nodes
+            .filter(|(_, member)| member.eligible)
             .map(|(node, _)| node.0)
             .filter(|node| Some(*node) != drained)
             .collect();
@@ -124,7 +125,7 @@ impl History {
                     "without {failed:?}, {before:?} survives {old:?}, but {after:?} only {new:?}"
                 );
             }
-            (self.complete).retain(|(of, node)| *of != partition || after.holds(*node));
+            self.complete.retain(|(of, node)| *of != partition || after.holds(*node));
             self.test.cluster.table.insert(partition, after);
         }
         Ok(())
@@ -147,7 +148,7 @@ impl History {
             left.retain(|node| !failed.contains(&node.0) && !fails(node.0));
             let writes = at.write_quorum <= left.len();
             let takes_over = at.replicas.len() - left.len() < at.write_quorum;
-            let has_data = (left.iter()).any(|node| self.complete.contains(&(partition, *node)));
+            let has_data = left.iter().any(|node| self.complete.contains(&(partition, *node)));
             writes && takes_over && has_data
         };
         let voters: u32 = at.replicas.iter().map(|node| 1 << (node.0 - 1)).sum();

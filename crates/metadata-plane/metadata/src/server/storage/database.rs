@@ -27,7 +27,8 @@ impl Database {
     pub(crate) fn open(disk: &dyn Disk, directory: &Path, memory_bytes: usize) -> Result<Self, StartError> {
         let corrupt = |detail: String| StartError::Corrupt { directory: directory.to_owned(), detail };
         let unreadable = |error: io::Error| corrupt(error.to_string());
-        let db = (disk.open(directory, memory_bytes))
+        let db = disk
+            .open(directory, memory_bytes)
             .map_err(|source| StartError::Open { directory: directory.to_owned(), source })?;
         let format = match db.get(&Key::Format.bytes()).map_err(unreadable)? {
             Some(name) => Format::named(&name).ok_or_else(|| {

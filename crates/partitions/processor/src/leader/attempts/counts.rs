@@ -30,7 +30,7 @@ pub(super) fn attempt_started(
     if is_first {
         let due = Timestamp(row.created_at.max(row.execute_at));
         let tally = Tally { attempted: 1, ..Tally::default() };
-        (context.figures).count_for_ramp(&schema, subject(target, deployment), due, tally);
+        context.figures.count_for_ramp(&schema, subject(target, deployment), due, tally);
     }
     running.is_in_ramp |= is_first || ramp.started_at.0 <= row.running_at;
 }
@@ -39,11 +39,11 @@ pub(super) fn attempt_started(
 pub(super) fn attempt_failed(context: &Context, running: &mut Running, target: &state::Target) {
     let subject = Subject { service: &target.service, handler: &target.handler, deployment: running.deployment };
     let usage = std::mem::take(&mut running.usage);
-    (context.figures).attempt_failed(subject, usage, context.now());
+    context.figures.attempt_failed(subject, usage, context.now());
     if running.is_in_ramp && running.last_failure.is_none() {
         let at = running.last_start_at.unwrap_or_default();
         let tally = Tally { failing: 1, ..Tally::default() };
-        (context.figures).count_for_ramp(&context.schema.borrow(), subject, at, tally);
+        context.figures.count_for_ramp(&context.schema.borrow(), subject, at, tally);
     }
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn completed(context: &Context, running: Option<&Running>, completion
     let has_failed = matches!(completion.outcome.outcome, Some(Outcome::Failure(_)));
     let now = context.now();
     let usage = running.map(|it| it.usage).unwrap_or_default();
-    (context.figures).completed(subject, has_failed, completion.took, usage, now);
+    context.figures.completed(subject, has_failed, completion.took, usage, now);
     let attempted = running.filter(|it| 0 < it.started);
     if attempted.is_some_and(|it| !it.is_in_ramp) {
         return;
@@ -80,7 +80,7 @@ pub(crate) fn completed(context: &Context, running: Option<&Running>, completion
         None if attempted.is_some() || ramp.started_at <= due => tally.interrupted = 1,
         None => return,
     }
-    (context.figures).count_for_ramp(&schema, subject, due, tally);
+    context.figures.count_for_ramp(&schema, subject, due, tally);
 }
 
 fn subject(target: &InvocationTarget, deployment: Option<DeploymentId>) -> Subject<'_> {

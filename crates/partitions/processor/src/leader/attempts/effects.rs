@@ -50,7 +50,7 @@ pub(crate) fn on_effects(
         return Ok(());
     };
     partition.deadlines.touch(Deadline::Attempts);
-    (partition.context.metrics).attempt_did(partition.id, &effects);
+    partition.context.metrics.attempt_did(partition.id, &effects);
     running.usage.sent.add(effects.sent);
     let start = running.start;
     let mut proposed = Vec::with_capacity(effects.effects.len());
@@ -126,9 +126,10 @@ fn propose(
     let is_lazy = command.effects.iter().all(lazy::is_lazy);
     let command = Kind::AttemptEffects(command);
     let callback = Callback::Effects(*id, start, memory);
-    match is_lazy {
-        true => partition.proposals.propose_lazily(command, callback),
-        false => partition.proposals.propose(command, callback),
+    if is_lazy {
+        partition.proposals.propose_lazily(command, callback)
+    } else {
+        partition.proposals.propose(command, callback)
     }
     Ok(())
 }
@@ -193,9 +194,10 @@ fn on_failure(
     }
     let command = match next {
         Next::RetryAfter(delay) => {
-            match missed_cancellation {
-                true => attempts.back_off(&id, delay, abide_clock::now()),
-                false => attempts.retry(&id, delay, abide_clock::now()),
+            if missed_cancellation {
+                attempts.back_off(&id, delay, abide_clock::now())
+            } else {
+                attempts.retry(&id, delay, abide_clock::now())
             }
             // Otherwise the attempt does not count, and the next leader may be able to reach the deployment at once.
             let has_run = !matches!(failure.retry, Retry::NotStarted | Retry::Resend);

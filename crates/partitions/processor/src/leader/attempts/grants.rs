@@ -111,7 +111,7 @@ impl Grants {
             requests.report = requests.last;
         }
         let asked = scheduler.ask_keeper((partition.id, requests.last), complete, now, lost_at);
-        let subjects = (asked.into_iter()).map(|(subject, need)| wire::WantedStarts {
+        let subjects = asked.into_iter().map(|(subject, need)| wire::WantedStarts {
             subject,
             wanted: need.wanted,
             running: need.running,
@@ -128,7 +128,7 @@ impl Grants {
             keeper: requests.heard,
             rules: scheduler.book().version(),
         };
-        (partition.context).post(KEEPER, wire::post::Kind::AskForStarts(ask));
+        partition.context.post(KEEPER, wire::post::Kind::AskForStarts(ask));
     }
 
     /// Makes this leader the keeper. Its first record was appended at `appended`, and former keepers have `stored`
@@ -197,11 +197,12 @@ impl Grants {
             subjects.push(granted(asked.subject, grant));
         }
         let wait = keeper.former_starts(now);
-        let report_again = match ask.keeper == epoch {
-            true => (book.version() < ask.rules).then_some(METADATA_WITHIN),
+        let report_again = if ask.keeper == epoch {
+            (book.version() < ask.rules).then_some(METADATA_WITHIN)
+        } else {
             // The first report that is sent after this answer counts. Rounded up: the last fraction of a millisecond
             // would otherwise pass with reports and answers.
-            false => Some(wait + Duration::from_nanos(999_999)),
+            Some(wait + Duration::from_nanos(999_999))
         };
         let answer = wire::GrantStarts {
             to: ask.from,
@@ -265,7 +266,7 @@ impl Reported {
 
 fn round_trip_to_keeper(partition: &Partition<'_>) -> Duration {
     let view = partition.context.views.borrow();
-    let keeper = (view.partition_table.partitions.get(&KEEPER)).and_then(|entry| entry.leader);
+    let keeper = view.partition_table.partitions.get(&KEEPER).and_then(|entry| entry.leader);
     keeper.map_or(Duration::ZERO, |keeper| partition.context.fabric.round_trip(keeper.node))
 }
 

@@ -95,10 +95,7 @@ impl Attempts {
         }
         // A wrong clock cannot make it longer than the whole delay.
         let rest = Duration::from_millis(retry.delay_ms).saturating_sub(time.since(Timestamp(retry.at)));
-        match rest.is_zero() {
-            true => self.scheduler.enqueue(&id),
-            false => self.scheduler.resume_retry(&id, now + rest),
-        }
+        if rest.is_zero() { self.scheduler.enqueue(&id) } else { self.scheduler.resume_retry(&id, now + rest) }
     }
 
     pub(crate) fn get(&self, id: &InvocationId) -> Option<&Running> {
@@ -140,7 +137,7 @@ impl Attempts {
 
     fn insert(&mut self, started: Started<'_>, has_run: bool, now: Instant) -> &mut Running {
         let handler = self.scheduler.handler(started.handler);
-        let (flow, subjects) = (started.queue).map_or((None, Vec::new()), |it| (it.flow, it.subjects));
+        let (flow, subjects) = started.queue.map_or((None, Vec::new()), |it| (it.flow, it.subjects));
         self.scheduler.add(NewEntry {
             id: started.id,
             age: started.start.incarnation,
@@ -160,7 +157,7 @@ impl Attempts {
         let started = Started {
             id,
             start: Start::of(row),
-            handler: &(row.target.as_ref()).map_or_else(String::new, state::Target::name),
+            handler: &row.target.as_ref().map_or_else(String::new, state::Target::name),
             queue: row.flow.as_deref().map(|flow| Queue { flow: Some(flow.clone().into()), subjects: Vec::new() }),
             is_cancelled: row.cancelled,
             is_awaited: false,

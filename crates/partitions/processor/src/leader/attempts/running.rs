@@ -94,7 +94,7 @@ impl Running {
     /// connection stores no entry, and needs no repair.
     pub(super) fn is_stuck(&self, time: Timestamp) -> bool {
         let waits = matches!(self.phase, Phase::Running { .. }) && !self.awaiting.is_empty();
-        let has_lasted = (self.last_start_at).is_some_and(|at| RECOVERED_AFTER <= time.since(at));
+        let has_lasted = self.last_start_at.is_some_and(|at| RECOVERED_AFTER <= time.since(at));
         self.is_retried() && !(waits && has_lasted)
     }
 
@@ -138,7 +138,7 @@ impl Running {
             retry_count: self.retry_count,
             streak: self.streak,
             last_start_at: self.last_start_at.unwrap_or_default().0,
-            last_entry_at: (time.0).saturating_sub(abide_partition_client::millis(since_entry)),
+            last_entry_at: time.0.saturating_sub(abide_partition_client::millis(since_entry)),
             deployment: self.deployment.map(Bytes::from).unwrap_or_default(),
             last_failure: self.last_failure.as_deref().cloned(),
         })

@@ -46,7 +46,7 @@ impl Slots {
         let (own, now) = (self.partition, now());
         self.is_in_line = true;
         let has_turn = self.line.join(own, claim(now), now);
-        let slot = (self.received.take()).or_else(|| has_turn.then(|| self.invoker.try_slot())?)?;
+        let slot = self.received.take().or_else(|| has_turn.then(|| self.invoker.try_slot())?)?;
         self.line.served(own, now);
         Some(slot)
     }

@@ -101,7 +101,7 @@ fn start(
     }
     let pinned = row.pinned.as_ref().and_then(pinned_deployment);
     let schema = &partition.context.schema;
-    let deployment = (pinned.map(|pinned| pinned.deployment)).or_else(|| schema.borrow().deployment_for(&id, &target));
+    let deployment = pinned.map(|pinned| pinned.deployment).or_else(|| schema.borrow().deployment_for(&id, &target));
     let scheduler = &mut attempts.scheduler;
     if scheduler.has_subjects() && !scheduler.confirm(&id, subjects(scheduler.book(), &target, deployment, &row.client))
     {
@@ -115,7 +115,7 @@ fn start(
     let now = abide_clock::now();
     let handler = attempts.scheduler.began(&id, deployment);
     let unanswered = handler.map(|handler| attempts.answers.expect(handler, now));
-    let trace = (row.trace.as_deref()).and_then(|trace| spans::of_attempt(&id, trace));
+    let trace = row.trace.as_deref().and_then(|trace| spans::of_attempt(&id, trace));
     let Some(running) = attempts.get_mut(&id) else {
         return Ok(());
     };
@@ -149,7 +149,7 @@ fn start(
     };
     running.usage.journal_bytes = attempt.journal_bytes();
     partition.context.metrics.attempt_started(partition.id);
-    let handle = (partition.context.invoker).start(permit, attempt, effects.clone());
+    let handle = partition.context.invoker.start(permit, attempt, effects.clone());
     running.started += 1;
     running.last_start_at = Some(partition.context.now());
     running.deployment = deployment;
@@ -193,8 +193,8 @@ fn expire_state_first(
     if target.key.is_none() || !Feature::Expiry.is_in(partition.version) {
         return Ok(false);
     }
-    let expiry = (partition.context.schema.borrow().service(&target.service).ok())
-        .and_then(|service| service.state_limits.expiry);
+    let expiry =
+        partition.context.schema.borrow().service(&target.service).ok().and_then(|service| service.state_limits.expiry);
     // State does not expire while its invocation waits for a slot or a retry.
     let at = || Timestamp(row.running_at).min(partition.context.expiry());
     let Some(used_before) = expiry.and_then(|expiry| expiry.used_before(at())) else {
@@ -217,7 +217,7 @@ fn expire_state_first(
         ..Default::default()
     };
     let callback = Callback::Effects(*id, running.start, None);
-    (partition.proposals).propose(Kind::AttemptEffects(effects), callback);
+    partition.proposals.propose(Kind::AttemptEffects(effects), callback);
     attempts.scheduler.hold(id);
     attempts.back_off(id, Duration::ZERO, abide_clock::now());
     Ok(true)
@@ -255,7 +255,7 @@ fn subjects(book: &RuleBook, target: &InvocationTarget, deployment: Option<Deplo
     let subjects = [
         Some(format!("service:{service}")),
         Some(format!("service:{service}/{handler}")),
-        (target.key.as_ref()).map(|key| format!("key:{service}/{key}")),
+        target.key.as_ref().map(|key| format!("key:{service}/{key}")),
         deployment.map(|deployment| format!("deployment:{deployment}")),
         (!client.is_empty()).then(|| format!("client:{client}")),
     ];
@@ -270,10 +270,13 @@ fn preload(
     target: &InvocationTarget,
 ) -> Result<Preloaded, StoreError> {
     let options = &partition.context.options;
-    let Some(key) = (target.key.as_ref()).filter(|_| options.eager_state) else {
+    let Some(key) = target.key.as_ref().filter(|_| options.eager_state) else {
         return Ok(Preloaded::nothing());
     };
-    let wanted = (partition.context.schema.borrow())
+    let wanted = partition
+        .context
+        .schema
+        .borrow()
         .resolve(&target.service, &target.handler)
         .map(|handler| handler.settings.eager_state.clone())
         .unwrap_or_default();

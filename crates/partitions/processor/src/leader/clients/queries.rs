@@ -46,7 +46,7 @@ pub(crate) fn answer(
                 // A client that waits may have sent its request before the result expired.
                 Some(row) if !wait && is_forgotten(&row, expiry) => Some(Response::NotFound),
                 Some(row) if row.status() == Status::Completed => {
-                    (waiters.results).answer(partition, retained(row, wait), responder);
+                    waiters.results.answer(partition, retained(row, wait), responder);
                     return Ok(());
                 }
                 Some(_) if wait => {

@@ -54,7 +54,7 @@ pub(crate) fn resume(
     };
     if is_failing {
         let pause = state::Operate { id: Bytes::from(id), operation: Operation::Pause as i32, ..Default::default() };
-        (partition.proposals).propose(Kind::Operate(pause), Callback::None);
+        partition.proposals.propose(Kind::Operate(pause), Callback::None);
     }
     let command = state::Operate {
         id: Bytes::from(id),
@@ -63,7 +63,7 @@ pub(crate) fn resume(
         waits: attempts.waits_in_scope(partition, &id),
         ..Default::default()
     };
-    (partition.proposals).propose(Kind::Operate(command), Callback::Reply(responder));
+    partition.proposals.propose(Kind::Operate(command), Callback::Reply(responder));
     Ok(())
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn restart(
         deployment,
         waits: attempts.waits_in_scope(partition, &restart.id),
     };
-    (partition.proposals).propose(Kind::RestartAsNew(command), Callback::Reply(responder));
+    partition.proposals.propose(Kind::RestartAsNew(command), Callback::Reply(responder));
     Ok(())
 }
 
@@ -117,11 +117,13 @@ fn pin(
     let deployment = match choice {
         DeploymentChoice::Keep => return Ok(row.pinned.clone()),
         DeploymentChoice::Latest if row.pinned.is_none() => return Ok(None),
-        DeploymentChoice::Latest => (schema.resolve_retained(&target.service, &target.handler).ok())
+        DeploymentChoice::Latest => schema
+            .resolve_retained(&target.service, &target.handler)
+            .ok()
             .and_then(|handler| schema.deployment(handler.deployment)),
         DeploymentChoice::Deployment(id) => schema.deployment(id),
     };
-    let has_handler = |it: &&Deployment| (schema.resolve_at(it.id, &target.service, &target.handler)).is_ok();
+    let has_handler = |it: &&Deployment| schema.resolve_at(it.id, &target.service, &target.handler).is_ok();
     let deployment = deployment.filter(has_handler).ok_or(Unsuitable::Unknown)?;
     let protocol = match &row.pinned {
         Some(pinned) => check_protocol(deployment, pinned.protocol)?,
@@ -149,6 +151,6 @@ fn check_protocol(deployment: &Deployment, protocol: u32) -> Result<u32, Unsuita
 /// Whether the deployment matters. If the invocation cannot be restarted for another reason, the state machine reports
 /// it.
 fn can_restart(row: &state::Invocation) -> bool {
-    let is_workflow = (row.target.as_ref()).is_some_and(|target| target.service_kind() == state::ServiceKind::Workflow);
+    let is_workflow = row.target.as_ref().is_some_and(|target| target.service_kind() == state::ServiceKind::Workflow);
     row.status() == Status::Completed && row.journal_length > 0 && !is_workflow
 }

@@ -35,11 +35,10 @@ pub(crate) fn on_applied(
                 None if wait => attempts.note_awaited(id, &mut partition.deadlines),
                 None => {}
             }
-            match wait {
-                true => answer_caller(partition, waiters, id, *target, invoked, responder),
-                false => {
-                    responder.answer(Response::Accepted(Accepted { new: invoked.new, execute_at: invoked.execute_at }))
-                }
+            if wait {
+                answer_caller(partition, waiters, id, *target, invoked, responder)
+            } else {
+                responder.answer(Response::Accepted(Accepted { new: invoked.new, execute_at: invoked.execute_at }))
             }
         }
         (Callback::Ingest { known, responder }, reply) => {

@@ -43,10 +43,13 @@ pub(crate) fn on_request(
         Request::Ingest(invokes) => ingest(&mut partition.proposals, invokes, responder),
         Request::Propose(Kind::ChangeStream(change)) => parts.stream_writers.propose(partition, change, responder),
         Request::ReadStream(request) => parts.stream_readers.read(partition, request, responder),
-        Request::Propose(mut command) => match prepare(partition, &parts.attempts, &mut command) {
-            true => (partition.proposals).propose(command, Callback::Reply(responder)),
-            false => responder.answer(Response::Stopped("invalid command".to_owned())),
-        },
+        Request::Propose(mut command) => {
+            if prepare(partition, &parts.attempts, &mut command) {
+                partition.proposals.propose(command, Callback::Reply(responder))
+            } else {
+                responder.answer(Response::Stopped("invalid command".to_owned()))
+            }
+        }
         Request::Resume(id, deployment) => {
             return redeploy::resume(partition, &parts.attempts, id, deployment, responder);
         }
@@ -57,13 +60,13 @@ pub(crate) fn on_request(
             parts.registry.on_request(partition, request, responder);
         }
         Request::ConcurrencyState => {
-            let scopes = (parts.attempts.scheduler).report(partition.id, abide_clock::now());
+            let scopes = parts.attempts.scheduler.report(partition.id, abide_clock::now());
             responder.answer(Response::ConcurrencyState(scopes));
         }
         Request::Summarize(filter) => {
             let (time, now) = (partition.context.expiry(), abide_clock::now());
             let (attempts, store) = (&parts.attempts, &*partition.store);
-            (parts.index).ask(filter, responder, Known { attempts, store }, time, now);
+            parts.index.ask(filter, responder, Known { attempts, store }, time, now);
             // It can count earlier now, or have begun to count again.
             partition.deadlines.touch(Deadline::StatusIndex);
         }
@@ -135,7 +138,7 @@ fn admit(
         handler: scheduler.handler(&target.name()),
         scope: invoke.flow.as_deref().map(|flow| flow.scope.as_str()),
         // A workflow runs once, so its key has no queue.
-        key: (target.key.as_deref()).filter(|_| kind != state::HandlerKind::Run),
+        key: target.key.as_deref().filter(|_| kind != state::HandlerKind::Run),
         is_shared: kind != state::HandlerKind::Exclusive,
     };
     Some(scheduler.admit(call, abide_clock::now()))
@@ -209,7 +212,7 @@ pub(crate) fn describe_attempts(
     question: Question<Invoked, AttemptInfo>,
 ) {
     let now = partition.context.now();
-    let known = (question.about.iter()).map(|it| attempts.describe(&it.id, it.deferred.as_deref(), now));
+    let known = question.about.iter().map(|it| attempts.describe(&it.id, it.deferred.as_deref(), now));
     // A scan that has been cancelled needs no answer.
     let _ = question.answer.send(Ok(known.collect()));
 }

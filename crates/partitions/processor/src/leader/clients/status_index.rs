@@ -88,7 +88,7 @@ impl StatusIndex {
             let is_counted =
                 |status: &Status| walk.has_passed(&listed.id, (*status == Status::Completed).then_some(until));
             let (from, to) = (from.filter(is_counted), to.filter(is_counted));
-            (walk.counted).change(service.clone(), listed, until, from, to);
+            walk.counted.change(service.clone(), listed, until, from, to);
         }
         if let Some(counted) = &mut self.counted {
             counted.change(service, listed, until, from, to);
@@ -114,7 +114,7 @@ impl StatusIndex {
 
     /// Continues the walk if that is due. Returns the number of rows that it has read.
     pub(crate) fn step(&mut self, store: &dyn Store, now: Instant) -> Result<usize, StoreError> {
-        let Some(walk) = (self.walk.as_mut()).filter(|_| self.next_step <= now) else {
+        let Some(walk) = self.walk.as_mut().filter(|_| self.next_step <= now) else {
             return Ok(0);
         };
         let rows = walk.step(store)?;

@@ -119,7 +119,7 @@ impl Backup {
     ) -> Answer {
         self.update(abide_clock::now(), partition);
         let epoch = partition.epoch.0;
-        let hold = (self.0.as_mut()).filter(|hold| hold.id == id && partition.proposals.is_applied());
+        let hold = self.0.as_mut().filter(|hold| hold.id == id && partition.proposals.is_applied());
         let mut unheld = flaw::is_planted(Flaw::CutWithoutHold).then(|| Hold::new(id, LEASE_MAX));
         let Some(hold) = hold.or(unheld.as_mut()) else {
             return Answer::Refused("the partition is no longer held for this backup".to_owned());
@@ -143,7 +143,7 @@ impl Backup {
             let stored = async {
                 let (export, _staged) = exporting.done().await?;
                 let _permit = context.snapshots.transfer_permit().await;
-                (context.snapshots).back_up(&url, &cluster, partition_id, &export, author).await
+                context.snapshots.back_up(&url, &cluster, partition_id, &export, author).await
             };
             Outcome::BackupStored(ticket, stored.await)
         });

@@ -88,7 +88,7 @@ impl<'a> Maintenance<'a> {
     /// Proposes to delete the next state that has expired.
     pub(crate) fn expire_state(&mut self, now: Instant, partition: &mut Partition<'_>) -> Result<(), StoreError> {
         let schema = partition.context.schema.borrow().clone();
-        if !(self.state_expiry).is_due(now, state_expiry::pause_max(&schema)) {
+        if !self.state_expiry.is_due(now, state_expiry::pause_max(&schema)) {
             return Ok(());
         }
         if !has_room_to_delete(&partition.proposals, &partition.context.options) {
@@ -177,7 +177,7 @@ impl<'a> Maintenance<'a> {
             Outcome::ChainTrimmed => {}
             Outcome::SnapshotsRead(pointer) => self.snapshots.on_read(pointer, partition),
             Outcome::SnapshotStored(ticket, saved) => {
-                if (self.snapshots).on_stored(ticket, saved, partition, &mut self.tickets) {
+                if self.snapshots.on_stored(ticket, saved, partition, &mut self.tickets) {
                     self.trim_to_snapshot(partition, sequencer);
                 }
             }
@@ -189,7 +189,7 @@ impl<'a> Maintenance<'a> {
 
     fn trim_to_snapshot(&mut self, partition: &mut Partition<'_>, sequencer: &mut Sequencer) {
         let snapshot_lsn = self.snapshots.snapshot_lsn();
-        (self.trimming).trim_to_snapshot(snapshot_lsn, partition, sequencer, &mut self.tasks);
+        self.trimming.trim_to_snapshot(snapshot_lsn, partition, sequencer, &mut self.tasks);
     }
 
     /// Handles a request about snapshots, backups or trimming.
@@ -203,7 +203,7 @@ impl<'a> Maintenance<'a> {
         let (tasks, tickets) = (&mut self.tasks, &mut self.tickets);
         let reply = match request.kind {
             Some(Ask::Take(take)) => {
-                let (reply, trim) = (self.snapshots).take_on_request(&take, partition, tasks, tickets);
+                let (reply, trim) = self.snapshots.take_on_request(&take, partition, tasks, tickets);
                 if trim {
                     self.trim_to_snapshot(partition, sequencer);
                 }
@@ -224,7 +224,7 @@ impl<'a> Maintenance<'a> {
             Some(Ask::Ticket(ticket)) => tickets.describe(ticket),
             Some(Ask::Trim(trim)) => {
                 let snapshot_lsn = self.snapshots.snapshot_lsn();
-                (self.trimming).trim_on_request(&trim, snapshot_lsn, partition, sequencer, tasks)
+                self.trimming.trim_on_request(&trim, snapshot_lsn, partition, sequencer, tasks)
             }
             Some(Ask::Describe(_)) => self.snapshots.describe(partition),
             None => Answer::Refused("unknown request".to_owned()),

@@ -74,7 +74,7 @@ impl<'a> Retention<'a> {
         };
         if let Some(purge) = purge {
             probe::reached(Probe::RetentionPurged);
-            (partition.proposals).propose(Kind::Purge(purge), Callback::None);
+            partition.proposals.propose(Kind::Purge(purge), Callback::None);
         }
         Ok(())
     }
@@ -103,10 +103,11 @@ fn search(
                 rows = rows.saturating_add(row.journal_length - row.packed_entries + 1);
             }
         }
-        match rows < rows_max {
-            true => ControlFlow::Continue(()),
+        if rows < rows_max {
+            ControlFlow::Continue(())
+        } else {
             // Part of this invocation may remain, so the next step begins with it.
-            false => ControlFlow::Break(()),
+            ControlFlow::Break(())
         }
     })?;
     Ok((!expired.is_empty()).then_some(Purge { expired, rows_max, ..Purge::default() }))

@@ -83,16 +83,17 @@ impl SnapshotSchedule {
         tickets: &mut Tickets,
     ) {
         let context = partition.context;
-        let snapshots = (context.snapshots).snapshots_of(&context.view(), partition.id);
+        let snapshots = context.snapshots.snapshots_of(&context.view(), partition.id);
         let Some(snapshots) = snapshots else {
             return;
         };
         let due = self.is_due(now, partition);
-        match due {
-            true => _ = self.due_since.get_or_insert(now),
-            false => self.due_since = None,
+        if due {
+            _ = self.due_since.get_or_insert(now)
+        } else {
+            self.due_since = None
         }
-        (context.metrics).snapshot_overdue(partition.id, self.overdue(now));
+        context.metrics.snapshot_overdue(partition.id, self.overdue(now));
         if self.retained.is_none() {
             if !self.reading && self.not_before <= now {
                 self.reading = true;
@@ -141,7 +142,7 @@ impl SnapshotSchedule {
         tickets: &mut Tickets,
     ) -> Option<(u64, Lsn)> {
         let context = Arc::clone(partition.context);
-        let snapshots = (context.snapshots).snapshots_of(&context.view(), partition.id)?;
+        let snapshots = context.snapshots.snapshots_of(&context.view(), partition.id)?;
         let permit = context.snapshots.try_transfer_permit()?;
         let ticket = context.snapshots.ticket();
         let (lsn, exporting) = match context.snapshots.begin_export(partition.store, ticket) {
@@ -158,7 +159,7 @@ impl SnapshotSchedule {
         tasks.spawn(async move {
             let saved = async {
                 let (export, _staged) = exporting.done().await?;
-                (context.snapshots).publish(snapshots, &export, author).await
+                context.snapshots.publish(snapshots, &export, author).await
             };
             let saved = saved.await;
             drop(permit);
@@ -307,10 +308,7 @@ impl SnapshotSchedule {
 
 /// The age of a snapshot. One from the future was taken with a wrong clock, and can have any age.
 fn assumed_age(created_at: Timestamp, now: Timestamp) -> Duration {
-    match created_at.since(now) <= CLOCK_SKEW_MAX {
-        true => now.since(created_at),
-        false => Duration::MAX,
-    }
+    if created_at.since(now) <= CLOCK_SKEW_MAX { now.since(created_at) } else { Duration::MAX }
 }
 
 /// This leader, as the author of a snapshot.

@@ -22,7 +22,7 @@ const STEPS_A_POSITION: u64 = 32;
 /// The longest pause between two searches: half of the shortest retention. Operators can read expired state
 /// until it is deleted.
 pub(super) fn pause_max(schema: &Schema) -> Option<Duration> {
-    let expiries = (schema.services()).filter_map(|service| service.state_limits.expiry);
+    let expiries = schema.services().filter_map(|service| service.state_limits.expiry);
     expiries.map(|expiry| expiry.after / 2).min()
 }
 
@@ -146,9 +146,10 @@ mod tests {
                     continue;
                 };
                 found += command.objects.len();
-                match command.position.is_empty() {
-                    true => rows.delete(keys::table_start(Table::StateUse)),
-                    false => rows.put(keys::table_start(Table::StateUse), command.position),
+                if command.position.is_empty() {
+                    rows.delete(keys::table_start(Table::StateUse))
+                } else {
+                    rows.put(keys::table_start(Table::StateUse), command.position)
                 }
             }
             found

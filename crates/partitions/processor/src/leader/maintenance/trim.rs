@@ -244,7 +244,7 @@ impl Trimming {
         let others = self.replicas.iter().filter(|node| **node != own);
         let disks = others.map(|node| {
             // A new replica reports within moments. Until then it counts as reachable.
-            let (report, at) = (self.reports.get(node).copied()).unwrap_or((Progress::default(), self.since));
+            let (report, at) = self.reports.get(node).copied().unwrap_or((Progress::default(), self.since));
             let follower = Follower {
                 applied: Lsn(report.applied),
                 durable: Lsn(report.durable),
@@ -297,5 +297,5 @@ impl Trimming {
 
 /// Log servers learn the trim point with the next record, so an empty one is proposed.
 fn tell_log_servers(partition: &mut Partition<'_>) {
-    (partition.proposals).propose(Kind::Purge(Purge::default()), Callback::None);
+    partition.proposals.propose(Kind::Purge(Purge::default()), Callback::None);
 }

@@ -139,7 +139,7 @@ impl Inbound {
             let acks = wire::DeliveryAcks {
                 from: from.0.into(),
                 to: own.0.into(),
-                positions: (acknowledgements.positions.into_iter()).map(to_wire).collect(),
+                positions: acknowledgements.positions.into_iter().map(to_wire).collect(),
                 resend: acknowledgements.resend,
             };
             context.post(from, wire::post::Kind::DeliveryAcks(acks));

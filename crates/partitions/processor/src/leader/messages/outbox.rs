@@ -110,10 +110,7 @@ impl Destination {
             {
                 self.push(position, value.clone(), options);
             }
-            match self.has_more {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
-            }
+            if self.has_more { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })
     }
 }
@@ -240,7 +237,7 @@ impl<'a> Outbox<'a> {
         for position in acks.positions.iter().map(from_wire) {
             // The receiver accepts messages in order, so that an acknowledgement covers all earlier ones.
             while destination.sent > 0
-                && let Some(first) = (destination.window).pop_front_if(|first| first.position <= position)
+                && let Some(first) = destination.window.pop_front_if(|first| first.position <= position)
             {
                 destination.window_bytes -= first.bytes();
                 destination.sent -= 1;

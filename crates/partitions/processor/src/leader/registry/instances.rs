@@ -40,9 +40,10 @@ impl Registry {
                 return responder.answer(Response::Stopped(reason.to_owned()));
             }
             Some(InstanceRequestKind::Renew(_)) => {
-                return responder.answer(match self.leases.renew(service, id, abide_clock::now()) {
-                    true => Response::Done,
-                    false => Response::NotFound,
+                return responder.answer(if self.leases.renew(service, id, abide_clock::now()) {
+                    Response::Done
+                } else {
+                    Response::NotFound
                 });
             }
             Some(InstanceRequestKind::Follow(known)) => {
@@ -63,7 +64,7 @@ impl Registry {
         };
         match command {
             Some(command) => {
-                (partition.proposals).propose(Kind::ChangeInstances(Box::new(command)), Callback::Reply(responder))
+                partition.proposals.propose(Kind::ChangeInstances(Box::new(command)), Callback::Reply(responder))
             }
             None => responder.answer(Response::NotFound),
         }

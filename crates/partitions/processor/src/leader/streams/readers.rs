@@ -106,13 +106,14 @@ fn read(partition: &Partition<'_>, request: &ReadStream) -> Result<(StreamId, Re
 
 /// Answers a read when another record is committed, which `renews` the stream or does nothing.
 fn confirm(partition: &mut Partition<'_>, request: Box<ReadStream>, responder: Responder, renews: bool) {
-    let command = match renews {
-        true => Kind::ChangeStream(Box::new(ChangeStream {
+    let command = if renews {
+        Kind::ChangeStream(Box::new(ChangeStream {
             id: request.id.clone(),
             operation: StreamOperation::Renew as i32,
             ..ChangeStream::default()
-        })),
-        false => Kind::Purge(Purge::default()),
+        }))
+    } else {
+        Kind::Purge(Purge::default())
     };
-    (partition.proposals).propose(command, Callback::ReadStream(request, responder));
+    partition.proposals.propose(command, Callback::ReadStream(request, responder));
 }

@@ -70,9 +70,10 @@ impl LocalLog for MemoryLog {
         let is_full = logs.is_full;
         let log = logs.logs.entry(request.partition).or_default();
         let (epoch, count) = (request.epoch, request.records.len());
-        let admission = match is_full && 0 < count && !request.reserve {
-            true => Admission::Answer(AppendOutcome::Refused(Refusal::DiskFull)),
-            false => (log.replica).append(epoch, request.base, request.first, count, request.committed),
+        let admission = if is_full && 0 < count && !request.reserve {
+            Admission::Answer(AppendOutcome::Refused(Refusal::DiskFull))
+        } else {
+            log.replica.append(epoch, request.base, request.first, count, request.committed)
         };
         let outcome = match admission {
             Admission::Answer(outcome) => outcome,
@@ -179,13 +180,12 @@ impl ChainStore for MemoryChains {
     ) -> BoxFuture<'a, Result<u64, ChainStoreError>> {
         let mut chains = self.0.lock();
         let (version, chain) = chains.entry(partition).or_default();
-        let published = match *version == expected {
-            true => {
-                *version += 1;
-                chain.send_replace(Arc::new(new.clone()));
-                Ok(*version)
-            }
-            false => Err(ChainStoreError::Conflict),
+        let published = if *version == expected {
+            *version += 1;
+            chain.send_replace(Arc::new(new.clone()));
+            Ok(*version)
+        } else {
+            Err(ChainStoreError::Conflict)
         };
         Box::pin(async move { published })
     }

@@ -116,7 +116,7 @@ impl RunAttempts for Handlers {
     fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
         let (sender, messages) = mpsc::channel(16);
         self.started.lock().push(Running {
-            name: (attempt.idempotency_key).unwrap_or_else(|| name(attempt.invocation)),
+            name: attempt.idempotency_key.unwrap_or_else(|| name(attempt.invocation)),
             invocation: attempt.invocation,
             entries: attempt.journal.len() - 1,
             has_state: !attempt.state.is_empty(),
@@ -577,9 +577,12 @@ impl World {
 
     fn pause_cluster(&self, is_paused: bool) {
         let (version, value) = (1, Bytes::new());
-        self.publish(|view| match is_paused {
-            true => view.set_raw(keys::PAUSED, Versioned { version, value }),
-            false => view.remove_raw(keys::PAUSED),
+        self.publish(|view| {
+            if is_paused {
+                view.set_raw(keys::PAUSED, Versioned { version, value })
+            } else {
+                view.remove_raw(keys::PAUSED)
+            }
         });
     }
 
@@ -604,7 +607,7 @@ impl World {
             tokio::task::yield_now().await;
         }
         let mut lines = Vec::new();
-        if (self.leader.as_ref()).is_some_and(JoinHandle::is_finished)
+        if self.leader.as_ref().is_some_and(JoinHandle::is_finished)
             && let Some(leader) = self.leader.take()
         {
             let (step_down, ..) = leader.await.expect("no panic");

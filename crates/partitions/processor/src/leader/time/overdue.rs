@@ -99,7 +99,7 @@ impl Overdue {
     /// Whether a timer is in memory or will be read.
     pub(super) fn has(&self, key: &Bytes) -> bool {
         let in_rest = |queue: &Queue| queue.rest.as_ref().is_some_and(|it| it.contains(key));
-        (self.parties.values()).any(|queue| queue.head.contains(key) || in_rest(queue))
+        self.parties.values().any(|queue| queue.head.contains(key) || in_rest(queue))
     }
 }
 
@@ -131,7 +131,7 @@ fn party_of(key: &[u8], store: &dyn Store) -> u64 {
         return SCHEDULES;
     };
     let row = store.get(&keys::invocation(&timer.invocation));
-    let Some(row) = (row.ok().flatten()).and_then(|row| Invocation::decode(row).ok()) else {
+    let Some(row) = row.ok().flatten().and_then(|row| Invocation::decode(row).ok()) else {
         return UNKNOWN;
     };
     let (target, mut hasher) = (row.target.unwrap_or_default(), DefaultHasher::new());

@@ -107,7 +107,7 @@ fn plan(
         step.next = next.0;
         step.due = calendar.due(next).0;
     }
-    step.backfill = (schedule.backfill.as_ref()).filter(|backfill| backfill.running == 0).map(|backfill| {
+    step.backfill = schedule.backfill.as_ref().filter(|backfill| backfill.running == 0).map(|backfill| {
         let next = calendar.next(Timestamp(backfill.done_until));
         let next = next.filter(|next| next.0 <= backfill.until);
         BackfillStep { nominal: next.map_or(0, |next| next.0), run: None }

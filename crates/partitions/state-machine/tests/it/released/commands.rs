@@ -103,9 +103,10 @@ fn signal(leader: &Proposer) -> Option<Kind> {
         // Some signals are meant for an earlier run of the id.
         run: row.run ^ u32::from(leader.since(7) && leader.one_in(5)),
         is_inherited: leader.since(7) && leader.one_in(3),
-        bulk_sender: match leader.since(8) && leader.one_in(2) {
-            true => leader.one_of([row.invoked_by, id.into()]),
-            false => Bytes::new(),
+        bulk_sender: if leader.since(8) && leader.one_in(2) {
+            leader.one_of([row.invoked_by, id.into()])
+        } else {
+            Bytes::new()
         },
         ..Default::default()
     }))
@@ -129,9 +130,10 @@ fn operate(leader: &Proposer) -> Option<Kind> {
         waits: leader.one_in(4),
         request_id: leader.request_id(),
         is_bulk: leader.since(7) && leader.one_in(3),
-        awaiting: match leader.since(7) && leader.one_in(2) {
-            true => Await::any_of([NotificationId::CANCEL]).ok()?.into_bytes(),
-            false => Bytes::new(),
+        awaiting: if leader.since(7) && leader.one_in(2) {
+            Await::any_of([NotificationId::CANCEL]).ok()?.into_bytes()
+        } else {
+            Bytes::new()
         },
         ..Default::default()
     }))
@@ -172,10 +174,7 @@ fn failure(leader: &Proposer) -> state::AttemptFailure {
             ..Default::default()
         }),
         documented_code: "RT0007".to_owned(),
-        deployment: match leader.since(7) {
-            true => leader.deployment().deployment,
-            false => Bytes::new(),
-        },
+        deployment: if leader.since(7) { leader.deployment().deployment } else { Bytes::new() },
         ..Default::default()
     }
 }
@@ -402,10 +401,7 @@ fn expire_state(leader: &Proposer) -> Option<Kind> {
             used_before: leader.now - 300,
         }],
         rows_max: leader.one_of([1, 100]),
-        position: match leader.since(7) && leader.one_in(2) {
-            true => key.clone(),
-            false => Bytes::new(),
-        },
+        position: if leader.since(7) && leader.one_in(2) { key.clone() } else { Bytes::new() },
         ..Default::default()
     }))
 }

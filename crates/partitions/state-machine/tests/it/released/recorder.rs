@@ -31,9 +31,10 @@ pub fn record(seed: u64, versions: &[u32]) -> Vec<Vec<Bytes>> {
         proposer.applied = Lsn(logs[usize::from(proposer.partition.0)].len() as u64);
         // Rows are kept for some time after their retention.
         proposer.now += if proposer.one_in(150) { 3_600_000 } else { proposer.below(20) };
-        let batch = match number < PARTITIONS {
-            true => batch(&proposer, vec![commands::announce(&proposer)]),
-            false => batch(&proposer, random_commands(&proposer)),
+        let batch = if number < PARTITIONS {
+            batch(&proposer, vec![commands::announce(&proposer)])
+        } else {
+            batch(&proposer, random_commands(&proposer))
         };
         let index = usize::from(proposer.partition.0);
         logs[index].push(Bytes::from(batch.encode_to_vec()));

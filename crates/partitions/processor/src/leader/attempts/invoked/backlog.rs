@@ -93,7 +93,7 @@ impl Attempts {
             if may_be_on_disk
                 && is_awaited(&id)
                 && let Some(row) = read_invocation(store, &id)?
-                && (row.deferred.as_ref()).is_some_and(|it| !self.scheduler.keeps_order(it.lane_id()))
+                && row.deferred.as_ref().is_some_and(|it| !self.scheduler.keeps_order(it.lane_id()))
             {
                 self.recall(id, row, now, time);
             }
@@ -132,7 +132,7 @@ impl Attempts {
         time: Timestamp,
     ) -> Result<(Vec<InvocationId>, Option<Unread>), StoreError> {
         // After a wrong clock, retries that seem to be far away are due.
-        let has_times = (read.retries_deferred_at).is_some_and(|at| at.since(time) <= CLOCK_SKEW_MAX);
+        let has_times = read.retries_deferred_at.is_some_and(|at| at.since(time) <= CLOCK_SKEW_MAX);
         let (mut found, mut unread) = (Vec::new(), None);
         let end = keys::prefix_end(&keys::lane(Table::Backlog, read.lane));
         store.scan(&read.from, &end, &mut |key, _| {
@@ -140,10 +140,7 @@ impl Attempts {
             let Some((order, id)) = entry else {
                 return ControlFlow::Continue(());
             };
-            let wait = match has_times {
-                true => Timestamp(order).since(time),
-                false => Duration::ZERO,
-            };
+            let wait = if has_times { Timestamp(order).since(time) } else { Duration::ZERO };
             if wait.is_zero() && found.len() < read.count {
                 found.push(id);
                 return ControlFlow::Continue(());

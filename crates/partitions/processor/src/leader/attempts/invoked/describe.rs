@@ -37,9 +37,10 @@ impl Attempts {
 
     /// Whether an invocation waits for its first attempt under any rule. Commands say so since `Feature::Rules`.
     pub(crate) fn waits_to_start(&self, partition: &Partition<'_>, id: &InvocationId) -> bool {
-        match Feature::Rules.is_in(partition.version) {
-            true => self.waits(id, partition.deferred(id).as_deref()).is_some(),
-            false => self.waits_in_scope(partition, id),
+        if Feature::Rules.is_in(partition.version) {
+            self.waits(id, partition.deferred(id).as_deref()).is_some()
+        } else {
+            self.waits_in_scope(partition, id)
         }
     }
 
@@ -119,7 +120,7 @@ impl Attempts {
         self.running.iter().filter_map(move |(id, running)| {
             Some(Retried {
                 id: *id,
-                failure: (running.last_failure.as_deref()).filter(|_| running.is_stuck(time))?,
+                failure: running.last_failure.as_deref().filter(|_| running.is_stuck(time))?,
                 deployment: running.deployment,
             })
         })

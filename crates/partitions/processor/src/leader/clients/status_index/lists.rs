@@ -140,8 +140,8 @@ impl Services {
                 count(status, left);
                 if filter.status.is_none_or(|wanted| wanted == status) || runs && wants_running {
                     let forgotten = invocations.forgotten(filter);
-                    summary.forgotten = (summary.forgotten.into_iter().chain(forgotten))
-                        .min_by(|one, other| filter.compare(one, other));
+                    summary.forgotten =
+                        summary.forgotten.into_iter().chain(forgotten).min_by(|one, other| filter.compare(one, other));
                     lists.extend(invocations.remembered(filter));
                 }
             }
@@ -237,11 +237,13 @@ impl<'a> Failing<'a> {
 /// Merges `lists` in the order of `filter`, up to its limit.
 fn first(lists: &[&BTreeSet<Listed>], filter: &SummaryFilter, is_wanted: impl Fn(&Listed) -> bool) -> Vec<Listed> {
     let position = filter.before.map_or(Bound::Unbounded, Bound::Excluded);
-    let mut heads: Vec<_> = (lists.iter())
+    let mut heads: Vec<_> = lists
+        .iter()
         .filter_map(|list| {
-            let mut rest: Box<dyn Iterator<Item = &Listed>> = match filter.oldest_first {
-                true => Box::new(list.range((position, Bound::Unbounded))),
-                false => Box::new(list.range((Bound::Unbounded, position)).rev()),
+            let mut rest: Box<dyn Iterator<Item = &Listed>> = if filter.oldest_first {
+                Box::new(list.range((position, Bound::Unbounded)))
+            } else {
+                Box::new(list.range((Bound::Unbounded, position)).rev())
             };
             Some((rest.next()?, rest))
         })

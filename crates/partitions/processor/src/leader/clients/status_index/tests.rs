@@ -45,11 +45,11 @@ impl World {
         let before = before.map(|row| state::Invocation::decode(row).unwrap());
         let from = before.as_ref().map(state::Invocation::status);
         let troubles = [before.as_ref().and_then(Trouble::of), Trouble::of(&row)];
-        (self.index).change_trouble(&id, troubles[0].as_ref(), troubles[1].as_ref());
+        self.index.change_trouble(&id, troubles[0].as_ref(), troubles[1].as_ref());
         self.rows.put(key, row.encode_to_vec().into());
         let created_at = Timestamp(number);
         let (listed, until) = (Listed { created_at, id }, counted_until(&row));
-        (self.index).change("S".to_owned(), listed, until, from, Some(to));
+        self.index.change("S".to_owned(), listed, until, from, Some(to));
     }
 
     /// Lets the time of one step pass. Returns whether the walk continues.
@@ -84,13 +84,13 @@ impl World {
     }
 
     fn summarize(&mut self, filter: &SummaryFilter) -> PartitionSummary {
-        (self.index).summarize(filter, Known { attempts: &self.attempts, store: &self.rows }, self.time, self.now)
+        self.index.summarize(filter, Known { attempts: &self.attempts, store: &self.rows }, self.time, self.now)
     }
 
     /// The counts, the most frequent first.
     fn counts(&mut self) -> Vec<(InvocationStatus, u64)> {
         let counts = self.summarize(&SummaryFilter::default()).counts;
-        let mut counts: Vec<_> = (counts.into_iter()).map(|count| (count.status, count.count)).collect();
+        let mut counts: Vec<_> = counts.into_iter().map(|count| (count.status, count.count)).collect();
         counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         counts
     }
@@ -243,7 +243,7 @@ fn a_step_ends_after_a_large_row() {
             ..Default::default()
         };
         let id = InvocationId::new(PartitionKey(number), [0; 16]);
-        (world.rows).put(keys::invocation(&id), row.encode_to_vec().into());
+        world.rows.put(keys::invocation(&id), row.encode_to_vec().into());
     }
     assert!(world.step());
     assert_eq!(world.counts(), [(Paused, 1)]);

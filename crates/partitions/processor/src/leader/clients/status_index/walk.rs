@@ -138,7 +138,7 @@ impl Walk {
         })?;
         for row in rows {
             let (id, tally) = row?;
-            (self.counted).count_completed(&tally.service, id.until, tally.count);
+            self.counted.count_completed(&tally.service, id.until, tally.count);
             self.troubles.add_tally(id.until, &tally);
             let unread = &mut self.pages.entry(tally.service).or_default().unread;
             unread.extend(tally.last.map(|last| ((last.created_until, id), (last, tally.count))));
@@ -148,9 +148,10 @@ impl Walk {
 
     fn read_invocations(&mut self, store: &dyn Store, from: &InvocationId, cost: &mut Cost) -> Result<(), StoreError> {
         let is_indexed = self.source == Source::Index;
-        let (from, to) = match is_indexed {
-            true => (keys::unfinished(from), keys::table_end(Table::Unfinished)),
-            false => (keys::invocation(from), keys::table_end(Table::Invocation)),
+        let (from, to) = if is_indexed {
+            (keys::unfinished(from), keys::table_end(Table::Unfinished))
+        } else {
+            (keys::invocation(from), keys::table_end(Table::Invocation))
         };
         let mut failure = None;
         self.next = None;
@@ -163,10 +164,7 @@ impl Walk {
                 return ControlFlow::Break(());
             }
             cost.add(row.len());
-            let row = match is_indexed {
-                true => read_row(store, &id, cost),
-                false => Ok(decode(row.clone())),
-            };
+            let row = if is_indexed { read_row(store, &id, cost) } else { Ok(decode(row.clone())) };
             match row {
                 Ok(row) => row.into_iter().for_each(|row| self.count(id, row)),
                 Err(error) => failure = Some(error),
@@ -182,7 +180,7 @@ impl Walk {
         let (status, until) = (listed_status(&row), counted_until(&row));
         let service = row.target.map(|target| target.service);
         let listed = Listed { created_at, id };
-        (self.counted).change(service.unwrap_or_default(), listed, until, None, status);
+        self.counted.change(service.unwrap_or_default(), listed, until, None, status);
     }
 
     /// Lists the invocations on the page of a service that can have the latest ones.
@@ -193,7 +191,7 @@ impl Walk {
         let next = pages.unread.pop_last();
         let Some(((_, tally), (link, mut missing))) = next.filter(|_| pages.examined < LATEST_MAX) else {
             let until = next.map_or(0, |(_, (link, _))| link.created_until);
-            (self.counted).forget_completed(&service, Timestamp(until.max(pages.lost_until)));
+            self.counted.forget_completed(&service, Timestamp(until.max(pages.lost_until)));
             return Ok(());
         };
         cost.add(0);
@@ -209,14 +207,14 @@ impl Walk {
                     };
                     if let Some(row) = read_row(store, &id, cost)?.filter(is_listed) {
                         let created_at = Timestamp(row.created_at);
-                        (self.counted).remember_completed(&service, Listed { created_at, id });
+                        self.counted.remember_completed(&service, Listed { created_at, id });
                         missing = missing.saturating_sub(1);
                     }
                 }
                 // If journals expire first, the earlier pages of a tally are gone, and their invocations are on later
                 // ones.
                 if let Some(link) = page.previous.filter(|_| 0 < missing) {
-                    (pages.unread).insert((link.created_until, tally), (link, missing));
+                    pages.unread.insert((link.created_until, tally), (link, missing));
                 }
             }
         }
