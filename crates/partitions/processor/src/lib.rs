@@ -10,41 +10,31 @@
 //! record is committed and applied.
 
 pub mod backup;
-mod catch_ups;
-mod chain_store;
-mod context;
-pub mod describe;
 mod error;
 mod event;
-mod inbox;
 mod leader;
-mod leader_watch;
-mod leftovers;
 mod limits;
 mod log_trim;
-mod manager;
-mod metrics;
+mod node;
 mod readers;
 mod replica;
-mod salvage_requests;
-mod slot_line;
+mod reporting;
 mod snapshots;
-mod status;
 mod store_writes;
-mod value_memory;
 
 pub use abide_log::SequencerLimits;
 pub use abide_partition_client::{PartitionClient as Router, api};
 pub use abide_scheduler::{Backlog, Blocked, Limits as SchedulerLimits};
 /// The version of the state machine that this program computes.
 pub use abide_state_machine::VERSION as STATE_MACHINE_VERSION;
-pub use chain_store::Chains;
-pub use context::{DiskFull, Fatal, RunAttempts};
 pub use limits::ProcessorOptions;
 pub use log_trim::DurabilityMode;
-pub use manager::{Dependencies, PartitionManager};
+pub use node::chain_store::Chains;
+pub use node::context::{DiskFull, Fatal, RunAttempts};
+pub use node::manager::{Dependencies, PartitionManager};
 pub use replica::MAX_SETTLED_LAG_RECORDS;
-pub use snapshots::{ArchiveOptions, Origin, SnapshotRepository};
-pub use status::{
+pub use reporting::describe;
+pub use reporting::status::{
     HotSpot, LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth, Throughput,
 };
+pub use snapshots::{ArchiveOptions, Origin, SnapshotRepository};

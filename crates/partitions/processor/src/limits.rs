@@ -5,7 +5,7 @@ use std::time::Duration;
 use abide_log::SequencerLimits;
 use abide_telemetry::Tracer;
 
-use crate::status::PartitionLoad;
+use crate::reporting::status::PartitionLoad;
 
 /// Records that are put into one message between nodes, before the last one.
 const RECORDS_BYTES_MAX: usize = 4 << 20;

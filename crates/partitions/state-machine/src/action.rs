@@ -8,12 +8,12 @@ use abide_types::{
 };
 use bytes::Bytes;
 
-use crate::journal_reads::StoredEntry;
-use crate::lane::LaneId;
-use crate::outcomes::StoredOutcome;
-use crate::position::OutboxPosition;
+use crate::invocations::lane::LaneId;
+use crate::journal::reads::StoredEntry;
+use crate::messages::position::OutboxPosition;
 use crate::proto;
 use crate::streams::StreamId;
+use crate::values::outcomes::StoredOutcome;
 
 /// Identifies the queue in which an invocation waits for capacity.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 //! Every replica applies the same records and must reach the same rows, so there is no clock, no
 //! randomness, and no I/O except for the store. Apply is total: a command that is invalid in the
 //! current state changes nothing, because a replica cannot reject a record that a quorum has
-//! committed. The effects of single commands are in [`crate::lifecycle`], [`crate::journal`],
-//! [`crate::journal_commands`] and [`crate::operations`].
+//! committed. The effects of single commands are in [`crate::invocations::lifecycle`], [`crate::journal::notifications`],
+//! [`crate::journal::commands`] and [`crate::invocations::operations`].
 //!
 //! Each replica applies a record, and does so again after a restart. A record that needs too much memory would
 //! therefore stop its partition for good. Since version 8, commands pass large values as references, and share
@@ -17,14 +17,14 @@ use abide_types::{Feature, InvocationId, Lsn, PartitionId, Timestamp};
 use bytes::Bytes;
 
 use crate::action::{Action, Reply, Trouble};
-use crate::heads::Heads;
-use crate::indexed::Indexed;
+use crate::deletion::heads::Heads;
+use crate::journal::waits::Waits;
 use crate::keys::{self, Table};
+use crate::legacy::indexed::Indexed;
 use crate::proto::{self, command::Kind};
 use crate::record::{RecordError, decode_record};
 use crate::store::{Counting, Reads, Store, StoreError};
 use crate::term::{Term, VERSION};
-use crate::waits::Waits;
 
 /// The rows of journals that the commands of one record delete, search for callees or copy. Later records do the rest.
 pub const JOURNAL_ROWS_MAX: usize = 2048;

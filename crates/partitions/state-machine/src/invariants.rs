@@ -15,18 +15,18 @@ use abide_service_protocol::{Await, Command, MessageType, Notification, Notifica
 use abide_types::{InvocationId, Lsn, Timestamp};
 use bytes::Bytes;
 
-use crate::awakeables::restart_key;
-use crate::backlog::read_lanes;
-use crate::cancellation::kill_timer;
-use crate::events::EVENTS_MAX;
-use crate::journal_commands::object;
-use crate::journal_reads::{StoredEntry, journal_rows, read_journal};
+use crate::invocations::awakeables::restart_key;
+use crate::invocations::backlog::read_lanes;
+use crate::invocations::cancellation::kill_timer;
+use crate::invocations::events::EVENTS_MAX;
+use crate::invocations::lifecycle::exclusive_object;
+use crate::invocations::names::{NAMES_COMPLETE, lacks_name, names_of};
+use crate::journal::commands::object;
+use crate::journal::notification_index;
+use crate::journal::reads::{StoredEntry, journal_rows, read_journal};
 use crate::keys::{self, Table, TimerKey, TimerKind};
-use crate::lifecycle::exclusive_object;
-use crate::mutations::Waiting;
-use crate::names::{NAMES_COMPLETE, lacks_name, names_of};
-use crate::notification_index;
 use crate::proto::{Interruption, Invocation, Promise, Schedule, Status, Timer};
+use crate::state::mutations::Waiting;
 use crate::store::{Store, StoreError, decode_row};
 
 /// Why the rows did not pass [`check_invariants`].

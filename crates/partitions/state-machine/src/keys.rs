@@ -8,8 +8,8 @@ use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, RunTag,
 use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
 
-use crate::lane::LaneId;
-use crate::position::OutboxPosition;
+use crate::invocations::lane::LaneId;
+use crate::messages::position::OutboxPosition;
 use crate::proto;
 
 /// The tables. The numbers are durable: never reuse or change them.

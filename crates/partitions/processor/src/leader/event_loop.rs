@@ -32,10 +32,10 @@ use super::parts::Parts;
 use super::proposals::Callback;
 use super::time::jumps::Jumps;
 use super::time::rewind::Rewind;
-use crate::context::Context;
 use crate::error::PartitionError;
 use crate::event::{Event, Incoming, Notice};
-use crate::status::{PartitionLoad, PartitionRole, Throughput};
+use crate::node::context::Context;
+use crate::reporting::status::{PartitionLoad, PartitionRole, Throughput};
 use crate::store_writes;
 
 /// The pause between two passes of the loop if there is no deadline.

@@ -10,7 +10,7 @@ use abide_clock::Instant;
 use abide_input::text::excerpt;
 use abide_types::{HandlerKind, InvocationTarget, PartitionKey};
 
-use crate::status::{HotSpot, Throughput};
+use crate::reporting::status::{HotSpot, Throughput};
 
 /// The shortest time between two results.
 const WINDOW: Duration = Duration::from_secs(3);

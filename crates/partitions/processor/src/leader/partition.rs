@@ -9,7 +9,7 @@ use abide_types::{Epoch, InvocationId, PartitionId, ServiceKeys};
 use super::deadlines::Deadlines;
 use super::proposals::{Callback, Proposals};
 use super::rows::read_invocation;
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// A partition that this node leads for one epoch.
 pub(crate) struct Partition<'a> {

@@ -26,7 +26,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::attempts::running::Start;
 use crate::limits::ProcessorOptions;
-use crate::metrics::Appended;
+use crate::reporting::metrics::Appended;
 
 /// How long lazy commands wait for another command.
 const LAZY_WAIT_MAX: Duration = Duration::from_millis(50);

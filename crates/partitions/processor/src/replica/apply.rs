@@ -7,9 +7,9 @@ use abide_partition_store::PartitionStore;
 use abide_state_machine::{StateMachine, batch_bytes};
 use abide_types::Timestamp;
 
-use crate::chain_store::superseded;
-use crate::context::Context;
 use crate::error::PartitionError;
+use crate::node::chain_store::superseded;
+use crate::node::context::Context;
 use crate::store_writes;
 
 /// Pause before a record is read again that no reachable log server had.

@@ -6,7 +6,7 @@
 use abide_metadata::{Document as _, Metadata, PartitionEntry, PartitionTable, Txn, keys};
 use abide_types::{Epoch, NodeId, NodeIncarnation, PartitionId};
 
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// What the partition table says about one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

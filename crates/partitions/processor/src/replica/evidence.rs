@@ -7,8 +7,8 @@
 use abide_log::{LogChain, LogReader, Segment};
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
-use crate::chain_store::superseded;
-use crate::context::Context;
+use crate::node::chain_store::superseded;
+use crate::node::context::Context;
 
 /// What the replacement of a store has to provide.
 #[derive(Debug, Clone, Copy)]

@@ -19,10 +19,10 @@ use super::apply::{READ_AGAIN_AFTER, TURN_BYTES, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::progress;
 use super::state::Replica;
-use crate::context::Context;
 use crate::error::PartitionError;
 use crate::log_trim::abandoned_end;
-use crate::status::PartitionRole;
+use crate::node::context::Context;
+use crate::reporting::status::PartitionRole;
 use crate::store_writes;
 
 /// How often a follower reads the log, unless it is behind. It costs only freshness: the follower catches up before it

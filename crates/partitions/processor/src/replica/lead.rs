@@ -19,11 +19,11 @@ use super::apply::{READ_AGAIN_AFTER, apply, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::restore::origin;
 use super::state::Replica;
-use crate::chain_store::GrantedChains;
-use crate::context::Context;
 use crate::error::PartitionError;
 use crate::leader::{Leader, Term};
-use crate::status::{PartitionLoad, PartitionRole};
+use crate::node::chain_store::GrantedChains;
+use crate::node::context::Context;
+use crate::reporting::status::{PartitionLoad, PartitionRole};
 
 /// Pause after a failed takeover before another epoch is requested.
 const TAKE_OVER_AFTER: Duration = Duration::from_millis(100);

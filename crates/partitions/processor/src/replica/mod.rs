@@ -37,10 +37,10 @@ pub(crate) use self::progress::has_caught_up;
 use self::rebuild::{Cause, is_state_available, rebuild};
 use self::repair::Repair;
 pub(crate) use self::state::Replica;
-use crate::context::Context;
 use crate::error::PartitionError;
-use crate::salvage_requests::SalvageRequest;
-use crate::status::PartitionRole;
+use crate::node::context::Context;
+use crate::node::salvage_requests::SalvageRequest;
+use crate::reporting::status::PartitionRole;
 use crate::store_writes::{self, may_block};
 
 /// When a node stops, stores with fewer unflushed records are not flushed: the next start replays them quickly, while

@@ -7,9 +7,9 @@ use abide_types::PartitionId;
 use prost::Message as _;
 
 use super::assignment::Assignment;
-use crate::context::Context;
-pub use crate::status::MAX_SETTLED_LAG_RECORDS;
-use crate::status::{PartitionRole, PartitionStatus};
+use crate::node::context::Context;
+pub use crate::reporting::status::MAX_SETTLED_LAG_RECORDS;
+use crate::reporting::status::{PartitionRole, PartitionStatus};
 
 /// Reports to the leader how much of the log is applied and durable here. The leader trims the log accordingly.
 pub(super) fn report(context: &Context, store: &PartitionStore, assignment: Option<&Assignment>) {

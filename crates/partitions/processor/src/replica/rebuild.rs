@@ -25,8 +25,8 @@ use prost::Message as _;
 use super::assignment::Assignment;
 use super::evidence::{Effects, Requirement};
 use super::{progress, restore};
-use crate::context::Context;
 use crate::error::PartitionError;
+use crate::node::context::Context;
 use crate::readers::{PIECE_WITHIN, pay_for_piece, rows_of};
 use crate::store_writes::may_block;
 

@@ -13,8 +13,8 @@ use abide_types::PartitionId;
 
 use super::evidence::{Effects, Requirement};
 use super::rebuild::has_source;
-use crate::context::Context;
 use crate::error::PartitionError;
+use crate::node::context::Context;
 
 /// The first and the longest pause between two searches for an intact copy.
 const SEARCH_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));

@@ -8,9 +8,9 @@ use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
 use super::evidence::Requirement;
 use super::progress;
-use crate::chain_store::superseded;
-use crate::context::Context;
 use crate::error::PartitionError;
+use crate::node::chain_store::superseded;
+use crate::node::context::Context;
 use crate::snapshots::{Origin, SnapshotError, read_pointer};
 use crate::store_writes::may_block;
 

@@ -15,7 +15,7 @@ use abide_types::{Epoch, Lsn, PartitionId, ServiceKeys, error_chain};
 
 use super::evidence::{Effects, Requirement};
 use super::restore;
-use crate::context::Context;
+use crate::node::context::Context;
 use crate::store_writes::may_block;
 
 /// The names in a reply have at most this many bytes, so that it fits into a message. The log of the node has all.

@@ -7,8 +7,8 @@ use abide_partition_store::PartitionStore;
 use abide_types::PartitionId;
 use tokio_util::sync::CancellationToken;
 
-use crate::context::Context;
 use crate::event::Incoming;
+use crate::node::context::Context;
 
 /// One partition on this node.
 pub(crate) struct Replica {

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Check, CheckError, ensure};
 use crate::action::Trouble;
-use crate::expiry::{decode_page, page_time};
-use crate::history::decode_tally;
-use crate::indexed::Indexed;
+use crate::deletion::expiry::{decode_page, page_time};
+use crate::deletion::retention::journal_expires_at;
+use crate::deletion::tallies::decode_tally;
+use crate::invocations::lifecycle::expires_at;
 use crate::keys::{self, Table, TallyId};
-use crate::lifecycle::expires_at;
+use crate::legacy::indexed::Indexed;
 use crate::proto::Status;
-use crate::retention::journal_expires_at;
 
 impl Check<'_> {
     pub(super) fn history(&mut self) -> Result<(), CheckError> {

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::{Check, CheckError, ensure};
-use crate::journal_reads::{journal_rows, unpack_entries};
+use crate::journal::reads::{journal_rows, unpack_entries};
 use crate::keys::{self, Table};
-use crate::mutations::Waiting;
-use crate::outbox::value_of_message;
-use crate::pieces::{Use, children};
+use crate::messages::outbox::value_of_message;
 use crate::proto::{Promise, SharedValue, outcome::Outcome};
+use crate::state::mutations::Waiting;
+use crate::values::pieces::{Use, children};
 
 impl Check<'_> {
     pub(super) fn values(&mut self) -> Result<(), CheckError> {

@@ -1,4 +1,4 @@
-//! Counts the references to the pieces of [shared values](crate::values) again.
+//! Counts the references to the pieces of [shared values](crate::values::references) again.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::rows::delete_rows;
 use crate::keys::{self, Table};
-use crate::pieces::{Use, children};
 use crate::proto::SharedValue;
 use crate::store::{Store, StoreError};
+use crate::values::pieces::{Use, children};
 
 /// The references of the rows that remain.
 ///

@@ -11,15 +11,15 @@ use super::loss::{Loss, LossKind};
 use super::rows::{delete_rows, for_each_row};
 use crate::apply::{StateMachine, Transaction};
 use crate::keys::{self, Table, TimerKey, TimerKind};
-use crate::mutations::Waiting;
-use crate::outbox::value_of_message;
+use crate::messages::outbox::value_of_message;
 use crate::proto::{AnnounceLeader, Promise, Schedule, SharedValue};
+use crate::state::mutations::Waiting;
 use crate::store::{Store, StoreError, decode_row};
 use crate::streams::{check, decode_stream};
 use crate::term::Term;
 
 /// The tables whose rows all follow from those of invocations. The next leader fills the last three again, in the same
-/// way as after an upgrade from a version without them; see [`crate::history`].
+/// way as after an upgrade from a version without them; see [`crate::deletion::tallies`].
 const DERIVED: [Table; 8] = [
     Table::Notification,
     Table::Invoked,

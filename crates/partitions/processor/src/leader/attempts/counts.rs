@@ -12,7 +12,7 @@ use abide_state_machine::proto::{self as state, outcome::Outcome};
 use abide_types::{DeploymentId, InvocationTarget, Timestamp};
 
 use super::running::{Phase, Running};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// Before the attempt is noted in `running`.
 pub(super) fn attempt_started(

@@ -14,8 +14,8 @@ use abide_scheduler::Claim;
 use abide_types::PartitionId;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::context::RunAttempts;
-use crate::slot_line::SlotLine;
+use crate::node::context::RunAttempts;
+use crate::node::slot_queue::SlotLine;
 
 /// The access of one leader to the slots.
 pub(crate) struct Slots {

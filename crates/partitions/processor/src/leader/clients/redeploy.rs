@@ -14,12 +14,12 @@ use abide_state_machine::proto::{self as state, Operation, Status, command::Kind
 use abide_types::InvocationId;
 use bytes::Bytes;
 
-use crate::context::Context;
 use crate::leader::attempts::invoked::Attempts;
 use crate::leader::attempts::running::Running;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
+use crate::node::context::Context;
 
 /// Resumes an invocation that is suspended, paused or failing.
 pub(crate) fn resume(

@@ -1,6 +1,6 @@
 //! Answers clients with the results of invocations. Start at [`Results::answer`].
 //!
-//! A large result is read beside the leader's task, when the node has [memory](crate::value_memory) for it.
+//! A large result is read beside the leader's task, when the node has [memory](crate::node::value_memory) for it.
 
 use abide_partition_client::Responder;
 use abide_partition_client::api::{Finished, HeldMemory, Outcome};
@@ -10,7 +10,7 @@ use abide_types::{InvocationTarget, Timestamp, error_chain};
 use tokio::task::JoinSet;
 
 use crate::leader::partition::Partition;
-use crate::value_memory::FREE_BYTES;
+use crate::node::value_memory::FREE_BYTES;
 
 /// A result whose value is not read yet.
 pub(crate) struct Answer {

@@ -16,17 +16,17 @@ use abide_types::{Lsn, NodeId};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::backup::{self, Backup, answer};
-use super::retention::Retention;
+use super::deletion::retention::Retention;
+use super::deletion::state_expiry;
+use super::deletion::sweep::Sweep;
 use super::snapshots::SnapshotSchedule;
-use super::state_expiry;
-use super::sweep::Sweep;
 use super::tickets::Tickets;
 use super::trim::Trimming;
-use crate::context::Context;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::{Callback, Proposals};
 use crate::limits::ProcessorOptions;
-use crate::status::SnapshotHealth;
+use crate::node::context::Context;
+use crate::reporting::status::SnapshotHealth;
 
 /// At most one of this many queued commands deletes.
 const COMMANDS_A_DELETION: usize = 64;

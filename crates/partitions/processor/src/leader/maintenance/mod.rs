@@ -6,11 +6,9 @@
 
 mod background;
 mod backup;
+mod deletion;
 mod duties;
-mod retention;
 mod snapshots;
-mod state_expiry;
-mod sweep;
 mod tickets;
 mod trim;
 

@@ -13,12 +13,12 @@ use abide_types::{Epoch, Lsn, Timestamp, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::tickets::{Ticket, Tickets, to_json};
-use crate::chain_store::superseded;
-use crate::context::CLOCK_SKEW_MAX;
-use crate::context::Context;
 use crate::leader::partition::Partition;
+use crate::node::chain_store::superseded;
+use crate::node::context::CLOCK_SKEW_MAX;
+use crate::node::context::Context;
+use crate::reporting::status::SnapshotHealth;
 use crate::snapshots::{SnapshotAuthor, SnapshotError, read_pointer};
-use crate::status::SnapshotHealth;
 
 /// A snapshot that is scheduled by records may be due for this time before that is a problem: it leaves room for a
 /// second attempt.

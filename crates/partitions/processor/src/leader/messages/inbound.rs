@@ -13,8 +13,8 @@ use abide_state_machine::{OutboxPosition, StoreError, keys};
 use abide_types::PartitionId;
 use prost::Message as _;
 
-use crate::context::Context;
 use crate::leader::proposals::{Callback, Proposals};
+use crate::node::context::Context;
 
 /// What the leader knows of the messages of other partitions.
 #[derive(Default)]

@@ -7,7 +7,7 @@
 //! other end.
 //!
 //! The row of a large message only refers to its value. The leader reads the value when it sends the message and the
-//! node has [memory](crate::value_memory) for it.
+//! node has [memory](crate::node::value_memory) for it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -26,7 +26,7 @@ use super::inbound::{from_wire, to_wire};
 use crate::leader::partition::Partition;
 use crate::leader::proposals::{Callback, Proposals};
 use crate::limits::ProcessorOptions;
-use crate::value_memory::Pool;
+use crate::node::value_memory::Pool;
 
 /// The pause after a message has found no memory for its value.
 const MEMORY_WAIT: Duration = Duration::from_millis(10);
@@ -344,7 +344,7 @@ mod tests {
     use super::*;
     use crate::leader::messages::inbound::{Arrival, Inbound};
     use crate::leader::tests::MemoryRows;
-    use crate::value_memory::ValueMemory;
+    use crate::node::value_memory::ValueMemory;
 
     const FROM: PartitionId = PartitionId(1);
     const TO: PartitionId = PartitionId(2);

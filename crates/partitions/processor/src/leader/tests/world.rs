@@ -43,14 +43,14 @@ use tokio_util::sync::CancellationToken;
 use super::memory_log::{MemoryChains, MemoryLog};
 use super::samples::{clock, command, greeter, id, name, pinned};
 use super::services::{schema, state_of};
-use crate::context::{Context, RunAttempts};
 use crate::event::{Event, Incoming, Notice, queues};
-use crate::inbox::Inbox;
 use crate::leader::event_loop::{Leader, StepDown, Term};
 use crate::limits::ProcessorOptions;
-use crate::metrics::Metrics;
+use crate::node::context::{Context, RunAttempts};
+use crate::node::inbox::Inbox;
+use crate::reporting::metrics::Metrics;
+use crate::reporting::status::Statuses;
 use crate::snapshots::{ArchiveOptions, SnapshotRepository};
-use crate::status::Statuses;
 
 const PARTITION: PartitionId = PartitionId(0);
 /// The other partition.
@@ -193,9 +193,9 @@ impl World {
             ..ArchiveOptions::default()
         });
         let context = Arc::new(Context {
-            value_memory: crate::value_memory::ValueMemory::new(&options),
+            value_memory: crate::node::value_memory::ValueMemory::new(&options),
             figures: Arc::default(),
-            catch_ups: crate::catch_ups::CatchUps::new(1, &options),
+            catch_ups: crate::node::catch_ups::CatchUps::new(1, &options),
             node: NODE,
             partitions: 2,
             log: LogClient::new(NODE.node, fabric.clone(), Some(log.clone())),

@@ -12,8 +12,8 @@ use abide_types::Timestamp;
 use prost::Message as _;
 
 use super::schedules::{self, is_ahead, is_in_future};
-use crate::context::Context;
 use crate::leader::proposals::{Callback, Proposals};
+use crate::node::context::Context;
 
 /// Notices that the time has gone back.
 pub(crate) struct Rewind {

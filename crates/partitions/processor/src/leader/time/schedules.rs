@@ -14,7 +14,7 @@ use abide_types::{InvocationId, ServiceKeys, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::context::{CLOCK_SKEW_MAX, Context};
+use crate::node::context::{CLOCK_SKEW_MAX, Context};
 
 /// The pause before a run that cannot start is tried again.
 const RETRY_AFTER_MS: u64 = 5_000;

@@ -17,8 +17,8 @@ use bytes::Bytes;
 
 use super::overdue::{EXAMINED_MAX, Overdue};
 use super::schedules;
-use crate::context::Context;
 use crate::leader::proposals::{Callback, Proposals};
+use crate::node::context::Context;
 
 /// The next timers of a partition. Keys sort by due time.
 #[derive(Default)]

@@ -12,9 +12,9 @@ use abide_types::{Lsn, NodeId, PartitionId};
 use futures::future::join_all;
 use parking_lot::Mutex;
 
-use crate::context::Context;
+use crate::node::context::Context;
 use crate::replica::assignment::Assignment;
-use crate::status::LearnerTarget;
+use crate::reporting::status::LearnerTarget;
 
 /// The pause between two questions to the voters.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);

@@ -16,10 +16,10 @@ use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 
 use super::Attempts;
-use crate::context::CLOCK_SKEW_MAX;
 use crate::leader::deadlines::{Deadline, Deadlines};
 use crate::leader::proposals::{Callback, Proposals};
 use crate::leader::rows::{preload_invocation, read_invocation};
+use crate::node::context::CLOCK_SKEW_MAX;
 
 impl Attempts {
     /// Proposes the commands that move invocations to the backlog. `now` and `time` are the same moment.

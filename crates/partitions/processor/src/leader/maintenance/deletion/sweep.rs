@@ -1,0 +1,154 @@
+//! Walks over a table again and again, some rows at a time.
+
+use std::ops::{ControlFlow, Range};
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::{Store, StoreError};
+use bytes::Bytes;
+
+use crate::limits::ProcessorOptions;
+
+/// A step ends early after this many bytes: rows contain results and state.
+pub(crate) const BYTES_A_STEP: usize = 1 << 20;
+/// When a new leader begins its first walk at the latest. Not after a whole interval, because leaders can change more
+/// often.
+const FIRST_WALK_AFTER: Duration = Duration::from_secs(30);
+/// The shortest pause between two walks that a retention can demand.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// How soon a sweep notices that its walks have to be more frequent.
+const SETTINGS_WITHIN: Duration = Duration::from_secs(5);
+
+/// The position and the schedule of the walks over one table.
+pub(crate) struct Sweep<'a> {
+    table: Table,
+    options: &'a ProcessorOptions,
+    next_step: Instant,
+    /// When the last walk ended, and when the next one begins at the latest.
+    pause: Range<Instant>,
+    /// Where the next step begins; `None` between two walks.
+    at: Option<Bytes>,
+    /// The steps of all walks.
+    steps: u64,
+}
+
+impl<'a> Sweep<'a> {
+    pub(crate) fn new(table: Table, options: &'a ProcessorOptions, now: Instant) -> Self {
+        let first_walk = now + options.cleanup_interval.min(FIRST_WALK_AFTER);
+        Self {
+            table,
+            options,
+            next_step: first_walk.min(now + SETTINGS_WITHIN),
+            pause: now..first_walk,
+            at: None,
+            steps: 0,
+        }
+    }
+
+    /// When the next step is due.
+    pub(crate) fn next_step(&self) -> Instant {
+        self.next_step
+    }
+
+    /// Whether a walk continues or begins, if the pause between two walks is at most `pause_max`. Otherwise the next
+    /// step is due later.
+    pub(crate) fn is_due(&mut self, now: Instant, pause_max: Option<Duration>) -> bool {
+        let regular = self.pause.end - self.pause.start;
+        let begins = self.pause.start + pause_max.map_or(regular, |max| max.max(PAUSE_MIN).min(regular));
+        let is_due = self.at.is_some() || begins <= now;
+        if !is_due {
+            self.next_step = begins.min(now + SETTINGS_WITHIN);
+        }
+        is_due
+    }
+
+    /// The number of rows that the command of one step may delete.
+    pub(crate) fn deleted_rows_max(&self) -> u32 {
+        self.options.cleanup_deleted_rows_max
+    }
+
+    /// Passes the next rows to `visit`. If that breaks, the next step begins with the same row.
+    pub(crate) fn step(
+        &mut self,
+        store: &dyn Store,
+        now: Instant,
+        mut visit: impl FnMut(&[u8], &Bytes) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        self.steps += 1;
+        let from = self.at.take();
+        let from = from.unwrap_or_else(|| keys::table_start(self.table));
+        let (mut rows, mut bytes) = (0, 0);
+        store.scan(&from, &keys::table_end(self.table), &mut |key, value| {
+            let is_full = self.options.cleanup_rows_max <= rows || BYTES_A_STEP <= bytes;
+            if is_full || visit(key, value).is_break() {
+                self.at = Some(Bytes::copy_from_slice(key));
+                return ControlFlow::Break(());
+            }
+            rows += 1;
+            bytes += value.len();
+            ControlFlow::Continue(())
+        })?;
+        match self.at {
+            Some(_) => self.next_step = now + self.options.cleanup_step_interval,
+            None => self.end_walk(now),
+        }
+        Ok(())
+    }
+
+    /// Lets a walk that has not begun continue that of a former leader.
+    pub(crate) fn resume(&mut self, at: Option<Bytes>) {
+        self.at = self.at.take().or(at);
+    }
+
+    /// Where the next step begins; `None` between two walks.
+    pub(crate) fn position(&self) -> Option<&Bytes> {
+        self.at.as_ref()
+    }
+
+    /// The steps of all walks.
+    pub(crate) fn steps(&self) -> u64 {
+        self.steps
+    }
+
+    /// Leaves out one step.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.next_step = now + self.options.cleanup_step_interval;
+    }
+
+    /// Skips the remaining rows.
+    pub(crate) fn end_walk(&mut self, now: Instant) {
+        self.at = None;
+        self.pause = now..now + self.options.cleanup_interval;
+        self.next_step = self.pause.end.min(now + PAUSE_MIN);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds in which walks begin during a minute. `pause_max` receives the current second.
+    fn walks(pause_max: impl Fn(u64) -> Option<u64>) -> Vec<u64> {
+        let (options, begun) = (ProcessorOptions::default(), abide_clock::now());
+        let mut sweep = Sweep::new(Table::State, &options, begun);
+        let mut walks = Vec::new();
+        while sweep.next_step() < begun + Duration::from_secs(60) {
+            let now = sweep.next_step();
+            let second = (now - begun).as_secs();
+            if sweep.is_due(now, pause_max(second).map(Duration::from_secs)) {
+                walks.push(second);
+                sweep.end_walk(now);
+            }
+        }
+        walks
+    }
+
+    #[test]
+    fn a_short_retention_makes_walks_more_frequent_as_soon_as_it_is_set() {
+        assert_eq!(walks(|_| None), [30]);
+        assert_eq!(walks(|_| Some(u64::MAX)), [30]);
+        assert_eq!(walks(|_| Some(20)), [20, 40]);
+        assert_eq!(walks(|second| (52 <= second).then_some(0)), [30, 56, 57, 58, 59]);
+    }
+}

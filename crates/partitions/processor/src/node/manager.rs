@@ -1,0 +1,288 @@
+//! Starts and stops the partitions of this node as the partition table says.
+//!
+//! Start at [`PartitionManager::start`]; what a partition does is in [`crate::replica`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use abide_figures::Figures;
+use abide_log::LogClient;
+use abide_metadata::Metadata;
+use abide_partition_client::PartitionClient;
+use abide_partition_store::{PartitionReader, PartitionStores};
+use abide_rpc::{Fabric, Service};
+use abide_schema::Schema;
+use abide_types::{NodeIncarnation, PartitionId, error_chain};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::event::queues;
+use crate::limits::ProcessorOptions;
+use crate::node::catch_ups::CatchUps;
+use crate::node::chain_store::Chains;
+use crate::node::context::{Context, DiskFull, Fatal, RunAttempts, threads};
+use crate::node::inbox::Inbox;
+use crate::node::leader_watch::watch_leaders;
+use crate::node::leftovers::{Leftovers, is_elsewhere};
+use crate::node::value_memory::ValueMemory;
+use crate::replica::{self, Replica};
+use crate::reporting::metrics::Metrics;
+use crate::reporting::status::{PartitionStatus, Statuses};
+use crate::snapshots::SnapshotRepository;
+use crate::store_writes::may_block;
+
+/// What the partitions of a node need.
+pub struct Dependencies {
+    /// This node.
+    pub node: NodeIncarnation,
+    /// Number of partitions of the cluster.
+    pub partitions: u16,
+    /// Connections to the other nodes.
+    pub fabric: Arc<Fabric>,
+    /// The metadata plane.
+    pub metadata: Metadata,
+    /// The log servers.
+    pub log: Arc<LogClient>,
+    /// The registered services.
+    pub schema: watch::Receiver<Arc<Schema>>,
+    /// Limits and intervals.
+    pub options: ProcessorOptions,
+    /// The snapshots of this node's partitions.
+    pub archive: Arc<SnapshotRepository>,
+    /// Returns whether this node's disk is nearly full. Followers wait while it is.
+    pub disk_full: DiskFull,
+    /// Ends the node when its partition stores are so damaged that only a restart can repair them.
+    pub fatal: Fatal,
+}
+
+/// The partitions of this node, and a client for all partitions of the cluster.
+pub struct PartitionManager {
+    context: Option<Arc<Context>>,
+    router: PartitionClient,
+    figures: Arc<Figures>,
+    stop: CancellationToken,
+    task: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl PartitionManager {
+    /// Starts the partitions that the partition table places here. `worker` is absent on nodes without that role, which
+    /// only route requests.
+    pub fn start(
+        dependencies: Dependencies,
+        worker: Option<(Arc<PartitionStores>, Arc<dyn RunAttempts>)>,
+    ) -> Arc<Self> {
+        let inbox = Arc::new(Inbox::new(&dependencies.options));
+        dependencies.fabric.register(Service::Partition, inbox.clone());
+        let figures = Arc::<Figures>::default();
+        dependencies.fabric.register(Service::Figures, figures.clone());
+        let router = PartitionClient::new(
+            dependencies.fabric.clone(),
+            watch_leaders(dependencies.metadata.watch()),
+            inbox.clone(),
+            dependencies.partitions,
+            dependencies.options.give_up_after,
+        )
+        .with_service_keys(dependencies.metadata.view().service_keys());
+        let stop = CancellationToken::new();
+        let mut task = None;
+        let mut context = None;
+        if let Some((stores, invoker)) = worker {
+            let chains = Chains::new(dependencies.metadata.clone());
+            let shared = Arc::new(Context {
+                node: dependencies.node,
+                partitions: dependencies.partitions,
+                fabric: dependencies.fabric,
+                views: dependencies.metadata.watch(),
+                chains: chains.clone(),
+                log: dependencies.log,
+                invoker,
+                schema: dependencies.schema,
+                inbox,
+                load: Arc::default(),
+                slot_line: Arc::default(),
+                catch_ups: CatchUps::new(threads(), &dependencies.options),
+                value_memory: ValueMemory::new(&dependencies.options),
+                options: dependencies.options,
+                snapshots: dependencies.archive,
+                disk_full: dependencies.disk_full,
+                fatal: dependencies.fatal,
+                now: abide_clock::times,
+                metrics: Metrics::new(dependencies.partitions),
+                figures: figures.clone(),
+                statuses: Statuses::new(dependencies.partitions),
+            });
+            let placement = Placement {
+                context: shared.clone(),
+                metadata: dependencies.metadata,
+                stores,
+                client: router.clone(),
+                stop: stop.clone(),
+            };
+            task = Some(abide_supervisor::spawn("partitions", &stop, placement.follow(chains)));
+            context = Some(shared);
+        }
+        Arc::new(Self { context, router, figures, stop, task: Mutex::new(task) })
+    }
+
+    /// A client for all partitions of the cluster.
+    pub fn router(&self) -> PartitionClient {
+        self.router.clone()
+    }
+
+    /// The figures of handlers that the leaders on this node have counted.
+    pub fn figures(&self) -> &Arc<Figures> {
+        &self.figures
+    }
+
+    /// The status of each partition on this node.
+    pub fn statuses(&self) -> BTreeMap<PartitionId, PartitionStatus> {
+        self.context.as_ref().map(|context| context.statuses.all()).unwrap_or_default()
+    }
+
+    /// Whether the replica with this status could replace any other replica of the partition.
+    pub fn has_caught_up(&self, partition: PartitionId, status: &PartitionStatus) -> bool {
+        self.context.as_ref().is_some_and(|context| replica::has_caught_up(context, partition, status))
+    }
+
+    /// The time since a replica of this node has last fetched data, also a file of a snapshot that is not loaded yet.
+    pub fn since_last_fetch(&self) -> Option<std::time::Duration> {
+        let bandwidth = &self.context.as_ref()?.catch_ups.bandwidth;
+        bandwidth.idle_for(abide_clock::now())
+    }
+
+    /// Reads the rows of a partition. `None` if the partition does not run on this node.
+    pub fn reader(&self, partition: PartitionId) -> Option<PartitionReader> {
+        self.context.as_ref()?.inbox.reader(partition)
+    }
+
+    /// The number of partitions that this node leads.
+    pub fn leading(&self) -> usize {
+        self.context.as_ref().map_or(0, |context| context.statuses.leading())
+    }
+
+    /// Stops all partitions and waits until their stores are flushed.
+    pub async fn stop(&self) {
+        self.stop.cancel();
+        let task = self.task.lock().take();
+        if let Some(task) = task {
+            // A panic in it was reported when it happened.
+            let _ = task.await;
+        }
+        if let Some(context) = &self.context {
+            context.inbox.end_transfers();
+        }
+    }
+}
+
+/// A running partition.
+struct Placed {
+    stop: CancellationToken,
+    task: JoinHandle<()>,
+}
+
+/// Keeps the running partitions equal to those that the partition table places here.
+struct Placement {
+    context: Arc<Context>,
+    metadata: Metadata,
+    stores: Arc<PartitionStores>,
+    client: PartitionClient,
+    stop: CancellationToken,
+}
+
+impl Placement {
+    async fn follow(self, chains: Arc<Chains>) {
+        let chains = tokio::spawn(abide_supervisor::guard("log chains", chains.follow()));
+        let (failed, mut restarts) = mpsc::unbounded_channel();
+        let own = self.context.node.node;
+        let mut views = self.metadata.watch();
+        let mut placed: BTreeMap<PartitionId, Placed> = BTreeMap::new();
+        // Partitions can have moved away while the node was not running.
+        let stored = self.stores.partitions().unwrap_or_default();
+        let mut leftovers = Leftovers::new(self.client.clone(), stored);
+        loop {
+            let table = views.borrow_and_update().partition_table.clone();
+            let here: BTreeSet<PartitionId> = table
+                .partitions
+                .iter()
+                .filter(|(_, entry)| entry.holds(own))
+                .map(|(partition, _)| *partition)
+                .collect();
+            for partition in &here {
+                let start = || self.start(*partition, failed.clone());
+                placed.entry(*partition).or_insert_with(start);
+            }
+            let removed = placed.extract_if(.., |partition, _| !here.contains(partition));
+            for (partition, task) in removed.collect::<Vec<_>>() {
+                self.end(partition, task).await;
+                tracing::info!(%partition, "no longer placed here");
+                leftovers.add(partition);
+            }
+            leftovers.update(&table, own);
+            tokio::select! {
+                () = self.stop.cancelled() => break,
+                partition = leftovers.next() => if is_elsewhere(&table, partition, own) {self.delete(partition)} else {leftovers.add(partition)},
+                changed = views.changed() => if changed.is_err() {
+                    break;
+                },
+                // The next round starts it again.
+                Some(partition) = restarts.recv() => if let Some(task) = placed.remove(&partition) {
+                    self.end(partition, task).await;
+                },
+            }
+        }
+        self.stop.cancel();
+        for (partition, task) in placed {
+            self.end(partition, task).await;
+        }
+        chains.abort();
+    }
+
+    async fn end(&self, partition: PartitionId, placed: Placed) {
+        placed.stop.cancel();
+        self.context.metrics.removed(partition);
+        // A panic in the task was reported when it happened.
+        let _ = placed.task.await;
+        self.context.inbox.remove(partition);
+        self.context.statuses.remove(partition);
+    }
+
+    /// Deletes the store of a partition that other nodes lead.
+    fn delete(&self, partition: PartitionId) {
+        match may_block(|| self.stores.drop_partition(partition)) {
+            Ok(()) => tracing::info!(%partition, "deleted its store"),
+            Err(error) => {
+                let reason = error_chain(&error);
+                tracing::warn!(%partition, reason, "cannot delete its store; trying again after the next start");
+            }
+        }
+    }
+
+    /// Starts a partition. Reports it to `failed` when it has to be started again.
+    fn start(&self, partition: PartitionId, failed: mpsc::UnboundedSender<PartitionId>) -> Placed {
+        let (context, metadata) = (self.context.clone(), self.metadata.clone());
+        let stop = self.stop.child_token();
+        context.metrics.placed();
+        let opened = self.stores.partition(partition).map(|store| {
+            let (senders, incoming) = queues(&context.options);
+            context.inbox.insert(partition, senders, store.reader());
+            Replica::new(context.clone(), metadata.clone(), store, incoming, stop.clone())
+        });
+        let stopped = stop.clone();
+        let task = async move {
+            let restarts = match opened {
+                Ok(replica) => replica::run_until_failure(replica).await,
+                Err(error) => {
+                    let reason = error_chain(&error);
+                    replica::wait_for_restart(&context, &metadata, partition, reason, &stopped).await
+                }
+            };
+            if restarts {
+                // After the manager has stopped, nothing needs to be started again.
+                let _ = failed.send(partition);
+            }
+        };
+        Placed { task: tokio::spawn(task), stop }
+    }
+}

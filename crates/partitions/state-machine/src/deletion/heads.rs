@@ -1,0 +1,92 @@
+//! Where the queues of the [upkeep](crate::deletion::upkeep) begin.
+//!
+//! Remembering that only saves stepping over deleted rows, so a new state machine starts without it.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::keys::{self, Table};
+use crate::store::{Store, StoreError};
+
+/// The head of each queue.
+#[derive(Debug, Clone)]
+pub(crate) struct Heads {
+    pub(crate) expiry: Head,
+    pub(crate) garbage: Head,
+    pub(crate) streams: Head,
+    pub(crate) stream_requests: Head,
+}
+
+impl Default for Heads {
+    fn default() -> Self {
+        Self {
+            expiry: Head::of(Table::Expiry),
+            garbage: Head::of(Table::Garbage),
+            streams: Head::of(Table::StreamExpiry),
+            stream_requests: Head::of(Table::StreamRequest),
+        }
+    }
+}
+
+/// The beginning of a table whose keys start with a number.
+#[derive(Debug, Clone)]
+pub(crate) struct Head {
+    table: Table,
+    /// Invariant: the table has no row before this key.
+    from: Bytes,
+}
+
+impl Head {
+    fn of(table: Table) -> Self {
+        Self { table, from: keys::table_start(table) }
+    }
+
+    /// Takes note of a new row.
+    pub(crate) fn note(&mut self, key: &Bytes) {
+        if *key < self.from {
+            self.from = key.clone();
+        }
+    }
+
+    /// The first row, if its number is at most `until`.
+    pub(crate) fn first(&mut self, store: &dyn Store, until: u64) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+        if self.is_later(&self.from, until) {
+            return Ok(None);
+        }
+        let mut first = store.get(&self.from)?;
+        if first.is_none() {
+            let mut next = keys::table_end(self.table);
+            store.scan(&self.from, &next.clone(), &mut |key, value| {
+                (next, first) = (Bytes::copy_from_slice(key), Some(value.clone()));
+                ControlFlow::Break(())
+            })?;
+            self.from = next;
+        }
+        Ok(first.filter(|_| !self.is_later(&self.from, until)).map(|value| (self.from.clone(), value)))
+    }
+
+    /// Deletes up to `rows` rows whose numbers are at most `until`.
+    pub(crate) fn delete(&mut self, store: &mut dyn Store, until: u64, rows: usize) -> Result<(), StoreError> {
+        if self.is_later(&self.from, until) {
+            return Ok(());
+        }
+        let (mut due, mut next) = (Vec::new(), keys::table_end(self.table));
+        store.scan(&self.from, &next.clone(), &mut |key, _| {
+            let key = Bytes::copy_from_slice(key);
+            if due.len() == rows || self.is_later(&key, until) {
+                next = key;
+                return ControlFlow::Break(());
+            }
+            due.push(key);
+            ControlFlow::Continue(())
+        })?;
+        self.from = next;
+        due.into_iter().for_each(|key| store.delete(key));
+        Ok(())
+    }
+
+    fn is_later(&self, key: &[u8], until: u64) -> bool {
+        key[0] != self.table as u8 || keys::number_in(key).is_some_and(|it| until < it)
+    }
+}

@@ -1,0 +1,228 @@
+//! What a new leader reads instead of all invocations: the ids of the unfinished ones, and counts of the completed
+//! ones.
+//!
+//! A *tally* counts the completed invocations of a service whose retention ends at the same time, and which have
+//! succeeded or failed for the same cause. A retention has a thousand such times. The tally also points to the pages on
+//! which its invocations wait for their [expiry](crate::deletion::expiry), the latest first.
+//!
+//! Messages can contain names, which would give each failure a cause of its own. A handler therefore has at most
+//! [`CAUSES_MAX`] causes for each time, and one more tally counts its other failures.
+//!
+//! Invocations of earlier versions are added in the order of their ids, some with each record. Start at
+//! [`Transaction::index_completion`] and [`Transaction::index_earlier`].
+
+use std::ops::ControlFlow;
+
+use abide_types::{Feature, InvocationId, PartitionKey, Timestamp};
+use bytes::Bytes;
+use prost::Message as _;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::action::Trouble;
+use crate::apply::Transaction;
+use crate::invocations::cause::cause_of;
+use crate::invocations::lifecycle::{counted_until, listed_status};
+use crate::keys::{self, Table, TallyId};
+use crate::legacy::indexed::Indexed;
+use crate::proto::{Failures, Invocation, Status, Tally, TallyKind};
+use crate::store::{StoreError, decode_row};
+
+/// One record reads at most this many bytes of earlier invocations, which contain their results.
+const EARLIER_BYTES_MAX: usize = 1 << 20;
+
+/// The causes of one handler's failures that are counted apart.
+pub const CAUSES_MAX: usize = 32;
+
+impl TallyId {
+    pub(crate) fn of(row: &Invocation, trouble: Option<&Trouble>) -> Self {
+        let until = listed_status(row).map_or(Timestamp(0), |_| counted_until(row));
+        let service = row.target.as_ref().map_or("", |target| &target.service);
+        let mut group = [&until.0.to_be_bytes(), service.as_bytes()].concat();
+        let Some((trouble, (code, message))) = trouble.and_then(|it| Some((it, it.failure.as_ref()?))) else {
+            let hash = xxh3_128(&group);
+            return Self { until, hash };
+        };
+        group.extend(format!("\n{}", trouble.handler).bytes());
+        // The tallies of a handler are neighbours, so that a scan can count them.
+        let of_handler = xxh3_128(&group) << 64;
+        let deployment = trouble.deployment.map_or(0, |id| id.0);
+        group.extend(format!("\n{deployment}\n{code}\n{}", cause_of(message)).bytes());
+        let hash = match row.tally_kind() {
+            TallyKind::Unlimited => xxh3_128(&group),
+            TallyKind::OwnCause => of_handler | xxh3_128(&group) >> 64,
+            TallyKind::OtherCauses => of_handler,
+        };
+        Self { until, hash }
+    }
+}
+
+/// Decodes a row of [`Table::Tally`].
+///
+/// # Errors
+/// The row is invalid.
+pub fn decode_tally(key: &[u8], row: Bytes) -> Result<(TallyId, Tally), StoreError> {
+    let tally = keys::parse_tally(key).zip(Tally::decode(row).ok());
+    tally.ok_or_else(|| StoreError::contradiction("decode a tally", key))
+}
+
+impl Failures {
+    fn add(&mut self, trouble: &Trouble) {
+        let message = trouble.failure.as_ref().map(|(_, message)| message);
+        self.messages_differ |= message != Some(&self.message);
+        self.since = self.since.min(trouble.since.0);
+        self.latest = self.latest.max(trouble.since.0);
+    }
+
+    fn of(trouble: &Trouble) -> Self {
+        let (code, message) = trouble.failure.clone().unwrap_or_default();
+        Self {
+            handler: trouble.handler.clone(),
+            deployment: trouble.deployment.map(Bytes::from).unwrap_or_default(),
+            code,
+            message,
+            messages_differ: false,
+            since: trouble.since.0,
+            latest: trouble.since.0,
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Creates the index when its version is announced for the first time.
+    pub(crate) fn begin_index(&mut self) -> Result<(), StoreError> {
+        if self.has(Feature::History) && self.indexed == Indexed::None {
+            self.indexed = Indexed::Below(InvocationId::new(PartitionKey(0), [0; 16]));
+            self.index_earlier(0)?;
+        }
+        Ok(())
+    }
+
+    /// Adds up to `count` invocations that an earlier version has stored to the index and to the table of names.
+    pub(crate) fn index_earlier(&mut self, count: usize) -> Result<(), StoreError> {
+        let Indexed::Below(first) = self.indexed else {
+            return Ok(());
+        };
+        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
+        let (from, to) = (keys::invocation(&first), keys::table_end(Table::Invocation));
+        self.store.scan(&from, &to, &mut |key, row| {
+            let id = keys::parse_invocation(key);
+            if rows.len() == count || EARLIER_BYTES_MAX <= bytes {
+                next = id;
+                return ControlFlow::Break(());
+            }
+            bytes += row.len();
+            rows.extend(id.map(|id| (id, row.clone())));
+            ControlFlow::Continue(())
+        })?;
+        self.indexed = next.map_or(Indexed::All, Indexed::Below);
+        let progress = next.map(Bytes::from).unwrap_or_default();
+        self.store.put(keys::table_start(Table::Unfinished), progress);
+        for (id, row) in rows {
+            let row: Invocation = decode_row("decode invocation", &id, row)?;
+            match row.status() {
+                Status::Completed => self.count(&id, &row)?,
+                _ => self.index_creation(&id),
+            }
+            self.add_missing_names(&id, row);
+        }
+        if next.is_none() {
+            self.complete_names();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn index_creation(&mut self, id: &InvocationId) {
+        if self.indexed.contains(id) {
+            self.store.create(keys::unfinished(id), Bytes::new());
+        }
+    }
+
+    pub(crate) fn index_completion(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
+        if self.indexed.contains(id) {
+            self.store.delete(keys::unfinished(id));
+        }
+        self.count(id, row)
+    }
+
+    /// Decides whether the failure of an invocation that has just completed is counted with its own cause.
+    pub(crate) fn choose_tally(&self, row: &mut Invocation) -> Result<(), StoreError> {
+        let Some(trouble) = Trouble::of(row).filter(|_| self.has(Feature::BoundedHistory)) else {
+            return Ok(());
+        };
+        row.set_tally_kind(TallyKind::OwnCause);
+        let own = keys::tally(TallyId::of(row, Some(&trouble)));
+        if self.store.get(&own)?.is_some() {
+            return Ok(());
+        }
+        let (of_handler, mut causes) = (&own[..own.len() - size_of::<u64>()], 0);
+        self.store.scan(of_handler, &keys::prefix_end(of_handler), &mut |_, _| {
+            causes += 1;
+            ControlFlow::Continue(())
+        })?;
+        if CAUSES_MAX <= causes {
+            row.set_tally_kind(TallyKind::OtherCauses);
+        }
+        Ok(())
+    }
+
+    /// Adds a completed invocation to its tally.
+    pub(crate) fn count(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
+        if !self.indexed.contains(id) {
+            return Ok(());
+        }
+        let trouble = Trouble::of(row);
+        let tally_id = TallyId::of(row, trouble.as_ref());
+        let mut tally = self.load_tally(tally_id)?.unwrap_or_else(|| Tally {
+            service: row.target.as_ref().map_or_else(String::new, |it| it.service.clone()),
+            failures: trouble.as_ref().map(Failures::of),
+            has_other_causes: trouble.is_some() && row.tally_kind() == TallyKind::OtherCauses,
+            ..Tally::default()
+        });
+        tally.count += 1;
+        if let Some((failures, trouble)) = tally.failures.as_mut().zip(trouble) {
+            failures.add(&trouble);
+        }
+        self.enqueue(id, row, (tally_id, &mut tally))?;
+        self.save_tally(tally_id, &tally);
+        Ok(())
+    }
+
+    /// Removes a completed invocation from its tally.
+    pub(crate) fn uncount(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
+        if self.indexed.contains(id) {
+            let (tally_id, mut tally) = self.tally_with(id, row)?;
+            tally.count = tally.count.saturating_sub(1);
+            self.save_tally(tally_id, &tally);
+        }
+        Ok(())
+    }
+
+    /// Lets an invocation that version 7 has counted wait for the expiry of the rest, after its journal has expired.
+    pub(crate) fn enqueue_again(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
+        let (tally_id, mut tally) = self.tally_with(id, row)?;
+        self.enqueue(id, row, (tally_id, &mut tally))?;
+        self.save_tally(tally_id, &tally);
+        Ok(())
+    }
+
+    fn tally_with(&self, id: &InvocationId, row: &Invocation) -> Result<(TallyId, Tally), StoreError> {
+        let tally_id = TallyId::of(row, Trouble::of(row).as_ref());
+        let tally = self.load_tally(tally_id)?;
+        let tally =
+            tally.ok_or_else(|| StoreError::contradiction("find the tally of an invocation", &id.to_bytes()))?;
+        Ok((tally_id, tally))
+    }
+
+    fn load_tally(&self, id: TallyId) -> Result<Option<Tally>, StoreError> {
+        let key = keys::tally(id);
+        let row = self.store.get(&key)?;
+        row.map(|row| Ok(decode_tally(&key, row)?.1)).transpose()
+    }
+
+    fn save_tally(&mut self, id: TallyId, tally: &Tally) {
+        match tally.count {
+            0 => self.store.delete(keys::tally(id)),
+            _ => self.store.put(keys::tally(id), tally.encode_to_vec().into()),
+        }
+    }
+}

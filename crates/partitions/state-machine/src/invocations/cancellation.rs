@@ -1,0 +1,259 @@
+//! Cancels and kills invocations: see `docs/interfaces/service-protocol.md`, "Cancel and kill".
+//!
+//! A second cancellation signal interrupts the compensation of the first one. An invocation therefore gets it only if
+//! it is named for the second time. Start at [`Transaction::cancel`].
+//!
+//! A compensation can span several invocations, which have no cancellation of their own. For example, a cancelled
+//! booking calls a refund, or a trip calls a refund because its booking was cancelled. Their rows record this, and a
+//! bulk cancellation spares them, also if a caller passes it on. A kill ends them like all others.
+
+use abide_service_protocol::{MessageType, Notification, NotificationResult, RawEntry};
+use abide_types::{Feature, InvocationId, Timestamp};
+use bytes::Bytes;
+
+use crate::action::OperateOutcome;
+use crate::apply::Transaction;
+use crate::invocations::lifecycle::is_forgotten;
+use crate::invocations::repeats::{has_request, remember_request};
+use crate::journal::reads::{later_rows, visit_journal};
+use crate::keys::{TimerKey, TimerKind};
+use crate::proto::{self, Interruption, Invocation, Operation, Status};
+use crate::store::StoreError;
+
+/// How a cancellation has selected its invocation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin<'a> {
+    /// An operator has named it.
+    Operator,
+    /// A handler has named it.
+    Handler,
+    /// An operator has selected many, or a schedule replaces its previous run.
+    Bulk,
+    /// A cancelled handler passes its cancellation on.
+    Inherited,
+    /// The same, if that cancellation goes back to a bulk one. Contains the id of the sender.
+    InheritedFromBulk(&'a [u8]),
+}
+
+impl<'a> Origin<'a> {
+    /// The origin of a cancellation signal.
+    pub(crate) fn of(signal: &'a proto::Signal) -> Self {
+        match (signal.is_inherited, &signal.bulk_sender[..]) {
+            (false, _) => Self::Handler,
+            (true, []) => Self::Inherited,
+            (true, sender) => Self::InheritedFromBulk(sender),
+        }
+    }
+
+    /// Whether it leaves an invocation alone that has no cancellation yet.
+    fn spares(self, invocation: &Invocation) -> bool {
+        match self {
+            Self::Operator | Self::Handler | Self::Inherited => false,
+            Self::Bulk => is_compensation(invocation),
+            // A handler can make calls between the arrival of its cancellation and the moment when it notices that.
+            // They look like a compensation, and only the handler knows better: it cancels them.
+            Self::InheritedFromBulk(sender) if sender == &invocation.compensating_caller[..] => {
+                invocation.has_interrupted_callee
+            }
+            Self::InheritedFromBulk(_) => is_compensation(invocation),
+        }
+    }
+
+    fn interruption(self) -> Interruption {
+        match self {
+            Self::Operator => Interruption::ById,
+            Self::Handler | Self::Inherited => Interruption::NoOperator,
+            Self::Bulk | Self::InheritedFromBulk(_) => Interruption::InBulk,
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Sends the cancellation signal to the handler. An invocation that has not started completes immediately. A
+    /// repeated request only gets its answer again.
+    pub(crate) fn cancel(
+        &mut self,
+        id: &InvocationId,
+        origin: Origin<'_>,
+        waits: bool,
+        request: Bytes,
+    ) -> Result<OperateOutcome, StoreError> {
+        let Some(mut invocation) = self.load(id)? else {
+            return Ok(OperateOutcome::NotFound);
+        };
+        let is_completed = invocation.status() == Status::Completed;
+        let was_cancelled = invocation.cancelled && self.has(Feature::Safeguards);
+        // In a bulk cancellation, its caller can have been faster.
+        if has_request(&invocation, &request) || is_completed && was_cancelled && origin == Origin::Bulk {
+            return Ok(if is_completed { OperateOutcome::Done } else { OperateOutcome::Appended });
+        }
+        if is_forgotten(&invocation, self.expiry()) {
+            return Ok(OperateOutcome::NotFound);
+        }
+        if is_completed {
+            return Ok(OperateOutcome::AlreadyCompleted);
+        }
+        if !was_cancelled && self.has(Feature::Compensations) && origin.spares(&invocation) {
+            return Ok(OperateOutcome::Spared);
+        }
+        if self.has(Feature::Terms) {
+            remember_request(&mut invocation, request);
+        }
+        let is_named = matches!(origin, Origin::Operator | Origin::Handler);
+        let is_delivered = !was_cancelled || is_named && invocation.cancelled_directly;
+        if is_delivered && self.has(Feature::Compensations) {
+            invocation.set_interruption(origin.interruption());
+        }
+        if self.has_not_started(&invocation, waits) {
+            return self.end_unstarted(id, invocation);
+        }
+        invocation.cancelled_directly |= (is_named || origin == Origin::Bulk) && self.has(Feature::Safeguards);
+        if is_delivered {
+            invocation.cancelled = self.has(Feature::Rules);
+            if let Some(retry) = &mut invocation.retry {
+                retry.delay_ms = 0;
+            }
+            self.recall(id, &mut invocation)?;
+            self.notify(id, &mut invocation, Notification::cancel())?;
+        } else if invocation.status() == Status::Paused {
+            // As after a signal, it continues toward its end.
+            self.start(id, &mut invocation);
+        }
+        self.save(id, &mut invocation);
+        Ok(OperateOutcome::Appended)
+    }
+
+    /// Completes a cancelled invocation that waits for its first attempt.
+    pub(crate) fn end_cancelled(&mut self, id: &InvocationId) -> Result<OperateOutcome, StoreError> {
+        match self.load_retained(id)? {
+            Some(invocation) if self.has_not_started(&invocation, true) => self.end_unstarted(id, invocation),
+            _ => Ok(OperateOutcome::WrongState),
+        }
+    }
+
+    fn end_unstarted(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<OperateOutcome, StoreError> {
+        invocation.cancelled |= self.has(Feature::Safeguards);
+        disable_retention(&mut invocation);
+        self.complete(id, invocation, proto::Outcome::failed(409, "canceled"))?;
+        Ok(OperateOutcome::Done)
+    }
+
+    /// Completes the invocation and its callees without notifying the handlers. `caller` is empty unless this is such a
+    /// callee.
+    pub(crate) fn kill(
+        &mut self,
+        id: &InvocationId,
+        waits: bool,
+        caller: &Bytes,
+    ) -> Result<OperateOutcome, StoreError> {
+        // The id in the caller's journal can belong to a later run by now.
+        let is_meant = |row: &Invocation| caller.is_empty() || !self.has(Feature::Safeguards) || works_for(row, caller);
+        let Some(mut invocation) = self.load_retained(id)?.filter(is_meant) else {
+            return Ok(OperateOutcome::NotFound);
+        };
+        if invocation.status() == Status::Completed {
+            return Ok(OperateOutcome::AlreadyCompleted);
+        }
+        if self.has_not_started(&invocation, waits) {
+            disable_retention(&mut invocation);
+        }
+        // The first entry is the input.
+        invocation.next_callee = 1;
+        self.continue_kill(id, &mut invocation, self.at)?;
+        if self.has(Feature::Compensations) {
+            invocation.set_interruption(Interruption::ById);
+        }
+        self.complete(id, invocation, proto::Outcome::failed(409, "killed"))?;
+        Ok(OperateOutcome::Done)
+    }
+
+    /// Kills as many callees as the record has room for, and leaves the others to a timer. The caller saves the
+    /// invocation.
+    pub(crate) fn continue_kill(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        killed_at: Timestamp,
+    ) -> Result<(), StoreError> {
+        self.with_journal_rows(|this, rows| this.kill_callees(id, invocation, rows))?;
+        if 0 < invocation.next_callee {
+            self.arm_timer(kill_timer(id, killed_at), invocation);
+        }
+        Ok(())
+    }
+
+    /// Kills the callees in the next `rows` rows of a killed invocation's journal. The caller saves the invocation.
+    pub(crate) fn kill_callees(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        rows: &mut usize,
+    ) -> Result<(), StoreError> {
+        let (from, later) = (invocation.next_callee, later_rows(invocation));
+        if from == 0 || *rows == 0 {
+            return Ok(());
+        }
+        let first_row = from.max(later.start);
+        let count = (first_row..later.end).len().min(*rows);
+        let to = first_row + count as u32;
+        *rows -= count.max(1);
+        invocation.next_callee = if to < later.end { to } else { 0 };
+        let mut callees = Vec::new();
+        visit_journal(self.store, id, invocation, from..to, &mut |entry| {
+            callees.extend(callee_in(&entry.rest));
+        })?;
+        for callee in callees {
+            let kill = proto::Operate {
+                id: Bytes::from(callee),
+                operation: Operation::Kill as i32,
+                caller: if self.has(Feature::Safeguards) { Bytes::from(id) } else { Bytes::new() },
+                ..Default::default()
+            };
+            self.send(&callee, proto::message::Kind::Operate(kill));
+        }
+        Ok(())
+    }
+}
+
+/// The timer that continues the kill of an invocation.
+pub(crate) fn kill_timer(id: &InvocationId, killed_at: Timestamp) -> TimerKey {
+    TimerKey { due: killed_at, kind: TimerKind::Kill, invocation: *id, completion_id: 0 }
+}
+
+/// The invocation that an entry names as the callee of a call.
+fn callee_in(entry: &RawEntry) -> Option<InvocationId> {
+    let is_id = entry.ty == MessageType::CallInvocationIdCompletion.code();
+    match is_id.then(|| Notification::decode(entry))?.ok()?.result {
+        NotificationResult::InvocationId(text) => text.parse().ok(),
+        _ => None,
+    }
+}
+
+/// Whether a call that `caller` makes now is part of a compensation.
+///
+/// A loop that starts its own handler again has tolerated the failure of its callee and continues its work. Otherwise
+/// one killed callee would protect all later rounds from bulk cancellations.
+pub(crate) fn calls_compensation(caller: &Invocation, callee: Option<&proto::Target>) -> bool {
+    let is_next_round = caller
+        .target
+        .as_ref()
+        .zip(callee)
+        .is_some_and(|(own, to)| own.service == to.service && own.handler == to.handler);
+    caller.cancelled || !caller.compensating_caller.is_empty() || caller.has_interrupted_callee && !is_next_round
+}
+
+/// Whether the invocation is part of a compensation.
+fn is_compensation(invocation: &Invocation) -> bool {
+    invocation.cancelled || invocation.has_interrupted_callee || !invocation.compensating_caller.is_empty()
+}
+
+/// Whether `caller` has created the invocation, or is among the first that wait for its result.
+fn works_for(invocation: &Invocation, caller: &Bytes) -> bool {
+    invocation.invoked_by == caller || invocation.sinks.iter().any(|sink| sink.invocation == caller)
+}
+
+/// An invocation that is ended before it started is not retained.
+fn disable_retention(invocation: &mut Invocation) {
+    invocation.completion_retention_ms = 0;
+    invocation.journal_retention_ms = 0;
+}

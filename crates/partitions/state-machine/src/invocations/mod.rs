@@ -1,0 +1,30 @@
+//! An invocation from its creation to its completion, and what operators can do to it. Start at `lifecycle`.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | `lifecycle` | how an invocation is created, queued, started and completed |
+//! | `identity` | the random seed and the tag that distinguish two runs with the same id |
+//! | `names` | the index by idempotency keys and labels |
+//! | `backlog`, `lane` | invocations that wait on disk, because the leader has no room for them |
+//! | `retries`, `events` | failed attempts, pauses and suspensions |
+//! | `trouble`, `cause` | which invocations are stuck or have failed, and why |
+//! | `operations`, `cancellation`, `restart` | the commands of operators |
+//! | `repeats` | how a command that a client has sent twice takes effect once |
+//! | `awakeables` | how the answers to awakeables reach the restarts of an invocation |
+//! | `trace` | the trace context of an invocation |
+
+pub(crate) mod awakeables;
+pub(crate) mod backlog;
+pub(crate) mod cancellation;
+pub(crate) mod cause;
+pub(crate) mod events;
+pub(crate) mod identity;
+pub(crate) mod lane;
+pub(crate) mod lifecycle;
+pub(crate) mod names;
+pub(crate) mod operations;
+pub(crate) mod repeats;
+pub(crate) mod restart;
+pub(crate) mod retries;
+pub(crate) mod trace;
+pub(crate) mod trouble;

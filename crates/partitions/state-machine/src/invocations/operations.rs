@@ -1,0 +1,234 @@
+//! Operations on invocations by operators and by the leader's retry policy: pause, resume, move,
+//! purge. See [`crate::invocations::cancellation`] for cancel and kill.
+
+use abide_types::{Feature, InvocationId, QueueId};
+use bytes::Bytes;
+
+use crate::action::{Action, OperateOutcome, Reply};
+use crate::apply::Transaction;
+use crate::invocations::cancellation::Origin;
+use crate::keys;
+use crate::proto::{self, Invocation, Operation, Status};
+use crate::store::StoreError;
+
+impl Transaction<'_> {
+    pub(crate) fn operate(&mut self, operate: proto::Operate) -> Result<Reply, StoreError> {
+        let Some(id) = InvocationId::from_bytes(&operate.id) else {
+            return Ok(Reply::OperateOutcome(OperateOutcome::NotFound));
+        };
+        let origin = if operate.is_bulk { Origin::Bulk } else { Origin::Operator };
+        let operated = match operate.operation() {
+            Operation::Cancel => self.cancel(&id, origin, operate.waits, operate.request_id)?,
+            Operation::EndCancelled if self.has(Feature::Terms) => self.end_cancelled(&id)?,
+            Operation::EndCancelled => self.cancel(&id, origin, operate.waits, Bytes::new())?,
+            Operation::Kill => self.kill(&id, operate.waits, &operate.caller)?,
+            Operation::Resume => self.resume(&id, operate.deployment, operate.waits)?,
+            Operation::Pause => self.pause(&id, operate)?,
+            Operation::Purge | Operation::PurgeJournal => return self.purge(&id, operate),
+        };
+        Ok(Reply::OperateOutcome(operated))
+    }
+
+    /// Resumes the invocation, on another deployment if one is given. An empty deployment is for
+    /// invocations that are not bound yet: the next attempt selects one.
+    fn resume(
+        &mut self,
+        id: &InvocationId,
+        deployment: Option<Box<proto::Pinned>>,
+        waits: bool,
+    ) -> Result<OperateOutcome, StoreError> {
+        let Some(mut invocation) = self.load_retained(id)? else {
+            return Ok(OperateOutcome::NotFound);
+        };
+        if self.has_not_started(&invocation, waits) {
+            return Ok(OperateOutcome::WrongState);
+        }
+        match invocation.status() {
+            Status::Completed => return Ok(OperateOutcome::AlreadyCompleted),
+            Status::Scheduled | Status::Inboxed => return Ok(OperateOutcome::WrongState),
+            Status::Invoked if deployment.is_some() => return Ok(OperateOutcome::CannotMove),
+            Status::Invoked => {
+                if self.is_deferred_retry(&invocation)? {
+                    self.recall(id, &mut invocation)?;
+                }
+                invocation.retry = None;
+                self.save_unmodified(id, &invocation);
+                self.actions.push(Action::RetryNow { id: *id });
+            }
+            Status::Suspended | Status::Paused => {
+                if let Some(deployment) = deployment.filter(|pinned| !pinned.deployment.is_empty()) {
+                    invocation.pinned = Some(*deployment);
+                }
+                self.start(id, &mut invocation);
+                self.save(id, &mut invocation);
+            }
+        }
+        Ok(OperateOutcome::Done)
+    }
+
+    /// Pins the invocation to another deployment. Answers `WrongState` if it has changed since its check.
+    pub(crate) fn move_to(&mut self, order: proto::Move) -> Result<OperateOutcome, StoreError> {
+        let id = InvocationId::from_bytes(&order.id).filter(|_| self.has(Feature::Moves));
+        let Some(id) = id else {
+            return Ok(OperateOutcome::WrongState);
+        };
+        let Some(mut invocation) = self.load_retained(&id)? else {
+            return Ok(OperateOutcome::NotFound);
+        };
+        let status = invocation.status();
+        let is_same = invocation.incarnation == order.incarnation;
+        let Some(pinned) = invocation.pinned.as_mut().filter(|_| is_same) else {
+            return Ok(OperateOutcome::WrongState);
+        };
+        // The request was repeated.
+        if pinned.deployment == order.to {
+            return Ok(OperateOutcome::Done);
+        }
+        if status == Status::Completed {
+            return Ok(OperateOutcome::AlreadyCompleted);
+        }
+        if pinned.deployment != order.from || invocation.journal_length != order.journal_length {
+            return Ok(OperateOutcome::WrongState);
+        }
+        if status == Status::Invoked && order.runs {
+            return Ok(OperateOutcome::CannotMove);
+        }
+        pinned.deployment = order.to;
+        if status == Status::Invoked {
+            // An attempt may have begun at the old deployment since the proposal. A new start discards its effects.
+            self.stop(&id, &mut invocation, Status::Paused)?;
+            self.start(&id, &mut invocation);
+        }
+        self.save(&id, &mut invocation);
+        Ok(OperateOutcome::Done)
+    }
+
+    fn pause(&mut self, id: &InvocationId, pause: proto::Operate) -> Result<OperateOutcome, StoreError> {
+        let Some(mut invocation) = self.load_retained(id)? else {
+            return Ok(OperateOutcome::NotFound);
+        };
+        if self.has_not_started(&invocation, pause.waits) {
+            return Ok(OperateOutcome::WrongState);
+        }
+        match invocation.status() {
+            Status::Completed => Ok(OperateOutcome::AlreadyCompleted),
+            Status::Scheduled | Status::Inboxed => Ok(OperateOutcome::WrongState),
+            Status::Paused => Ok(OperateOutcome::Done),
+            Status::Invoked | Status::Suspended => {
+                if !self.has(Feature::Safeguards) {
+                    invocation.awaiting = Bytes::new();
+                } else if invocation.status() == Status::Invoked {
+                    invocation.awaiting = pause.awaiting;
+                }
+                self.stop(id, &mut invocation, Status::Paused)?;
+                self.record_pause(id, &mut invocation, pause.last_failure.map(|failure| *failure))?;
+                self.save(id, &mut invocation);
+                Ok(OperateOutcome::Appended)
+            }
+        }
+    }
+
+    /// Pauses an invocation that has used up its attempts, until an operator resumes it.
+    pub(crate) fn pause_by(&mut self, pause: proto::Pause) -> Result<(), StoreError> {
+        if let Some((id, mut invocation)) = self.invoked(&pause.id, pause.incarnation, pause.start)? {
+            self.stop(&id, &mut invocation, Status::Paused)?;
+            let failure =
+                pause.last_failure.unwrap_or(proto::AttemptFailure { failure: pause.failure, ..Default::default() });
+            self.record_pause(&id, &mut invocation, Some(failure))?;
+            self.save(&id, &mut invocation);
+        }
+        Ok(())
+    }
+
+    /// Stores the reason for the pause in the invocation and as an event.
+    fn record_pause(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        failure: Option<proto::AttemptFailure>,
+    ) -> Result<(), StoreError> {
+        invocation.last_failure = failure.clone().map(Box::new);
+        let event = proto::journal_event::Kind::Paused(failure.unwrap_or_default());
+        self.append_event(id, invocation, event)
+    }
+
+    /// Completes an invocation with the failure that the leader found to be final.
+    pub(crate) fn fail_by(&mut self, fail: proto::Fail) -> Result<(), StoreError> {
+        if let Some((id, invocation)) = self.invoked(&fail.id, fail.incarnation, fail.start)? {
+            let failure = fail.failure.unwrap_or_default();
+            let outcome = proto::Outcome { outcome: Some(proto::outcome::Outcome::Failure(failure)) };
+            self.complete(&id, invocation, outcome)?;
+        }
+        Ok(())
+    }
+
+    /// Loads the invocation if it is running and an attempt of its last start reports this. Entries of
+    /// an earlier attempt would be missing in the journal that the current one has read.
+    pub(crate) fn invoked(
+        &self,
+        id: &[u8],
+        incarnation: u64,
+        start: u32,
+    ) -> Result<Option<(InvocationId, Invocation)>, StoreError> {
+        let Some(id) = InvocationId::from_bytes(id) else {
+            return Ok(None);
+        };
+        Ok(self
+            .load(&id)?
+            .filter(|invocation| {
+                invocation.incarnation == incarnation
+                    && invocation.starts == start
+                    && invocation.status() == Status::Invoked
+            })
+            .map(|invocation| (id, invocation)))
+    }
+
+    /// Deletes a completed invocation, or only its journal. The operator gets the answer when the last row is gone.
+    fn purge(&mut self, id: &InvocationId, purge: proto::Operate) -> Result<Reply, StoreError> {
+        let Some(mut invocation) = self.load_retained(id)? else {
+            return Ok(Reply::OperateOutcome(OperateOutcome::NotFound));
+        };
+        if invocation.status() != Status::Completed {
+            return Ok(Reply::OperateOutcome(OperateOutcome::NotCompleted));
+        }
+        let is_done = if purge.operation() == Operation::PurgeJournal {
+            self.delete_journal(id, &mut invocation)?;
+            self.save(id, &mut invocation);
+            invocation.journal_length == 0
+        } else {
+            self.with_journal_rows(|this, rows| this.forget_within(id, invocation, rows))?
+        };
+        Ok(if is_done {
+            Reply::OperateOutcome(OperateOutcome::Done)
+        } else {
+            Reply::Repeat(Box::new(proto::command::Kind::Operate(purge)))
+        })
+    }
+
+    /// Whether no attempt was started yet. Invocations that wait under the rules are stored as
+    /// invoked; only the leader knows that they still wait and states it in `waits`. A journal that
+    /// shows an attempt takes precedence.
+    pub(crate) fn has_not_started(&self, invocation: &Invocation, waits: bool) -> bool {
+        match invocation.status() {
+            Status::Scheduled | Status::Inboxed => true,
+            Status::Invoked => {
+                let can_wait = invocation.flow.is_some() || self.has(Feature::Rules);
+                waits && can_wait && invocation.pinned.is_none()
+            }
+            Status::Suspended | Status::Paused | Status::Completed => false,
+        }
+    }
+
+    /// Pauses or resumes a queue.
+    pub(crate) fn pause_queue(&mut self, pause: &proto::PauseQueue) {
+        let Some(queue) = QueueId::from_bytes(&pause.id) else {
+            return;
+        };
+        if pause.paused {
+            self.store.put(keys::queue(&queue), Bytes::new());
+        } else {
+            self.store.delete(keys::queue(&queue));
+        }
+        self.actions.push(Action::PauseQueue { queue, paused: pause.paused });
+    }
+}

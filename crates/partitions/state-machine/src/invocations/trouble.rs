@@ -1,0 +1,121 @@
+//! Tells the leader which invocations are stuck or have failed, so that it can count them without reading their rows.
+//!
+//! A [`Trouble`] is derived from a row. A transaction remembers it when it loads the row, and reports the
+//! difference when it saves or deletes the row. Start at [`Trouble::of`].
+
+use abide_types::{DeploymentId, InvocationId, Timestamp};
+
+use crate::action::{Action, Trouble, TroubleKind};
+use crate::apply::Transaction;
+use crate::invocations::lifecycle::{counted_until, listed_status};
+use crate::proto::{AttemptFailure, Failure, Invocation, Status, Tally, outcome::Outcome};
+
+/// The part of a message that is kept.
+const MESSAGE_BYTES_MAX: usize = 1000;
+
+impl Trouble {
+    /// The trouble that a row shows. A retry counts only in the backlog: the leader knows the others better than their
+    /// rows.
+    pub fn of(row: &Invocation) -> Option<Self> {
+        match listed_status(row)? {
+            Status::Invoked => {
+                let past = row.deferred.as_ref()?.attempts.as_ref()?;
+                let failure = past.last_failure.as_ref().filter(|_| 0 < past.streak)?;
+                Some(Self::retrying(row, failure, DeploymentId::from_bytes(&past.deployment)))
+            }
+            Status::Paused => {
+                let last = row.last_failure.as_deref();
+                let failure = last.and_then(|last| last.failure.as_ref());
+                let trouble = Self::new(row, TroubleKind::Paused, failure);
+                Some(Self {
+                    documented_code: last.map(|it| it.documented_code.clone()).unwrap_or_default(),
+                    // An invocation is pinned only with its first step.
+                    deployment: trouble.deployment.or_else(|| DeploymentId::from_bytes(&last?.deployment)),
+                    ..trouble
+                })
+            }
+            Status::Completed if row.is_restarted => None,
+            Status::Completed => match row.outcome.as_ref()?.outcome.as_ref()? {
+                Outcome::Failure(failure) if !is_interruption(row, failure) => Some(Self {
+                    since: Timestamp(row.completed_at),
+                    until: counted_until(row),
+                    ..Self::new(row, TroubleKind::Failed, Some(failure))
+                }),
+                _ => None,
+            },
+            Status::Scheduled | Status::Inboxed | Status::Suspended => None,
+        }
+    }
+
+    /// The trouble of the first invocation that a tally has counted, if they have failed.
+    pub fn of_tally(until: Timestamp, tally: &Tally) -> Option<Self> {
+        let failures = tally.failures.as_ref()?;
+        Some(Self {
+            service: tally.service.clone(),
+            handler: failures.handler.clone(),
+            kind: TroubleKind::Failed,
+            failure: Some((failures.code, failures.message.clone())),
+            documented_code: String::new(),
+            deployment: DeploymentId::from_bytes(&failures.deployment),
+            since: Timestamp(failures.since),
+            until,
+        })
+    }
+
+    /// The trouble of an invocation whose last attempt has failed at the deployment `attempted`.
+    pub fn retrying(row: &Invocation, failure: &AttemptFailure, attempted: Option<DeploymentId>) -> Self {
+        let trouble = Self::new(row, TroubleKind::Retrying, failure.failure.as_ref());
+        Self {
+            documented_code: failure.documented_code.clone(),
+            deployment: trouble.deployment.or(attempted),
+            ..trouble
+        }
+    }
+
+    fn new(row: &Invocation, kind: TroubleKind, failure: Option<&Failure>) -> Self {
+        let target = row.target.clone().unwrap_or_default();
+        Self {
+            service: target.service,
+            handler: target.handler,
+            kind,
+            failure: failure.map(|it| (it.code, first_line(&it.message).to_owned())),
+            documented_code: String::new(),
+            deployment: row.pinned.as_ref().and_then(|it| DeploymentId::from_bytes(&it.deployment)),
+            since: Timestamp(row.modified_at),
+            until: Timestamp(u64::MAX),
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Remembers the trouble of a loaded row.
+    pub(crate) fn note_trouble(&self, id: &InvocationId, row: &Invocation) {
+        if let Some(trouble) = Trouble::of(row) {
+            self.troubles.borrow_mut().insert(*id, trouble);
+        }
+    }
+
+    /// Reports if the trouble of a row has changed since it was loaded or saved. `None` is a deleted row.
+    pub(crate) fn report_trouble(&mut self, id: &InvocationId, row: Option<&Invocation>) {
+        let (known, to) = (self.troubles.get_mut(), row.and_then(Trouble::of));
+        let from = match &to {
+            Some(trouble) => known.insert(*id, trouble.clone()),
+            None => known.remove(id),
+        };
+        if from != to {
+            self.actions.push(Action::TroubleChanged { id: *id, from: from.map(Box::new), to: to.map(Box::new) });
+        }
+    }
+}
+
+/// Whether an operator or a caller has ended the invocation. SDKs spell a cancellation in several ways.
+fn is_interruption(row: &Invocation, failure: &Failure) -> bool {
+    let is_message = |word: &str| failure.message.eq_ignore_ascii_case(word);
+    failure.code == 409 && (row.cancelled || ["killed", "canceled", "cancelled"].into_iter().any(is_message))
+}
+
+fn first_line(message: &str) -> &str {
+    let message = message.trim_start();
+    let kept = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
+    kept.lines().next().unwrap_or_default().trim_end()
+}

@@ -1,0 +1,54 @@
+//! Finds the notifications of a long journal by their ids.
+//!
+//! When a handler suspends, each replica has to know which of the awaited notifications have arrived. Reading the
+//! journal for this would make the cost of a suspension grow with its length. From [`INDEXED_FROM`] on, each
+//! notification therefore has a row in [`keys::Table::Notification`]. Start at [`first_arrival`].
+
+use std::ops::ControlFlow;
+
+use abide_service_protocol::awaiting::IsFailure;
+use abide_service_protocol::{Notification, NotificationId};
+use abide_types::InvocationId;
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::journal::reads::StoredEntry;
+use crate::keys;
+use crate::store::{Store, StoreError};
+
+/// The index of the first entry that gets a row. Shorter journals are read quickly, and most journals are shorter.
+pub(crate) const INDEXED_FROM: u32 = 128;
+
+fn hash_of(id: &NotificationId) -> u128 {
+    match id {
+        NotificationId::Completion(number) => u128::from(*number),
+        NotificationId::Signal(number) => 1 << 32 | u128::from(*number),
+        NotificationId::NamedSignal(name) => xxh3_128(name.as_bytes()),
+    }
+}
+
+/// The row for the entry at `index`, if it is a notification.
+pub(crate) fn row_of(id: &InvocationId, index: u32, entry: &StoredEntry) -> Option<(Bytes, Bytes)> {
+    let outline = entry.rest.is_notification().then(|| entry.outline())?;
+    let notification = Notification::decode(&outline).ok()?;
+    let key = keys::notification(id, hash_of(&notification.id), index);
+    let value: &[u8] = if notification.is_failure() { &[1] } else { &[0] };
+    Some((key, Bytes::from_static(value)))
+}
+
+/// The first notification with this id in the indexed part of a journal, from the index `from` on.
+pub(crate) fn first_arrival(
+    store: &dyn Store,
+    id: &InvocationId,
+    notification: &NotificationId,
+    from: u32,
+) -> Result<Option<(u32, IsFailure)>, StoreError> {
+    let key = |index| keys::notification(id, hash_of(notification), index);
+    let mut first = None;
+    store.scan(&key(from), &key(u32::MAX), &mut |key, value| {
+        let index = key.last_chunk().copied().map(u32::from_be_bytes);
+        first = index.map(|index| (index, IsFailure(value[..] == [1])));
+        ControlFlow::Break(())
+    })?;
+    Ok(first)
+}

@@ -1,0 +1,116 @@
+//! Reads the [rows of a journal](crate::journal::rows). Start at [`read_journal`].
+
+use std::ops::{ControlFlow, Range};
+
+use abide_service_protocol::RawEntry;
+use abide_types::InvocationId;
+use bytes::Bytes;
+
+use crate::keys;
+use crate::proto::{Invocation, JournalEntry, SharedValue};
+use crate::store::{Lookup, Store, StoreError, decode_row};
+use crate::values::pieces::splice_value;
+
+/// An entry as its row has it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct StoredEntry {
+    /// The entry. If it has a `shared` value, the payload lacks that value and cannot be decoded.
+    pub rest: RawEntry,
+    /// Its large value, which belongs at [`SharedValue::offset`] of the payload.
+    pub shared: Option<Box<SharedValue>>,
+}
+
+impl From<JournalEntry> for StoredEntry {
+    fn from(entry: JournalEntry) -> Self {
+        Self { rest: RawEntry { ty: entry.ty as u16, payload: entry.payload }, shared: entry.shared }
+    }
+}
+
+impl StoredEntry {
+    /// The entry with an empty value instead of a shared one.
+    pub fn outline(&self) -> RawEntry {
+        match &self.shared {
+            Some(value) => self.rest.outline(value.offset as usize, value.size as usize),
+            None => self.rest.clone(),
+        }
+    }
+
+    /// The entry that the SDK has sent or received.
+    ///
+    /// # Errors
+    /// A piece of its value cannot be read.
+    pub fn read(mut self, rows: &(impl Lookup + ?Sized)) -> Result<RawEntry, StoreError> {
+        if let Some(value) = self.shared {
+            self.rest.payload = splice_value(rows, &value, &self.rest.payload)?;
+        }
+        Ok(self.rest)
+    }
+}
+
+/// Reads all entries of a journal in order, without their shared values.
+///
+/// # Errors
+/// A row cannot be read.
+pub fn read_journal(
+    store: &dyn Store,
+    id: &InvocationId,
+    invocation: &Invocation,
+) -> Result<Vec<StoredEntry>, StoreError> {
+    let length = invocation.journal_length;
+    let mut entries = Vec::with_capacity(length as usize);
+    visit_journal(store, id, invocation, 0..length, &mut |it| entries.push(it))?;
+    Ok(entries)
+}
+
+/// The entries in a row of a journal.
+pub fn unpack_entries(id: &InvocationId, row: Bytes) -> Result<impl Iterator<Item = JournalEntry> + use<>, StoreError> {
+    let mut first: JournalEntry = decode_row("decode journal entry", id, row)?;
+    let packed = std::mem::take(&mut first.packed);
+    Ok(std::iter::once(first).chain(packed))
+}
+
+/// Passes the entries with these indexes to `visit`.
+pub(crate) fn visit_journal(
+    store: &dyn Store,
+    id: &InvocationId,
+    invocation: &Invocation,
+    indexes: Range<u32>,
+    visit: &mut dyn FnMut(StoredEntry),
+) -> Result<(), StoreError> {
+    let mut visit_row = |row: Bytes, indexes: Range<u32>| {
+        let entries = unpack_entries(id, row)?.take(indexes.end as usize);
+        entries.skip(indexes.start as usize).for_each(|entry| visit(entry.into()));
+        Ok(())
+    };
+    let later = later_rows(invocation);
+    if indexes.start < later.start
+        && let Some(row) = store.get(&keys::journal(id, 0))?
+    {
+        visit_row(row, indexes.clone())?;
+    }
+    let later = indexes.start.max(later.start)..indexes.end.min(later.end);
+    if later.is_empty() {
+        return Ok(());
+    }
+    let mut result = Ok(());
+    let (from, to) = (keys::journal(id, later.start), keys::journal(id, later.end));
+    store.scan(&from, &to, &mut |_, row| {
+        result = visit_row(row.clone(), 0..1);
+        match result {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(()),
+        }
+    })?;
+    result
+}
+
+/// The indexes of the rows of a journal.
+pub(crate) fn journal_rows(invocation: &Invocation) -> impl Iterator<Item = u32> + use<> {
+    (0..invocation.journal_length.min(1)).chain(later_rows(invocation))
+}
+
+/// Those after row 0.
+pub(crate) fn later_rows(invocation: &Invocation) -> Range<u32> {
+    let length = invocation.journal_length;
+    length.min(invocation.packed_entries + 1)..length
+}

@@ -1,0 +1,44 @@
+//! How far the invocations of earlier versions are in the [history](crate::deletion::tallies).
+
+use abide_types::InvocationId;
+
+use crate::keys::{self, Table};
+use crate::store::{Store, StoreError};
+
+/// Which invocations are in the index and the tallies. The first row of [`Table::Unfinished`] has this.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Indexed {
+    /// The version has no index.
+    None,
+    /// Those with lower ids.
+    Below(InvocationId),
+    All,
+}
+
+impl Indexed {
+    pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
+        match store.get(&keys::table_start(Table::Unfinished))? {
+            None => Ok(Self::None),
+            Some(row) if row.is_empty() => Ok(Self::All),
+            Some(row) => InvocationId::from_bytes(&row)
+                .map(Self::Below)
+                .ok_or_else(|| StoreError::contradiction("decode the progress of the index", &row)),
+        }
+    }
+
+    pub(crate) fn contains(self, id: &InvocationId) -> bool {
+        match self {
+            Self::None => false,
+            Self::Below(next) => *id < next,
+            Self::All => true,
+        }
+    }
+}
+
+/// Whether [`Table::Unfinished`] and the tallies have all invocations.
+///
+/// # Errors
+/// The row cannot be read.
+pub fn is_indexed(store: &dyn Store) -> Result<bool, StoreError> {
+    Ok(Indexed::read(store)? == Indexed::All)
+}

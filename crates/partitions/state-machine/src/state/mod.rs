@@ -1,0 +1,13 @@
+//! The state of objects and workflows, which outlives their invocations.
+//!
+//! | module | subject |
+//! | --- | --- |
+//! | `objects` | reading and changing a state, its size limit and its expiry; start here |
+//! | `rows` | how the entries of a state are stored |
+//! | `mutations` | changes by operators |
+//! | `promises` | the promises of workflows |
+
+pub(crate) mod mutations;
+pub(crate) mod objects;
+pub(crate) mod promises;
+pub(crate) mod rows;

@@ -1,0 +1,310 @@
+//! Changes the state of an object or workflow on behalf of an operator.
+//!
+//! A mutation replaces all entries of a key at once, or changes one of them, while no invocation
+//! holds the key. Otherwise it waits in the key's inbox, in order with the waiting invocations.
+
+use std::ops::ControlFlow;
+
+use abide_types::{Feature, HandlerKind, InvocationId, InvocationTarget, ServiceKind};
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
+
+use crate::action::OperateOutcome;
+use crate::apply::Transaction;
+use crate::keys;
+use crate::proto::{self, MutateEntry, MutateState, SharedValue, Status};
+use crate::state::rows::{StateValue, read_state, visit_state};
+use crate::store::StoreError;
+
+/// What an inbox value has instead of an id, for each kind of mutation.
+const STATE_TAG: [u8; InvocationId::LENGTH] = [0; InvocationId::LENGTH];
+const ENTRY_TAG: [u8; InvocationId::LENGTH] = [1; InvocationId::LENGTH];
+
+/// An entry of a key's inbox.
+pub(crate) enum Waiting {
+    Invocation(InvocationId),
+    Mutation(MutateState),
+    Entry(MutateEntry),
+}
+
+impl Waiting {
+    /// Decodes a value of [`keys::Table::Inbox`].
+    pub(crate) fn read(value: &Bytes) -> Option<Self> {
+        match value.len() {
+            0..InvocationId::LENGTH => None,
+            InvocationId::LENGTH => InvocationId::from_bytes(value).map(Self::Invocation),
+            _ if value.starts_with(&ENTRY_TAG) => {
+                MutateEntry::decode(value.slice(InvocationId::LENGTH..)).ok().map(Self::Entry)
+            }
+            _ => MutateState::decode(value.slice(InvocationId::LENGTH..)).ok().map(Self::Mutation),
+        }
+    }
+
+    /// The shared values that it refers to.
+    pub(crate) fn values(self) -> Vec<SharedValue> {
+        match self {
+            Self::Invocation(_) => Vec::new(),
+            Self::Mutation(it) => Vec::from_iter(it.entries.into_iter().filter_map(|it| it.shared_value)),
+            Self::Entry(change) => Vec::from_iter(change.shared_value),
+        }
+    }
+}
+
+/// The inbox value of a mutation. It is always longer than an id, which distinguishes the two.
+fn waiting_value(tag: &[u8], mutation: &impl prost::Message) -> Bytes {
+    let mut value = tag.to_vec();
+    // The value must be longer than an id. This holds because the service is never empty.
+    mutation.encode(&mut value).expect("encoding to a vector cannot fail");
+    value.into()
+}
+
+impl Transaction<'_> {
+    /// Replaces the state now, or queues the mutation if an invocation holds the key.
+    pub(crate) fn mutate_state(&mut self, mut mutation: MutateState) -> Result<(), StoreError> {
+        if mutation.service.is_empty() {
+            return Ok(());
+        }
+        // Only an inbox has references.
+        mutation.entries.iter_mut().for_each(|it| it.shared_value = None);
+        if let Some(scope) = &mutation.scope {
+            let flow = proto::ConcurrencyScope { scope: scope.clone(), limit_key: None };
+            mutation.service = keys::service_in(Some(&flow), &mutation.service).into_owned();
+        }
+        let (service, key) = (&mutation.service, &mutation.key);
+        match mutation.service_kind() {
+            proto::ServiceKind::Service => {}
+            kind if self.must_wait(kind, service, key)? => {
+                for entry in &mut mutation.entries {
+                    entry.shared_value = self.store_if_large(&mut entry.value);
+                }
+                self.enqueue_mutation(service, key, waiting_value(&STATE_TAG, &mutation));
+            }
+            _ => self.change_state(&mutation)?,
+        }
+        Ok(())
+    }
+
+    /// Changes an entry now (`Done`), or queues the change if an invocation holds the key
+    /// (`Appended`). `WrongState`: the entry has another version.
+    pub(crate) fn mutate_entry(&mut self, mut change: MutateEntry) -> Result<OperateOutcome, StoreError> {
+        // Only an inbox has references.
+        change.shared_value = None;
+        let (kind, service, key) = (change.service_kind(), &change.service, &change.key);
+        if !self.has(Feature::EntryChanges) || service.is_empty() || kind == proto::ServiceKind::Service {
+            return Ok(OperateOutcome::NotFound);
+        }
+        if let Some(outcome) = self.settled(&change)? {
+            return Ok(outcome);
+        }
+        if self.must_wait(kind, service, key)? {
+            change.shared_value = change.value.as_mut().and_then(|it| self.store_if_large(it));
+            self.enqueue_mutation(service, key, waiting_value(&ENTRY_TAG, &change));
+            return Ok(OperateOutcome::Appended);
+        }
+        self.change_entry(&change)?;
+        Ok(OperateOutcome::Done)
+    }
+
+    /// Whether an invocation holds the key. If so, the caller has to queue its mutation.
+    fn must_wait(&mut self, kind: proto::ServiceKind, service: &str, key: &str) -> Result<bool, StoreError> {
+        match kind {
+            proto::ServiceKind::Workflow => self.mark_running_workflow(service, key),
+            _ => Ok(self.store.get(&keys::lock(service, key))?.is_some()),
+        }
+    }
+
+    fn enqueue_mutation(&mut self, service: &str, key: &str, value: Bytes) {
+        let (lsn, index) = self.unique();
+        self.store.put(keys::inbox(service, key, lsn, index), value);
+    }
+
+    /// Whether the workflow is running. If so, marks its invocation, so that completing it applies
+    /// the mutation.
+    fn mark_running_workflow(&mut self, service: &str, key: &str) -> Result<bool, StoreError> {
+        let (scope, service) = keys::scope_and_service(service);
+        let run = InvocationTarget {
+            service: service.to_owned(),
+            key: Some(key.to_owned()),
+            handler: String::new(),
+            service_kind: ServiceKind::Workflow,
+            handler_kind: HandlerKind::Workflow,
+        };
+        let id = run.scoped_id(scope, None, 0);
+        let Some(mut run) = self.load(&id)? else {
+            return Ok(false);
+        };
+        if matches!(run.status(), Status::Completed | Status::Scheduled) {
+            return Ok(false);
+        }
+        if !run.mutations_wait {
+            run.mutations_wait = true;
+            self.store.put(keys::invocation(&id), run.encode_to_vec().into());
+        }
+        Ok(true)
+    }
+
+    /// Applies the mutations at the head of the key's inbox. Removes and returns the invocation
+    /// behind them, and its place: the end of its key in the inbox. All entries up to the place
+    /// `after` are known to be deleted.
+    pub(crate) fn next_in_inbox(
+        &mut self,
+        service: &str,
+        key: &str,
+        after: Option<&[u8]>,
+    ) -> Result<Option<(InvocationId, Bytes)>, StoreError> {
+        let prefix = keys::inbox_of(service, key);
+        let mut from = Bytes::from([&prefix[..], after.unwrap_or_default()].concat());
+        loop {
+            let mut first = None;
+            self.store.scan(&from, &keys::prefix_end(&prefix), &mut |key, value| {
+                first = Some((Bytes::copy_from_slice(key), value.clone()));
+                ControlFlow::Break(())
+            })?;
+            let Some((place, value)) = first else {
+                return Ok(None);
+            };
+            self.store.delete(place.clone());
+            let waiting = Waiting::read(&value);
+            match &waiting {
+                Some(Waiting::Mutation(mutation)) => self.change_state(mutation)?,
+                Some(Waiting::Entry(change)) if self.settled(change)?.is_none() => {
+                    self.change_entry(change)?;
+                }
+                Some(Waiting::Invocation(id)) => {
+                    return Ok(Some((*id, place.slice(prefix.len()..))));
+                }
+                Some(Waiting::Entry(_)) | None => {}
+            }
+            for value in waiting.into_iter().flat_map(Waiting::values) {
+                self.release(&value.root)?;
+            }
+            from = place;
+        }
+    }
+
+    fn change_state(&mut self, mutation: &MutateState) -> Result<(), StoreError> {
+        let prefix = keys::state_of(&mutation.service, &mutation.key);
+        if let Some(wanted) = &mutation.version {
+            let mut version = StateVersion::default();
+            visit_state(self.store, &prefix, &mut |name, value| {
+                let value = self.reads.allowing_values(|| value.into_bytes(self.store))?;
+                version.add(name, &value);
+                Ok(ControlFlow::Continue(()))
+            })?;
+            if version.finish() != *wanted {
+                return Ok(());
+            }
+        }
+        self.delete_prefix(&prefix)?;
+        for entry in &mutation.entries {
+            let row = keys::state(&mutation.service, &mutation.key, entry.key.as_bytes());
+            self.put_state(row, state_value(&entry.value, entry.shared_value.as_ref()))?;
+        }
+        if mutation.expires && self.has(Feature::StateLimits) && !mutation.entries.is_empty() {
+            self.put_state_use(&mutation.service, &mutation.key);
+        }
+        Ok(())
+    }
+
+    /// The outcome of a change whose entry has another version. A request that is repeated after a
+    /// change of leader finds its own value.
+    fn settled(&self, change: &MutateEntry) -> Result<Option<OperateOutcome>, StoreError> {
+        let Some(expected) = &change.version else {
+            return Ok(None);
+        };
+        let name = change.name.as_bytes();
+        let row = keys::state(&change.service, &change.key, name);
+        let current = self.reads.allowing_values(|| read_state(self.store, &row))?;
+        if entry_version(name, current.as_deref()) == *expected {
+            return Ok(None);
+        }
+        Ok(Some(if current == change.value { OperateOutcome::Done } else { OperateOutcome::WrongState }))
+    }
+
+    fn change_entry(&mut self, change: &MutateEntry) -> Result<(), StoreError> {
+        let row = keys::state(&change.service, &change.key, change.name.as_bytes());
+        let Some(value) = &change.value else {
+            return self.delete_state(row);
+        };
+        if change.expires {
+            self.put_state_use(&change.service, &change.key);
+        }
+        self.put_state(row, state_value(value, change.shared_value.as_ref()))
+    }
+}
+
+fn state_value(inline: &Bytes, shared: Option<&SharedValue>) -> StateValue {
+    shared.map_or_else(|| StateValue::Inline(inline.clone()), |it| StateValue::Shared(it.clone()))
+}
+
+/// The version of one entry, which is that of a state with no other one. Without a value, it is `none`.
+pub fn entry_version(name: &[u8], value: Option<&[u8]>) -> String {
+    let Some(value) = value else {
+        return "none".to_owned();
+    };
+    let mut version = StateVersion::default();
+    version.add(name, value);
+    version.finish()
+}
+
+/// Computes the version of a key's state: see `docs/interfaces/admin-api.md`, "Object state".
+/// `entries` must be sorted by key.
+pub fn state_version(entries: &[(Bytes, Bytes)]) -> String {
+    let mut version = StateVersion::default();
+    for (key, value) in entries {
+        version.add(key, value);
+    }
+    version.finish()
+}
+
+/// Computes the version of a key's state from one entry at a time, so that not all of them have to be in memory.
+#[derive(Default)]
+pub struct StateVersion {
+    digest: Sha256,
+    entries: u64,
+}
+
+impl StateVersion {
+    /// Adds the next entry, in the order of the keys.
+    pub fn add(&mut self, key: &[u8], value: &[u8]) {
+        self.digest.update(self.entries.to_be_bytes());
+        self.digest.update([1]);
+        self.digest.update(key);
+        self.digest.update([2]);
+        self.digest.update(value);
+        self.digest.update([3]);
+        self.entries += 1;
+    }
+
+    /// The version of a state with the added entries.
+    pub fn finish(self) -> String {
+        BASE64_URL_SAFE_NO_PAD.encode(self.digest.finalize())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_match_the_client_tools() {
+        assert_eq!(state_version(&[]), "47DEQpj8HBSa-_TImW-5JCeuQeRkm5NMpJWZG3hSuFU");
+        let entry = (Bytes::from_static(b"name"), Bytes::from_static(b"bob"));
+        assert_eq!(state_version(&[entry]), "tDqA04Lj3_qJ-PgNPTecXDGZgpwy6jm2Ni2BYqJIthM");
+    }
+
+    #[test]
+    fn decoding_does_not_panic_on_invalid_inbox_rows() {
+        for length in 0..60 {
+            let _ = Waiting::read(&vec![0xff; length].into());
+        }
+        let mutation = MutateState { service: "S".to_owned(), ..Default::default() };
+        let Some(Waiting::Mutation(read)) = Waiting::read(&waiting_value(&STATE_TAG, &mutation)) else {
+            panic!("expected a mutation");
+        };
+        assert_eq!(read, mutation);
+    }
+}

@@ -1,0 +1,108 @@
+//! The results of invocations and promises, which can refer to a [shared value](crate::values::references).
+//!
+//! A large result is stored once. Each waiter gets a reference, and only the leader reads the bytes, when they leave
+//! the node. Start at [`StoredOutcome`].
+
+use prost::Message as _;
+
+use crate::proto::{Failure, Invocation, Outcome, Promise, Response, SharedValue, outcome};
+use crate::store::{Lookup, StoreError};
+use crate::values::pieces::read_value;
+
+/// The bytes of a large failure's message that stay in its row, up to the last whole character. Incidents and schedules
+/// show less.
+pub const MESSAGE_BYTES_KEPT: usize = 2048;
+
+/// A result as a row has it.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct StoredOutcome {
+    /// The whole result, unless it is `shared`. In that case an empty success, or the beginning of the failure.
+    pub inline: Outcome,
+    /// The value of a large success, or an encoded large failure.
+    pub shared: Option<Box<SharedValue>>,
+}
+
+impl From<Outcome> for StoredOutcome {
+    fn from(inline: Outcome) -> Self {
+        Self { inline, shared: None }
+    }
+}
+
+impl StoredOutcome {
+    /// Whether it is a failure.
+    pub fn is_failure(&self) -> bool {
+        matches!(self.inline.outcome, Some(outcome::Outcome::Failure(_)))
+    }
+
+    /// The bytes that [`Self::read`] reads.
+    pub fn shared_size(&self) -> usize {
+        self.shared.as_ref().map_or(0, |it| it.size as usize)
+    }
+
+    /// The whole result.
+    ///
+    /// # Errors
+    /// A piece of the value cannot be read.
+    pub fn read(self, rows: &(impl Lookup + ?Sized)) -> Result<Outcome, StoreError> {
+        let Some(value) = self.shared else {
+            return Ok(self.inline);
+        };
+        let bytes = read_value(rows, &value)?;
+        let whole = match self.inline.outcome {
+            Some(outcome::Outcome::Failure(Failure { stacktrace, .. })) => {
+                let failure =
+                    Failure::decode(bytes).map_err(|_| StoreError::contradiction("decode a failure", &value.root))?;
+                outcome::Outcome::Failure(Failure { stacktrace, ..failure })
+            }
+            _ => outcome::Outcome::Success(bytes),
+        };
+        Ok(Outcome { outcome: Some(whole) })
+    }
+}
+
+/// A stored message with a result. The result is in two fields, because released versions have defined them one by one.
+pub trait HasOutcome {
+    /// The fields `outcome` and `shared_outcome`.
+    fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>);
+
+    /// Removes the result.
+    fn take_outcome(&mut self) -> Option<StoredOutcome> {
+        let (inline, shared) = self.outcome_fields();
+        Some(StoredOutcome { inline: inline.take()?, shared: shared.take() })
+    }
+
+    /// Replaces the result. The caller counts the references.
+    fn put_outcome(&mut self, outcome: StoredOutcome) {
+        let (inline, shared) = self.outcome_fields();
+        (*inline, *shared) = (Some(outcome.inline), outcome.shared);
+    }
+
+    /// Replaces a reference by the whole result.
+    ///
+    /// # Errors
+    /// A piece of the value cannot be read.
+    fn read_outcome(&mut self, rows: &(impl Lookup + ?Sized)) -> Result<(), StoreError> {
+        if let Some(outcome) = self.take_outcome() {
+            self.put_outcome(outcome.read(rows)?.into());
+        }
+        Ok(())
+    }
+}
+
+impl HasOutcome for Invocation {
+    fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>) {
+        (&mut self.outcome, &mut self.shared_outcome)
+    }
+}
+
+impl HasOutcome for Promise {
+    fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>) {
+        (&mut self.outcome, &mut self.shared_outcome)
+    }
+}
+
+impl HasOutcome for Response {
+    fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>) {
+        (&mut self.outcome, &mut self.shared_outcome)
+    }
+}
