@@ -50,9 +50,9 @@ features! {
     /// Rules can limit invocations without a scope. Rows contain what the leader needs
     /// for this, and `waits` applies to these invocations too.
     Rules = Version(5),
-    /// Retention is measured by `Batch.expiry`, schedules can be rewound, and expired
-    /// state is deleted before a handler can read it.
-    Expiry = Version(6),
+    /// A wrong clock deletes nothing early: retention is measured by `Batch.expiry`, and schedules can be rewound.
+    /// Expired state is deleted before a handler can read it.
+    WrongClocks = Version(6),
     /// A backfill waits for earlier ones instead of replacing them.
     BackfillQueue = Version(6),
     /// The leases of the keeper are stored with the term.
@@ -67,9 +67,17 @@ features! {
     OrderedIds = Version(6),
     /// Invocations can be moved without being resumed.
     Moves = Version(6),
-    /// Each run of an id has its own seed and awakeables, a cancellation arrives once, and rows keep
-    /// failed attempts and what a handler awaits.
-    Safeguards = Version(7),
+    /// Two invocations that have the same id one after the other get different random seeds and awakeables. A schedule
+    /// that names a workflow which has already run receives the result of that run.
+    DistinctRuns = Version(7),
+    /// A cancellation reaches a handler once, also if it arrives both directly and through a caller.
+    SingleCancellation = Version(7),
+    /// The row of an invocation keeps its failed attempts, so that a new leader continues the retry policy.
+    StoredRetries = Version(7),
+    /// The row of an invocation keeps what its handler awaits, also while the invocation is paused.
+    StoredAwaits = Version(7),
+    /// The row of an invocation shows that it was restarted, so that it leaves its incident.
+    MarkedRestarts = Version(7),
     /// Operators can change one entry of a state.
     EntryChanges = Version(7),
     /// Completed invocations are counted in rows, and indexed by the time when they expire.

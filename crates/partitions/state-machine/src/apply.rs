@@ -348,12 +348,12 @@ impl Transaction<'_> {
 
     /// The time by which retention is measured. Earlier than `at` while the clock is in doubt.
     pub(crate) fn expiry(&self) -> Timestamp {
-        self.expiry.filter(|_| self.has(Feature::Expiry)).unwrap_or(self.at)
+        self.expiry.filter(|_| self.has(Feature::WrongClocks)).unwrap_or(self.at)
     }
 
     /// When the retention of what is written now starts, if that is after `at` because the clock is in doubt.
     pub(crate) fn latest(&self) -> Option<Timestamp> {
-        self.latest.filter(|_| self.has(Feature::Expiry))
+        self.latest.filter(|_| self.has(Feature::WrongClocks))
     }
 
     /// Returns a number that is unique within this partition, except among rows that a recovery of

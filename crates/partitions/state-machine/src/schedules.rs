@@ -154,7 +154,7 @@ impl Transaction<'_> {
         if schedule.position != step.position || schedule.paused {
             return Ok(());
         }
-        if step.rewinds && self.has(Feature::Expiry) {
+        if step.rewinds && self.has(Feature::WrongClocks) {
             schedule.rewind(step.done_until);
         }
         schedule.done_until = step.done_until.max(schedule.done_until);

@@ -204,7 +204,7 @@ impl Settings {
 
     /// Whether a new leader continues the counts and the back-offs of all invocations.
     pub(super) fn stores_failures(&self) -> bool {
-        self.old_version.is_none_or(|version| Feature::Safeguards.is_in(version))
+        self.old_version.is_none_or(|version| Feature::StoredRetries.is_in(version))
     }
 
     /// How long records are kept after a snapshot. The delay is only for replicas that are left behind.

@@ -121,7 +121,7 @@ impl Transaction<'_> {
     /// Deletes the state and promises of a workflow. What follows belongs to its next run.
     pub(crate) fn expire_workflow(&mut self, timer: TimerKey, mut invocation: Invocation) -> Result<(), StoreError> {
         // If the clock is in doubt, the rows remain until the invocation is purged.
-        let is_early = self.has(Feature::Expiry) && self.expiry() < timer.due;
+        let is_early = self.has(Feature::WrongClocks) && self.expiry() < timer.due;
         if invocation.status() != Status::Completed || is_early {
             return Ok(());
         }

@@ -88,7 +88,7 @@ impl Transaction<'_> {
         let Some(deferred) = &mut invocation.deferred else {
             return Ok(None);
         };
-        if deferred.attempts.is_some() && self.has(Feature::Safeguards) {
+        if deferred.attempts.is_some() && self.has(Feature::StoredRetries) {
             invocation.retry =
                 Some(Box::new(proto::Retry { attempts: deferred.attempts.take(), ..Default::default() }));
         }

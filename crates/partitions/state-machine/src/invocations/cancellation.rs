@@ -82,7 +82,7 @@ impl Transaction<'_> {
             return Ok(OperateOutcome::NotFound);
         };
         let is_completed = invocation.status() == Status::Completed;
-        let was_cancelled = invocation.cancelled && self.has(Feature::Safeguards);
+        let was_cancelled = invocation.cancelled && self.has(Feature::SingleCancellation);
         // In a bulk cancellation, its caller can have been faster.
         if has_request(&invocation, &request) || is_completed && was_cancelled && origin == Origin::Bulk {
             return Ok(if is_completed { OperateOutcome::Done } else { OperateOutcome::Appended });
@@ -107,7 +107,7 @@ impl Transaction<'_> {
         if self.has_not_started(&invocation, waits) {
             return self.end_unstarted(id, invocation);
         }
-        invocation.cancelled_directly |= (is_named || origin == Origin::Bulk) && self.has(Feature::Safeguards);
+        invocation.cancelled_directly |= (is_named || origin == Origin::Bulk) && self.has(Feature::SingleCancellation);
         if is_delivered {
             invocation.cancelled = self.has(Feature::Rules);
             if let Some(retry) = &mut invocation.retry {
@@ -132,7 +132,7 @@ impl Transaction<'_> {
     }
 
     fn end_unstarted(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<OperateOutcome, StoreError> {
-        invocation.cancelled |= self.has(Feature::Safeguards);
+        invocation.cancelled |= self.has(Feature::SingleCancellation);
         disable_retention(&mut invocation);
         self.complete(id, invocation, proto::Outcome::failed(409, "canceled"))?;
         Ok(OperateOutcome::Done)
@@ -147,7 +147,8 @@ impl Transaction<'_> {
         caller: &Bytes,
     ) -> Result<OperateOutcome, StoreError> {
         // The id in the caller's journal can belong to a later run by now.
-        let is_meant = |row: &Invocation| caller.is_empty() || !self.has(Feature::Safeguards) || works_for(row, caller);
+        let is_meant =
+            |row: &Invocation| caller.is_empty() || !self.has(Feature::SingleCancellation) || works_for(row, caller);
         let Some(mut invocation) = self.load_retained(id)?.filter(is_meant) else {
             return Ok(OperateOutcome::NotFound);
         };
@@ -206,7 +207,7 @@ impl Transaction<'_> {
             let kill = proto::Operate {
                 id: Bytes::from(callee),
                 operation: Operation::Kill as i32,
-                caller: if self.has(Feature::Safeguards) { Bytes::from(id) } else { Bytes::new() },
+                caller: if self.has(Feature::SingleCancellation) { Bytes::from(id) } else { Bytes::new() },
                 ..Default::default()
             };
             self.send(&callee, proto::message::Kind::Operate(kill));

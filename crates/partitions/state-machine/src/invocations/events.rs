@@ -72,7 +72,7 @@ impl Transaction<'_> {
         if let Some(kind) = record.event.and_then(|event| event.kind) {
             self.append_event(&id, &mut invocation, kind)?;
         }
-        if let Some(retry) = record.retry.filter(|_| self.has(Feature::Safeguards)) {
+        if let Some(retry) = record.retry.filter(|_| self.has(Feature::StoredRetries)) {
             self.back_off(&id, &mut invocation, retry)?;
         }
         self.save_unmodified(&id, &invocation);

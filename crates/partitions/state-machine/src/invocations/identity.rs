@@ -12,7 +12,7 @@ use crate::proto::{HandlerKind, Invocation};
 impl Transaction<'_> {
     /// Sets the random seed and the tag of a new invocation. The seed is never 0, which older SDKs read as absent.
     pub(crate) fn identify(&self, id: &InvocationId, invocation: &mut Invocation) {
-        if !self.has(Feature::Safeguards) {
+        if !self.has(Feature::DistinctRuns) {
             invocation.random_seed = seed_of_id(id, self.term.version).max(1);
             return;
         }

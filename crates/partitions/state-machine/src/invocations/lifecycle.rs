@@ -214,7 +214,7 @@ impl Transaction<'_> {
         if let Some(sink) = invoke.sink {
             let is_run = invoke.target.as_ref().is_some_and(|target| target.handler_kind() == proto::HandlerKind::Run);
             // A schedule asks for the result of a nominal time, also if that has run before.
-            let is_schedule = sink.kind() == proto::SinkKind::Schedule && self.has(Feature::Safeguards);
+            let is_schedule = sink.kind() == proto::SinkKind::Schedule && self.has(Feature::DistinctRuns);
             if is_run && !is_schedule {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
                 self.respond(sink, Some(proto::Outcome::failed(code, message).into()))?;

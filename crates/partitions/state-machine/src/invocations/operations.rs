@@ -115,7 +115,7 @@ impl Transaction<'_> {
             Status::Scheduled | Status::Inboxed => Ok(OperateOutcome::WrongState),
             Status::Paused => Ok(OperateOutcome::Done),
             Status::Invoked | Status::Suspended => {
-                if !self.has(Feature::Safeguards) {
+                if !self.has(Feature::StoredAwaits) {
                     invocation.awaiting = Bytes::new();
                 } else if invocation.status() == Status::Invoked {
                     invocation.awaiting = pause.awaiting;

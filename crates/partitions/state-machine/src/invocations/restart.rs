@@ -67,7 +67,7 @@ impl Transaction<'_> {
         if let Some(awakeable) = answers.unclear.filter(|_| !restart.force) {
             return Ok(RestartOutcome::UnclearAnswer(awakeable));
         }
-        if self.has(Feature::Safeguards) && !old.is_restarted {
+        if self.has(Feature::MarkedRestarts) && !old.is_restarted {
             // It leaves its incident, so that a second repair does not repeat it.
             self.uncount(id, &old)?;
             old.is_restarted = true;

@@ -98,7 +98,7 @@ impl Transaction<'_> {
                 Some(Kind::ExpireState(used_before)) => {
                     self.expire_state_of(&id, &invocation, used_before)?;
                 }
-                Some(Kind::AwaitsAwakeable(index)) if self.has(Feature::Safeguards) => {
+                Some(Kind::AwaitsAwakeable(index)) if self.has(Feature::StoredAwaits) => {
                     invocation.last_awakeable = invocation.last_awakeable.max(index);
                 }
                 Some(Kind::AwaitsAwakeable(_)) | None => {}
@@ -323,7 +323,8 @@ impl Transaction<'_> {
         result: SignalResult,
     ) {
         use proto::signal::Signal;
-        let is_inherited = signal == NotificationId::CANCEL && sender.cancelled && self.has(Feature::Safeguards);
+        let is_inherited =
+            signal == NotificationId::CANCEL && sender.cancelled && self.has(Feature::SingleCancellation);
         let bulk_sender = if is_inherited && sender.interruption() == Interruption::InBulk {
             Bytes::from(sender_id)
         } else {

@@ -110,7 +110,7 @@ impl Transaction<'_> {
         replayed: u32,
     ) -> Result<(), StoreError> {
         invocation.awaiting = awaiting.clone();
-        if self.has(Feature::Safeguards) {
+        if self.has(Feature::StoredAwaits) {
             invocation.replayed = replayed;
             let last = Await::decode(awaiting.clone()).map_or(0, |tree| tree.last_awakeable());
             invocation.last_awakeable = invocation.last_awakeable.max(last);
@@ -184,7 +184,7 @@ impl Transaction<'_> {
             return Ok(());
         };
         let is_for_other_run =
-            name.awakeable().is_some() && signal.run != invocation.run && self.has(Feature::Safeguards);
+            name.awakeable().is_some() && signal.run != invocation.run && self.has(Feature::DistinctRuns);
         if invocation.status() == Status::Completed
             || is_for_other_run
             || !remember_request(&mut invocation, signal.request_id)

@@ -150,7 +150,7 @@ impl Transaction<'_> {
         invocation: &Invocation,
         used_before: u64,
     ) -> Result<(), StoreError> {
-        if self.has(Feature::Expiry)
+        if self.has(Feature::WrongClocks)
             && has_expired_state(self.store, id, invocation, Timestamp(used_before))?
             && let Some(object) = object(invocation)
         {

@@ -139,7 +139,7 @@ fn note_wait(running: &mut Running, tree: Await, version: u32) -> Option<state::
     // A copy, which does not keep the buffer of the connection.
     running.awaiting = Bytes::copy_from_slice(tree.bytes());
     let last = tree.last_awakeable();
-    if last <= running.last_awakeable || !Feature::Safeguards.is_in(version) {
+    if last <= running.last_awakeable || !Feature::StoredAwaits.is_in(version) {
         return None;
     }
     running.last_awakeable = last;
@@ -201,7 +201,7 @@ fn on_failure(
             }
             // Otherwise the attempt does not count, and the next leader may be able to reach the deployment at once.
             let has_run = !matches!(failure.retry, Retry::NotStarted | Retry::Resend);
-            let delay = (has_run && Feature::Safeguards.is_in(partition.version)).then_some(delay);
+            let delay = (has_run && Feature::StoredRetries.is_in(partition.version)).then_some(delay);
             return record_retry(partition, attempts, id, (!is_repeated).then_some(stored), delay);
         }
         Next::Pause => Kind::Pause(state::Pause {

@@ -24,7 +24,7 @@ pub(super) fn shorten_failure(failure: &mut AttemptFailure) {
 pub(super) fn stored_failure(failure: &AttemptFailure, version: u32) -> state::AttemptFailure {
     let related = &failure.related;
     let has_related = related.index.is_some() || related.name.is_some() || related.ty.is_some();
-    let deployment = failure.deployment.filter(|_| Feature::Safeguards.is_in(version));
+    let deployment = failure.deployment.filter(|_| Feature::StoredRetries.is_in(version));
     state::AttemptFailure {
         failure: Some(failure.failure.clone().into()),
         documented_code: failure.code.unwrap_or_default().to_owned(),

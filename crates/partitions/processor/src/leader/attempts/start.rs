@@ -190,7 +190,7 @@ fn expire_state_first(
     row: &state::Invocation,
     target: &InvocationTarget,
 ) -> Result<bool, StoreError> {
-    if target.key.is_none() || !Feature::Expiry.is_in(partition.version) {
+    if target.key.is_none() || !Feature::WrongClocks.is_in(partition.version) {
         return Ok(false);
     }
     let expiry =
