@@ -9,11 +9,11 @@ fn main() -> io::Result<()> {
     config.bytes(["."]);
     // What few invocations have must not make every command and message larger.
     for rare in [
-        "Invoke.flow",
+        "Invoke.concurrency_scope",
         "Invoke.trace",
         "Invoke.invoked_by_target",
         "Invoke.producer",
-        "Invocation.flow",
+        "Invocation.concurrency_scope",
         "Invocation.trace",
         "Invocation.invoked_by_target",
         "Invocation.last_failure",

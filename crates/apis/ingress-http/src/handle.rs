@@ -27,18 +27,18 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 pub(crate) use self::streams::Port;
 use crate::admission::{Admission, Kind, Place, parties_of, parties_of_id};
-use crate::demand::Demand;
 use crate::error::{Attempted, IngressError};
 use crate::grants::Grants;
+use crate::ingress_rates::IngressRates;
 use crate::metrics::{Metrics, RequestOutcome, Series};
 use crate::options::IngressOptions;
 use crate::overloads::Overloads;
+use crate::partition_rotation::PartitionRotation;
 use crate::path::{self, Mode, NamedHandler, ReadMode};
 use crate::plan::{self, Arrival, Callee, Operation};
 use crate::registry::{self, Registry};
 use crate::response::{self, Response};
 use crate::status::NodeStatus;
-use crate::turns::Turns;
 use crate::{cors, trace};
 
 /// The state that all requests share.
@@ -46,8 +46,8 @@ pub(crate) struct IngressService {
     pub(crate) options: IngressOptions,
     pub(crate) metrics: Metrics,
     partitions: PartitionClient,
-    turns: Turns,
-    demand: Arc<Demand>,
+    rotation: PartitionRotation,
+    ingress_rates: Arc<IngressRates>,
     instances: InstanceDirectory,
     streams: Streams,
     schema: watch::Receiver<Arc<Schema>>,
@@ -94,8 +94,8 @@ impl IngressService {
         let permits = options.concurrent_requests_max.map(|max| Semaphore::new(max.get().min(Semaphore::MAX_PERMITS)));
         let width = options.turn_width;
         Self {
-            turns: Turns::new(partitions.leaders(), partitions.partition_count(), width),
-            demand: Demand::new(partitions.fabric()),
+            rotation: PartitionRotation::new(partitions.leaders(), partitions.partition_count(), width),
+            ingress_rates: IngressRates::new(partitions.fabric()),
             streams: Streams::new(partitions.clone(), Arc::clone(options.secret_headers.sealer()), budget.clone()),
             admission: Admission::new(options.connections.connections.clone(), options.waiting_streams_max),
             overloads: Overloads::default(),
@@ -378,8 +378,8 @@ impl IngressService {
         let mut arrival = arrival(version);
         if callee.has_any_partition() {
             let service = &callee.handler.service;
-            let choose = |nodes: &[_]| self.demand.choose(nodes, self.partitions.fabric());
-            arrival.unique = self.turns.steer(service, arrival, version, choose);
+            let choose = |nodes: &[_]| self.ingress_rates.choose(nodes, self.partitions.fabric());
+            arrival.unique = self.rotation.steer(service, arrival, version, choose);
         }
         let mut invocation = plan::new_invocation(callee, parts, body, arrival, keys)?;
         invocation.client = sender.client().map(str::to_owned);

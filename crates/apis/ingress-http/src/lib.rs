@@ -11,16 +11,17 @@
 
 mod admission;
 mod cors;
-mod demand;
 mod error;
 #[cfg(test)]
 mod fixture;
 mod grants;
 mod handle;
+mod ingress_rates;
 mod instance_bodies;
 mod metrics;
 mod options;
 mod overloads;
+mod partition_rotation;
 mod path;
 mod plan;
 mod query;
@@ -31,7 +32,6 @@ mod serve;
 mod status;
 mod subscribe;
 mod trace;
-mod turns;
 
 pub use options::IngressOptions;
 pub use rate::{RateLimiter, RateOptions};

@@ -1,6 +1,6 @@
 //! Limits the rate of requests, in total and for each client. Start at [`RateLimiter::admit`].
 //!
-//! Each rate has a [`Bucket`]. A client that has been silent for the duration of the burst needs no memory.
+//! Each rate has a [`TokenBucket`]. A client that has been silent for the duration of the burst needs no memory.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_pacing::{Bucket, Pace};
+use abide_pacing::{RefillRate, TokenBucket};
 use parking_lot::Mutex;
 
 /// Clients with a limit of their own. If more send requests at the same time, the others share one.
@@ -46,15 +46,15 @@ pub struct RateLimiter {
 }
 
 struct Buckets {
-    total: Option<Bucket>,
+    total: Option<TokenBucket>,
     clients: Option<Clients>,
 }
 
 struct Clients {
-    pace: Pace,
-    known: HashMap<IpAddr, Bucket>,
+    refill: RefillRate,
+    known: HashMap<IpAddr, TokenBucket>,
     /// Of all clients without an entry, while the table is full.
-    others: Bucket,
+    others: TokenBucket,
     /// When to look for silent clients again, and the time between two searches.
     next_cleanup: Instant,
     cleanup_interval: Duration,
@@ -86,13 +86,13 @@ impl RateLimiter {
 
 impl Buckets {
     fn new(options: RateOptions, now: Instant) -> Self {
-        let pace = |rate: NonZeroU32| Pace::new(Duration::from_secs(1) / rate.get(), options.burst);
+        let refill = |rate: NonZeroU32| RefillRate::new(Duration::from_secs(1) / rate.get(), options.burst);
         Self {
-            total: options.total.map(|rate| Bucket::full(pace(rate), now)),
-            clients: options.per_client.map(pace).map(|pace| Clients {
-                pace,
+            total: options.total.map(|rate| TokenBucket::full(refill(rate), now)),
+            clients: options.per_client.map(refill).map(|refill| Clients {
+                refill,
                 known: HashMap::new(),
-                others: Bucket::full(pace, now),
+                others: TokenBucket::full(refill, now),
                 next_cleanup: now,
                 cleanup_interval: options.burst,
             }),
@@ -117,7 +117,7 @@ impl Buckets {
 }
 
 impl Clients {
-    fn bucket(&mut self, client: IpAddr, now: Instant) -> &mut Bucket {
+    fn bucket(&mut self, client: IpAddr, now: Instant) -> &mut TokenBucket {
         if CLIENTS_MAX <= self.known.len() && self.next_cleanup <= now {
             self.known.retain(|_, bucket| now < bucket.full_at());
             self.next_cleanup = now + self.cleanup_interval;
@@ -126,7 +126,7 @@ impl Clients {
             return &mut self.others;
         }
         let entry = self.known.entry(client);
-        entry.or_insert_with(|| Bucket::full(self.pace, now))
+        entry.or_insert_with(|| TokenBucket::full(self.refill, now))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Limits how often something starts, with one point in time instead of a list of starts.
 //!
-//! This is the generic cell rate algorithm: each start moves [`Bucket::full_at`] by one interval, and a start may come
+//! This is the generic cell rate algorithm: each start moves [`TokenBucket::full_at`] by one interval, and a start may come
 //! up to the burst before that time. In any period, at most the starts of one burst come on top of the rate. It needs
 //! no timers.
 
@@ -11,13 +11,13 @@ use abide_clock::Instant;
 
 /// A rate and its burst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Pace {
+pub struct RefillRate {
     interval: Duration,
     /// The starts of this time can come at once. At least one interval.
     burst: Duration,
 }
 
-impl Pace {
+impl RefillRate {
     /// One start per `interval`. The starts of `burst` can come at once, and at least one.
     pub fn new(interval: Duration, burst: Duration) -> Self {
         let interval = interval.max(Duration::from_nanos(1));
@@ -39,26 +39,26 @@ impl Pace {
 
 /// The starts that a rate allows.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Bucket {
-    pace: Pace,
+pub struct TokenBucket {
+    refill: RefillRate,
     /// When the next start is due if starts are evenly spaced. In the past if the full burst is available.
     next: Instant,
 }
 
-impl Bucket {
+impl TokenBucket {
     /// A bucket without starts at `at`. It fills from then on.
-    pub fn empty(pace: Pace, at: Instant) -> Self {
-        Self::full(pace, at + pace.burst)
+    pub fn empty(refill: RefillRate, at: Instant) -> Self {
+        Self::full(refill, at + refill.burst)
     }
 
     /// A bucket with the whole burst at `at`.
-    pub fn full(pace: Pace, at: Instant) -> Self {
-        Self { pace, next: at }
+    pub fn full(refill: RefillRate, at: Instant) -> Self {
+        Self { refill, next: at }
     }
 
     /// When the next start is possible.
     pub fn opens_at(&self) -> Instant {
-        let early = self.pace.burst - self.pace.interval;
+        let early = self.refill.burst - self.refill.interval;
         self.next.checked_sub(early).unwrap_or(self.next)
     }
 
@@ -68,14 +68,14 @@ impl Bucket {
         if now < opens_at {
             return 0;
         }
-        let more = (now - opens_at).as_nanos() / self.pace.interval.as_nanos();
+        let more = (now - opens_at).as_nanos() / self.refill.interval.as_nanos();
         let more = u32::try_from(more).unwrap_or(u32::MAX);
-        more.saturating_add(1).min(self.pace.starts())
+        more.saturating_add(1).min(self.refill.starts())
     }
 
     /// When `starts` starts have become possible, if each is used at once.
     pub fn available_at(&self, starts: u32) -> Instant {
-        self.opens_at() + self.pace.interval * starts.saturating_sub(1)
+        self.opens_at() + self.refill.interval * starts.saturating_sub(1)
     }
 
     /// When the full burst is available. From then on, a [full](Self::full) bucket can replace this one.
@@ -91,24 +91,24 @@ impl Bucket {
 
     /// Counts a start. The caller has checked that it is possible.
     pub fn take(&mut self, now: Instant) {
-        self.next = self.next.max(now) + self.pace.interval;
+        self.next = self.next.max(now) + self.refill.interval;
     }
 
     /// Takes back the last start, which did not happen.
     pub fn give_back(&mut self) {
-        let earlier = self.next.checked_sub(self.pace.interval);
+        let earlier = self.next.checked_sub(self.refill.interval);
         self.next = earlier.unwrap_or(self.next);
     }
 
     /// Continues with another rate. What is available stays available, up to the new burst.
     #[must_use]
-    pub fn adjusted(&self, pace: Pace, now: Instant) -> Self {
+    pub fn adjusted(&self, refill: RefillRate, now: Instant) -> Self {
         let missing = self.next.saturating_duration_since(now).as_nanos();
-        let missing = missing.div_ceil(self.pace.interval.as_nanos());
+        let missing = missing.div_ceil(self.refill.interval.as_nanos());
         let missing = u32::try_from(missing).unwrap_or(u32::MAX);
-        let available = self.pace.starts().saturating_sub(missing);
-        let early = pace.interval * available.min(pace.starts());
-        Self::full(pace, now + (pace.burst - early))
+        let available = self.refill.starts().saturating_sub(missing);
+        let early = refill.interval * available.min(refill.starts());
+        Self::full(refill, now + (refill.burst - early))
     }
 }
 
@@ -119,13 +119,13 @@ mod tests {
 
     use super::*;
 
-    fn pace(per_second: u32, burst: u32) -> Pace {
+    fn refill(per_second: u32, burst: u32) -> RefillRate {
         let interval = Duration::from_secs(1) / per_second;
-        Pace::with_starts(interval, NonZeroU32::new(burst).unwrap())
+        RefillRate::with_starts(interval, NonZeroU32::new(burst).unwrap())
     }
 
     /// The starts until `end`, if as many as possible start, each up to `late` milliseconds after it could.
-    fn starts(bucket: &mut Bucket, begin: Instant, end: Duration, late: &[u64]) -> Vec<Duration> {
+    fn starts(bucket: &mut TokenBucket, begin: Instant, end: Duration, late: &[u64]) -> Vec<Duration> {
         let mut now = begin;
         let mut starts = Vec::new();
         for late in late.iter().cycle() {
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_quiet_time_allows_a_burst() {
         let now = abide_clock::now();
-        let mut bucket = Bucket::empty(pace(10, 3), now);
+        let mut bucket = TokenBucket::empty(refill(10, 3), now);
         let begun = now + Duration::from_secs(5);
         let starts = starts(&mut bucket, begun, Duration::from_millis(250), &[0]);
         let millis: Vec<u128> = starts.iter().map(Duration::as_millis).collect();
@@ -152,12 +152,12 @@ mod tests {
     #[test]
     fn a_new_rate_keeps_what_was_used() {
         let now = abide_clock::now();
-        let mut bucket = Bucket::empty(pace(1, 4), now);
+        let mut bucket = TokenBucket::empty(refill(1, 4), now);
         let now = now + Duration::from_secs(60);
         for _ in 0..3 {
             bucket.take(now);
         }
-        let mut faster = bucket.adjusted(pace(10, 9), now);
+        let mut faster = bucket.adjusted(refill(10, 9), now);
         let starts = starts(&mut faster, now, Duration::from_millis(250), &[0]);
         let millis: Vec<u128> = starts.iter().map(Duration::as_millis).collect();
         assert_eq!(millis, [0, 100, 200]);
@@ -168,7 +168,7 @@ mod tests {
         #[test]
         fn the_rate_is_never_exceeded_and_used(late in prop::collection::vec(0..40u64, 1..20)) {
             let now = abide_clock::now();
-            let mut bucket = Bucket::empty(pace(100, 10), now);
+            let mut bucket = TokenBucket::empty(refill(100, 10), now);
             let starts = starts(&mut bucket, now, Duration::from_secs(10), &late);
             prop_assert!(starts.len() >= 985, "{}", starts.len());
             for (index, start) in starts.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Spreads work over time: [`Backoff`] spaces retries, [`Bucket`] limits rates of starts, and [`Bandwidth`] those of
+//! Spreads work over time: [`Backoff`] spaces retries, [`TokenBucket`] limits rates of starts, and [`Bandwidth`] those of
 //! bytes.
 
 mod backoff;
@@ -7,4 +7,4 @@ mod bucket;
 
 pub use self::backoff::{Backoff, jittered};
 pub use self::bandwidth::Bandwidth;
-pub use self::bucket::{Bucket, Pace};
+pub use self::bucket::{RefillRate, TokenBucket};

@@ -18,7 +18,7 @@ pub enum Service {
     /// The figures of handlers.
     Figures = 4,
     /// The counts of ingresses.
-    Demand = 5,
+    IngressRates = 5,
 }
 
 /// The highest service number plus one.

@@ -76,7 +76,7 @@ impl Scrubber {
         self.repair.add(others).await;
         for file in files {
             // The damage is known to exist, so finding all of it is urgent.
-            self.check_file(file, Pace::Fast).await;
+            self.check_file(file, ReadSpeed::Fast).await;
         }
         if !self.repair.is_done() {
             self.repair.restore().await;
@@ -88,7 +88,7 @@ impl Scrubber {
     pub async fn check_all(&mut self) {
         let files = self.sealed_files().into_iter().chain(self.current_file());
         for file in files {
-            self.check_file(file, Pace::Slow).await;
+            self.check_file(file, ReadSpeed::Slow).await;
             self.look_if_due().await;
         }
         for stretch in self.in_database() {
@@ -123,9 +123,9 @@ impl Scrubber {
         resized.map(|(file, _)| *file).collect()
     }
 
-    async fn check_file(&mut self, file: u32, pace: Pace) {
+    async fn check_file(&mut self, file: u32, speed: ReadSpeed) {
         if self.current_file() == Some(file) {
-            if self.has_intact_frames(file, pace).await {
+            if self.has_intact_frames(file, speed).await {
                 return;
             }
             tracing::error!(file, "the current file of the log journal is damaged; continuing in another one");
@@ -141,7 +141,7 @@ impl Scrubber {
                 spans.flat_map(|it| server.reader.retained.verify(it)).collect()
             };
             found.extend(self.server.blocking(verify).await.unwrap_or_default());
-            self.pay(span.bytes().end - span.bytes().start, pace).await;
+            self.pay(span.bytes().end - span.bytes().start, speed).await;
         }
         if !found.is_empty() && self.repair.add(found).await {
             let mut sealed = self.server.reader.retained.sealed.lock();
@@ -153,7 +153,7 @@ impl Scrubber {
     }
 
     /// Whether a start could read the file that is being written. The check ends early when the writer leaves the file.
-    async fn has_intact_frames(&self, file: u32, pace: Pace) -> bool {
+    async fn has_intact_frames(&self, file: u32, speed: ReadSpeed) -> bool {
         let begin = move |server: &LogServer| {
             let retained = &server.reader.retained;
             let (_, end) = retained.unsealed.lock().last_frame?;
@@ -174,7 +174,7 @@ impl Scrubber {
             };
             let stepped = self.server.blocking(step).await;
             if let Some(Some((_, bytes))) = &stepped {
-                self.pay(*bytes, pace).await;
+                self.pay(*bytes, speed).await;
             }
             state = stepped.map(|stepped| stepped.map(|(check, _)| check));
         }
@@ -190,7 +190,7 @@ impl Scrubber {
                 self.repair.add(vec![Stretch::of(needed.segment, from)]).await;
             }
             stretch.records.start = from.advance(count.max(1));
-            self.pay(bytes as u64, Pace::Slow).await;
+            self.pay(bytes as u64, ReadSpeed::Slow).await;
             self.look_if_due().await;
         }
     }
@@ -241,11 +241,11 @@ impl Scrubber {
     }
 
     /// Waits as long as a read of `bytes` may take.
-    async fn pay(&self, bytes: u64, pace: Pace) {
+    async fn pay(&self, bytes: u64, speed: ReadSpeed) {
         self.server.metrics.checked_bytes.increment(bytes);
-        let rate = match pace {
-            Pace::Slow => BYTES_PER_SECOND,
-            Pace::Fast => 8 * BYTES_PER_SECOND,
+        let rate = match speed {
+            ReadSpeed::Slow => BYTES_PER_SECOND,
+            ReadSpeed::Fast => 8 * BYTES_PER_SECOND,
         };
         sleep(Duration::from_micros(bytes.max(READ_BYTES_MIN) * 1_000_000 / rate)).await;
     }
@@ -253,7 +253,7 @@ impl Scrubber {
 
 /// How fast a file is read.
 #[derive(Clone, Copy)]
-enum Pace {
+enum ReadSpeed {
     Slow,
     /// Eight times as fast, for a file that is suspected of damage.
     Fast,

@@ -47,11 +47,11 @@ pub(crate) struct Driver {
     log_epochs: LogEpochs,
     elections: Elections,
     /// Set while this node is the leader of the metadata plane.
-    term: Option<Term>,
+    leader_state: Option<LeaderState>,
 }
 
 /// The state of a leader.
-struct Term {
+struct LeaderState {
     /// When it began, or when the last node of a new cluster joined or connected.
     since: Instant,
     /// The number of such events.
@@ -82,7 +82,7 @@ impl Driver {
             moves: Moves::default(),
             log_epochs: LogEpochs::default(),
             elections: Elections::default(),
-            term: None,
+            leader_state: None,
         }
     }
 
@@ -108,9 +108,9 @@ impl Driver {
             if leading == Some(self.own.node) {
                 due = earliest(due, self.decide(now, &view, &heard));
             } else {
-                self.term = None;
+                self.leader_state = None;
             }
-            let job = self.term.as_mut().and_then(|term| term.job.as_mut());
+            let job = self.leader_state.as_mut().and_then(|leader_state| leader_state.job.as_mut());
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
@@ -126,9 +126,9 @@ impl Driver {
 
     /// Starts the next change. Returns when to decide again without an event.
     fn decide(&mut self, now: Instant, view: &View, reports: &Reports) -> Option<Instant> {
-        let term = self.term.get_or_insert_with(|| Term::new(now));
-        if let Some(at) = term.retry_at.take_if(|at| *at > now) {
-            term.retry_at = Some(at);
+        let leader_state = self.leader_state.get_or_insert_with(|| LeaderState::new(now));
+        if let Some(at) = leader_state.retry_at.take_if(|at| *at > now) {
+            leader_state.retry_at = Some(at);
             return Some(at);
         }
         // The next leader of the metadata plane reaches more nodes, so it can plan better.
@@ -148,14 +148,14 @@ impl Driver {
         if let Some(until) = self.waits_for_nodes(now, &cluster, view) {
             return until;
         }
-        let term = self.term.as_mut()?;
+        let leader_state = self.leader_state.as_mut()?;
         let leaders = self.log_epochs.leaders(view);
         let timeout = self.options.takeover_timeout + self.peers.longest_round_trip() * TAKEOVER_ROUND_TRIPS;
-        let (overdue, due) = term.takeovers.overdue(now, &leaders, timeout);
+        let (overdue, due) = leader_state.takeovers.overdue(now, &leaders, timeout);
         cluster.overdue = overdue;
         let taking_over = leaders.iter().filter(|(_, leader)| !leader.has_taken_over);
         cluster.taking_over = taking_over.map(|(partition, _)| *partition).collect();
-        let copies_at = term.waits_for_drains(now, &cluster);
+        let copies_at = leader_state.waits_for_drains(now, &cluster);
         if copies_at.is_some() {
             cluster.limits.copies = 0;
         }
@@ -176,15 +176,15 @@ impl Driver {
     /// It does not wait for the other nodes: in a large or overloaded cluster, there is always one that has just
     /// failed.
     fn balance(&mut self, now: Instant, view: &View, mut cluster: Cluster) -> Option<Instant> {
-        let term = self.term.as_mut()?;
-        if term.job.is_some() || has_leaving_node(&cluster) {
+        let leader_state = self.leader_state.as_mut()?;
+        if leader_state.job.is_some() || has_leaving_node(&cluster) {
             return None;
         }
-        let next = term.balanced_at.map(|at| at + self.options.balance_interval);
+        let next = leader_state.balanced_at.map(|at| at + self.options.balance_interval);
         if let Some(next) = next.filter(|next| *next > now) {
             return Some(next);
         }
-        term.balanced_at = Some(now);
+        leader_state.balanced_at = Some(now);
         for (node, member) in &mut cluster.nodes {
             if self.monitor.had_broken_link(*node, now) {
                 member.health = member.health.max(Health::Alive);
@@ -202,23 +202,23 @@ impl Driver {
     /// example because a further node has failed. At most one of them takes effect, because both
     /// expect the same version.
     fn begin(&mut self, change: Change, view: &View) {
-        let (Some(term), Some(server)) = (&mut self.term, &self.server) else {
+        let (Some(leader_state), Some(server)) = (&mut self.leader_state, &self.server) else {
             return;
         };
-        if term.job.as_ref().is_some_and(|job| job.change == change) {
+        if leader_state.job.as_ref().is_some_and(|job| job.change == change) {
             return;
         }
         let within = self.options.commit_timeout;
-        term.job = Some(Job::start(change, view, server, &self.metadata, within));
+        leader_state.job = Some(Job::start(change, view, server, &self.metadata, within));
     }
 
     fn on_finished(&mut self, succeeded: bool) {
-        let Some(term) = &mut self.term else {
+        let Some(leader_state) = &mut self.leader_state else {
             return;
         };
-        term.job = None;
+        leader_state.job = None;
         if !succeeded {
-            term.retry_at = Some(abide_clock::now() + RETRY_AFTER);
+            leader_state.retry_at = Some(abide_clock::now() + RETRY_AFTER);
         }
     }
 
@@ -232,13 +232,13 @@ impl Driver {
             return None;
         }
         let there = cluster.nodes.keys().filter(|node| cluster.takes_replicas(**node)).count();
-        let term = self.term.as_mut()?;
+        let leader_state = self.leader_state.as_mut()?;
         // On a busy machine, nodes arrive one after the other.
         let arrived = cluster.nodes.len() + there;
-        if term.arrived < arrived {
-            (term.arrived, term.since) = (arrived, now);
+        if leader_state.arrived < arrived {
+            (leader_state.arrived, leader_state.since) = (arrived, now);
         }
-        let since = term.since;
+        let since = leader_state.since;
         let replication = view.cluster.as_ref()?.replication;
         let quorum = match replication.replicas {
             0 => 1,
@@ -264,7 +264,7 @@ impl Driver {
     }
 }
 
-impl Term {
+impl LeaderState {
     fn new(now: Instant) -> Self {
         Self {
             since: now,

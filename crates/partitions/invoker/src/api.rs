@@ -245,7 +245,7 @@ pub enum Effect {
     /// The handler waits for these notifications, and stays connected.
     Awaiting(Await),
     /// The deployment is unreachable. Precedes `Failed`.
-    Unreachable(Demand),
+    Unreachable(OutageWaiter),
     /// Terminal: the handler is suspended.
     Suspended {
         /// The condition for the next attempt, an encoded `abide_service_protocol::Await`.
@@ -266,7 +266,7 @@ impl Effect {
 
 /// Shows that work waits for an unreachable deployment. The leader keeps it while it retries the invocation.
 #[derive(Debug, Clone, Default)]
-pub struct Demand(pub(crate) Arc<()>);
+pub struct OutageWaiter(pub(crate) Arc<()>);
 
 /// The callee of a Call or OneWayCall.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use abide_types::DeploymentId;
 use http::StatusCode;
 use parking_lot::Mutex;
 
-use crate::api::Demand;
+use crate::api::OutageWaiter;
 use crate::connection::error::ExchangeError;
 use crate::lambda::LambdaError;
 
@@ -22,7 +22,7 @@ use crate::lambda::LambdaError;
 /// connection.
 pub(crate) const SUSPECT_AFTER: Duration = Duration::from_secs(2);
 /// A failure shows demand for this time, also if its invocation is not retried.
-const DEMAND_AFTER_FAILURE: Duration = Duration::from_secs(5);
+const NEEDED_AFTER_FAILURE: Duration = Duration::from_secs(5);
 
 /// A deployment that this node cannot reach.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,13 +92,13 @@ struct Entry {
     /// `None` while the deployment seems to be reachable.
     reason: Option<String>,
     probe: Probe,
-    demand: Demand,
-    in_demand_until: Instant,
+    outage_waiter: OutageWaiter,
+    needed_until: Instant,
 }
 
 impl Entry {
     fn is_in_demand(&self) -> bool {
-        1 < Arc::strong_count(&self.demand.0) || now() < self.in_demand_until
+        1 < Arc::strong_count(&self.outage_waiter.0) || now() < self.needed_until
     }
 }
 
@@ -119,9 +119,9 @@ impl Outages {
     }
 
     /// Notes that an attempt has not reached a deployment.
-    pub(crate) fn failed(&self, id: DeploymentId, cause: Cause) -> Demand {
+    pub(crate) fn failed(&self, id: DeploymentId, cause: Cause) -> OutageWaiter {
         self.update(id, cause.since, |entry| {
-            entry.in_demand_until = now() + DEMAND_AFTER_FAILURE;
+            entry.needed_until = now() + NEEDED_AFTER_FAILURE;
             if (entry.probe, cause.probe) != (Probe::Attempts, Probe::ThroughProxy) {
                 entry.probe = cause.probe;
                 if entry.reason.is_none() {
@@ -133,7 +133,7 @@ impl Outages {
     }
 
     /// Notes that a request is unanswered.
-    pub(crate) fn suspect(&self, id: DeploymentId, since: Instant) -> Demand {
+    pub(crate) fn suspect(&self, id: DeploymentId, since: Instant) -> OutageWaiter {
         self.update(id, since, |_| {})
     }
 
@@ -159,16 +159,16 @@ impl Outages {
         outages.collect()
     }
 
-    fn update(&self, id: DeploymentId, since: Instant, change: impl FnOnce(&mut Entry)) -> Demand {
+    fn update(&self, id: DeploymentId, since: Instant, change: impl FnOnce(&mut Entry)) -> OutageWaiter {
         let mut entries = self.entries.lock();
         self.has_entries.store(true, Ordering::Relaxed);
         let entry = entries.entry(id).or_insert_with(|| {
-            let demand = Demand::default();
-            (self.start_probes)(id, Arc::downgrade(&demand.0));
-            Entry { since, reason: None, probe: Probe::Socket, demand, in_demand_until: since }
+            let outage_waiter = OutageWaiter::default();
+            (self.start_probes)(id, Arc::downgrade(&outage_waiter.0));
+            Entry { since, reason: None, probe: Probe::Socket, outage_waiter, needed_until: since }
         });
         change(entry);
-        entry.demand.clone()
+        entry.outage_waiter.clone()
     }
 
     fn remove(&self, entries: &mut BTreeMap<DeploymentId, Entry>, id: DeploymentId) {
@@ -176,11 +176,11 @@ impl Outages {
         self.has_entries.store(!entries.is_empty(), Ordering::Relaxed);
     }
 
-    /// The next probe for the entry with `demand`. `None` if that entry is gone.
-    pub(crate) fn next_probe(&self, id: DeploymentId, demand: &Weak<()>, schema: &Schema) -> Option<Probe> {
+    /// The next probe for the entry with `outage_waiter`. `None` if that entry is gone.
+    pub(crate) fn next_probe(&self, id: DeploymentId, outage_waiter: &Weak<()>, schema: &Schema) -> Option<Probe> {
         let mut entries = self.entries.lock();
         let entry = entries.get(&id)?;
-        if Arc::as_ptr(&entry.demand.0) != demand.as_ptr() {
+        if Arc::as_ptr(&entry.outage_waiter.0) != outage_waiter.as_ptr() {
             return None;
         }
         if entry.is_in_demand() && schema.deployment(id).is_some() {

@@ -16,20 +16,20 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The outages of an invoker, each of which a task probes.
 pub(crate) fn outages(shared: Weak<Shared>) -> Outages {
-    Outages::new(Box::new(move |id, demand| {
-        tokio::spawn(watch(shared.clone(), id, demand));
+    Outages::new(Box::new(move |id, outage_waiter| {
+        tokio::spawn(watch(shared.clone(), id, outage_waiter));
     }))
 }
 
-/// Probes a deployment as long as the entry with `demand` exists.
-async fn watch(shared: Weak<Shared>, id: DeploymentId, demand: Weak<()>) {
+/// Probes a deployment as long as the entry with `outage_waiter` exists.
+async fn watch(shared: Weak<Shared>, id: DeploymentId, outage_waiter: Weak<()>) {
     loop {
         sleep(PROBE_INTERVAL).await;
         let Some(shared) = shared.upgrade() else {
             return;
         };
         let schema = shared.schema.borrow().clone();
-        let probe = shared.outages.next_probe(id, &demand, &schema);
+        let probe = shared.outages.next_probe(id, &outage_waiter, &schema);
         let (Some(probe), Some(deployment)) = (probe, schema.deployment(id)) else {
             return;
         };

@@ -39,23 +39,23 @@ impl Scrubber {
         let (queue, jobs) = mpsc::channel();
         let thread = thread::Builder::new().name("scrub".to_owned());
         thread.spawn(move || {
-            let mut pace = Pace::default();
+            let mut throttle = ReadThrottle::default();
             for job in jobs {
-                run(&job, &mut |bytes| thread::sleep(pace.pause_after(bytes)));
+                run(&job, &mut |bytes| thread::sleep(throttle.pause_after(bytes)));
             }
         })?;
         Ok(Self(queue))
     }
 }
 
-fn run(job: &Job, pace: &mut dyn FnMut(u64)) {
+fn run(job: &Job, throttle: &mut dyn FnMut(u64)) {
     let mut failures = Vec::new();
     for file in &job.files {
         if job.failures.strong_count() == 0 {
             return;
         }
-        pace(OPEN_BYTES);
-        failures.extend(files::check(file, pace).err().map(|it| (file.clone(), it)));
+        throttle(OPEN_BYTES);
+        failures.extend(files::check(file, throttle).err().map(|it| (file.clone(), it)));
     }
     if let Some(result) = job.failures.upgrade() {
         result.get_or_init(|| failures);
@@ -64,11 +64,11 @@ fn run(job: &Job, pace: &mut dyn FnMut(u64)) {
 
 /// Limits the rate of reads.
 #[derive(Default)]
-struct Pace {
+struct ReadThrottle {
     unpaid_bytes: u64,
 }
 
-impl Pace {
+impl ReadThrottle {
     fn pause_after(&mut self, bytes: u64) -> Duration {
         self.unpaid_bytes += bytes;
         if self.unpaid_bytes < BURST_BYTES {
@@ -143,8 +143,8 @@ mod tests {
     #[test]
     fn the_pauses_limit_the_rate_whatever_the_size_of_the_reads() {
         for size in [512, 2 << 10, 8 << 20] {
-            let mut pace = Pace::default();
-            let pauses = (0..(40 << 20) / size).map(|_| pace.pause_after(size));
+            let mut throttle = ReadThrottle::default();
+            let pauses = (0..(40 << 20) / size).map(|_| throttle.pause_after(size));
             assert_eq!(pauses.sum::<Duration>(), Duration::from_secs(10), "{size}");
         }
     }

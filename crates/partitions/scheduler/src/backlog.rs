@@ -11,7 +11,7 @@ use abide_state_machine::proto as state;
 use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 
-use crate::entry::{Entry, Stage};
+use crate::entry::{Entry, EntryState};
 use crate::lane::{Clients, Lane, Unread};
 use crate::scheduler::Scheduler;
 
@@ -78,8 +78,8 @@ impl Scheduler {
     pub fn take_deferrals(&mut self) -> Vec<Deferral> {
         let mut deferrals = Vec::new();
         for id in std::mem::take(&mut self.deferring) {
-            let seat = self.entries.get(&id).and_then(|entry| entry.seat);
-            if let Some((lane, Stage::Deferring(due))) = seat {
+            let in_lane = self.entries.get(&id).and_then(|entry| entry.in_lane);
+            if let Some((lane, EntryState::Deferring(due))) = in_lane {
                 self.hold(&id);
                 let description = self.lanes[lane].description.clone();
                 deferrals.push(Deferral { id, description, due });
@@ -104,7 +104,7 @@ impl Scheduler {
     pub fn on_deferred(&mut self, id: &InvocationId, lane: LaneId) -> bool {
         // An operation can have made it ready again, or have moved it to another lane.
         let has_arrived = self.entries.get(id).is_some_and(
-            |entry| matches!(entry.seat, Some((to, Stage::Deferring(_))) if to == lane && entry.holds == 0),
+            |entry| matches!(entry.in_lane, Some((to, EntryState::Deferring(_))) if to == lane && entry.holds == 0),
         );
         if has_arrived {
             self.remove(id)
@@ -151,13 +151,13 @@ impl Scheduler {
         };
         entry.subjects.clone_from(&found.description.subjects);
         entry.is_retry = found.description.retries;
-        let stage = match entry.is_retry {
-            true if !wait.is_zero() => Stage::BackingOff(self.tickets.now + wait),
-            true => Stage::Ready((0, self.tickets.number())),
-            false => Stage::Ready(entry.age),
+        let entry_state = match entry.is_retry {
+            true if !wait.is_zero() => EntryState::BackingOff(self.ranks.now + wait),
+            true => EntryState::Ready((0, self.ranks.number())),
+            false => EntryState::Ready(entry.age),
         };
         self.set_stored(id, Some(lane));
-        self.seat(id, Some((lane, stage)));
+        self.move_to_lane(id, Some((lane, entry_state)));
     }
 
     /// Whether the rows of a lane have to start in their order, also if a client waits for one of them.

@@ -114,7 +114,7 @@ impl Callers {
     }
 
     /// An invocation no longer waits for a key. Returns its queues if it is a call whose client still waits.
-    pub(crate) fn has_key(&mut self, id: &InvocationId, handlers: &Handlers, now: Instant) -> Option<Admitted> {
+    pub(crate) fn on_key_acquired(&mut self, id: &InvocationId, handlers: &Handlers, now: Instant) -> Option<Admitted> {
         let Caller { mut call, has_client, .. } = *self.calls.get(id)?;
         if !has_client {
             self.leave(id);

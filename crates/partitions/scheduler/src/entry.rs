@@ -4,10 +4,10 @@ use abide_clock::Instant;
 use abide_state_machine::LaneId;
 use abide_types::{ConcurrencyScope, InvocationId};
 
+use crate::congestion_window::Period;
+use crate::fair_queue::Party;
 use crate::handlers::HandlerId;
 use crate::lane::Age;
-use crate::pace::Period;
-use crate::turns::Party;
 
 /// An invocation that needs attempts.
 #[derive(Debug, Clone)]
@@ -47,15 +47,15 @@ pub(crate) struct Entry {
     /// Its commands that are not applied. The next attempt waits for them: otherwise it would not find their effects in
     /// the journal, and repeat them.
     pub(crate) holds: u32,
-    /// Only `Scheduler::seat` changes it. `None` while it needs no attempt, because its last one has ended.
-    pub(crate) seat: Option<(LaneId, Stage)>,
+    /// Only `Scheduler::move_to_lane` changes it. `None` while it needs no attempt, because its last one has ended.
+    pub(crate) in_lane: Option<(LaneId, EntryState)>,
     /// The lane in which it is stored as well.
     pub(crate) stored: Option<LaneId>,
 }
 
 /// What an invocation does in its lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum EntryState {
     /// It is at this place in the head.
     Ready(Age),
     /// It goes to this place when its commands are applied.
@@ -81,16 +81,16 @@ impl Entry {
             has_run: new.has_run,
             is_retry: false,
             holds: 0,
-            seat: None,
+            in_lane: None,
             stored: None,
         }
     }
 
     /// The stage in which it waits for its turn at this place.
-    pub(crate) fn ready(&self, age: Age) -> Stage {
+    pub(crate) fn ready(&self, age: Age) -> EntryState {
         match self.holds {
-            0 => Stage::Ready(age),
-            _ => Stage::Held(age),
+            0 => EntryState::Ready(age),
+            _ => EntryState::Held(age),
         }
     }
 }

@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
-use abide_pacing::{Bucket, Pace};
+use abide_pacing::{RefillRate, TokenBucket};
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
 use abide_types::DeploymentId;
 
+use crate::fair_queue::FairQueue;
 use crate::limits::Limits;
 use crate::pressure::{Policy, Pressure};
 use crate::shared::{HandlerLoad, NodeLoad, Part};
-use crate::turns::Turns;
 
 /// The time until a service begins its response.
 const ANSWERS: Policy = Policy {
@@ -69,14 +69,14 @@ pub(crate) struct Handler {
     /// Attempts that the service has not begun to answer.
     pub(crate) unanswered: usize,
     pub(crate) answers: Pressure,
-    budget: Bucket,
+    budget: TokenBucket,
     /// One while retries are due.
     pub(crate) budget_share: Part,
     /// The number of shares for which `budget` has its pace.
     shares: usize,
     pub(crate) load: Arc<HandlerLoad>,
     /// The lanes that wait at each gate.
-    pub(crate) parked: [Turns; Gate::ALL.len()],
+    pub(crate) parked: [FairQueue; Gate::ALL.len()],
 }
 
 impl Handler {
@@ -105,7 +105,7 @@ impl Handler {
     pub(crate) fn take_retry(&mut self, limits: &Limits, now: Instant) {
         let shares = self.budget_share.total.get().max(1);
         if std::mem::replace(&mut self.shares, shares) != shares {
-            self.budget = self.budget.adjusted(retry_pace(limits, shares), now);
+            self.budget = self.budget.adjusted(retry_refill(limits, shares), now);
         }
         self.budget.take(now);
     }
@@ -116,9 +116,9 @@ impl Handler {
 }
 
 /// The retries of one of the leaders that share them.
-fn retry_pace(limits: &Limits, shares: usize) -> Pace {
+fn retry_refill(limits: &Limits, shares: usize) -> RefillRate {
     let interval = Duration::from_secs(shares as u64) / limits.failing_retries_rate.get();
-    Pace::with_starts(interval, limits.failing_retries_burst)
+    RefillRate::with_starts(interval, limits.failing_retries_burst)
 }
 
 /// The handlers that have had invocations in this term.
@@ -160,7 +160,7 @@ impl Handlers {
             unanswered: 0,
             answers: Pressure::new(ANSWERS, unanswered, unanswered_min, self.begun),
             // The former leader may have used the burst, and a new one has more urgent work.
-            budget: Bucket::empty(retry_pace(&self.limits, 1), self.begun),
+            budget: TokenBucket::empty(retry_refill(&self.limits, 1), self.begun),
             budget_share: load.retrying.part(),
             shares: 1,
             load,

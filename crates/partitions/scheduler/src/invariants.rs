@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use abide_state_machine::LaneId;
 use abide_types::InvocationId;
 
-use crate::entry::Stage;
-use crate::lane::{Lane, Position};
+use crate::entry::EntryState;
+use crate::fair_queue::FairQueue;
+use crate::lane::{Lane, LaneState};
 use crate::scheduler::Scheduler;
-use crate::turns::Turns;
 
 impl Scheduler {
     /// Checks that the counts are right, and that nothing waits which could start.
@@ -18,18 +18,18 @@ impl Scheduler {
     pub fn check_invariants(&self) {
         assert!(!self.wants_slot() || self.lacks_slots, "nothing waits for its turn while capacity is free");
         let mut levels = BTreeMap::<&str, u32>::new();
-        let mut members = BTreeMap::<LaneId, Vec<Stage>>::new();
+        let mut members = BTreeMap::<LaneId, Vec<EntryState>>::new();
         for (id, entry) in &self.entries {
-            let Some((lane, stage)) = entry.seat else {
+            let Some((lane, entry_state)) = entry.in_lane else {
                 continue;
             };
-            members.entry(lane).or_default().push(stage);
+            members.entry(lane).or_default().push(entry_state);
             let lane = &self.lanes[lane];
-            let is_right = match stage {
-                Stage::Ready(age) => entry.holds == 0 && lane.head.get(&age) == Some(id),
-                Stage::Held(_) | Stage::Deferring(_) => 0 < entry.holds,
-                Stage::BackingOff(at) => self.backing_off.contains(&(at, *id)),
-                Stage::Running(_) => {
+            let is_right = match entry_state {
+                EntryState::Ready(age) => entry.holds == 0 && lane.head.get(&age) == Some(id),
+                EntryState::Held(_) | EntryState::Deferring(_) => 0 < entry.holds,
+                EntryState::BackingOff(at) => self.backing_off.contains(&(at, *id)),
+                EntryState::Running(_) => {
                     lane.levels.iter().for_each(|it| *levels.entry(it).or_default() += 1);
                     true
                 }
@@ -39,14 +39,14 @@ impl Scheduler {
         let counted = self.rules.levels.iter().filter(|(_, it)| 0 < it.running);
         let counted = counted.map(|(name, level)| (name.as_str(), level.running));
         assert_eq!(levels, counted.collect(), "the levels count the running attempts");
-        let is_running = |stage: &&Stage| matches!(stage, Stage::Running(_));
+        let is_running = |entry_state: &&EntryState| matches!(entry_state, EntryState::Running(_));
         assert_eq!(self.running, members.values().flatten().filter(is_running).count());
         let alone = self.handlers.iter().map(|(_, it)| it.running_alone.own());
         let for_holders = self.running_of.values().copied();
         assert_eq!(self.running, alone.chain(for_holders).sum::<usize>());
         for (id, lane) in self.lanes.iter() {
             let stages = members.remove(&id).unwrap_or_default();
-            let ready = stages.iter().filter(|it| matches!(it, Stage::Ready(_)));
+            let ready = stages.iter().filter(|it| matches!(it, EntryState::Ready(_)));
             assert_eq!((lane.members, lane.head.len()), (stages.len(), ready.count()));
             assert!(!lane.can_be_forgotten(), "empty lanes are forgotten");
             assert!(self.has_reason(lane), "a lane waits for a reason: {lane:?}");
@@ -54,20 +54,20 @@ impl Scheduler {
     }
 
     fn has_reason(&self, lane: &Lane) -> bool {
-        let has = |turns: &Turns, turn| turns.iter().any(|it| it == turn);
+        let has = |turns: &FairQueue, turn| turns.iter().any(|it| it == turn);
         let in_turn = || self.turns.iter().map(|turn| &self.lanes[turn.lane]);
-        match &lane.position {
-            Position::Aside => lane.head.is_empty() || self.is_queue_paused(lane),
+        match &lane.lane_state {
+            LaneState::Aside => lane.head.is_empty() || self.is_queue_paused(lane),
             _ if lane.head.is_empty() => false,
-            Position::InTurn(turn) => has(&self.turns, *turn),
-            Position::AtGate(turn, gate) => {
+            LaneState::InTurn(turn) => has(&self.turns, *turn),
+            LaneState::AtGate(turn, gate) => {
                 has(&self.handlers[lane.handler].parked[*gate as usize], *turn)
                     && (self.gates.contains_key(&(lane.handler, *gate))
                         || in_turn().any(|it| it.handler == lane.handler && it.meets(*gate)))
             }
-            Position::AtLevel(turn, level, _) => {
+            LaneState::AtLevel(turn, level, _) => {
                 has(&self.rules.levels[level].blocked, *turn)
-                    && (!self.rules.has_room(level, self.tickets.now) || in_turn().any(|it| it.levels.contains(level)))
+                    && (!self.rules.has_room(level, self.ranks.now) || in_turn().any(|it| it.levels.contains(level)))
             }
         }
     }

@@ -33,14 +33,14 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_pacing::Bucket;
+use abide_pacing::TokenBucket;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{Limits, Rate};
 use abide_types::PartitionId;
 
 pub use self::leases::{LEASES, LeaseControl, Leases};
 pub use self::standing::Standing;
-use crate::line::{Claim, Line};
+use crate::leader_queue::{Claim, LeaderQueue};
 
 /// The shortest and the longest time between two requests of a leader for the same subject.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -90,10 +90,10 @@ pub struct Need {
 struct Subject {
     rate: Option<(Rate, Option<NonZeroU32>)>,
     /// Exists if there is a rate.
-    bucket: Option<Bucket>,
+    bucket: Option<TokenBucket>,
     /// The number of attempts that run at most, by partition.
     running: BTreeMap<PartitionId, u32>,
-    line: Line<Waiter>,
+    queue: LeaderQueue<Waiter>,
     /// The leaders whose standing grants count as running attempts.
     standing: BTreeSet<PartitionId>,
 }
@@ -149,7 +149,7 @@ impl Keeper {
         self.leases = leases;
         for subject in self.subjects.values_mut() {
             if let (Some(bucket), Some((rate, burst))) = (&mut subject.bucket, subject.rate) {
-                *bucket = bucket.adjusted(leases.pace(rate, burst), now);
+                *bucket = bucket.adjusted(leases.refill(rate, burst), now);
             }
         }
     }
@@ -266,10 +266,10 @@ impl Subject {
         }
         self.rate = wanted;
         self.bucket = wanted.map(|(rate, burst)| {
-            let pace = leases.pace(rate, burst);
+            let refill = leases.refill(rate, burst);
             match &self.bucket {
-                Some(bucket) => bucket.adjusted(pace, now),
-                None => Bucket::empty(pace, begun),
+                Some(bucket) => bucket.adjusted(refill, now),
+                None => TokenBucket::empty(refill, begun),
             }
         });
     }
@@ -278,19 +278,19 @@ impl Subject {
     fn is_unused(&self, leases: Leases, begun: Instant, now: Instant) -> bool {
         let is_full = match (&self.bucket, self.rate) {
             (Some(bucket), Some((rate, burst))) => {
-                let new = Bucket::empty(leases.pace(rate, burst), begun);
+                let new = TokenBucket::empty(leases.refill(rate, burst), begun);
                 bucket.full_at().max(new.full_at()) <= now
             }
             _ => true,
         };
         let runs = self.running.values().any(|running| *running > 0);
-        is_full && !runs && self.line.places.values().all(|it| it.note.until <= now)
+        is_full && !runs && self.queue.places.values().all(|it| it.note.until <= now)
     }
 
     /// The starts that those before a leader in the line get first. Each party has one turn, however many leaders wait
     /// for it. One whose priority keeps it in front gets all that it wants.
     fn starts_before(&self, leader: PartitionId, now: Instant) -> u32 {
-        let (places, mut parties) = (&self.line.places, BTreeSet::new());
+        let (places, mut parties) = (&self.queue.places, BTreeSet::new());
         let own = &places[&leader];
         let earlier = places.values().filter(|other| other.rank() < own.rank());
         let starts = earlier.map(|other| {
@@ -307,10 +307,10 @@ impl Subject {
     /// attempts that can run, if there is a limit.
     fn grant(&mut self, need: Need, free: Option<u32>, patience: Duration, now: Instant) -> Grant {
         let Need { from, wanted, .. } = need;
-        self.line.places.retain(|_, place| now < place.note.until);
+        self.queue.places.retain(|_, place| now < place.note.until);
         let until = now;
-        self.line.join(from, need.claim, Waiter { wanted, until }, now);
-        let (places, earlier) = (&self.line.places, self.starts_before(from, now));
+        self.queue.join(from, need.claim, Waiter { wanted, until }, now);
+        let (places, earlier) = (&self.queue.places, self.starts_before(from, now));
         let rivals =
             places.iter().filter(|(leader, other)| **leader != from && !places[&from].stays_before(other, now));
         let others = u32::try_from(rivals.count()).unwrap_or(u32::MAX);
@@ -329,7 +329,7 @@ impl Subject {
         }
         *self.running.entry(from).or_default() += starts;
         if 0 < starts {
-            self.line.served(from, now);
+            self.queue.served(from, now);
         }
         let earlier = self.starts_before(from, now);
         let turn = match &self.bucket {
@@ -345,8 +345,8 @@ impl Subject {
         let ask_again = ask_again.clamp(ASK_AGAIN.0, ASK_AGAIN.1);
         let (wanted, until) = (wanted - starts, now + ask_again + patience);
         match wanted {
-            0 => self.line.leave(from),
-            _ => self.line.join(from, need.claim, Waiter { wanted, until }, now),
+            0 => self.queue.leave(from),
+            _ => self.queue.join(from, need.claim, Waiter { wanted, until }, now),
         }
         Grant { starts, ask_again, standing: None }
     }
@@ -361,7 +361,7 @@ impl Subject {
         leases: Leases,
         now: Instant,
     ) -> Option<Standing> {
-        let wanted = need.standing.filter(|_| self.line.places.is_empty())?;
+        let wanted = need.standing.filter(|_| self.queue.places.is_empty())?;
         let mut granted = Standing { starts: u32::MAX, running: u32::MAX };
         if let Some((limit, free)) = limits.concurrency.zip(free) {
             let surplus = standing::spare_attempts(limit, free)?;
@@ -380,12 +380,12 @@ impl Subject {
 
     /// The leaders that have to return their standing grants, because another one waits. They count until then.
     fn recall(&mut self) -> Vec<PartitionId> {
-        if self.line.places.is_empty() { Vec::new() } else { std::mem::take(&mut self.standing).into_iter().collect() }
+        if self.queue.places.is_empty() { Vec::new() } else { std::mem::take(&mut self.standing).into_iter().collect() }
     }
 
     /// The first `count` leaders that wait, without `from`.
     fn first_in_line(&self, from: PartitionId, count: u32) -> Vec<PartitionId> {
-        let others = self.line.places.iter().filter(|(leader, _)| **leader != from);
+        let others = self.queue.places.iter().filter(|(leader, _)| **leader != from);
         let mut others: Vec<_> = others.map(|(leader, place)| (place.rank(), *leader)).collect();
         others.sort_unstable();
         others.truncate(count as usize);

@@ -13,23 +13,23 @@ use abide_state_machine::proto as state;
 use abide_types::{ConcurrencyScope, InvocationId, QueueId};
 use bytes::Bytes;
 
+use crate::fair_queue::{Party, QueuedLane, identify};
 use crate::handlers::{Gate, HandlerId};
-use crate::turns::{Party, Turn, identify};
 
 /// Sorts the head of a lane. The second number distinguishes invocations of one record.
 pub(crate) type Age = (u64, u64);
 
 /// Whether the turn of a lane comes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Position {
+pub(crate) enum LaneState {
     /// Its head is empty, or an operator has paused its queue.
     Aside,
     /// It takes turns with the others that can start.
-    InTurn(Turn),
+    InTurn(QueuedLane),
     /// It waits at a gate of its handler.
-    AtGate(Turn, Gate),
+    AtGate(QueuedLane, Gate),
     /// It has been waiting for this level of the rules since this time.
-    AtLevel(Turn, String, Instant),
+    AtLevel(QueuedLane, String, Instant),
 }
 
 /// Whether clients wait for the invocations of a lane. If so, it has no rows: each client needs more memory anyway.
@@ -87,7 +87,7 @@ pub(crate) struct Lane {
     /// Whether its next start has passed [`Gate::Sends`]. The rules come later, so that no granted start waits for that
     /// gate.
     pub(crate) has_pass: bool,
-    pub(crate) position: Position,
+    pub(crate) lane_state: LaneState,
     /// The number of a ticket from its last turn.
     pub(crate) served: u64,
     /// All its invocations in memory, also those that run.
@@ -142,7 +142,7 @@ impl Lane {
             holder,
             head: BTreeMap::new(),
             has_pass: false,
-            position: Position::Aside,
+            lane_state: LaneState::Aside,
             served: 0,
             members: 0,
             backing_off: 0,

@@ -11,24 +11,25 @@
 //! | What waits on disk? | [`Scheduler::next_read`] | `backlog` |
 //!
 //! Each invocation (`entry`) waits in a `lane`, the only kind of queue. Lanes take `turns`. A lane whose turn comes has
-//! to pass the `pace` of the partition, the gates of its handler (`handlers`), and the `rules` of operators, some of
+//! to pass the `congestion_window` of the partition, the gates of its handler (`handlers`), and the `rules` of operators, some of
 //! which the [`keeper`] counts. The pace and the handlers estimate their load with `pressure`. Leaders that wait for
-//! the keeper or for slots form a `line`.
+//! the keeper or for slots form a `queue`.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests need a first instant"))]
 
 mod backlog;
 mod callers;
+mod congestion_window;
 mod desertions;
 mod entry;
+mod fair_queue;
 mod handlers;
 mod invariants;
 pub mod keeper;
 mod lane;
+mod leader_queue;
 mod limits;
-mod line;
 mod next;
-mod pace;
 mod pressure;
 mod refusals;
 pub mod report;
@@ -36,7 +37,6 @@ mod rule_changes;
 mod rules;
 mod scheduler;
 mod shared;
-mod turns;
 mod why;
 
 pub use self::backlog::{Deferral, Read};
@@ -44,8 +44,8 @@ pub use self::callers::Admitted;
 pub use self::entry::NewEntry;
 pub use self::handlers::HandlerId;
 pub use self::lane::Unread;
+pub use self::leader_queue::{Claim, LeaderQueue};
 pub use self::limits::Limits;
-pub use self::line::{Claim, Line};
 pub use self::refusals::{Call, Refusal};
 pub use self::scheduler::Scheduler;
 pub use self::shared::NodeLoad;

@@ -10,13 +10,13 @@ use abide_clock::random::HashMap;
 use abide_probe::{self as probe, Probe};
 use abide_types::{DeploymentId, InvocationId};
 
-use crate::entry::Stage;
+use crate::congestion_window::COMMITS;
+use crate::entry::EntryState;
+use crate::fair_queue::QueuedLane;
 use crate::handlers::{Gate, HandlerId};
-use crate::lane::{Clients, Lane, Position};
-use crate::line::Claim;
-use crate::pace::COMMITS;
+use crate::lane::{Clients, Lane, LaneState};
+use crate::leader_queue::Claim;
 use crate::scheduler::Scheduler;
-use crate::turns::Turn;
 
 /// How often a leader without slots looks for a reserved one. Those that other partitions free do not wake it.
 const RESERVE_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,7 +24,7 @@ const RESERVE_INTERVAL: Duration = Duration::from_millis(100);
 impl Scheduler {
     /// Whether [`Self::next`] is worth a slot.
     pub fn wants_slot(&self) -> bool {
-        self.has_turns() && self.pace.has_room()
+        self.has_turns() && self.window.has_room()
     }
 
     fn has_turns(&self) -> bool {
@@ -33,15 +33,15 @@ impl Scheduler {
 
     /// The next invocation that may start. It counts as running from now on.
     pub fn next(&mut self, now: Instant) -> Option<InvocationId> {
-        self.tickets.advance(now);
+        self.ranks.advance(now);
         let running = self.lacks_slots.then(|| self.handlers.node.running());
         while self.wants_slot() {
             let has_slot =
-                |turn: &Turn| running.as_ref().is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it));
+                |turn: &QueuedLane| running.as_ref().is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it));
             let turn = self.turns.iter().find(has_slot)?;
-            if let Some(position) = self.obstacle(turn) {
+            if let Some(lane_state) = self.obstacle(turn) {
                 self.turns.remove(turn);
-                self.leave_turn(turn.lane, position);
+                self.leave_turn(turn.lane, lane_state);
             } else if let Some(id) = self.serve(turn) {
                 return Some(id);
             }
@@ -74,10 +74,10 @@ impl Scheduler {
     }
 
     /// Makes a lane wait for the first thing that keeps its head from starting, and returns that.
-    fn obstacle(&mut self, turn: Turn) -> Option<Position> {
-        let (lane, now) = (&self.lanes[turn.lane], self.tickets.now);
+    fn obstacle(&mut self, turn: QueuedLane) -> Option<LaneState> {
+        let (lane, now) = (&self.lanes[turn.lane], self.ranks.now);
         if self.is_queue_paused(lane) {
-            return Some(Position::Aside);
+            return Some(LaneState::Aside);
         }
         let handler = &mut self.handlers[lane.handler];
         if lane.meets(Gate::Sends) && !lane.has_pass {
@@ -85,14 +85,14 @@ impl Scheduler {
                 Some(true) => self.lanes.change(turn.lane, |lane| lane.has_pass = true),
                 Some(false) => {
                     handler.parked[Gate::Sends as usize].insert(turn);
-                    return Some(Position::AtGate(turn, Gate::Sends));
+                    return Some(LaneState::AtGate(turn, Gate::Sends));
                 }
                 None => {}
             }
         }
         let lane = &self.lanes[turn.lane];
         if let Some(level) = self.rules.block(&lane.levels, turn, now) {
-            return Some(Position::AtLevel(turn, level, now));
+            return Some(LaneState::AtLevel(turn, level, now));
         }
         let gates = [Gate::Retries, Gate::Service].into_iter();
         let mut gates = gates.filter(|gate| lane.meets(*gate));
@@ -101,13 +101,13 @@ impl Scheduler {
             probe::reached(Probe::RetriesLimited);
         }
         handler.parked[gate as usize].insert(turn);
-        Some(Position::AtGate(turn, gate))
+        Some(LaneState::AtGate(turn, gate))
     }
 
     /// Gives a lane its turn. Returns the invocation that starts. A retry only moves to the lane in which it meets the
     /// rules.
-    fn serve(&mut self, turn: Turn) -> Option<InvocationId> {
-        let (lane, now) = (&self.lanes[turn.lane], self.tickets.now);
+    fn serve(&mut self, turn: QueuedLane) -> Option<InvocationId> {
+        let (lane, now) = (&self.lanes[turn.lane], self.ranks.now);
         let desertions = &self.handlers[lane.handler].load.desertions;
         let first = if lane.clients == Clients::Any && desertions.on_call(lane.stored, lane.head.len(), now) {
             lane.head.values().next_back()
@@ -125,15 +125,15 @@ impl Scheduler {
         } else {
             self.rules.enter(&lane.levels, now)
         }
-        let served = self.tickets.number();
+        let served = self.ranks.number();
         self.lanes.change(turn.lane, |lane| (lane.served, lane.has_pass) = (served, false));
-        self.turns.served(turn, &mut self.tickets);
-        self.leave_turn(turn.lane, Position::Aside);
+        self.turns.served(turn, &mut self.ranks);
+        self.leave_turn(turn.lane, LaneState::Aside);
         if is_retry {
             self.enqueue(&id);
             return None;
         }
-        self.seat(&id, Some((turn.lane, Stage::Running(self.pace.period))));
+        self.move_to_lane(&id, Some((turn.lane, EntryState::Running(self.window.period))));
         Some(id)
     }
 
@@ -177,29 +177,29 @@ impl Scheduler {
 
     /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.
     pub fn on_commit(&mut self, waited: Duration, is_full: bool, now: Instant) {
-        self.tickets.advance(now);
-        self.pace.on_commit(waited, is_full, now);
+        self.ranks.advance(now);
+        self.window.on_commit(waited, is_full, now);
     }
 
     /// When [`Self::wake`] has something to do, or a lane has to be read.
     pub fn next_wake(&self) -> Option<Instant> {
-        let is_paced = self.has_turns() && !self.pace.has_room();
+        let is_paced = self.has_turns() && !self.window.has_room();
         let wakes = [
             self.backing_off.first().map(|(at, _)| *at),
             self.gates.values().min().copied(),
             self.rules.next_wake(),
             self.lanes.next_to_read().map(|(at, _)| at),
-            is_paced.then(|| self.tickets.now + COMMITS.step),
-            (self.lacks_slots && self.wants_slot()).then(|| self.tickets.now + RESERVE_INTERVAL),
+            is_paced.then(|| self.ranks.now + COMMITS.step),
+            (self.lacks_slots && self.wants_slot()).then(|| self.ranks.now + RESERVE_INTERVAL),
         ];
         wakes.into_iter().flatten().min()
     }
 
     /// Does what is due because time has passed. `is_idle` tells that no command is on its way into the log.
     pub fn wake(&mut self, is_idle: bool, now: Instant) {
-        self.tickets.advance(now);
-        self.pace.advance(is_idle, now);
-        self.rules.wake(&mut self.tickets);
+        self.ranks.advance(now);
+        self.window.advance(is_idle, now);
+        self.rules.wake(&mut self.ranks);
         self.take_freed();
         let due: Vec<_> = self.gates.extract_if(.., |_, at| *at <= now).collect();
         for ((handler, gate), _) in due {
@@ -214,12 +214,12 @@ impl Scheduler {
 
     fn end_back_off(&mut self, id: &InvocationId) {
         let entry = &self.entries[id];
-        let (lane, _) = entry.seat.expect("it backs off in a lane");
+        let (lane, _) = entry.in_lane.expect("it backs off in a lane");
         let is_failing =
             self.limits.failing_min <= self.handlers[entry.handler].retrying || 0 < self.lanes[lane].rows.length;
         if entry.is_retry && is_failing {
-            let stage = entry.ready((0, self.tickets.number()));
-            self.seat(id, Some((lane, stage)));
+            let entry_state = entry.ready((0, self.ranks.number()));
+            self.move_to_lane(id, Some((lane, entry_state)));
         } else {
             self.enqueue(id);
         }

@@ -10,11 +10,11 @@ use abide_types::InvocationId;
 use parking_lot::Mutex;
 
 use crate::callers::{Admitted, Queue};
-use crate::entry::Stage;
+use crate::entry::EntryState;
+use crate::fair_queue::identify;
 use crate::handlers::HandlerId;
 use crate::lane::Clients;
 use crate::scheduler::Scheduler;
-use crate::turns::identify;
 
 /// The shortest time that shows the speed of a queue.
 const EVIDENCE_MIN: Duration = Duration::from_secs(1);
@@ -73,7 +73,7 @@ impl Scheduler {
     /// # Errors
     /// One of its queues is overloaded.
     pub fn admit(&mut self, call: Call<'_>, now: Instant) -> Result<Admitted, Refusal> {
-        self.tickets.advance(now);
+        self.ranks.advance(now);
         let service = &self.handlers[call.handler].service;
         let admitted = Admitted {
             key_queue: call.key.map(|key| identify((service, call.scope, key, call.is_shared))),
@@ -123,7 +123,7 @@ impl Scheduler {
     /// If many leave a long queue, it is too slow for its clients, whatever its speed.
     pub fn depart(&mut self, id: &InvocationId, now: Instant) {
         let left = self.callers.depart(id);
-        let Some((lane, Stage::Ready(_))) = self.entries.get(id).and_then(|entry| entry.seat) else {
+        let Some((lane, EntryState::Ready(_))) = self.entries.get(id).and_then(|entry| entry.in_lane) else {
             return;
         };
         let lane = &self.lanes[lane];
@@ -142,6 +142,6 @@ impl Scheduler {
 
     /// An admitted call has created an invocation. It counts until that starts or is [removed](Self::remove).
     pub fn accept(&mut self, id: InvocationId, call: Admitted) {
-        self.callers.enter(id, call, &self.handlers, self.tickets.now);
+        self.callers.enter(id, call, &self.handlers, self.ranks.now);
     }
 }

@@ -7,7 +7,7 @@ use abide_clock::Instant;
 use abide_schema::Pattern;
 use abide_types::{ConcurrencyScope, InvocationId, PartitionId, QueueId};
 
-use crate::lane::{Lane, Position};
+use crate::lane::{Lane, LaneState};
 use crate::scheduler::Scheduler;
 
 /// The scopes of one partition.
@@ -128,7 +128,7 @@ impl Scheduler {
     }
 
     fn full_level(&self, lane: &Lane, now: Instant) -> Option<FullLevel> {
-        let Position::AtLevel(_, level, since) = &lane.position else {
+        let LaneState::AtLevel(_, level, since) = &lane.lane_state else {
             return None;
         };
         Some(FullLevel {

@@ -7,11 +7,11 @@ use abide_clock::Instant;
 use abide_schema::RuleBook;
 use abide_types::{InvocationId, PartitionId, QueueId, Timestamp};
 
-use crate::entry::Stage;
+use crate::entry::EntryState;
+use crate::fair_queue::QueuedLane;
 use crate::keeper::{Grant, Need};
-use crate::lane::Position;
+use crate::lane::LaneState;
 use crate::scheduler::Scheduler;
-use crate::turns::Turn;
 
 impl Scheduler {
     /// The rules in force.
@@ -27,19 +27,19 @@ impl Scheduler {
     /// Replaces the rules. Running attempts continue and count toward the new limits. `now` and `time` are the same
     /// moment.
     pub fn set_book(&mut self, book: Arc<RuleBook>, now: Instant, time: Timestamp) {
-        self.tickets.advance(now);
-        self.rules.set_book(book, time, &mut self.tickets);
+        self.ranks.advance(now);
+        self.rules.set_book(book, time, &mut self.ranks);
         self.take_freed();
         // Priorities may have changed.
         for turn in std::mem::take(&mut self.turns).iter() {
-            self.leave_turn(turn.lane, Position::Aside);
+            self.leave_turn(turn.lane, LaneState::Aside);
             self.settle(turn.lane);
         }
     }
 
     /// Counts a running attempt toward further subjects, whose rules are new.
     pub fn count_toward(&mut self, id: &InvocationId, mut subjects: Vec<String>) {
-        let Some((former, Stage::Running(_))) = self.entries.get(id).and_then(|it| it.seat) else {
+        let Some((former, EntryState::Running(_))) = self.entries.get(id).and_then(|it| it.in_lane) else {
             return;
         };
         // It still counts toward those whose rules were deleted.
@@ -50,7 +50,7 @@ impl Scheduler {
         if let Some(lane) = self.lane_for(id, false).filter(|lane| *lane != former) {
             self.rules.join(&self.lanes[lane].levels);
             // For the pace, it starts again.
-            self.seat(id, Some((lane, Stage::Running(self.pace.period))));
+            self.move_to_lane(id, Some((lane, EntryState::Running(self.window.period))));
         }
     }
 
@@ -65,8 +65,8 @@ impl Scheduler {
 
     /// Turns dates into instants again after the time of day has jumped. `now` and `time` are the same moment.
     pub fn set_time(&mut self, now: Instant, time: Timestamp) {
-        self.tickets.advance(now);
-        self.rules.set_time(time, &mut self.tickets);
+        self.ranks.advance(now);
+        self.rules.set_time(time, &mut self.ranks);
         self.take_freed();
         for id in self.lanes.iter().map(|(id, _)| id).collect::<Vec<_>>() {
             self.lanes.change(id, |lane| {
@@ -97,7 +97,7 @@ impl Scheduler {
         now: Instant,
         lost_at: Instant,
     ) -> Vec<(String, Need)> {
-        let wanted = |turn: Turn| match &self.lanes[turn.lane] {
+        let wanted = |turn: QueuedLane| match &self.lanes[turn.lane] {
             lane if lane.has_pass => 1,
             lane => lane.head.len(),
         };
@@ -106,15 +106,15 @@ impl Scheduler {
 
     /// The keeper has answered request `number` with a grant for a subject. It is valid for `lease` since the request.
     pub fn grant(&mut self, number: u64, grant: (&str, Grant), lease: Duration, now: Instant) {
-        self.tickets.advance(now);
-        self.rules.grant(number, grant, lease, &mut self.tickets);
+        self.ranks.advance(now);
+        self.rules.grant(number, grant, lease, &mut self.ranks);
         self.take_freed();
     }
 
     /// The keeper says that attempts of a subject have ended elsewhere, or that it needs the standing grant.
     pub fn ask_now(&mut self, subject: &str, now: Instant) {
-        self.tickets.advance(now);
-        self.rules.ask_now(subject, &mut self.tickets);
+        self.ranks.advance(now);
+        self.rules.ask_now(subject, &mut self.ranks);
         self.take_freed();
     }
 }

@@ -17,9 +17,9 @@ use abide_schema::RuleBook;
 use abide_types::{ConcurrencyScope, PartitionId, QueueId, Timestamp};
 
 use self::level::{Context, Level, Room};
+use crate::fair_queue::{QueuedLane, RankCounter};
 use crate::keeper::{Grant, Need};
 use crate::lane::levels_of;
-use crate::turns::{Tickets, Turn};
 
 /// Attempts that a request to the keeper asks for at most.
 const WANTED_MAX: usize = 10_000;
@@ -31,7 +31,7 @@ pub(crate) struct Rules {
     pub(crate) levels: HashMap<String, Level>,
     pub(crate) paused: BTreeSet<QueueId>,
     /// The lanes that levels have let through, and that do not take turns yet.
-    pub(crate) freed: Vec<Turn>,
+    pub(crate) freed: Vec<QueuedLane>,
     /// When levels get room or can be forgotten.
     alarms: BTreeSet<(Instant, String)>,
     /// Levels for which the keeper should be asked for starts, or should learn that attempts have ended.
@@ -62,13 +62,13 @@ impl Rules {
     }
 
     /// Replaces the rules, and lets all lanes try again.
-    pub(crate) fn set_book(&mut self, book: Arc<RuleBook>, time: Timestamp, tickets: &mut Tickets) {
+    pub(crate) fn set_book(&mut self, book: Arc<RuleBook>, time: Timestamp, ranks: &mut RankCounter) {
         self.has_subjects |= book.has_subjects();
         self.has_shared_concurrency = book.rules().any(|(pattern, rule)| {
             !rule.disabled && pattern.kind().spans_partitions() && rule.limits.concurrency.is_some()
         });
         self.has_priorities = book.rules().any(|(_, rule)| rule.limits.priority > 0);
-        (self.context.book, self.context.clock) = (book, (tickets.now, time));
+        (self.context.book, self.context.clock) = (book, (ranks.now, time));
         for (name, level) in &mut self.levels {
             level.set_rules(name, &self.context);
             self.freed.extend(std::mem::take(&mut level.blocked).iter());
@@ -76,19 +76,19 @@ impl Rules {
         self.alarms.clear();
         self.asking.clear();
         for name in self.levels.keys().cloned().collect::<Vec<_>>() {
-            self.wake_one(&name, tickets);
+            self.wake_one(&name, ranks);
         }
     }
 
     /// Lets pauses end at their dates after the time of day has jumped.
-    pub(crate) fn set_time(&mut self, time: Timestamp, tickets: &mut Tickets) {
-        self.context.clock = (tickets.now, time);
+    pub(crate) fn set_time(&mut self, time: Timestamp, ranks: &mut RankCounter) {
+        self.context.clock = (ranks.now, time);
         let moved = self
             .levels
             .iter_mut()
             .filter_map(|(name, level)| level.set_time(name, &self.context).then(|| name.clone()));
         for name in moved.collect::<BTreeSet<_>>() {
-            self.wake_one(&name, tickets);
+            self.wake_one(&name, ranks);
         }
     }
 
@@ -141,7 +141,7 @@ impl Rules {
 
     /// Whether a pause or a limit of this partition would keep a lane from starting, which finds that out only with a
     /// slot.
-    pub(crate) fn would_block(&self, levels: &[String], turn: Turn, now: Instant) -> bool {
+    pub(crate) fn would_block(&self, levels: &[String], turn: QueuedLane, now: Instant) -> bool {
         levels.iter().any(|name| {
             let new = || Level::new(name, &self.context).room(turn, now);
             let room = self.levels.get(name).map_or_else(new, |level| level.room(turn, now));
@@ -150,7 +150,7 @@ impl Rules {
     }
 
     /// Makes a lane wait at the first of its levels without room, and returns that.
-    pub(crate) fn block(&mut self, levels: &[String], turn: Turn, now: Instant) -> Option<String> {
+    pub(crate) fn block(&mut self, levels: &[String], turn: QueuedLane, now: Instant) -> Option<String> {
         let mut levels = levels.iter();
         let full = levels.find(|name| self.level(name).room(turn, now) != Room::Free)?;
         self.level(full).blocked.insert(turn);
@@ -158,7 +158,7 @@ impl Rules {
     }
 
     /// A lane that waits at a level has become empty.
-    pub(crate) fn unblock(&mut self, level: &str, turn: Turn) {
+    pub(crate) fn unblock(&mut self, level: &str, turn: QueuedLane) {
         self.level(level).blocked.remove(turn);
     }
 
@@ -178,15 +178,15 @@ impl Rules {
     }
 
     /// Stops counting an attempt.
-    pub(crate) fn leave(&mut self, levels: &[String], tickets: &mut Tickets) {
-        levels.iter().for_each(|name| self.level(name).leave(tickets.now));
-        self.pass_on(levels, tickets);
+    pub(crate) fn leave(&mut self, levels: &[String], ranks: &mut RankCounter) {
+        levels.iter().for_each(|name| self.level(name).leave(ranks.now));
+        self.pass_on(levels, ranks);
     }
 
     /// Lets one lane through at each level that has room.
-    pub(crate) fn pass_on(&mut self, levels: &[String], tickets: &mut Tickets) {
+    pub(crate) fn pass_on(&mut self, levels: &[String], ranks: &mut RankCounter) {
         for name in levels.iter().rev() {
-            self.wake_one(name, tickets);
+            self.wake_one(name, ranks);
         }
     }
 
@@ -195,11 +195,11 @@ impl Rules {
     }
 
     /// Lets lanes through at levels that have room again because time has passed.
-    pub(crate) fn wake(&mut self, tickets: &mut Tickets) {
-        while self.next_wake().is_some_and(|at| at <= tickets.now)
+    pub(crate) fn wake(&mut self, ranks: &mut RankCounter) {
+        while self.next_wake().is_some_and(|at| at <= ranks.now)
             && let Some((_, name)) = self.alarms.pop_first()
         {
-            self.wake_one(&name, tickets);
+            self.wake_one(&name, ranks);
         }
     }
 
@@ -212,7 +212,7 @@ impl Rules {
         &mut self,
         (from, number): (PartitionId, u64),
         is_complete: bool,
-        wanted: impl Fn(Turn) -> usize,
+        wanted: impl Fn(QueuedLane) -> usize,
         now: Instant,
         lost_at: Instant,
     ) -> Vec<(String, Need)> {
@@ -241,20 +241,26 @@ impl Rules {
     }
 
     /// See `Scheduler::grant`.
-    pub(crate) fn grant(&mut self, number: u64, (name, grant): (&str, Grant), lease: Duration, tickets: &mut Tickets) {
+    pub(crate) fn grant(
+        &mut self,
+        number: u64,
+        (name, grant): (&str, Grant),
+        lease: Duration,
+        ranks: &mut RankCounter,
+    ) {
         if let Some(level) = self.levels.get_mut(name) {
-            level.grant(number, grant, lease, tickets.now);
+            level.grant(number, grant, lease, ranks.now);
             // The keeper has to learn which starts were not used.
-            self.alarms.insert((tickets.now + lease, name.to_owned()));
-            self.wake_one(name, tickets);
+            self.alarms.insert((ranks.now + lease, name.to_owned()));
+            self.wake_one(name, ranks);
         }
     }
 
     /// See `Scheduler::ask_now`.
-    pub(crate) fn ask_now(&mut self, name: &str, tickets: &mut Tickets) {
+    pub(crate) fn ask_now(&mut self, name: &str, ranks: &mut RankCounter) {
         if let Some(level) = self.levels.get_mut(name) {
-            level.ask_now(tickets.now);
-            self.wake_one(name, tickets);
+            level.ask_now(ranks.now);
+            self.wake_one(name, ranks);
         }
     }
 
@@ -267,8 +273,8 @@ impl Rules {
     }
 
     /// Lets the first lane through that waits for a level if the level has room. Forgets a level that is not in use.
-    fn wake_one(&mut self, name: &str, tickets: &mut Tickets) {
-        let (Some(level), now) = (self.levels.get_mut(name), tickets.now) else {
+    fn wake_one(&mut self, name: &str, ranks: &mut RankCounter) {
+        let (Some(level), now) = (self.levels.get_mut(name), ranks.now) else {
             return;
         };
         if level.should_report(now) {
@@ -286,7 +292,7 @@ impl Rules {
             return;
         };
         match level.room(first, now) {
-            Room::Free => self.freed.extend(level.blocked.pop(tickets)),
+            Room::Free => self.freed.extend(level.blocked.pop(ranks)),
             Room::Ask(at) if at <= now => _ = self.asking.insert(name.to_owned()),
             Room::At(at) | Room::Ask(at) => _ = self.alarms.insert((at, name.to_owned())),
             Room::Full => {}

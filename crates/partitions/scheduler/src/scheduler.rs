@@ -1,6 +1,6 @@
 //! The state of a scheduler, and how an invocation moves between lanes.
 //!
-//! All moves go through [`Scheduler::seat`], which keeps the counts. Start at [`Scheduler::add`].
+//! All moves go through [`Scheduler::move_to_lane`], which keeps the counts. Start at [`Scheduler::add`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use abide_state_machine::proto as state;
 use abide_types::InvocationId;
 
 use crate::callers::Callers;
-use crate::entry::{Entry, NewEntry, Stage};
+use crate::congestion_window::CongestionWindow;
+use crate::entry::{Entry, EntryState, NewEntry};
+use crate::fair_queue::{FairQueue, Party, Precedence, QueuedLane, RankCounter};
 use crate::handlers::{Gate, HandlerId, Handlers};
-use crate::lane::{Clients, Lane, Lanes, Position, lane_id};
+use crate::lane::{Clients, Lane, LaneState, Lanes, lane_id};
 use crate::limits::Limits;
-use crate::pace::Pace;
 use crate::rules::Rules;
 use crate::shared::NodeLoad;
-use crate::turns::{Party, Precedence, Tickets, Turn, Turns};
 
 /// From this number of lanes on, retries of further scopes share the lane of their handler. Each lane needs memory, and
 /// a scope can be a single user.
@@ -30,11 +30,11 @@ const LANES_MAX: usize = 4096;
 #[derive(Debug)]
 pub struct Scheduler {
     pub(crate) limits: Limits,
-    pub(crate) tickets: Tickets,
+    pub(crate) ranks: RankCounter,
     pub(crate) entries: HashMap<InvocationId, Entry>,
     pub(crate) lanes: Lanes,
     /// The lanes that wait for nothing but the pace and a slot.
-    pub(crate) turns: Turns,
+    pub(crate) turns: FairQueue,
     pub(crate) backing_off: BTreeSet<(Instant, InvocationId)>,
     /// Those whose command for the backlog is not proposed yet.
     pub(crate) deferring: Vec<InvocationId>,
@@ -42,7 +42,7 @@ pub struct Scheduler {
     /// When to try the closed gates again at which lanes wait.
     pub(crate) gates: BTreeMap<(HandlerId, Gate), Instant>,
     pub(crate) rules: Rules,
-    pub(crate) pace: Pace,
+    pub(crate) window: CongestionWindow,
     pub(crate) callers: Callers,
     /// The number of running attempts, in all and for each [holder](Lane::holder) that has any.
     pub(crate) running: usize,
@@ -62,16 +62,16 @@ impl Scheduler {
     pub fn new(limits: Limits, partitions: u16, node: &Arc<NodeLoad>, now: Instant) -> Self {
         Self {
             limits,
-            tickets: Tickets::new(now),
+            ranks: RankCounter::new(now),
             entries: HashMap::default(),
             lanes: Lanes::default(),
-            turns: Turns::default(),
+            turns: FairQueue::default(),
             backing_off: BTreeSet::new(),
             deferring: Vec::new(),
             handlers: Handlers::new(limits, partitions.into(), node.clone(), now),
             gates: BTreeMap::new(),
             rules: Rules::new(now),
-            pace: Pace::new(limits.recent_min.div_ceil(partitions.into()), now),
+            window: CongestionWindow::new(limits.recent_min.div_ceil(partitions.into()), now),
             callers: Callers::new(limits.calls_min),
             running: 0,
             running_of: HashMap::default(),
@@ -95,8 +95,8 @@ impl Scheduler {
 
     /// Adds an invocation that is not in memory. [`Self::enqueue`], [`Self::resume_retry`] or [`Self::recall`] follows.
     pub fn add(&mut self, new: NewEntry) {
-        let (id, mut entry) = (new.id, Entry::new(new, self.tickets.number()));
-        if let Some(call) = self.callers.has_key(&id, &self.handlers, self.tickets.now) {
+        let (id, mut entry) = (new.id, Entry::new(new, self.ranks.number()));
+        if let Some(call) = self.callers.on_key_acquired(&id, &self.handlers, self.ranks.now) {
             (entry.is_awaited, entry.shared_key) = (true, call.key_queue.map(Party));
         }
         let former = self.entries.insert(id, entry);
@@ -105,7 +105,7 @@ impl Scheduler {
 
     /// Forgets an invocation.
     pub fn remove(&mut self, id: &InvocationId) {
-        self.seat(id, None);
+        self.move_to_lane(id, None);
         self.set_stored(id, None);
         self.entries.remove(id);
         self.callers.leave(id);
@@ -117,23 +117,24 @@ impl Scheduler {
             return;
         };
         let (entry, found) = (&self.entries[id], &self.lanes[lane]);
-        let stage = if self.overflows(entry, found) { Stage::Deferring(None) } else { entry.ready(entry.age) };
+        let entry_state =
+            if self.overflows(entry, found) { EntryState::Deferring(None) } else { entry.ready(entry.age) };
         if self.rules.restricts(found.queue, &found.levels) {
             // Such a wait does not show an overload.
             self.callers.leave(id);
         }
-        self.seat(id, Some((lane, stage)));
+        self.move_to_lane(id, Some((lane, entry_state)));
     }
 
     /// The attempt has ended, and the invocation needs no further one.
     pub fn ended(&mut self, id: &InvocationId) {
-        self.seat(id, None);
+        self.move_to_lane(id, None);
     }
 
     /// The next attempt is due `at` that time, and needs no budget unless it follows a failure.
     pub fn delay(&mut self, id: &InvocationId, at: Instant) {
         if let Some(lane) = self.lane_for(id, true) {
-            self.seat(id, Some((lane, Stage::BackingOff(at))));
+            self.move_to_lane(id, Some((lane, EntryState::BackingOff(at))));
         }
     }
 
@@ -149,12 +150,12 @@ impl Scheduler {
         let Some(lane) = self.lane_for(id, true) else {
             return;
         };
-        let stage = if self.overflows(&self.entries[id], &self.lanes[lane]) {
-            Stage::Deferring(Some(at))
+        let entry_state = if self.overflows(&self.entries[id], &self.lanes[lane]) {
+            EntryState::Deferring(Some(at))
         } else {
-            Stage::BackingOff(at)
+            EntryState::BackingOff(at)
         };
-        self.seat(id, Some((lane, stage)));
+        self.move_to_lane(id, Some((lane, entry_state)));
     }
 
     /// An attempt has stored an entry, or has ended without a failure.
@@ -171,7 +172,7 @@ impl Scheduler {
     /// Lets an invocation react to its cancellation: its back-off ends, and pauses no longer apply to it.
     pub fn cancel(&mut self, id: &InvocationId) {
         self.change(id, |entry| entry.is_cancelled = true);
-        if !matches!(self.stage(id), None | Some(Stage::Running(_))) {
+        if !matches!(self.entry_state(id), None | Some(EntryState::Running(_))) {
             self.enqueue(id);
         }
     }
@@ -185,8 +186,8 @@ impl Scheduler {
             return;
         }
         let is_retry = entry.is_retry;
-        match (self.stage(id), self.retry_at(id)) {
-            (None | Some(Stage::Running(_)), _) => {}
+        match (self.entry_state(id), self.retry_at(id)) {
+            (None | Some(EntryState::Running(_)), _) => {}
             (_, Some(at)) if is_retry => self.retry(id, at),
             (_, Some(at)) => self.delay(id, at),
             // It keeps its place where clients do not change the order.
@@ -215,11 +216,11 @@ impl Scheduler {
             return;
         };
         entry.holds = change(entry.holds);
-        if let Some((lane, stage @ (Stage::Ready(age) | Stage::Held(age)))) = entry.seat
-            && stage != entry.ready(age)
+        if let Some((lane, entry_state @ (EntryState::Ready(age) | EntryState::Held(age)))) = entry.in_lane
+            && entry_state != entry.ready(age)
         {
-            let stage = entry.ready(age);
-            self.seat(id, Some((lane, stage)));
+            let entry_state = entry.ready(age);
+            self.move_to_lane(id, Some((lane, entry_state)));
         }
     }
 
@@ -229,12 +230,12 @@ impl Scheduler {
         }
     }
 
-    pub(crate) fn stage(&self, id: &InvocationId) -> Option<Stage> {
-        Some(self.entries.get(id)?.seat?.1)
+    pub(crate) fn entry_state(&self, id: &InvocationId) -> Option<EntryState> {
+        Some(self.entries.get(id)?.in_lane?.1)
     }
 
     pub(crate) fn lane_of(&self, id: &InvocationId) -> Option<LaneId> {
-        Some(self.entries.get(id)?.seat?.0)
+        Some(self.entries.get(id)?.in_lane?.0)
     }
 
     /// Opens the lane in which an invocation waits for its turn, or for its retry.
@@ -288,34 +289,34 @@ impl Scheduler {
     }
 
     /// Moves an invocation to another lane or stage.
-    pub(crate) fn seat(&mut self, id: &InvocationId, seat: Option<(LaneId, Stage)>) {
+    pub(crate) fn move_to_lane(&mut self, id: &InvocationId, in_lane: Option<(LaneId, EntryState)>) {
         let Some(entry) = self.entries.get_mut(id) else {
             return;
         };
-        let former = std::mem::replace(&mut entry.seat, seat);
-        if let Some((lane, stage)) = former {
-            self.count(*id, lane, stage, false);
+        let former = std::mem::replace(&mut entry.in_lane, in_lane);
+        if let Some((lane, entry_state)) = former {
+            self.count(*id, lane, entry_state, false);
         }
-        if let Some((lane, stage)) = seat {
-            self.count(*id, lane, stage, true);
+        if let Some((lane, entry_state)) = in_lane {
+            self.count(*id, lane, entry_state, true);
         }
         // The former lane first: those that have waited for what it frees come before the new one.
-        for (lane, _) in former.into_iter().chain(seat) {
+        for (lane, _) in former.into_iter().chain(in_lane) {
             self.settle(lane);
         }
     }
 
     /// Adds an invocation to all that count it, or takes it away. The levels of the rules are entered in `next`.
-    fn count(&mut self, id: InvocationId, lane: LaneId, stage: Stage, enters: bool) {
+    fn count(&mut self, id: InvocationId, lane: LaneId, entry_state: EntryState, enters: bool) {
         let count = |count: &mut usize| *count = if enters { *count + 1 } else { *count - 1 };
         self.lanes.change(lane, |lane| {
             count(&mut lane.members);
-            match stage {
-                Stage::Ready(age) if enters => _ = lane.head.insert(age, id),
-                Stage::Ready(age) => _ = lane.head.remove(&age),
-                Stage::BackingOff(_) => count(&mut lane.backing_off),
-                Stage::Deferring(_) => count(&mut lane.deferring),
-                Stage::Held(_) | Stage::Running(_) => {}
+            match entry_state {
+                EntryState::Ready(age) if enters => _ = lane.head.insert(age, id),
+                EntryState::Ready(age) => _ = lane.head.remove(&age),
+                EntryState::BackingOff(_) => count(&mut lane.backing_off),
+                EntryState::Deferring(_) => count(&mut lane.deferring),
+                EntryState::Held(_) | EntryState::Running(_) => {}
             }
         });
         let lane = &self.lanes[lane];
@@ -323,16 +324,16 @@ impl Scheduler {
         if lane.description.retries {
             count(&mut handler.retrying);
         }
-        match stage {
-            Stage::Ready(_) if lane.description.retries => {
+        match entry_state {
+            EntryState::Ready(_) if lane.description.retries => {
                 count(&mut handler.due);
                 handler.budget_share.set(handler.due.min(1));
             }
-            Stage::Held(_) if enters => probe::reached(Probe::WaitedForEffects),
-            Stage::BackingOff(at) if enters => _ = self.backing_off.insert((at, id)),
-            Stage::BackingOff(at) => _ = self.backing_off.remove(&(at, id)),
-            Stage::Deferring(_) if enters => self.deferring.push(id),
-            Stage::Running(period) => {
+            EntryState::Held(_) if enters => probe::reached(Probe::WaitedForEffects),
+            EntryState::BackingOff(at) if enters => _ = self.backing_off.insert((at, id)),
+            EntryState::BackingOff(at) => _ = self.backing_off.remove(&(at, id)),
+            EntryState::Deferring(_) if enters => self.deferring.push(id),
+            EntryState::Running(period) => {
                 count(&mut self.running);
                 let part = match lane.holder {
                     Some(_) => &mut handler.running_for_holders,
@@ -348,13 +349,13 @@ impl Scheduler {
                     }
                 }
                 if enters {
-                    return self.pace.on_start();
+                    return self.window.on_start();
                 }
-                self.pace.on_end(period);
-                self.rules.leave(&lane.levels, &mut self.tickets);
+                self.window.on_end(period);
+                self.rules.leave(&lane.levels, &mut self.ranks);
                 self.take_freed();
             }
-            Stage::Ready(_) | Stage::Held(_) | Stage::Deferring(_) => {}
+            EntryState::Ready(_) | EntryState::Held(_) | EntryState::Deferring(_) => {}
         }
     }
 
@@ -363,23 +364,23 @@ impl Scheduler {
         let Some(lane) = self.lanes.get(id) else {
             return;
         };
-        match (&lane.position, lane.head.is_empty()) {
-            (Position::Aside, false) if !self.is_queue_paused(lane) => {
+        match (&lane.lane_state, lane.head.is_empty()) {
+            (LaneState::Aside, false) if !self.is_queue_paused(lane) => {
                 let precedence = if lane.description.cancelled { Precedence::Cancelled } else { Precedence::Normal };
-                let place = self.tickets.place(precedence, self.rules.head_start(&lane.levels));
+                let place = self.ranks.place(precedence, self.rules.head_start(&lane.levels));
                 let (party, lane) = (lane.party, id);
-                return self.give_turn(Turn { place, party, lane });
+                return self.give_turn(QueuedLane { place, party, lane });
             }
             (_, false) => return,
-            (Position::Aside, true) => {}
-            (Position::InTurn(turn), true) => self.turns.remove(*turn),
-            (Position::AtGate(turn, gate), true) => {
+            (LaneState::Aside, true) => {}
+            (LaneState::InTurn(turn), true) => self.turns.remove(*turn),
+            (LaneState::AtGate(turn, gate), true) => {
                 self.handlers[lane.handler].parked[*gate as usize].remove(*turn);
             }
-            (Position::AtLevel(turn, level, _), true) => self.rules.unblock(level, *turn),
+            (LaneState::AtLevel(turn, level, _), true) => self.rules.unblock(level, *turn),
         }
-        if lane.position != Position::Aside {
-            self.leave_turn(id, Position::Aside);
+        if lane.lane_state != LaneState::Aside {
+            self.leave_turn(id, LaneState::Aside);
         }
         if self.lanes[id].can_be_forgotten() {
             self.lanes.forget(id);
@@ -390,17 +391,17 @@ impl Scheduler {
         !lane.description.cancelled && self.rules.is_paused(lane.queue)
     }
 
-    pub(crate) fn give_turn(&mut self, turn: Turn) {
+    pub(crate) fn give_turn(&mut self, turn: QueuedLane) {
         self.turns.insert(turn);
-        self.lanes.change(turn.lane, |lane| lane.position = Position::InTurn(turn));
+        self.lanes.change(turn.lane, |lane| lane.lane_state = LaneState::InTurn(turn));
     }
 
     /// Notes that a lane no longer takes turns. It may be the one that an open gate or level had let through, so each
     /// of these lets the next one through.
-    pub(crate) fn leave_turn(&mut self, id: LaneId, position: Position) {
-        self.lanes.change(id, |lane| lane.position = position);
+    pub(crate) fn leave_turn(&mut self, id: LaneId, lane_state: LaneState) {
+        self.lanes.change(id, |lane| lane.lane_state = lane_state);
         let lane = &self.lanes[id];
-        self.rules.pass_on(&lane.levels, &mut self.tickets);
+        self.rules.pass_on(&lane.levels, &mut self.ranks);
         let handler = lane.handler;
         self.take_freed();
         for gate in Gate::ALL {
@@ -421,10 +422,10 @@ impl Scheduler {
         if handler.parked[gate as usize].is_empty() {
             return;
         }
-        if let Some(at) = handler.opens_at(gate, self.tickets.now) {
+        if let Some(at) = handler.opens_at(gate, self.ranks.now) {
             let known = self.gates.entry((of, gate)).or_insert(at);
             *known = at.min(*known);
-        } else if let Some(turn) = handler.parked[gate as usize].pop(&mut self.tickets) {
+        } else if let Some(turn) = handler.parked[gate as usize].pop(&mut self.ranks) {
             self.give_turn(turn);
         }
     }

@@ -7,9 +7,9 @@ use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
 use abide_types::InvocationId;
 
-use crate::entry::Stage;
+use crate::entry::EntryState;
 use crate::handlers::Gate;
-use crate::lane::{Lane, Position};
+use crate::lane::{Lane, LaneState};
 use crate::scheduler::Scheduler;
 
 /// What keeps the next attempt of an invocation from starting.
@@ -92,11 +92,11 @@ pub struct Waiting<'a> {
 impl Scheduler {
     /// Why an invocation in memory waits. `None` if it needs no attempt, or has one.
     pub fn why(&self, id: &InvocationId) -> Option<Waiting<'_>> {
-        let (lane, stage) = self.entries.get(id)?.seat?;
-        match stage {
-            Stage::Running(_) => None,
-            Stage::BackingOff(_) | Stage::Deferring(Some(_)) => self.why_in(lane, false),
-            Stage::Ready(_) | Stage::Held(_) | Stage::Deferring(None) => self.why_in(lane, true),
+        let (lane, entry_state) = self.entries.get(id)?.in_lane?;
+        match entry_state {
+            EntryState::Running(_) => None,
+            EntryState::BackingOff(_) | EntryState::Deferring(Some(_)) => self.why_in(lane, false),
+            EntryState::Ready(_) | EntryState::Held(_) | EntryState::Deferring(None) => self.why_in(lane, true),
         }
     }
 
@@ -105,8 +105,8 @@ impl Scheduler {
         let lane = self.lanes.get(lane)?;
         let retries = lane.description.retries;
         let blocked = if retries && !is_due { Blocked::BackOff } else { self.blocked(lane) };
-        let rule = match &lane.position {
-            Position::AtLevel(_, level, _) => self.rules.pattern(level),
+        let rule = match &lane.lane_state {
+            LaneState::AtLevel(_, level, _) => self.rules.pattern(level),
             _ => None,
         };
         let parked = &self.handlers[lane.handler].parked[Gate::Retries as usize];
@@ -119,30 +119,30 @@ impl Scheduler {
     }
 
     fn blocked(&self, lane: &Lane) -> Blocked {
-        match lane.position {
+        match lane.lane_state {
             _ if self.is_paused => Blocked::ClusterPaused,
             _ if self.is_queue_paused(lane) => Blocked::QueuePaused,
-            Position::AtLevel(..) => Blocked::Rule,
-            Position::AtGate(_, Gate::Retries) => Blocked::RetryBudget,
-            Position::AtGate(_, Gate::Service) => Blocked::Service,
-            Position::AtGate(_, Gate::Sends) => Blocked::Capacity,
-            Position::InTurn(_) if !self.pace.has_room() => Blocked::Capacity,
-            Position::InTurn(_) if self.lacks_slots => Blocked::Slots,
-            Position::InTurn(_) | Position::Aside => Blocked::Commit,
+            LaneState::AtLevel(..) => Blocked::Rule,
+            LaneState::AtGate(_, Gate::Retries) => Blocked::RetryBudget,
+            LaneState::AtGate(_, Gate::Service) => Blocked::Service,
+            LaneState::AtGate(_, Gate::Sends) => Blocked::Capacity,
+            LaneState::InTurn(_) if !self.window.has_room() => Blocked::Capacity,
+            LaneState::InTurn(_) if self.lacks_slots => Blocked::Slots,
+            LaneState::InTurn(_) | LaneState::Aside => Blocked::Commit,
         }
     }
 
     /// When the next attempt of an invocation in memory is due, if it waits for a retry. That can be in the past.
     pub fn retry_at(&self, id: &InvocationId) -> Option<Instant> {
-        match self.entries.get(id)?.seat? {
-            (_, Stage::BackingOff(at) | Stage::Deferring(Some(at))) => Some(at),
-            (lane, _) => self.lanes[lane].description.retries.then_some(self.tickets.now),
+        match self.entries.get(id)?.in_lane? {
+            (_, EntryState::BackingOff(at) | EntryState::Deferring(Some(at))) => Some(at),
+            (lane, _) => self.lanes[lane].description.retries.then_some(self.ranks.now),
         }
     }
 
     /// Whether an invocation is on its way to the disk.
     pub fn is_deferring(&self, id: &InvocationId) -> bool {
-        matches!(self.stage(id), Some(Stage::Deferring(_)))
+        matches!(self.entry_state(id), Some(EntryState::Deferring(_)))
     }
 
     /// The number of invocations that wait for each of [`Blocked::ALL`]. Retries on disk count like the head of their
@@ -163,8 +163,8 @@ impl Scheduler {
         let mut backlogs = BTreeMap::<&str, Backlog>::new();
         for (_, lane) in self.lanes.iter() {
             let backlog = backlogs.entry(&lane.description.service).or_default();
-            let is_held = matches!(lane.position, Position::InTurn(turn)
-                if self.rules.would_block(&lane.levels, turn, self.tickets.now));
+            let is_held = matches!(lane.lane_state, LaneState::InTurn(turn)
+                if self.rules.would_block(&lane.levels, turn, self.ranks.now));
             match self.blocked(lane) {
                 Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule => {}
                 _ if is_held => {}

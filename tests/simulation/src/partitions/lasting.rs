@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 
 use super::operators::waits::{MOVED_MAX, wait_until_complete, wait_until_idle};
 use super::parts::Parts;
-use super::workload::clients::Pace;
+use super::workload::clients::Traffic;
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
 use crate::control::scenario::RECOVERY_MAX;
@@ -102,7 +102,7 @@ pub fn survive(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting) -> Res
     }
     tracing::info!(?fault, host, leader, "a lasting fault begins");
     coverage::count_fault();
-    let pace = parts.clients.set_pace(Pace::Slow);
+    let traffic = parts.clients.set_traffic(Traffic::Slow);
     if parts.settings().has_short_queues() {
         wait_until_idle(cluster, parts)?;
     }
@@ -116,7 +116,7 @@ pub fn survive(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting) -> Res
     repair(cluster, parts, host);
     wait_until_complete(cluster, parts, MOVED_MAX)?;
     cluster.run_for(CONNECTED_AFTER)?;
-    parts.clients.set_pace(pace);
+    parts.clients.set_traffic(traffic);
     check_status(cluster, &Expected::default()).map_err(failed)
 }
 
@@ -206,14 +206,14 @@ fn cut(cluster: &mut ControlPlane, host: HostId, others: &[HostId]) {
 fn restore_old_disks(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
     let engine = &parts.engines[host];
     let (metadata, log) = (cluster.copy_disk(host), engine.disk().copy());
-    let pace = parts.clients.set_pace(Pace::Busy);
+    let traffic = parts.clients.set_traffic(Traffic::Busy);
     if cluster.random().chance(0.5) {
         cluster.kill(host);
         cluster.start(host);
     }
     cluster.run_for(Duration::from_secs(4))?;
     wait_until_idle(cluster, parts)?;
-    parts.clients.set_pace(pace);
+    parts.clients.set_traffic(traffic);
     // No record may exist on only one other disk when that is needed for a takeover.
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     cluster.cut_power(host);

@@ -19,7 +19,7 @@ use super::services::catalogue::{self, ADDRESS};
 use super::services::endpoint::Endpoint;
 use super::settings::Settings;
 use super::visits::Visits;
-use super::workload::clients::{Clients, Pace};
+use super::workload::clients::{Clients, Traffic};
 use crate::control::checks::Checks;
 use crate::control::cluster::{self, ControlPlane};
 use crate::control::hosts::HostId;
@@ -79,7 +79,7 @@ pub(super) fn run(
         }
         let parts = Parts::start(cluster, surroundings, engines.take());
         parts.prepare(cluster)?;
-        parts.clients.set_pace(Pace::Busy);
+        parts.clients.set_traffic(Traffic::Busy);
         scenario(cluster, &parts)
     })
 }

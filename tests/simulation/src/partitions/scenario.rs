@@ -16,7 +16,7 @@ use super::operators::waits::{wait_for, wait_until_complete, wait_until_idle};
 use super::parts::{self, Parts};
 use super::punctuality::time_retries;
 use super::settings::Settings;
-use super::workload::clients::Pace;
+use super::workload::clients::Traffic;
 use crate::control::cluster::ControlPlane;
 use crate::control::scenario::{RECOVERY_MAX, check_moves};
 use crate::coverage;
@@ -36,10 +36,10 @@ pub fn run(seed: u64) -> Result<(), Violation> {
     run_settled(Settings::new(seed), |cluster, parts| {
         let mut faults = Faults::new(parts);
         for round in 0..2 {
-            parts.clients.set_pace(Pace::Busy);
+            parts.clients.set_traffic(Traffic::Busy);
             let count = cluster.random().number(10..30);
             faults.storm(cluster, parts, count)?;
-            parts.clients.set_pace(Pace::Slow);
+            parts.clients.set_traffic(Traffic::Slow);
             if parts.settings().has_operators {
                 // A command would end with the process of its node.
                 cluster
@@ -124,9 +124,9 @@ pub fn survive_outage(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
         1 => cluster.cut_power(host),
         _ => cluster.set_isolated(host, true),
     }
-    parts.clients.set_pace(Pace::Busy);
+    parts.clients.set_traffic(Traffic::Busy);
     cluster.run_for(Duration::from_secs(1))?;
-    parts.clients.set_pace(Pace::Slow);
+    parts.clients.set_traffic(Traffic::Slow);
     let until = now();
     wait_for(cluster, "jobs did not end in an outage", RECOVERY_MAX, |_| parts.clients.unfinished(until))?;
     cluster.set_isolated(host, false);

@@ -16,7 +16,7 @@ use super::core::{Core, Raft};
 use super::network::Network;
 use super::storage::{Database, LogStore, StateMachine};
 use super::types::to_node;
-use super::{announce, marks, members, pace, recovery};
+use super::{announce, heartbeats, marks, members, recovery};
 use crate::documents::{Document as _, Nodes};
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
@@ -109,8 +109,8 @@ impl Core {
         let core = || Arc::clone(self);
         self.spawn(guard("metadata leader", follow_leader(core(), raft.clone())));
         self.spawn(guard("metadata addresses", follow_addresses(core())));
-        self.spawn(guard("metadata heartbeats", pace::keep(core(), raft.clone())));
-        self.spawn(guard("first metadata election", pace::elect_first(core(), raft.clone())));
+        self.spawn(guard("metadata heartbeats", heartbeats::keep(core(), raft.clone())));
+        self.spawn(guard("first metadata election", heartbeats::elect_first(core(), raft.clone())));
         self.spawn(guard("metadata members", members::manage(core(), raft)));
         self.spawn(guard("metadata announcements", announce::run(core())));
         self.spawn(guard("metadata marks", marks::count(core())));
@@ -162,7 +162,7 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: cluster_name.to_owned(),
-        heartbeat_interval: millis(pace::reply_timeout(options)),
+        heartbeat_interval: millis(heartbeats::reply_timeout(options)),
         // An append that was acknowledged recently replaces a heartbeat.
         heartbeat_min_interval: Some(millis(options.heartbeat_interval) / 2),
         election_timeout_min: millis(options.election_timeout_min),
@@ -177,9 +177,9 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
         // It must not write others in their place, so each start of a leader needs a new term.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
-        // `pace` enables elections.
+        // `heartbeats` enables elections.
         enable_elect: false,
-        // `pace` pauses the heartbeats of a leader that has lost its majority.
+        // `heartbeats` pauses the heartbeats of a leader that has lost its majority.
         quorum_loss_probe_interval: None,
         // A copy of a directory that is too recent to be recognized catches up.
         allow_log_reversion: Some(true),

@@ -15,7 +15,7 @@ use http::{Response, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{Attempt, Demand, Effect, Effects, Guard, LargeValue, Sent, ToAttempt};
+use crate::api::{Attempt, Effect, Effects, Guard, LargeValue, OutageWaiter, Sent, ToAttempt};
 use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::head;
 use crate::attempt::idle_limits::IDLE_MIN;
@@ -113,7 +113,7 @@ pub(super) struct Driver<'a> {
     /// When to check that the deployment is reachable, unless the response has begun.
     suspect_at: Option<Instant>,
     /// Set while the deployment is or may be unreachable.
-    demand: Option<Demand>,
+    outage_waiter: Option<OutageWaiter>,
     /// The size of the request, if less state would make it smaller.
     reducible_bytes: Option<usize>,
     /// Set if only a probe can tell how the attempt has failed. It ends without a terminal effect then.
@@ -157,7 +157,7 @@ impl<'a> Driver<'a> {
             closed_at: None,
             inactivity_left: Duration::ZERO,
             suspect_at: (!is_function).then(|| now() + SUSPECT_AFTER),
-            demand: None,
+            outage_waiter: None,
             reducible_bytes,
             unavailable: None,
             shared,
@@ -274,7 +274,7 @@ impl<'a> Driver<'a> {
             if let Some(at) = self.suspect_at.take_if(|at| *at <= now()) {
                 self.unanswered = None;
                 let outages = &self.shared.outages;
-                self.demand = Some(outages.suspect(self.plan.deployment, at - SUSPECT_AFTER));
+                self.outage_waiter = Some(outages.suspect(self.plan.deployment, at - SUSPECT_AFTER));
             } else if self.phase == Phase::Open && self.long_running.is_none() {
                 self.long_running = Some(self.shared.slots.add_long_running());
                 self.note_activity();
@@ -355,18 +355,18 @@ impl<'a> Driver<'a> {
     fn on_head(&mut self, response: Result<Response<()>, ExchangeError>) -> Result<(), AttemptError> {
         let Shared { metrics, outages, .. } = self.shared;
         let (ty, deployment) = (self.plan.request_type(), self.plan.deployment);
-        (self.suspect_at, self.demand, self.unanswered) = (None, None, None);
+        (self.suspect_at, self.outage_waiter, self.unanswered) = (None, None, None);
         let response = response.map_err(|error| {
             metrics.unanswered(ty);
             let cause = Cause::of_error(&error, now());
-            self.demand = cause.map(|cause| outages.failed(deployment, cause));
+            self.outage_waiter = cause.map(|cause| outages.failed(deployment, cause));
             self.broken(&error)
         })?;
         self.has_head = true;
         let status = response.status();
         metrics.answered(ty, status);
         if head::is_unavailable(status) {
-            self.demand = Some(outages.failed(deployment, Cause::status(status)))
+            self.outage_waiter = Some(outages.failed(deployment, Cause::status(status)))
         } else {
             outages.reached(deployment)
         }
@@ -389,7 +389,7 @@ impl<'a> Driver<'a> {
     }
 
     fn await_probe(&mut self, error: AttemptError) {
-        self.effects.extend(self.demand.take().map(Effect::Unreachable));
+        self.effects.extend(self.outage_waiter.take().map(Effect::Unreachable));
         self.end();
         self.unavailable = Some(Box::new(Unavailable {
             error,
@@ -702,7 +702,7 @@ impl<'a> Driver<'a> {
             "attempt failed"
         );
         let failed = self.shared.failed(error, Some(self.plan.deployment));
-        self.effects.extend(self.demand.take().map(Effect::Unreachable));
+        self.effects.extend(self.outage_waiter.take().map(Effect::Unreachable));
         if let Some(recorder) = &mut self.recorder {
             recorder.record(&failed);
         }
@@ -713,7 +713,7 @@ impl<'a> Driver<'a> {
     /// Ends the request, which makes the endpoint end its response.
     fn end(&mut self) {
         self.terminal = true;
-        (self.suspect_at, self.demand, self.unanswered) = (None, None, None);
+        (self.suspect_at, self.outage_waiter, self.unanswered) = (None, None, None);
         self.discard_unsent();
         self.replay_memory = None;
     }

@@ -12,7 +12,7 @@ use futures::future::OptionFuture;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{Attempt, Demand, Effect, Effects, ToAttempt};
+use crate::api::{Attempt, Effect, Effects, OutageWaiter, ToAttempt};
 use crate::attempt::driver::Driver;
 use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::plan::{StartError, plan, request};
@@ -43,11 +43,11 @@ pub(crate) async fn run(
     let cancelled = token.cancelled();
     let mut cancelled = pin!(cancelled);
     let mut recorder = Recorder::new(&shared.options.tracer, &attempt);
-    let mut demand = None;
+    let mut outage_waiter = None;
     let started = async {
         shared.unfinished.reset(&attempt.invocation).await;
         let memory = OptionFuture::from(memory).await.flatten();
-        let started = start_exchange(shared, &mut attempt, &mut recorder, &mut demand).await;
+        let started = start_exchange(shared, &mut attempt, &mut recorder, &mut outage_waiter).await;
         (started, memory)
     };
     let (started, replay_memory) = tokio::select! {
@@ -62,7 +62,7 @@ pub(crate) async fn run(
             if let Some(recorder) = &mut recorder {
                 recorder.record(&failed);
             }
-            let effects = demand.map(Effect::Unreachable).into_iter().chain([failed]);
+            let effects = outage_waiter.map(Effect::Unreachable).into_iter().chain([failed]);
             tokio::select! {
                 () = &mut cancelled => {}
                 _ = reporter.sender.send(reporter.effects(effects.collect())) => {}
@@ -115,12 +115,12 @@ async fn close(shared: &Shared, invocation: InvocationId, mut driver: Driver<'_>
     }
 }
 
-/// Sends the head of the request. Sets `demand` if the deployment is unreachable.
+/// Sends the head of the request. Sets `outage_waiter` if the deployment is unreachable.
 async fn start_exchange(
     shared: &Shared,
     attempt: &mut Attempt,
     recorder: &mut Option<Recorder>,
-    demand: &mut Option<Demand>,
+    outage_waiter: &mut Option<OutageWaiter>,
 ) -> Result<Started, StartError> {
     let schema = shared.schema.borrow().clone();
     let (plan, deployment) = plan(&schema, attempt)?;
@@ -137,7 +137,7 @@ async fn start_exchange(
             let mut failure = AttemptError::coded(ErrorCode::Rt0010, error.to_string());
             if !matches!(error, NoInstance::Address(_)) {
                 let cause = Cause::connection(error.to_string(), since);
-                *demand = Some(shared.outages.failed(plan.deployment, cause));
+                *outage_waiter = Some(shared.outages.failed(plan.deployment, cause));
                 failure = failure.not_started();
             }
             (failure, Some(plan.deployment))
@@ -162,7 +162,7 @@ async fn start_exchange(
         let has_others = remote.uri() != deployment.uri && instances_left > 0;
         if !has_others || !matches!(error, ExchangeError::Connect(_)) {
             let cause = Cause::of_error(&error, since);
-            *demand = cause.map(|cause| shared.outages.failed(plan.deployment, cause));
+            *outage_waiter = cause.map(|cause| shared.outages.failed(plan.deployment, cause));
             return Err(((&error).into(), Some(plan.deployment)));
         }
     }

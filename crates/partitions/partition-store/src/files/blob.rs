@@ -18,7 +18,7 @@ const RECORD_HEADER_BYTES: usize = 32;
 const FOOTER_BYTES: usize = 32;
 
 /// Compares the checksums of all records, including those that no row refers to any more.
-pub(super) fn check(path: &Path, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
+pub(super) fn check(path: &Path, throttle: &mut dyn FnMut(u64)) -> io::Result<()> {
     let file = File::open(path)?;
     let records_end = file.metadata()?.len().saturating_sub(FOOTER_BYTES as u64);
     let mut file = BufReader::with_capacity(READ_BYTES, file);
@@ -36,7 +36,7 @@ pub(super) fn check(path: &Path, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
             return Err(damaged("the record", offset));
         }
         let size = (&sizes[..8]).get_u64_le() + (&sizes[8..]).get_u64_le();
-        if checksums.get_u32_le() != masked(checksum(&mut file, size, pace)?) {
+        if checksums.get_u32_le() != masked(checksum(&mut file, size, throttle)?) {
             return Err(damaged("the record", offset));
         }
         offset += RECORD_HEADER_BYTES as u64 + size;
@@ -48,7 +48,7 @@ pub(super) fn check(path: &Path, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
 }
 
 /// The CRC of the next `size` bytes. They are read in parts, because a value can have many megabytes.
-fn checksum(file: &mut BufReader<File>, size: u64, pace: &mut dyn FnMut(u64)) -> io::Result<u32> {
+fn checksum(file: &mut BufReader<File>, size: u64, throttle: &mut dyn FnMut(u64)) -> io::Result<u32> {
     let (mut rest, mut crc) = (file.take(size), 0);
     while 0 < rest.limit() {
         let part = rest.fill_buf()?;
@@ -58,7 +58,7 @@ fn checksum(file: &mut BufReader<File>, size: u64, pace: &mut dyn FnMut(u64)) ->
         crc = crc32c::crc32c_append(crc, part);
         let length = part.len();
         rest.consume(length);
-        pace(length as u64);
+        throttle(length as u64);
     }
     Ok(crc)
 }

@@ -9,16 +9,16 @@ use super::table::TableFile;
 /// The error number with which Unix reports an unreadable sector.
 const EIO: i32 = 5;
 
-/// Reads a whole table or blob file. `pace` receives the size of each read, and can sleep to slow the check down.
+/// Reads a whole table or blob file. `throttle` receives the size of each read, and can sleep to slow the check down.
 ///
 /// # Errors
 /// The file cannot be read. [`is_damaged_file`] tells whether the file is at fault.
-pub(crate) fn check(path: &Path, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
+pub(crate) fn check(path: &Path, throttle: &mut dyn FnMut(u64)) -> io::Result<()> {
     if path.extension().is_some_and(|it| it == "blob") {
-        return blob::check(path, pace);
+        return blob::check(path, throttle);
     }
     match TableFile::open(path) {
-        Ok(mut table) => table.check(pace),
+        Ok(mut table) => table.check(throttle),
         Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
         Err(error) => Err(error),
     }

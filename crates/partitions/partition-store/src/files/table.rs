@@ -93,12 +93,12 @@ impl TableFile {
     }
 
     /// Compares the checksums of all blocks.
-    pub(super) fn check(&mut self, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
+    pub(super) fn check(&mut self, throttle: &mut dyn FnMut(u64)) -> io::Result<()> {
         for extent in [&self.row_blocks[..], &self.other_blocks].concat() {
             if !self.read(extent)?.is_intact {
                 return Err(damaged("the block", extent.offset));
             }
-            pace(extent.size);
+            throttle(extent.size);
         }
         Ok(())
     }

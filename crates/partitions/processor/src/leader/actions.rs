@@ -9,9 +9,9 @@ use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{DeploymentId, InvocationId};
 use bytes::Bytes;
 
+use super::attempts::active::Start;
 use super::attempts::counts::{self, Completion};
 use super::attempts::invoked::{Attempts, Started};
-use super::attempts::running::Start;
 use super::attempts::{entries, spans};
 use super::clients::results::Answer;
 use super::deadlines::Deadline;

@@ -53,7 +53,7 @@ pub(crate) enum StepDown {
 }
 
 /// A log that was taken over for one epoch.
-pub(crate) struct Term {
+pub(crate) struct Leadership {
     pub(crate) epoch: Epoch,
     pub(crate) log: SegmentWriter,
     /// The first record of the log.
@@ -93,27 +93,27 @@ impl<'a> Leader<'a> {
         context: &'a Arc<Context>,
         store: &'a mut PartitionStore,
         incoming: &'a mut Incoming,
-        term: Term,
+        leadership: Leadership,
     ) -> Self {
         let (effects_sender, effects) = mpsc::channel(context.options.effects_max);
-        let partition = Partition::new(context, term.epoch, store);
+        let partition = Partition::new(context, leadership.epoch, store);
         Self {
             machine: StateMachine::new(partition.id, context.partitions),
             metadata: AppliedMetadata::default(),
-            maintenance: Maintenance::new(context, term.first),
+            maintenance: Maintenance::new(context, leadership.first),
             rewind: Rewind::new(),
             jumps: Jumps::default(),
             parts: Parts::new(&partition),
             partition,
             active: false,
-            begun: term.begun,
+            begun: leadership.begun,
             incoming,
             effects,
             effects_sender,
             events_next: false,
             timers_next: true,
-            blocked: (term.begun, [0; _]),
-            log: term.log,
+            blocked: (leadership.begun, [0; _]),
+            log: leadership.log,
             invariants: Invariants::if_checked(),
         }
     }

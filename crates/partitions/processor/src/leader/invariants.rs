@@ -15,7 +15,7 @@ use abide_state_machine::{CheckError, LaneId, OutboxPosition, StoreError, check_
 use abide_types::{InvocationId, Lsn, PartitionId, Timestamp};
 use bytes::Bytes;
 
-use super::attempts::running::Start;
+use super::attempts::active::Start;
 use super::deadlines::Deadline;
 use super::maintenance::Maintenance;
 use super::partition::Partition;

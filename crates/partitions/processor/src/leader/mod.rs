@@ -44,4 +44,4 @@ mod streams;
 mod tests;
 mod time;
 
-pub(crate) use self::event_loop::{Leader, Term};
+pub(crate) use self::event_loop::{Leader, Leadership};

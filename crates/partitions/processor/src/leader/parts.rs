@@ -37,7 +37,7 @@ impl<'a> Parts<'a> {
         let (options, now) = (&context.options, abide_clock::now());
         Self {
             attempts: Attempts::new(options, context.partitions, &context.load, now),
-            slots: Slots::new(id, context.slot_line.clone(), context.invoker.clone()),
+            slots: Slots::new(id, context.slot_queue.clone(), context.invoker.clone()),
             grants: Grants::new(epoch),
             timers: Timers::default(),
             outbox: Outbox::new(options),

@@ -24,7 +24,7 @@ use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};
 use prost::Message as _;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::attempts::running::Start;
+use super::attempts::active::Start;
 use crate::limits::ProcessorOptions;
 use crate::reporting::metrics::Appended;
 

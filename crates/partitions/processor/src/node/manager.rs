@@ -101,7 +101,7 @@ impl PartitionManager {
                 schema: dependencies.schema,
                 inbox,
                 load: Arc::default(),
-                slot_line: Arc::default(),
+                slot_queue: Arc::default(),
                 catch_ups: CatchUps::new(threads(), &dependencies.options),
                 value_memory: ValueMemory::new(&dependencies.options),
                 options: dependencies.options,

@@ -1,4 +1,4 @@
-//! The leaders of a node that wait for a slot, in the order of their parties. Start at [`SlotLine::join`].
+//! The leaders of a node that wait for a slot, in the order of their parties. Start at [`SlotQueue::join`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,16 +6,16 @@ use std::task::Waker;
 use std::time::Duration;
 
 use abide_clock::{Instant, now};
-use abide_scheduler::{Claim, Line};
+use abide_scheduler::{Claim, LeaderQueue};
 use abide_types::PartitionId;
 use parking_lot::Mutex;
 
 /// If the first leader has taken no slot for this long, the others can take free ones. It may be waiting for its disk.
 const STUCK_AFTER: Duration = Duration::from_millis(100);
 
-/// A [`Line`] that wakes its first leader.
+/// A [`LeaderQueue`] that wakes its first leader.
 #[derive(Default)]
-pub(crate) struct SlotLine {
+pub(crate) struct SlotQueue {
     /// Not under the lock, because each start reads it.
     is_in_use: AtomicBool,
     state: Mutex<State>,
@@ -23,13 +23,13 @@ pub(crate) struct SlotLine {
 
 #[derive(Default)]
 struct State {
-    line: Line<()>,
+    line: LeaderQueue<()>,
     /// The first leader, and when it became the first or last took a slot.
     first: Option<(PartitionId, Instant)>,
     wakers: BTreeMap<PartitionId, Waker>,
 }
 
-impl SlotLine {
+impl SlotQueue {
     /// Changes the line, and wakes the leaders that begin or stop to be the first.
     fn change(&self, change: impl FnOnce(&mut State)) -> Option<(PartitionId, Instant)> {
         let mut state = self.state.lock();

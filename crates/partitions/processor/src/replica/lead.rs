@@ -20,7 +20,7 @@ use super::assignment::{Assignment, request_epoch};
 use super::restore::origin;
 use super::state::Replica;
 use crate::error::PartitionError;
-use crate::leader::{Leader, Term};
+use crate::leader::{Leader, Leadership};
 use crate::node::chain_store::GrantedChains;
 use crate::node::context::Context;
 use crate::reporting::status::{PartitionLoad, PartitionRole};
@@ -105,13 +105,13 @@ async fn lead_term(replica: &mut Replica, epoch: Epoch, taken: Taken, begun: Ins
         return Err(error);
     }
     let (log, chains) = (context.log.clone(), context.chains.clone());
-    let term = Term {
+    let leadership = Leadership {
         epoch,
         begun,
         log: SegmentWriter::new(log, chains, taken.sequencer, taken.mailbox),
         first: taken.chain.first_lsn(),
     };
-    let leader = Leader::new(&context, &mut replica.store, &mut replica.incoming, term);
+    let leader = Leader::new(&context, &mut replica.store, &mut replica.incoming, leadership);
     let step_down = leader.run().await;
     end_term(&context, partition);
     let step_down = step_down?;

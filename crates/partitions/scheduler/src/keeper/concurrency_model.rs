@@ -15,7 +15,7 @@
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::*;
-use crate::line::{Claim, Line};
+use crate::leader_queue::{Claim, LeaderQueue};
 
 const STEP: Duration = Duration::from_millis(100);
 const CONCURRENCY: u32 = 1;
@@ -133,7 +133,7 @@ impl Space {
             message.answer = Some(grant.starts);
         }
         // The line decides only about fairness.
-        keeper.subjects.values_mut().for_each(|subject| subject.line = Line::default());
+        keeper.subjects.values_mut().for_each(|subject| subject.queue = LeaderQueue::default());
         // The next request confirms it again.
         keeper.confirmed = self.begin;
         message.keeper == 1 && keeper.former_starts(now).is_zero()

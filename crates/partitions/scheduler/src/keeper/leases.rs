@@ -9,7 +9,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_pacing::Pace;
+use abide_pacing::RefillRate;
 use abide_schema::Rate;
 use abide_state_machine::proto::KeeperLeases;
 
@@ -115,12 +115,12 @@ impl Leases {
     /// The pace of the keeper's bucket. Its burst is smaller: starts can be late by a lease, so that more of them can
     /// fall into a period than were granted in it. The default burst grows with the lease, because a leader asks only
     /// once in a round trip.
-    pub(super) fn pace(self, rate: Rate, burst: Option<NonZeroU32>) -> Pace {
+    pub(super) fn refill(self, rate: Rate, burst: Option<NonZeroU32>) -> RefillRate {
         let late = self.starts_within(rate);
         let default = || rate.default_burst().get().max(late.saturating_mul(2));
         let burst = burst.map_or_else(default, NonZeroU32::get);
         let burst = NonZeroU32::new(burst.saturating_sub(late));
-        Pace::with_starts(rate.interval(), burst.unwrap_or(NonZeroU32::MIN))
+        RefillRate::with_starts(rate.interval(), burst.unwrap_or(NonZeroU32::MIN))
     }
 
     /// The number of starts that a rate allows while one is valid.

@@ -15,7 +15,7 @@
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::*;
-use crate::line::{Claim, Line};
+use crate::leader_queue::{Claim, LeaderQueue};
 
 /// One interval of the rate.
 const STEP: Duration = Duration::from_millis(100);
@@ -111,7 +111,7 @@ impl Space {
         candidate.granted |= grant.starts > 0;
         for subject in candidate.keeper.subjects.values_mut() {
             // They do not matter for rates, except that the line is fair.
-            subject.line = Line::default();
+            subject.queue = LeaderQueue::default();
             subject.running.clear();
         }
         // The next request confirms it again.

@@ -8,7 +8,7 @@
 use std::num::NonZeroU32;
 
 use abide_clock::Instant;
-use abide_pacing::Bucket;
+use abide_pacing::TokenBucket;
 use abide_schema::Rate;
 
 use super::leases::Leases;
@@ -35,12 +35,12 @@ pub(super) fn spare_attempts(limit: NonZeroU32, free: u32) -> Option<u32> {
 /// The starts that standing grants can take. The bucket keeps half of its starts, and regains the others within a
 /// lease.
 pub(super) fn spare_starts(
-    bucket: &Bucket,
+    bucket: &TokenBucket,
     (rate, burst): (Rate, Option<NonZeroU32>),
     leases: Leases,
     now: Instant,
 ) -> u32 {
-    let size = Bucket::full(leases.pace(rate, burst), now).available(now);
+    let size = TokenBucket::full(leases.refill(rate, burst), now).available(now);
     let reserve = size - leases.starts_within(rate).min(size / 2);
     bucket.available(now).saturating_sub(reserve)
 }

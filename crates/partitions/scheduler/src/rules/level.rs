@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_pacing::{Bucket, Pace};
+use abide_pacing::{RefillRate, TokenBucket};
 use abide_probe::{self as probe, Probe};
 use abide_schema::{Limits, Pattern, RuleBook};
 use abide_types::Timestamp;
 
 use super::usage::Usage;
+use crate::fair_queue::{FairQueue, Precedence, QueuedLane};
 use crate::keeper::{Grant, Standing};
-use crate::turns::{Precedence, Turn, Turns};
 
 /// Whether an attempt can start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) enum Room {
 #[derive(Debug)]
 enum Starts {
     Unlimited,
-    Counted(Bucket),
+    Counted(TokenBucket),
     /// The keeper counts them, because all partitions start attempts of the subject.
     Granted(Granted),
 }
@@ -96,11 +96,11 @@ impl Context {
         let limits = &rule.limits;
         let (now, _) = self.clock;
         let is_shared = pattern.kind().spans_partitions() && (limits.rate.is_some() || limits.concurrency.is_some());
-        let pace = limits.rate.map(|rate| {
+        let refill = limits.rate.map(|rate| {
             let burst = limits.burst.unwrap_or_else(|| rate.default_burst());
-            Pace::with_starts(rate.interval(), burst)
+            RefillRate::with_starts(rate.interval(), burst)
         });
-        let starts = match (pace, former.map(|former| &former.starts)) {
+        let starts = match (refill, former.map(|former| &former.starts)) {
             (_, Some(Starts::Granted(granted))) if is_shared => {
                 let mut granted = granted.clone();
                 granted.end_standing(now);
@@ -116,8 +116,8 @@ impl Context {
                 usage: Usage::new(now),
             }),
             (None, _) => Starts::Unlimited,
-            (Some(pace), Some(Starts::Counted(former))) => Starts::Counted(former.adjusted(pace, now)),
-            (Some(pace), _) => Starts::Counted(Bucket::empty(pace, self.begun)),
+            (Some(refill), Some(Starts::Counted(former))) => Starts::Counted(former.adjusted(refill, now)),
+            (Some(refill), _) => Starts::Counted(TokenBucket::empty(refill, self.begun)),
         };
         Some(Allowed {
             pattern: pattern.clone(),
@@ -140,12 +140,12 @@ impl Context {
 pub(crate) struct Level {
     pub(crate) running: u32,
     allowed: Option<Allowed>,
-    pub(crate) blocked: Turns,
+    pub(crate) blocked: FairQueue,
 }
 
 impl Level {
     pub(super) fn new(name: &str, context: &Context) -> Self {
-        Self { running: 0, allowed: context.allowed(name, None), blocked: Turns::default() }
+        Self { running: 0, allowed: context.allowed(name, None), blocked: FairQueue::default() }
     }
 
     pub(super) fn set_rules(&mut self, name: &str, context: &Context) {
@@ -159,7 +159,7 @@ impl Level {
     }
 
     /// Whether invocations of a lane can start.
-    pub(super) fn room(&self, turn: Turn, now: Instant) -> Room {
+    pub(super) fn room(&self, turn: QueuedLane, now: Instant) -> Room {
         let Some(allowed) = &self.allowed else {
             return Room::Free;
         };
@@ -181,7 +181,7 @@ impl Level {
     }
 
     /// The pause that applies to a lane, if there is one.
-    pub(super) fn pause(&self, turn: Turn, now: Instant) -> Option<Room> {
+    pub(super) fn pause(&self, turn: QueuedLane, now: Instant) -> Option<Room> {
         let is_cancelled = turn.place.precedence == Precedence::Cancelled;
         let allowed = self.allowed.as_ref().filter(|_| !is_cancelled)?;
         if allowed.paused {

@@ -13,7 +13,7 @@ use crate::control::scenario::RECOVERY_MAX;
 use crate::coverage;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
-use crate::partitions::workload::clients::Pace;
+use crate::partitions::workload::clients::Traffic;
 use crate::world::Violation;
 
 /// After this time, a node that has started answers an operator.
@@ -58,7 +58,7 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
     parts.durability.repository.set_outage(cluster.random().chance(0.5));
     cluster.set_isolated(survivor, false);
     let kept = recover_from(cluster, parts, [survivor, damaged])?;
-    parts.clients.set_pace(Pace::Busy);
+    parts.clients.set_traffic(Traffic::Busy);
     let pause = cluster.random().millis(0..2000);
     cluster.run_for(pause)?;
     if cluster.random().chance(0.3) {
@@ -66,7 +66,7 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
     }
     cluster.start(absent);
     cluster.run_for(STARTED_AFTER)?;
-    parts.clients.set_pace(Pace::Slow);
+    parts.clients.set_traffic(Traffic::Slow);
     if parts.settings().has_snapshots {
         // The next leaders read the repository when the logs have passed the positions of lost records.
         cluster.cut_all_power();

@@ -21,7 +21,7 @@ use crate::control::hosts::HostId;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
-use crate::partitions::workload::clients::Pace;
+use crate::partitions::workload::clients::Traffic;
 use crate::world::Violation;
 
 /// Loses all copies of the first records, while one node has a state that contains them. Another node leads first.
@@ -32,7 +32,7 @@ pub fn lose_first_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<(
     let survivor = cluster.random().index(cluster.count());
     cluster.run_for(Duration::from_millis(500))?;
     // Later, these records would be trimmed.
-    parts.clients.set_pace(Pace::Paused);
+    parts.clients.set_traffic(Traffic::Paused);
     // The new machine copies the state, but not the records before it.
     replace_machine(cluster, parts, survivor)?;
     lose_others(cluster, parts, survivor, true)
@@ -52,7 +52,7 @@ fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, move
     wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| parts.replicas.unequal(view))?;
     let view = cluster.newest_view();
     if !view.is_some_and(|view| is_recoverable(&view, &parts.engines, victims)) {
-        parts.clients.set_pace(Pace::Slow);
+        parts.clients.set_traffic(Traffic::Slow);
         return Ok(());
     }
     tracing::info!(?victims, "recover the logs");
@@ -74,7 +74,7 @@ fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, move
     })?;
     wait_until_complete(cluster, parts, MOVED_MAX)?;
     wait_for_status(cluster, survivor, |it| it.advice.contains("recover logs"))?;
-    parts.clients.set_pace(Pace::Slow);
+    parts.clients.set_traffic(Traffic::Slow);
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use abide_metadata::View;
 use crate::control::cluster::ControlPlane;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::partitions::parts::Parts;
-use crate::partitions::workload::clients::Pace;
+use crate::partitions::workload::clients::Traffic;
 use crate::world::Violation;
 
 /// A cluster moves replicas one after the other.
@@ -33,9 +33,9 @@ pub(crate) fn wait_until_complete(
         if !parts.settings().catches_up_slowly() {
             wait(at_most)?;
         } else if wait(CAUGHT_UP_AFTER).is_err() {
-            let pace = parts.clients.set_pace(Pace::Paused);
+            let traffic = parts.clients.set_traffic(Traffic::Paused);
             wait(at_most)?;
-            parts.clients.set_pace(pace);
+            parts.clients.set_traffic(traffic);
         }
         cluster.wait("no voter is spare", at_most, ControlPlane::has_spare_voter)?;
         let view = cluster.newest_view().filter(|_| cluster.is_settled());
@@ -57,7 +57,7 @@ fn moving(view: &View) -> Option<String> {
 
 /// Pauses the clients, and waits until their jobs have ended and the partitions have done all work.
 pub(crate) fn wait_until_idle(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    parts.clients.set_pace(Pace::Paused);
+    parts.clients.set_traffic(Traffic::Paused);
     wait_for(cluster, "jobs did not end", 2 * RECOVERY_MAX, |_| parts.clients.unfinished(now()))?;
     cluster.settle(RECOVERY_MAX)?;
     wait_for(cluster, "work was not done", RECOVERY_MAX, |view| parts.replicas.unfinished(view, false))

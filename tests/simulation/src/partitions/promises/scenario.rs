@@ -11,7 +11,7 @@ use crate::partitions::node::engine::Engine;
 use crate::partitions::operators::requests::Command;
 use crate::partitions::scenario::run_settled;
 use crate::partitions::settings::Settings;
-use crate::partitions::workload::clients::Pace;
+use crate::partitions::workload::clients::Traffic;
 use crate::random::Random;
 use crate::world::Violation;
 
@@ -91,7 +91,7 @@ pub fn run_steps(seed: u64, founders: usize, steps: &[Step]) -> Result<(), Viola
     run_settled(Settings::operated(seed, founders), |cluster, parts| {
         // The partitions need something to copy, and all metadata servers their votes.
         cluster.run_for(NOTICED_AFTER)?;
-        parts.clients.set_pace(Pace::Slow);
+        parts.clients.set_traffic(Traffic::Slow);
         let mut operator = Operator::new(cluster, parts);
         for step in steps {
             tracing::info!(?step, "the operator takes a step");

@@ -14,7 +14,7 @@ use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
 use crate::partitions::parts::Parts;
 use crate::partitions::workload::appends::Appends;
-use crate::partitions::workload::clients::Pace;
+use crate::partitions::workload::clients::Traffic;
 use crate::world::Violation;
 
 /// The limit of each wait.
@@ -37,7 +37,7 @@ pub(super) struct Loaded<'a> {
 impl<'a> Loaded<'a> {
     /// Replaces the jobs of the clients with appends.
     pub(super) fn start(cluster: &'a mut ControlPlane, parts: &'a Parts) -> Self {
-        parts.clients.set_pace(Pace::Paused);
+        parts.clients.set_traffic(Traffic::Paused);
         let view = cluster.newest_view().expect("the cluster has settled");
         let loaded = Self {
             changes: Changes::follow(cluster.checks(), &parts.engines, &view),

@@ -29,7 +29,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often jobs begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum Traffic {
     /// While faults happen.
     Busy,
     /// While the scenario waits for something slow.
@@ -51,7 +51,7 @@ struct Inner {
 }
 
 struct State {
-    pace: Pace,
+    traffic: Traffic,
     /// The runtime of the clients, once it has started.
     runtime: Option<Handle>,
     /// All jobs in the order in which they began.
@@ -78,7 +78,7 @@ impl Clients {
             has_all_jobs: settings.has_all_jobs(),
             has_streams: settings.old_version.is_none(),
             state: Mutex::new(State {
-                pace: Pace::Paused,
+                traffic: Traffic::Paused,
                 runtime: None,
                 jobs: Vec::new(),
                 running: BTreeMap::new(),
@@ -88,7 +88,7 @@ impl Clients {
         }))
     }
 
-    /// Begins jobs at the current pace.
+    /// Begins jobs at the current traffic.
     pub(crate) async fn run(self) {
         self.0.state.lock().runtime = Some(Handle::current());
         if self.0.has_all_jobs {
@@ -98,10 +98,10 @@ impl Clients {
         loop {
             sleep(random.millis(0..150)).await;
             let mut state = self.0.state.lock();
-            let begins = match state.pace {
-                Pace::Busy => true,
-                Pace::Slow => random.chance(0.15),
-                Pace::Paused => false,
+            let begins = match state.traffic {
+                Traffic::Busy => true,
+                Traffic::Slow => random.chance(0.15),
+                Traffic::Paused => false,
             };
             if begins && state.running.len() < JOBS_MAX {
                 let next_token = &|| ledger.next_token();
@@ -135,7 +135,7 @@ impl Clients {
         }
     }
 
-    /// Calls a handler after a delay, whatever the pace is. The task ends with any result.
+    /// Calls a handler after a delay, whatever the traffic is. The task ends with any result.
     pub(crate) fn call(&self, path: &str, delay: Duration) -> (InvocationId, AbortHandle) {
         let (clients, tools) = (self.clone(), &self.0.tools);
         let invocation = tools.api.invocation(path, None, tools.ledger.next_token());
@@ -166,9 +166,9 @@ impl Clients {
         }
     }
 
-    /// Returns the former pace.
-    pub(crate) fn set_pace(&self, pace: Pace) -> Pace {
-        std::mem::replace(&mut self.0.state.lock().pace, pace)
+    /// Returns the former traffic.
+    pub(crate) fn set_traffic(&self, traffic: Traffic) -> Traffic {
+        std::mem::replace(&mut self.0.state.lock().traffic, traffic)
     }
 
     /// A job that began until this time and has not ended.

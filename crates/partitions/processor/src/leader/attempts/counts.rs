@@ -11,13 +11,13 @@ use abide_schema::Tally;
 use abide_state_machine::proto::{self as state, outcome::Outcome};
 use abide_types::{DeploymentId, InvocationTarget, Timestamp};
 
-use super::running::{Phase, Running};
+use super::active::{ActiveInvocation, Phase};
 use crate::node::context::Context;
 
-/// Before the attempt is noted in `running`.
+/// Before the attempt is noted in `active`.
 pub(super) fn attempt_started(
     context: &Context,
-    running: &mut Running,
+    active: &mut ActiveInvocation,
     row: &state::Invocation,
     target: &InvocationTarget,
     deployment: Option<DeploymentId>,
@@ -26,22 +26,22 @@ pub(super) fn attempt_started(
     let Some((_, ramp, _)) = deployment.and_then(|it| schema.side_of(it, &target.service)) else {
         return;
     };
-    let is_first = running.started == 0 && row.starts <= 1 && row.pinned.is_none();
+    let is_first = active.started == 0 && row.starts <= 1 && row.pinned.is_none();
     if is_first {
         let due = Timestamp(row.created_at.max(row.execute_at));
         let tally = Tally { attempted: 1, ..Tally::default() };
         context.figures.count_for_ramp(&schema, subject(target, deployment), due, tally);
     }
-    running.is_in_ramp |= is_first || ramp.started_at.0 <= row.running_at;
+    active.is_in_ramp |= is_first || ramp.started_at.0 <= row.running_at;
 }
 
-/// Before the failure is noted in `running`.
-pub(super) fn attempt_failed(context: &Context, running: &mut Running, target: &state::Target) {
-    let subject = Subject { service: &target.service, handler: &target.handler, deployment: running.deployment };
-    let usage = std::mem::take(&mut running.usage);
+/// Before the failure is noted in `active`.
+pub(super) fn attempt_failed(context: &Context, active: &mut ActiveInvocation, target: &state::Target) {
+    let subject = Subject { service: &target.service, handler: &target.handler, deployment: active.deployment };
+    let usage = std::mem::take(&mut active.usage);
     context.figures.attempt_failed(subject, usage, context.now());
-    if running.is_in_ramp && running.last_failure.is_none() {
-        let at = running.last_start_at.unwrap_or_default();
+    if active.is_in_ramp && active.last_failure.is_none() {
+        let at = active.last_start_at.unwrap_or_default();
         let tally = Tally { failing: 1, ..Tally::default() };
         context.figures.count_for_ramp(&context.schema.borrow(), subject, at, tally);
     }
@@ -55,14 +55,14 @@ pub(crate) struct Completion<'a> {
     pub(crate) took: Duration,
 }
 
-pub(crate) fn completed(context: &Context, running: Option<&Running>, completion: &Completion<'_>) {
-    let deployment = completion.pinned.or(running.and_then(|it| it.deployment));
+pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, completion: &Completion<'_>) {
+    let deployment = completion.pinned.or(active.and_then(|it| it.deployment));
     let subject = subject(completion.target, deployment);
     let has_failed = matches!(completion.outcome.outcome, Some(Outcome::Failure(_)));
     let now = context.now();
-    let usage = running.map(|it| it.usage).unwrap_or_default();
+    let usage = active.map(|it| it.usage).unwrap_or_default();
     context.figures.completed(subject, has_failed, completion.took, usage, now);
-    let attempted = running.filter(|it| 0 < it.started);
+    let attempted = active.filter(|it| 0 < it.started);
     if attempted.is_some_and(|it| !it.is_in_ramp) {
         return;
     }
@@ -75,7 +75,7 @@ pub(crate) fn completed(context: &Context, running: Option<&Running>, completion
     // The code of a failure proves nothing, because a handler can return 409 like a kill. A kill does not await the
     // attempt.
     match attempted.filter(|it| matches!(it.phase, Phase::Ending) && !it.is_cancelled) {
-        Some(running) if has_failed => (tally.failed, tally.failing) = (1, running.last_failure.is_none().into()),
+        Some(active) if has_failed => (tally.failed, tally.failing) = (1, active.last_failure.is_none().into()),
         Some(_) => (tally.succeeded, tally.succeeded_ms) = (1, millis(completion.took)),
         None if attempted.is_some() || ramp.started_at <= due => tally.interrupted = 1,
         None => return,

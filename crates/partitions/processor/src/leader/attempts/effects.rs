@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_invoker::api::{AttemptFailure, Demand, Effect, Effects, Retry};
+use abide_invoker::api::{AttemptFailure, Effect, Effects, OutageWaiter, Retry};
 use abide_partition_client::millis;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
@@ -17,11 +17,11 @@ use abide_types::{DeploymentId, Feature, InvocationId, STREAMS_SERVICE, Timestam
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
+use super::active::{ActiveInvocation, Start};
 use super::counts;
 use super::failures::{shorten_failure, stored_failure};
 use super::invoked::Attempts;
 use super::lazy;
-use super::running::{Running, Start};
 use super::sharing;
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
@@ -45,14 +45,14 @@ pub(crate) fn on_effects(
     effects: Effects,
 ) -> Result<(), StoreError> {
     let id = effects.invocation;
-    let Some(running) = attempts.of_attempt(&id, effects.attempt) else {
+    let Some(active) = attempts.of_attempt(&id, effects.attempt) else {
         probe::reached(Probe::SupersededEffectsIgnored);
         return Ok(());
     };
     partition.deadlines.touch(Deadline::Attempts);
     partition.context.metrics.attempt_did(partition.id, &effects);
-    running.usage.sent.add(effects.sent);
-    let start = running.start;
+    active.usage.sent.add(effects.sent);
+    let start = active.start;
     let mut proposed = Vec::with_capacity(effects.effects.len());
     let mut stored = false;
     let mut ended = false;
@@ -64,34 +64,34 @@ pub(crate) fn on_effects(
         stored |= matches!(effect, Effect::Command { .. } | Effect::RunProposal { .. });
         match &effect {
             Effect::Command { entry, .. } => {
-                running.awaiting = Bytes::new();
-                running.usage.journal_bytes += entry.payload.len() as u64;
+                active.awaiting = Bytes::new();
+                active.usage.journal_bytes += entry.payload.len() as u64;
             }
-            Effect::Suspended { .. } => replayed = running.replayed,
+            Effect::Suspended { .. } => replayed = active.replayed,
             _ => {}
         }
         match into_stored(effect, &partition.context.schema) {
             Ok(effect) => proposed.push(effect),
             Err(NotStored::Failure(failed)) => failure = Some(failed),
             Err(NotStored::Read(read)) => reads.push(read),
-            Err(NotStored::Demand(demand)) => running.demand = Some(demand),
-            Err(NotStored::Awaiting(tree)) => proposed.extend(note_wait(running, tree, partition.version)),
+            Err(NotStored::OutageWaiter(outage_waiter)) => active.outage_waiter = Some(outage_waiter),
+            Err(NotStored::Awaiting(tree)) => proposed.extend(note_wait(active, tree, partition.version)),
         }
     }
     if stored {
         // A failure after the entry counts from one.
-        running.retry_count = 0;
-        running.streak = 0;
-        running.last_entry = abide_clock::now();
+        active.retry_count = 0;
+        active.streak = 0;
+        active.last_entry = abide_clock::now();
     }
     if !proposed.is_empty() {
         let command = state::AttemptEffects {
             id: Bytes::from(id),
             incarnation: start.incarnation,
             effects: proposed,
-            span: running.span,
+            span: active.span,
             start: start.number,
-            state_limits: running.state_limits,
+            state_limits: active.state_limits,
             replayed,
         };
         propose(partition, &id, start, command, effects.memory)?;
@@ -135,14 +135,14 @@ fn propose(
 }
 
 /// Remembers what a handler awaits. Returns an effect for a new awakeable, of which the journal has no trace.
-fn note_wait(running: &mut Running, tree: Await, version: u32) -> Option<state::AttemptEffect> {
+fn note_wait(active: &mut ActiveInvocation, tree: Await, version: u32) -> Option<state::AttemptEffect> {
     // A copy, which does not keep the buffer of the connection.
-    running.awaiting = Bytes::copy_from_slice(tree.bytes());
+    active.awaiting = Bytes::copy_from_slice(tree.bytes());
     let last = tree.last_awakeable();
-    if last <= running.last_awakeable || !Feature::StoredAwaits.is_in(version) {
+    if last <= active.last_awakeable || !Feature::StoredAwaits.is_in(version) {
         return None;
     }
-    running.last_awakeable = last;
+    active.last_awakeable = last;
     Some(state::AttemptEffect { kind: Some(attempt_effect::Kind::AwaitsAwakeable(last)), ..Default::default() })
 }
 
@@ -161,36 +161,36 @@ fn on_failure(
     start: Start,
     mut failure: AttemptFailure,
 ) {
-    let Some(running) = attempts.get_mut(&id) else {
+    let Some(active) = attempts.get_mut(&id) else {
         return;
     };
-    running.streak = running.streak.saturating_add(1);
+    active.streak = active.streak.saturating_add(1);
     let row = read_invocation(partition.store, &id).ok().flatten();
     let row = row.unwrap_or_default();
     let target = row.target.unwrap_or_default();
     tracing::debug!(invocation = %id, code = failure.code, error = %failure.failure.message, "attempt failed");
     if failure.bumps_retry_count {
-        running.retry_count = running.retry_count.saturating_add(1);
+        active.retry_count = active.retry_count.saturating_add(1);
     }
-    running.deployment = failure.deployment.or(running.deployment);
-    running.created_at = Timestamp(row.created_at);
+    active.deployment = failure.deployment.or(active.deployment);
+    active.created_at = Timestamp(row.created_at);
     let policy = retry_policy(&partition.context.schema.borrow(), failure.deployment, &target);
-    let missed_cancellation = running.missed_cancellation;
-    let next = decide(running, failure.retry, &policy);
-    running.is_pausing = next == Next::Pause;
+    let missed_cancellation = active.missed_cancellation;
+    let next = decide(active, failure.retry, &policy);
+    active.is_pausing = next == Next::Pause;
     if let Next::RetryAfter(delay) = next
         && failure.retry == Retry::Resend
-        && running.streak <= RESENDS_MAX
+        && active.streak <= RESENDS_MAX
     {
         return attempts.back_off(&id, delay, abide_clock::now());
     }
-    counts::attempt_failed(partition.context, running, &target);
+    counts::attempt_failed(partition.context, active, &target);
     let result = (next == Next::Fail).then(|| failure.failure.clone());
     shorten_failure(&mut failure);
     let stored = stored_failure(&failure, partition.version);
-    let is_repeated = running.last_failure.as_deref() == Some(&stored);
+    let is_repeated = active.last_failure.as_deref() == Some(&stored);
     if !is_repeated {
-        running.last_failure = Some(Box::new(stored.clone()));
+        active.last_failure = Some(Box::new(stored.clone()));
     }
     let command = match next {
         Next::RetryAfter(delay) => {
@@ -235,25 +235,25 @@ fn record_retry(
     if delay.is_some() {
         attempts.scheduler.hold(&id);
     }
-    let Some(running) = attempts.get(&id) else {
+    let Some(active) = attempts.get(&id) else {
         return;
     };
     let callback = match (delay, &failure) {
         (None, None) => return,
         (None, Some(_)) => Callback::None,
-        (Some(_), _) => Callback::Effects(id, running.start, None),
+        (Some(_), _) => Callback::Effects(id, active.start, None),
     };
     let record = state::RecordEvent {
         id: Bytes::from(id),
-        incarnation: running.start.incarnation,
-        start: running.start.number,
+        incarnation: active.start.incarnation,
+        start: active.start.number,
         event: failure.map(|failure| state::JournalEvent {
             kind: Some(journal_event::Kind::TransientError(failure)),
             ..Default::default()
         }),
         retry: delay.map(|delay| {
             Box::new(state::Retry {
-                attempts: running.past(abide_clock::now(), partition.context.now()),
+                attempts: active.past(abide_clock::now(), partition.context.now()),
                 // Rounded up, so that no retry is early.
                 delay_ms: millis(delay) + 1,
                 at: 0,
@@ -264,24 +264,24 @@ fn record_retry(
 }
 
 /// Decides what follows a failure, and counts it if the policy applies.
-fn decide(running: &mut Running, retry: Retry, policy: &RetryPolicy) -> Next {
-    let missed_cancellation = std::mem::take(&mut running.missed_cancellation);
+fn decide(active: &mut ActiveInvocation, retry: Retry, policy: &RetryPolicy) -> Next {
+    let missed_cancellation = std::mem::take(&mut active.missed_cancellation);
     let delay = match retry {
         Retry::Fail => return Next::Fail,
         // The handler may have to undo what it did.
         _ if missed_cancellation => return Next::RetryAfter(Duration::ZERO),
         Retry::Pause => return Next::Pause,
         Retry::After(delay) => delay,
-        Retry::Resend if running.streak <= RESENDS_MAX => Duration::ZERO,
-        Retry::Resend => uncounted_delay(policy, running.streak - RESENDS_MAX),
+        Retry::Resend if active.streak <= RESENDS_MAX => Duration::ZERO,
+        Retry::Resend => uncounted_delay(policy, active.streak - RESENDS_MAX),
         Retry::NotStarted => {
-            running.failures = running.failures.saturating_add(1);
-            running.not_started = running.not_started.saturating_add(1);
-            uncounted_delay(policy, running.streak)
+            active.failures = active.failures.saturating_add(1);
+            active.not_started = active.not_started.saturating_add(1);
+            uncounted_delay(policy, active.streak)
         }
         Retry::Policy => {
-            running.failures = running.failures.saturating_add(1);
-            let Some(delay) = policy.delay(running.failures - running.not_started) else {
+            active.failures = active.failures.saturating_add(1);
+            let Some(delay) = policy.delay(active.failures - active.not_started) else {
                 probe::reached(Probe::RetriesExhausted);
                 return match policy.on_max_attempts {
                     OnMaxAttempts::Pause => Next::Pause,
@@ -291,7 +291,7 @@ fn decide(running: &mut Running, retry: Retry, policy: &RetryPolicy) -> Next {
             with_jitter(delay)
         }
     };
-    let delay_min = match running.streak.saturating_sub(IMMEDIATE_RETRIES) {
+    let delay_min = match active.streak.saturating_sub(IMMEDIATE_RETRIES) {
         0 => Duration::ZERO,
         retries => Duration::from_millis(1 << (retries - 1).min(10)).min(DELAY_MIN),
     };
@@ -322,7 +322,7 @@ fn with_jitter(delay: Duration) -> Duration {
 enum NotStored {
     Failure(Box<AttemptFailure>),
     Read(StateRead),
-    Demand(Demand),
+    OutageWaiter(OutageWaiter),
     Awaiting(Await),
 }
 
@@ -351,7 +351,7 @@ fn into_stored(effect: Effect, schema: &watch::Receiver<Arc<Schema>>) -> Result<
         Effect::Suspended { awaiting } => Kind::Suspended(awaiting),
         Effect::End => Kind::End(state::Empty {}),
         Effect::Failed(failure) => return Err(NotStored::Failure(Box::new(failure))),
-        Effect::Unreachable(demand) => return Err(NotStored::Demand(demand)),
+        Effect::Unreachable(outage_waiter) => return Err(NotStored::OutageWaiter(outage_waiter)),
         Effect::Awaiting(tree) => return Err(NotStored::Awaiting(tree)),
         Effect::ReadState { completion, name } => {
             return Err(NotStored::Read(StateRead { completion, name }));
@@ -367,8 +367,8 @@ mod tests {
     use tokio::sync::mpsc;
     use tokio_util::sync::CancellationToken;
 
+    use super::super::active::Phase;
     use super::super::invoked::Started;
-    use super::super::running::Phase;
     use super::*;
     use crate::limits::ProcessorOptions;
 
@@ -381,7 +381,7 @@ mod tests {
     };
 
     /// An invocation with a running attempt, whose queue has four places.
-    fn running() -> (Attempts, InvocationId, mpsc::Receiver<ToAttempt>) {
+    fn active() -> (Attempts, InvocationId, mpsc::Receiver<ToAttempt>) {
         let id = InvocationId::from_bytes(&[1; 24]).unwrap();
         let options = ProcessorOptions::default();
         let mut attempts = Attempts::new(&options, 1, &Default::default(), abide_clock::now());
@@ -399,10 +399,10 @@ mod tests {
 
     /// The delay after the last of `streak` failures in a row.
     fn delay(retry: Retry, streak: u32) -> Duration {
-        let (mut attempts, id, _messages) = running();
-        let running = attempts.get_mut(&id).unwrap();
-        running.streak = streak;
-        match decide(running, retry, &ONE_ATTEMPT) {
+        let (mut attempts, id, _messages) = active();
+        let active = attempts.get_mut(&id).unwrap();
+        active.streak = streak;
+        match decide(active, retry, &ONE_ATTEMPT) {
             Next::RetryAfter(delay) => delay,
             next => panic!("{next:?}"),
         }
@@ -425,16 +425,16 @@ mod tests {
 
     #[test]
     fn a_cancellation_during_the_last_attempt_causes_one_more() {
-        let (mut attempts, id, _messages) = running();
+        let (mut attempts, id, _messages) = active();
         attempts.cancel(&id);
-        let running = attempts.get_mut(&id).unwrap();
-        let next = [(); 2].map(|()| decide(running, Retry::Policy, &ONE_ATTEMPT));
+        let active = attempts.get_mut(&id).unwrap();
+        let next = [(); 2].map(|()| decide(active, Retry::Policy, &ONE_ATTEMPT));
         assert_eq!(next, [Next::RetryAfter(Duration::ZERO), Next::Pause]);
     }
 
     #[test]
     fn an_attempt_with_too_many_notifications_keeps_running() {
-        let (mut attempts, id, mut messages) = running();
+        let (mut attempts, id, mut messages) = active();
         for command_index in 0..3000 {
             attempts.notify(&id, ToAttempt::CommandAck { command_index });
         }

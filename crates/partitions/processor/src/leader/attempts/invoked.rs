@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
-use abide_invoker::api::{AttemptHandle, AttemptId, Demand, ToAttempt};
+use abide_invoker::api::{AttemptHandle, AttemptId, OutageWaiter, ToAttempt};
 use abide_partition_store::PartitionStore;
 use abide_probe::{self as probe, Probe};
 use abide_scheduler::{NewEntry, NodeLoad, Scheduler};
@@ -24,8 +24,8 @@ use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 
 pub(crate) use self::describe::Retried;
+use super::active::{ActiveInvocation, Phase, Start};
 use super::answers::Answers;
-use super::running::{Phase, Running, Start};
 use crate::leader::rows::{invoked_ids, read_invocation};
 use crate::limits::ProcessorOptions;
 
@@ -45,11 +45,11 @@ pub(crate) struct Started<'a> {
 /// The invoked invocations of a partition.
 pub(crate) struct Attempts {
     /// Invariant: the scheduler has the same ones in memory.
-    pub(super) running: HashMap<InvocationId, Running>,
+    pub(super) active: HashMap<InvocationId, ActiveInvocation>,
     pub(crate) scheduler: Scheduler,
     pub(super) answers: Answers,
     /// Keeps an unreachable deployment in the status while its invocations are only in this lane on disk.
-    demands: HashMap<LaneId, Demand>,
+    outage_waiters: HashMap<LaneId, OutageWaiter>,
     /// Those for which clients have begun or stopped to wait since the last pass.
     awaited_changes: Vec<InvocationId>,
     next_attempt: u64,
@@ -59,10 +59,10 @@ impl Attempts {
     /// The state of a new leader, in a cluster with this number of `partitions`.
     pub(crate) fn new(options: &ProcessorOptions, partitions: u16, load: &Arc<NodeLoad>, now: Instant) -> Self {
         Self {
-            running: HashMap::default(),
+            active: HashMap::default(),
             scheduler: Scheduler::new(options.scheduler, partitions, load, now),
             answers: Answers::default(),
-            demands: HashMap::default(),
+            outage_waiters: HashMap::default(),
             awaited_changes: Vec::new(),
             next_attempt: 0,
         }
@@ -89,29 +89,29 @@ impl Attempts {
     /// Continues the attempts and the back-off of the former leader. `now` and `time` are the same moment.
     fn inherit(&mut self, id: InvocationId, mut row: state::Invocation, now: Instant, time: Timestamp) {
         let retry = row.retry.take().map(|retry| *retry).unwrap_or_default();
-        let running = self.insert_row(id, &row, true, now);
+        let active = self.insert_row(id, &row, true, now);
         if let Some(past) = retry.attempts {
-            running.restore(past, now, time);
+            active.restore(past, now, time);
         }
         // A wrong clock cannot make it longer than the whole delay.
         let rest = Duration::from_millis(retry.delay_ms).saturating_sub(time.since(Timestamp(retry.at)));
         if rest.is_zero() { self.scheduler.enqueue(&id) } else { self.scheduler.resume_retry(&id, now + rest) }
     }
 
-    pub(crate) fn get(&self, id: &InvocationId) -> Option<&Running> {
-        self.running.get(id)
+    pub(crate) fn get(&self, id: &InvocationId) -> Option<&ActiveInvocation> {
+        self.active.get(id)
     }
 
-    pub(crate) fn get_mut(&mut self, id: &InvocationId) -> Option<&mut Running> {
-        self.running.get_mut(id)
+    pub(crate) fn get_mut(&mut self, id: &InvocationId) -> Option<&mut ActiveInvocation> {
+        self.active.get_mut(id)
     }
 
     /// Lets an invocation react to its cancellation: its back-off ends, and pauses no longer apply to it.
     pub(crate) fn cancel(&mut self, id: &InvocationId) {
-        if let Some(running) = self.running.get_mut(id) {
-            running.is_cancelled = true;
-            running.awaiting = Bytes::new();
-            running.missed_cancellation |= !matches!(running.phase, Phase::Waiting);
+        if let Some(active) = self.active.get_mut(id) {
+            active.is_cancelled = true;
+            active.awaiting = Bytes::new();
+            active.missed_cancellation |= !matches!(active.phase, Phase::Waiting);
             self.scheduler.cancel(id);
         }
     }
@@ -120,7 +120,7 @@ impl Attempts {
     pub(crate) fn start(&mut self, started: Started<'_>, now: Instant) {
         let (id, start) = (started.id, started.start);
         let mut holds = 0;
-        if let Some(former) = self.running.get(&id) {
+        if let Some(former) = self.active.get(&id) {
             // Before version 3 of the state machine, starts have no numbers. Since then, the effects of former starts
             // change nothing, and only the backlog repeats a start.
             if former.start == start && start.number != 0 {
@@ -135,7 +135,7 @@ impl Attempts {
         self.scheduler.enqueue(&id);
     }
 
-    fn insert(&mut self, started: Started<'_>, has_run: bool, now: Instant) -> &mut Running {
+    fn insert(&mut self, started: Started<'_>, has_run: bool, now: Instant) -> &mut ActiveInvocation {
         let handler = self.scheduler.handler(started.handler);
         let (flow, subjects) = started.queue.map_or((None, Vec::new()), |it| (it.flow, it.subjects));
         self.scheduler.add(NewEntry {
@@ -148,12 +148,19 @@ impl Attempts {
             is_awaited: started.is_awaited,
             has_run,
         });
-        self.running
-            .entry(started.id)
-            .or_insert(Running { is_cancelled: started.is_cancelled, ..Running::new(started.start, handler, now) })
+        self.active.entry(started.id).or_insert(ActiveInvocation {
+            is_cancelled: started.is_cancelled,
+            ..ActiveInvocation::new(started.start, handler, now)
+        })
     }
 
-    fn insert_row(&mut self, id: InvocationId, row: &state::Invocation, has_run: bool, now: Instant) -> &mut Running {
+    fn insert_row(
+        &mut self,
+        id: InvocationId,
+        row: &state::Invocation,
+        has_run: bool,
+        now: Instant,
+    ) -> &mut ActiveInvocation {
         let started = Started {
             id,
             start: Start::of(row),
@@ -162,21 +169,21 @@ impl Attempts {
             is_cancelled: row.cancelled,
             is_awaited: false,
         };
-        let running = self.insert(started, has_run, now);
-        running.created_at = Timestamp(row.created_at);
-        running
+        let active = self.insert(started, has_run, now);
+        active.created_at = Timestamp(row.created_at);
+        active
     }
 
     /// The invocations whose attempts run now.
     pub(crate) fn attempted(&self) -> Vec<InvocationId> {
-        let running = self.running.iter();
-        let attempted = running.filter(|(_, it)| matches!(it.phase, Phase::Running { .. }));
+        let active = self.active.iter();
+        let attempted = active.filter(|(_, it)| matches!(it.phase, Phase::Running { .. }));
         attempted.map(|(id, _)| *id).collect()
     }
 
     /// Removes an invocation from memory and aborts its attempt.
     pub(crate) fn remove(&mut self, id: &InvocationId) {
-        self.running.remove(id);
+        self.active.remove(id);
         self.scheduler.remove(id);
     }
 
@@ -187,10 +194,10 @@ impl Attempts {
     }
 
     /// The invocation, if `attempt` is its running attempt.
-    pub(crate) fn of_attempt(&mut self, id: &InvocationId, attempt: AttemptId) -> Option<&mut Running> {
-        self.running
+    pub(crate) fn of_attempt(&mut self, id: &InvocationId, attempt: AttemptId) -> Option<&mut ActiveInvocation> {
+        self.active
             .get_mut(id)
-            .filter(|running| matches!(&running.phase, Phase::Running { attempt: current, .. } if *current == attempt))
+            .filter(|active| matches!(&active.phase, Phase::Running { attempt: current, .. } if *current == attempt))
     }
 
     /// An attempt that the scheduler has chosen has started.
@@ -228,28 +235,28 @@ impl Attempts {
 
     /// Ends a back-off early, with the full number of retries.
     pub(crate) fn retry_now(&mut self, id: &InvocationId) {
-        if let (Some(running), Some(_)) = (self.running.get_mut(id), self.scheduler.retry_at(id)) {
-            (running.failures, running.not_started) = (0, 0);
+        if let (Some(active), Some(_)) = (self.active.get_mut(id), self.scheduler.retry_at(id)) {
+            (active.failures, active.not_started) = (0, 0);
             self.scheduler.enqueue(id);
         }
     }
 
     /// Returns the former phase: dropping the handle of a running attempt aborts it.
     fn set_phase(&mut self, id: &InvocationId, phase: Phase) -> Option<Phase> {
-        Some(std::mem::replace(&mut self.running.get_mut(id)?.phase, phase))
+        Some(std::mem::replace(&mut self.active.get_mut(id)?.phase, phase))
     }
 
     /// Passes a message to the running attempt. Without one, the next attempt finds it in the journal. An attempt that
     /// does not keep up is asked to suspend: aborting it would repeat its step.
     pub(crate) fn notify(&mut self, id: &InvocationId, mut message: ToAttempt) {
-        let Some(running) = self.running.get_mut(id) else {
+        let Some(active) = self.active.get_mut(id) else {
             return;
         };
         if let ToAttempt::Notification { entry, large_value, .. } = &message {
             let more = large_value.as_ref().map_or(0, |it| it.added_bytes());
-            running.usage.journal_bytes += (entry.payload.len() + more) as u64;
+            active.usage.journal_bytes += (entry.payload.len() + more) as u64;
         }
-        if let Phase::Running { handle, .. } = &running.phase {
+        if let Phase::Running { handle, .. } = &active.phase {
             if handle.sender.capacity() == 1 {
                 probe::reached(Probe::NotificationQueueFull);
                 message = ToAttempt::Overflow;

@@ -4,6 +4,7 @@
 //! what the scheduler chooses to the invoker. [`effects`] proposes what attempts do, and decides about retries.
 //! [`grants`] carries the messages between the scheduler and the keeper.
 
+pub(super) mod active;
 mod answers;
 pub(super) mod counts;
 mod eager_state;
@@ -13,7 +14,6 @@ mod failures;
 pub(super) mod grants;
 pub(super) mod invoked;
 mod lazy;
-pub(super) mod running;
 mod sharing;
 pub(super) mod slots;
 pub(super) mod spans;

@@ -5,7 +5,7 @@ use abide_state_machine::proto::{AttemptEffect, command::Kind};
 use abide_state_machine::{Sharer, StoreError};
 use abide_types::{Feature, InvocationId};
 
-use super::running::Start;
+use super::active::Start;
 use crate::leader::partition::Partition;
 use crate::leader::rows::read_invocation;
 

@@ -1,6 +1,6 @@
 //! Takes the slots of the node for the attempts of one leader.
 //!
-//! While slots are free, a leader just takes one. Otherwise it joins the [`SlotLine`], and only the first in the line
+//! While slots are free, a leader just takes one. Otherwise it joins the [`SlotQueue`], and only the first in the line
 //! waits for the invoker. A leader stays in the line until it has used its slot, so that its priority also counts for
 //! the next one. Start at [`Slots::take`].
 
@@ -15,12 +15,12 @@ use abide_types::PartitionId;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::node::context::RunAttempts;
-use crate::node::slot_queue::SlotLine;
+use crate::node::slot_queue::SlotQueue;
 
 /// The access of one leader to the slots.
 pub(crate) struct Slots {
     partition: PartitionId,
-    line: Arc<SlotLine>,
+    line: Arc<SlotQueue>,
     invoker: Arc<dyn RunAttempts>,
     is_in_line: bool,
     /// Set while it is the first.
@@ -30,7 +30,7 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    pub(crate) fn new(partition: PartitionId, line: Arc<SlotLine>, invoker: Arc<dyn RunAttempts>) -> Self {
+    pub(crate) fn new(partition: PartitionId, line: Arc<SlotQueue>, invoker: Arc<dyn RunAttempts>) -> Self {
         Self { partition, line, invoker, is_in_line: false, awaited: None, received: None }
     }
 

@@ -116,14 +116,14 @@ fn start(
     let handler = attempts.scheduler.began(&id, deployment);
     let unanswered = handler.map(|handler| attempts.answers.expect(handler, now));
     let trace = row.trace.as_deref().and_then(|trace| spans::of_attempt(&id, trace));
-    let Some(running) = attempts.get_mut(&id) else {
+    let Some(active) = attempts.get_mut(&id) else {
         return Ok(());
     };
-    counts::attempt_started(partition.context, running, &row, &target, deployment);
-    running.last_awakeable = row.last_awakeable;
-    running.replayed = row.journal_length;
-    running.state_limits = state_limits(&schema.borrow(), &target.service);
-    running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
+    counts::attempt_started(partition.context, active, &row, &target, deployment);
+    active.last_awakeable = row.last_awakeable;
+    active.replayed = row.journal_length;
+    active.state_limits = state_limits(&schema.borrow(), &target.service);
+    active.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
     let (awakeable_owner, run) = awakeable_owner(&id, &row);
     let (journal, large_values) = entries::for_replay(partition.store, journal);
     let attempt = Attempt {
@@ -138,8 +138,8 @@ fn start(
         large_values,
         state: preloaded.entries,
         partial_state: preloaded.is_partial,
-        retry_count: running.retry_count,
-        since_last_entry: now - running.last_entry,
+        retry_count: active.retry_count,
+        since_last_entry: now - active.last_entry,
         random_seed: row.random_seed,
         scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
         limit_key: row.flow.and_then(|flow| flow.limit_key),
@@ -147,12 +147,12 @@ fn start(
         trace,
         unanswered,
     };
-    running.usage.journal_bytes = attempt.journal_bytes();
+    active.usage.journal_bytes = attempt.journal_bytes();
     partition.context.metrics.attempt_started(partition.id);
     let handle = partition.context.invoker.start(permit, attempt, effects.clone());
-    running.started += 1;
-    running.last_start_at = Some(partition.context.now());
-    running.deployment = deployment;
+    active.started += 1;
+    active.last_start_at = Some(partition.context.now());
+    active.deployment = deployment;
     attempts.began(&id, number, handle);
     Ok(())
 }
@@ -203,20 +203,20 @@ fn expire_state_first(
     if !has_expired_state(partition.store, id, row, used_before)? {
         return Ok(false);
     }
-    let Some(running) = attempts.get(id) else {
+    let Some(active) = attempts.get(id) else {
         return Ok(false);
     };
     let effects = state::AttemptEffects {
         id: Bytes::from(id),
-        incarnation: running.start.incarnation,
-        start: running.start.number,
+        incarnation: active.start.incarnation,
+        start: active.start.number,
         effects: vec![state::AttemptEffect {
             kind: Some(attempt_effect::Kind::ExpireState(used_before.0)),
             ..Default::default()
         }],
         ..Default::default()
     };
-    let callback = Callback::Effects(*id, running.start, None);
+    let callback = Callback::Effects(*id, active.start, None);
     partition.proposals.propose(Kind::AttemptEffects(effects), callback);
     attempts.scheduler.hold(id);
     attempts.back_off(id, Duration::ZERO, abide_clock::now());
@@ -236,12 +236,12 @@ pub(crate) fn state_limits(schema: &Schema, service: &str) -> Option<state::Stat
 pub(crate) fn count_running(partition: &Partition<'_>, attempts: &mut Attempts) -> Result<(), StoreError> {
     for id in attempts.attempted() {
         let row = read_invocation(partition.store, &id)?;
-        let (Some(row), Some(running)) = (row, attempts.get(&id)) else {
+        let (Some(row), Some(active)) = (row, attempts.get(&id)) else {
             continue;
         };
         let target = InvocationTarget::from(&row.target.unwrap_or_default());
         let book = attempts.scheduler.book();
-        let subjects = subjects(book, &target, running.deployment, &row.client);
+        let subjects = subjects(book, &target, active.deployment, &row.client);
         attempts.scheduler.count_toward(&id, subjects);
         attempts.offer_place(&id);
     }

@@ -14,8 +14,8 @@ use abide_state_machine::proto::{self as state, Operation, Status, command::Kind
 use abide_types::InvocationId;
 use bytes::Bytes;
 
+use crate::leader::attempts::active::ActiveInvocation;
 use crate::leader::attempts::invoked::Attempts;
-use crate::leader::attempts::running::Running;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
@@ -70,7 +70,7 @@ pub(crate) fn resume(
 /// Whether the last attempt has failed, and none has stored an entry since.
 fn keeps_failing(partition: &Partition<'_>, attempts: &Attempts, id: &InvocationId, row: &state::Invocation) -> bool {
     let attempt = attempts.describe(id, row.deferred.as_deref(), partition.context.now());
-    let is_retried = attempts.get(id).is_some_and(Running::is_retried);
+    let is_retried = attempts.get(id).is_some_and(ActiveInvocation::is_retried);
     row.status() == Status::Invoked && (is_retried || attempt.is_some_and(|it| it.next_retry_at.is_some()))
 }
 

@@ -44,7 +44,7 @@ use super::memory_log::{MemoryChains, MemoryLog};
 use super::samples::{clock, command, greeter, id, name, pinned};
 use super::services::{schema, state_of};
 use crate::event::{Event, Incoming, Notice, queues};
-use crate::leader::event_loop::{Leader, StepDown, Term};
+use crate::leader::event_loop::{Leader, Leadership, StepDown};
 use crate::limits::ProcessorOptions;
 use crate::node::context::{Context, RunAttempts};
 use crate::node::inbox::Inbox;
@@ -206,7 +206,7 @@ impl World {
             schema: watch::channel(Arc::new(schema())).1,
             inbox,
             load: Arc::default(),
-            slot_line: Arc::default(),
+            slot_queue: Arc::default(),
             options,
             snapshots: snapshots.expect("no destination"),
             disk_full: Arc::new(|| false),
@@ -259,13 +259,13 @@ impl World {
         }
         self.leader = Some(tokio::spawn(async move {
             let (log, chains) = (context.log.clone(), context.chains.clone());
-            let term = Term {
+            let leadership = Leadership {
                 epoch,
                 log: SegmentWriter::new(log, chains, taken.sequencer, taken.mailbox),
                 first: taken.chain.first_lsn(),
                 begun: abide_clock::now(),
             };
-            let leader = Leader::new(&context, &mut store, &mut incoming, term);
+            let leader = Leader::new(&context, &mut store, &mut incoming, leadership);
             let step_down = leader.run().await.expect("no failure");
             (step_down, store, incoming)
         }));

@@ -27,16 +27,16 @@ impl Attempts {
         // Rounded up, so that no retry is early.
         let wait = |due: Instant| due.saturating_duration_since(now) + Duration::from_millis(1);
         for deferral in self.scheduler.take_deferrals() {
-            let running = &self.running[&deferral.id];
+            let active = &self.active[&deferral.id];
             let defer = state::Defer {
                 id: Bytes::from(deferral.id),
-                incarnation: running.start.incarnation,
-                start: running.start.number,
+                incarnation: active.start.incarnation,
+                start: active.start.number,
                 lane: Some(deferral.description),
                 due: deferral.due.map_or(0, |due| time.plus(wait(due)).0),
-                attempts: running.past(now, time),
+                attempts: active.past(now, time),
             };
-            let callback = Callback::Effects(deferral.id, running.start, None);
+            let callback = Callback::Effects(deferral.id, active.start, None);
             proposals.propose(Kind::Defer(Box::new(defer)), callback);
         }
     }
@@ -50,9 +50,9 @@ impl Attempts {
         let due = abide_clock::now() + wait;
         let lane = self.scheduler.add_rows(stored, Unread { from, due });
         if self.scheduler.on_deferred(id, lane)
-            && let Some(demand) = self.running.remove(id).and_then(|it| it.demand)
+            && let Some(outage_waiter) = self.active.remove(id).and_then(|it| it.outage_waiter)
         {
-            self.demands.insert(lane, demand);
+            self.outage_waiters.insert(lane, outage_waiter);
         }
     }
 
@@ -60,7 +60,7 @@ impl Attempts {
     pub(crate) fn on_undeferred(&mut self, id: &InvocationId, lane: LaneId) {
         self.scheduler.on_undeferred(id, lane);
         if !self.scheduler.has_rows(lane) {
-            self.demands.remove(&lane);
+            self.outage_waiters.remove(&lane);
         }
     }
 
@@ -89,7 +89,7 @@ impl Attempts {
         time: Timestamp,
     ) -> Result<(), StoreError> {
         for id in std::mem::take(&mut self.awaited_changes) {
-            let may_be_on_disk = 0 < self.scheduler.on_disk() && !self.running.contains_key(&id);
+            let may_be_on_disk = 0 < self.scheduler.on_disk() && !self.active.contains_key(&id);
             if may_be_on_disk
                 && is_awaited(&id)
                 && let Some(row) = read_invocation(store, &id)?
@@ -110,7 +110,7 @@ impl Attempts {
         now: Instant,
         time: Timestamp,
     ) -> Result<bool, StoreError> {
-        let before = self.running.len();
+        let before = self.active.len();
         while let Some(read) = self.scheduler.next_read(now) {
             let (found, unread) = self.scan(&read, store, now, time)?;
             for id in found {
@@ -120,7 +120,7 @@ impl Attempts {
             }
             self.scheduler.on_read(read.lane, unread);
         }
-        Ok(before < self.running.len())
+        Ok(before < self.active.len())
     }
 
     /// The next invocations of a lane that are due, and the rest of the lane.
@@ -136,7 +136,7 @@ impl Attempts {
         let (mut found, mut unread) = (Vec::new(), None);
         let end = keys::prefix_end(&keys::lane(Table::Backlog, read.lane));
         store.scan(&read.from, &end, &mut |key, _| {
-            let entry = keys::parse_backlog(key).filter(|(_, id)| !self.running.contains_key(id));
+            let entry = keys::parse_backlog(key).filter(|(_, id)| !self.active.contains_key(id));
             let Some((order, id)) = entry else {
                 return ControlFlow::Continue(());
             };
@@ -159,9 +159,9 @@ impl Attempts {
             return;
         };
         let lane = deferred.lane_id();
-        let running = self.insert_row(id, &row, deferred.attempts.is_some() || 1 < row.starts, now);
+        let active = self.insert_row(id, &row, deferred.attempts.is_some() || 1 < row.starts, now);
         if let Some(past) = deferred.attempts {
-            running.restore(past, now, time);
+            active.restore(past, now, time);
         }
         // The rest of the delay of a retry, unless a wrong clock has chosen it.
         let is_wrong = CLOCK_SKEW_MAX < Timestamp(deferred.at).since(time);

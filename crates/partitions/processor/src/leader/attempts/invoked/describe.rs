@@ -9,7 +9,7 @@ use abide_state_machine::proto as state;
 use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 
 use super::Attempts;
-use crate::leader::attempts::running::{Phase, Running};
+use crate::leader::attempts::active::{ActiveInvocation, Phase};
 use crate::leader::partition::Partition;
 
 /// Where an invocation waits for its first attempt.
@@ -51,24 +51,24 @@ impl Attempts {
         deferred: Option<&state::Deferred>,
         time: Timestamp,
     ) -> Option<AttemptInfo> {
-        match self.running.get(id) {
-            Some(running) => Some(self.describe_running(id, running, time)),
+        match self.active.get(id) {
+            Some(active) => Some(self.describe_running(id, active, time)),
             None => self.describe_deferred(deferred?, time),
         }
     }
 
-    fn describe_running(&self, id: &InvocationId, running: &Running, time: Timestamp) -> AttemptInfo {
+    fn describe_running(&self, id: &InvocationId, active: &ActiveInvocation, time: Timestamp) -> AttemptInfo {
         let wait = |at: Instant| time.plus(at.saturating_duration_since(abide_clock::now()));
         AttemptInfo {
-            in_flight: !matches!(running.phase, Phase::Waiting),
-            started: running.started,
-            failures: running.failures,
-            last_start_at: running.last_start_at,
+            in_flight: !matches!(active.phase, Phase::Waiting),
+            started: active.started,
+            failures: active.failures,
+            last_start_at: active.last_start_at,
             next_retry_at: self.scheduler.retry_at(id).map(wait),
-            deployment: running.deployment,
-            failure: running.last_failure.as_deref().cloned(),
-            awaiting: running.awaiting.clone(),
-            is_retried: running.is_stuck(time),
+            deployment: active.deployment,
+            failure: active.last_failure.as_deref().cloned(),
+            awaiting: active.awaiting.clone(),
+            is_retried: active.is_stuck(time),
             ..self.scheduler.why(id).map(reason).unwrap_or_default()
         }
     }
@@ -91,8 +91,8 @@ impl Attempts {
     /// Where an invocation waits that has had no attempt. An invocation that a former leader attempted can look the
     /// same until its journal has an entry. `deferred` is from its row.
     fn waits(&self, id: &InvocationId, deferred: Option<&state::Deferred>) -> Option<Waits> {
-        let waiting = match self.running.get(id) {
-            Some(running) => self.scheduler.why(id).filter(|_| running.started == 0),
+        let waiting = match self.active.get(id) {
+            Some(active) => self.scheduler.why(id).filter(|_| active.started == 0),
             None => {
                 let deferred = deferred.filter(|deferred| deferred.attempts.is_none())?;
                 self.scheduler.why_in(deferred.lane_id(), true)
@@ -107,36 +107,36 @@ impl Attempts {
 
     /// The invocations in memory that back off, with their services.
     pub(crate) fn failing(&self) -> impl Iterator<Item = (&str, Listed)> {
-        let running = self.running.iter().filter(|(id, _)| self.scheduler.retry_at(id).is_some());
-        running.map(|(id, running)| {
-            let (created_at, id) = (running.created_at, *id);
-            let (service, _) = self.scheduler.names(running.handler);
+        let active = self.active.iter().filter(|(id, _)| self.scheduler.retry_at(id).is_some());
+        active.map(|(id, active)| {
+            let (created_at, id) = (active.created_at, *id);
+            let (service, _) = self.scheduler.names(active.handler);
             (service, Listed { created_at, id })
         })
     }
 
     /// The invocations in memory whose last attempts have failed.
     pub(crate) fn retried(&self, time: Timestamp) -> impl Iterator<Item = Retried<'_>> {
-        self.running.iter().filter_map(move |(id, running)| {
+        self.active.iter().filter_map(move |(id, active)| {
             Some(Retried {
                 id: *id,
-                failure: running.last_failure.as_deref().filter(|_| running.is_stuck(time))?,
-                deployment: running.deployment,
+                failure: active.last_failure.as_deref().filter(|_| active.is_stuck(time))?,
+                deployment: active.deployment,
             })
         })
     }
 
     /// What the attempts of an invocation have used that is not yet in the figures of the node.
     pub(crate) fn usage(&self, id: &InvocationId) -> Option<(Subject<'_>, Usage)> {
-        let running = self.running.get(id)?;
-        let (service, handler) = self.scheduler.names(running.handler);
-        let subject = Subject { service, handler, deployment: running.deployment };
-        (running.usage != Usage::default()).then_some((subject, running.usage))
+        let active = self.active.get(id)?;
+        let (service, handler) = self.scheduler.names(active.handler);
+        let subject = Subject { service, handler, deployment: active.deployment };
+        (active.usage != Usage::default()).then_some((subject, active.usage))
     }
 
     /// Number of invoked invocations.
     pub(crate) fn len(&self) -> usize {
-        self.running.len() + self.scheduler.on_disk() as usize
+        self.active.len() + self.scheduler.on_disk() as usize
     }
 }
 

@@ -8,7 +8,7 @@ use abide_types::InvocationId;
 use bytes::Bytes;
 
 use super::Attempts;
-use crate::leader::attempts::running::{Phase, Start};
+use crate::leader::attempts::active::{Phase, Start};
 
 impl Attempts {
     /// Checks that each of the `stored` invoked invocations is in memory or will be read, and that it runs or waits for
@@ -26,21 +26,21 @@ impl Attempts {
             self.scheduler.check_invocation(id, row);
         }
         let Unapplied { effects, endings } = Unapplied::of(commands, stored);
-        for (id, running) in &self.running {
-            assert_eq!(stored.get(id), Some(&running.start), "{id} runs its last start");
+        for (id, active) in &self.active {
+            assert_eq!(stored.get(id), Some(&active.start), "{id} runs its last start");
             let (holds, unapplied) = (self.scheduler.holds(id), effects.get(id).copied().unwrap_or(0));
             // Before version 3 of the state machine, the effects of two starts look the same.
             assert!(
-                holds == unapplied || running.start.number == 0,
+                holds == unapplied || active.start.number == 0,
                 "{id} counts {holds} of {unapplied} unapplied effects"
             );
             assert_eq!(
-                matches!(running.phase, Phase::Waiting),
+                matches!(active.phase, Phase::Waiting),
                 self.scheduler.why(id).is_some(),
                 "{id} waits exactly if the scheduler has a reason"
             );
             assert!(
-                !matches!(running.phase, Phase::Ending) || 0 < unapplied || endings.contains(id),
+                !matches!(active.phase, Phase::Ending) || 0 < unapplied || endings.contains(id),
                 "the end of the attempt of {id} is proposed"
             );
         }

@@ -3,7 +3,7 @@
 //!
 //! Forwarding costs two messages and a round trip. The ingresses tell each other which nodes they have chosen, so that
 //! each knows the recent load of all nodes. The excess of a node goes to the node with the least load. Start at
-//! [`Demand::choose`].
+//! [`IngressRates::choose`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const REPORTED_PART: f64 = 0.125;
 const ENTRY_BYTES: usize = 8;
 
 /// The invocations that the ingresses of a cluster receive.
-pub(crate) struct Demand {
+pub(crate) struct IngressRates {
     loads: Mutex<Loads>,
 }
 
@@ -53,13 +53,13 @@ struct Load {
     unreported: u32,
 }
 
-impl Demand {
+impl IngressRates {
     /// Follows the reports that arrive through `fabric`.
     pub(crate) fn new(fabric: &Fabric) -> Arc<Self> {
         let loads = Loads::new(fabric.identity().node, abide_clock::now());
-        let demand = Arc::new(Self { loads: Mutex::new(loads) });
-        fabric.register(Service::Demand, demand.clone());
-        demand
+        let ingress_rates = Arc::new(Self { loads: Mutex::new(loads) });
+        fabric.register(Service::IngressRates, ingress_rates.clone());
+        ingress_rates
     }
 
     /// Counts an invocation, and returns the index of its node among the `nodes` that lead partitions.
@@ -71,14 +71,14 @@ impl Demand {
         if let Some(report) = report {
             for node in nodes.iter().filter(|node| **node != own) {
                 // A node without the report only forwards more.
-                let _ = fabric.send(*node, Service::Demand, report.clone());
+                let _ = fabric.send(*node, Service::IngressRates, report.clone());
             }
         }
         chosen
     }
 }
 
-impl Handler for Demand {
+impl Handler for IngressRates {
     fn on_message(&self, _: NodeId, payload: Bytes) {
         self.loads.lock().add_report(payload, abide_clock::now());
     }

@@ -2,7 +2,7 @@
 //! grants.
 //!
 //! It is the order of `turns` within a partition. Each leader waits with the party whose turn it is there, so a party
-//! gains nothing by having work in many partitions, and a priority works in all of them. Start at [`Line::join`].
+//! gains nothing by having work in many partitions, and a priority works in all of them. Start at [`LeaderQueue::join`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub struct Claim {
 
 /// A leader in a line.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Place<T> {
+pub(crate) struct QueuedLeader<T> {
     since: Instant,
     /// Distinguishes places with the same time.
     number: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Place<T> {
     pub(crate) note: T,
 }
 
-impl<T> Place<T> {
+impl<T> QueuedLeader<T> {
     /// Lower for those that come first.
     pub(crate) fn rank(&self) -> (Instant, u64) {
         (self.since, self.number)
@@ -50,25 +50,25 @@ fn before(now: Instant, time: Duration) -> Instant {
 
 /// Leaders that wait, each with a note of the line's owner.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Line<T> {
-    pub(crate) places: BTreeMap<PartitionId, Place<T>>,
+pub struct LeaderQueue<T> {
+    pub(crate) places: BTreeMap<PartitionId, QueuedLeader<T>>,
     numbers: u64,
 }
 
-impl<T> Default for Line<T> {
+impl<T> Default for LeaderQueue<T> {
     fn default() -> Self {
         Self { places: BTreeMap::new(), numbers: 0 }
     }
 }
 
-impl<T> Line<T> {
+impl<T> LeaderQueue<T> {
     /// Lets a leader wait. It keeps its place as long as it waits for the same party with the same priority.
     pub fn join(&mut self, leader: PartitionId, claim: Claim, note: T, now: Instant) {
-        let is_same = |it: &&Place<T>| (it.party, it.head_start) == (claim.party, claim.head_start);
-        let known = self.places.get(&leader).filter(is_same).map(Place::rank);
+        let is_same = |it: &&QueuedLeader<T>| (it.party, it.head_start) == (claim.party, claim.head_start);
+        let known = self.places.get(&leader).filter(is_same).map(QueuedLeader::rank);
         self.numbers += 1;
         let (since, number) = known.unwrap_or((before(now, claim.waited), self.numbers));
-        let place = Place { since, number, party: claim.party, head_start: claim.head_start, note };
+        let place = QueuedLeader { since, number, party: claim.party, head_start: claim.head_start, note };
         self.places.insert(leader, place);
     }
 
@@ -103,15 +103,15 @@ mod tests {
 
     /// The first leaders in a line with these parties and head starts, if one is served each second.
     fn order(claims: &[(u64, u64)], count: u32) -> Vec<u16> {
-        let (mut line, begun) = (Line::default(), abide_clock::now());
+        let (mut queue, begun) = (LeaderQueue::default(), abide_clock::now());
         for (leader, &(party, seconds)) in (0..).zip(claims) {
             let head_start = Duration::from_secs(seconds);
             let claim = Claim { party, head_start, waited: head_start };
-            line.join(PartitionId(leader), claim, (), begun);
+            queue.join(PartitionId(leader), claim, (), begun);
         }
         let serve = |second| {
-            let first = line.first().expect("all stay in the line");
-            line.served(first, begun + second * Duration::from_secs(1));
+            let first = queue.first().expect("all stay in the line");
+            queue.served(first, begun + second * Duration::from_secs(1));
             first.0
         };
         (1..=count).map(serve).collect()

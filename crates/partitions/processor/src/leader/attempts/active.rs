@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_figures::Usage;
-use abide_invoker::api::{AttemptHandle, AttemptId, Demand};
+use abide_invoker::api::{AttemptHandle, AttemptId, OutageWaiter};
 use abide_scheduler::HandlerId;
 use abide_state_machine::proto as state;
 use abide_types::{DeploymentId, Timestamp};
@@ -28,7 +28,7 @@ impl Start {
 }
 
 /// An invoked invocation.
-pub(crate) struct Running {
+pub(crate) struct ActiveInvocation {
     pub(crate) start: Start,
     pub(super) handler: HandlerId,
     pub(super) phase: Phase,
@@ -41,7 +41,7 @@ pub(crate) struct Running {
     /// Like `retry_count`, including the attempts in which the handler has not run.
     pub(super) streak: u32,
     /// Set if the last attempt has not reached its deployment.
-    pub(super) demand: Option<Demand>,
+    pub(super) outage_waiter: Option<OutageWaiter>,
     /// Whether it was cancelled after the last attempt had started, so that its handler may not know.
     pub(crate) missed_cancellation: bool,
     /// Whether the leader has proposed to pause it after a failure.
@@ -84,7 +84,7 @@ pub(super) enum Phase {
     Ending,
 }
 
-impl Running {
+impl ActiveInvocation {
     /// Whether an attempt has failed since the last entry was stored.
     pub(crate) fn is_retried(&self) -> bool {
         0 < self.streak
@@ -108,7 +108,7 @@ impl Running {
             not_started: 0,
             retry_count: 0,
             streak: 0,
-            demand: None,
+            outage_waiter: None,
             missed_cancellation: false,
             is_pausing: false,
             last_entry: now,

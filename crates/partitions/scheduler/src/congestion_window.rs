@@ -2,7 +2,7 @@
 //!
 //! More attempts than that add delay and memory, and no throughput. The sign is the time until a record is applied,
 //! which grows when CPUs, disks or links are saturated. The limit applies to recent attempts only, so that slow
-//! handlers do not use it up. Start at [`Pace::has_room`].
+//! handlers do not use it up. Start at [`CongestionWindow::has_room`].
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(crate) struct Period(u64);
 
 /// The limit on the recent attempts of a partition.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct CongestionWindow {
     pressure: Pressure,
     pub(crate) period: Period,
     period_begun: Instant,
@@ -39,7 +39,7 @@ pub(crate) struct Pace {
     waited: Duration,
 }
 
-impl Pace {
+impl CongestionWindow {
     pub(crate) fn new(limit_min: usize, now: Instant) -> Self {
         Self {
             pressure: Pressure::new(COMMITS, limit_min, limit_min, now),
@@ -101,27 +101,27 @@ mod tests {
     #[test]
     fn slow_handlers_do_not_use_up_the_limit() {
         let now = abide_clock::now();
-        let mut pace = Pace::new(1, now);
-        let period = pace.period;
-        pace.on_start();
-        pace.advance(false, now + PERIOD);
-        assert!(!pace.has_room());
-        pace.advance(false, now + 2 * PERIOD);
-        assert!(pace.has_room());
-        pace.on_start();
-        pace.on_end(period);
-        assert!(!pace.has_room());
+        let mut window = CongestionWindow::new(1, now);
+        let period = window.period;
+        window.on_start();
+        window.advance(false, now + PERIOD);
+        assert!(!window.has_room());
+        window.advance(false, now + 2 * PERIOD);
+        assert!(window.has_room());
+        window.on_start();
+        window.on_end(period);
+        assert!(!window.has_room());
     }
 
     #[test]
     fn attempts_that_wait_for_slow_commits_stay_recent() {
         let now = abide_clock::now();
-        let mut pace = Pace::new(1, now);
-        pace.on_commit(Duration::from_millis(1), false, now);
-        pace.on_start();
+        let mut window = CongestionWindow::new(1, now);
+        window.on_commit(Duration::from_millis(1), false, now);
+        window.on_start();
         for commits in 1..=COMMITS_A_PERIOD {
-            pace.on_commit(PERIOD, false, now + PERIOD * commits);
+            window.on_commit(PERIOD, false, now + PERIOD * commits);
         }
-        assert!(!pace.has_room());
+        assert!(!window.has_room());
     }
 }

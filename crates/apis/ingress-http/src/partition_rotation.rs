@@ -1,8 +1,8 @@
 //! Chooses the partitions of invocations that can be in any.
 //!
 //! A record costs much more than a command in it. An ingress therefore sends such invocations to only a few partitions
-//! of each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. `demand`
-//! chooses the node. Start at [`Turns::steer`].
+//! of each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. `ingress_rates`
+//! chooses the node. Start at [`PartitionRotation::steer`].
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const TURN_MS: u64 = 4000;
 const TRIES_FACTOR: usize = 8;
 
 /// The partitions that have their turn.
-pub(crate) struct Turns {
+pub(crate) struct PartitionRotation {
     partitions: u16,
     /// The number of partitions of each node that have their turn together.
     width: usize,
@@ -41,7 +41,7 @@ struct Chosen {
     partitions: Vec<Vec<PartitionId>>,
 }
 
-impl Turns {
+impl PartitionRotation {
     /// The turns of `width` partitions of each node.
     pub(crate) fn new(leaders: watch::Receiver<Leaders>, partitions: u16, width: NonZeroUsize) -> Self {
         let state = State { leaders, turn: None, chosen: Arc::default() };

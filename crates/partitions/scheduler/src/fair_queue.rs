@@ -2,7 +2,7 @@
 //! earlier arrival.
 //!
 //! Turns have two levels. Parties take turns, and so do the lanes of a party. A scope therefore gets no more turns by
-//! using many limit keys, and a handler none by using many keys. Start at [`Turns::served`].
+//! using many limit keys, and a handler none by using many keys. Start at [`FairQueue::served`].
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_state_machine::LaneId;
 
-use crate::line::Claim;
+use crate::leader_queue::Claim;
 
 /// The head start of cancelled lanes in a line of leaders, which has no precedence.
 const CANCELLED_HEAD_START: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -38,7 +38,7 @@ pub(crate) enum Precedence {
 
 /// A place in the order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct Rank {
     pub(crate) precedence: Precedence,
     since: Instant,
     /// Distinguishes places that were taken at the same time.
@@ -48,20 +48,20 @@ pub(crate) struct Place {
 
 /// A lane that waits for its turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Turn {
-    pub(crate) place: Place,
+pub(crate) struct QueuedLane {
+    pub(crate) place: Rank,
     pub(crate) party: Party,
     pub(crate) lane: LaneId,
 }
 
 /// The latest time that the scheduler was told, and a number for each event at that time.
 #[derive(Debug)]
-pub(crate) struct Tickets {
+pub(crate) struct RankCounter {
     pub(crate) now: Instant,
     number: u64,
 }
 
-impl Tickets {
+impl RankCounter {
     pub(crate) fn new(now: Instant) -> Self {
         Self { now, number: 0 }
     }
@@ -76,8 +76,8 @@ impl Tickets {
     }
 
     /// The last place of its kind.
-    pub(crate) fn place(&mut self, precedence: Precedence, head_start: Duration) -> Place {
-        Place {
+    pub(crate) fn place(&mut self, precedence: Precedence, head_start: Duration) -> Rank {
+        Rank {
             precedence,
             since: self.now.checked_sub(head_start).unwrap_or(self.now),
             number: self.number(),
@@ -88,19 +88,19 @@ impl Tickets {
 
 /// Lanes that wait for the same thing.
 #[derive(Debug, Default)]
-pub(crate) struct Turns {
-    order: BTreeSet<(Place, Party)>,
+pub(crate) struct FairQueue {
+    order: BTreeSet<(Rank, Party)>,
     /// The place of each party in `order`, and its lanes. None is empty.
-    parties: BTreeMap<Party, (Place, BTreeSet<Turn>)>,
+    parties: BTreeMap<Party, (Rank, BTreeSet<QueuedLane>)>,
 }
 
-impl Turns {
+impl FairQueue {
     pub(crate) fn is_empty(&self) -> bool {
         self.order.is_empty()
     }
 
     /// All lanes, beginning with the one whose turn it is.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Turn> + Clone {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = QueuedLane> + Clone {
         let lanes = self.order.iter().map(|(_, party)| &self.parties[party].1);
         lanes.flatten().copied()
     }
@@ -122,14 +122,14 @@ impl Turns {
     }
 
     /// Whether a party with the same rank as `turn` has been waiting since before the ticket with this number.
-    pub(crate) fn has_earlier(&self, turn: Turn, number: u64) -> bool {
-        let rank = |place: Place| (place.precedence, place.head_start);
+    pub(crate) fn has_earlier(&self, turn: QueuedLane, number: u64) -> bool {
+        let rank = |place: Rank| (place.precedence, place.head_start);
         self.order
             .iter()
             .any(|&(place, party)| party != turn.party && place.number < number && rank(place) == rank(turn.place))
     }
 
-    pub(crate) fn insert(&mut self, turn: Turn) {
+    pub(crate) fn insert(&mut self, turn: QueuedLane) {
         let new = || (turn.place, BTreeSet::new());
         let (place, lanes) = self.parties.entry(turn.party).or_insert_with(new);
         lanes.insert(turn);
@@ -141,24 +141,24 @@ impl Turns {
     }
 
     /// Removes a lane that has not had its turn. Its party keeps its place, unless it owed it to this lane.
-    pub(crate) fn remove(&mut self, turn: Turn) {
+    pub(crate) fn remove(&mut self, turn: QueuedLane) {
         self.take(turn, Ord::max);
     }
 
     /// Removes a lane that has had its turn. Its party goes to the end.
-    pub(crate) fn served(&mut self, turn: Turn, tickets: &mut Tickets) {
-        self.take(turn, |_, next| tickets.place(next.precedence, next.head_start));
+    pub(crate) fn served(&mut self, turn: QueuedLane, ranks: &mut RankCounter) {
+        self.take(turn, |_, next| ranks.place(next.precedence, next.head_start));
     }
 
     /// Removes and returns the lane whose turn it is.
-    pub(crate) fn pop(&mut self, tickets: &mut Tickets) -> Option<Turn> {
+    pub(crate) fn pop(&mut self, ranks: &mut RankCounter) -> Option<QueuedLane> {
         let first = self.iter().next()?;
-        self.served(first, tickets);
+        self.served(first, ranks);
         Some(first)
     }
 
     /// `new_place` gets the place of the party and that of its next lane.
-    fn take(&mut self, turn: Turn, new_place: impl FnOnce(Place, Place) -> Place) {
+    fn take(&mut self, turn: QueuedLane, new_place: impl FnOnce(Rank, Rank) -> Rank) {
         let Entry::Occupied(mut party) = self.parties.entry(turn.party) else {
             return;
         };
