@@ -45,17 +45,17 @@ pub(crate) fn invocation(
     // The key of a workflow identifies it already.
     let idempotency_key = or_default(record.idempotency_key, &defaults.idempotency_key)
         .filter(|_| handler.handler_kind != HandlerKind::Workflow);
-    let flow = flow(
+    let concurrency_scope = concurrency_scope(
         or_default(record.scope, &defaults.scope),
         or_default(record.limit_key, &defaults.limit_key),
         service.kind,
     )?;
-    let scope = flow.as_ref().map(|flow| flow.scope.as_str());
+    let scope = concurrency_scope.as_ref().map(|it| it.scope.as_str());
     let target = handler.target(key);
     let invocation = NewInvocation {
         id: target.id(keys, scope, idempotency_key.as_deref(), unique),
         target,
-        flow,
+        concurrency_scope,
         headers: headers(&defaults.headers, record.additional_headers),
         input: record.payload,
         retention: handler.retention(idempotency_key.is_some()),
@@ -76,7 +76,7 @@ pub(crate) fn invocation(
     })
 }
 
-fn flow(
+fn concurrency_scope(
     scope: Option<String>,
     limit_key: Option<String>,
     service: ServiceKind,

@@ -192,7 +192,7 @@ pub(crate) fn new_invocation(
     let delay =
         parameter(query, "delay").map(|text| duration::parse(&text).map_err(IngressError::BadDelay)).transpose()?;
     let limit_key = limit_key(&parts.headers, query)?;
-    let flow = match (scope, limit_key) {
+    let concurrency_scope = match (scope, limit_key) {
         (Some(scope), limit_key) => Some(ConcurrencyScope { scope, limit_key }),
         (None, Some(_)) => return Err(IngressError::LimitKeyWithoutScope),
         (None, None) => None,
@@ -208,11 +208,11 @@ pub(crate) fn new_invocation(
         (target.service_kind != ServiceKind::Workflow)
             .then(|| generated_key(arrival.unique, &mut [0; ULID_LEN]).to_owned())
     });
-    let scope = flow.as_ref().map(|flow| flow.scope.as_str());
+    let scope = concurrency_scope.as_ref().map(|it| it.scope.as_str());
     Ok(NewInvocation {
         id: target.id(keys, scope, idempotency_key.as_deref(), arrival.unique),
         target,
-        flow,
+        concurrency_scope,
         headers,
         input: body,
         idempotency_key,

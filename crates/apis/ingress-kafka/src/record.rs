@@ -93,7 +93,7 @@ impl Record {
         let invocation = NewInvocation {
             id: target.id(keys, None, None, self.unique(producer)),
             target,
-            flow: None,
+            concurrency_scope: None,
             headers: self.headers(subscription),
             input: self.value.clone(),
             idempotency_key: None,

@@ -127,21 +127,21 @@ mod tests {
 
     #[test]
     fn queues_differ_by_service_scope_and_limit_key() {
-        let flow = |scope: &str, key: Option<&str>| ConcurrencyScope {
+        let concurrency_scope = |scope: &str, key: Option<&str>| ConcurrencyScope {
             scope: scope.to_owned(),
             limit_key: key.map(str::to_owned),
         };
         let queues = [
-            flow("a", None).queue("s"),
-            flow("a", None).queue("t"),
-            flow("b", None).queue("s"),
-            flow("a", Some("s")).queue("s"),
-            flow("a", Some("s/t")).queue("s"),
+            concurrency_scope("a", None).queue("s"),
+            concurrency_scope("a", None).queue("t"),
+            concurrency_scope("b", None).queue("s"),
+            concurrency_scope("a", Some("s")).queue("s"),
+            concurrency_scope("a", Some("s/t")).queue("s"),
         ];
         for (index, queue) in queues.iter().enumerate() {
             assert!(!queues[..index].contains(queue));
             assert_eq!(queue.to_string().parse::<QueueId>().unwrap(), *queue);
         }
-        assert_eq!(flow("a", Some("s/t")).levels(), (Some("s"), Some("t")));
+        assert_eq!(concurrency_scope("a", Some("s/t")).levels(), (Some("s"), Some("t")));
     }
 }

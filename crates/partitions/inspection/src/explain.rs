@@ -181,7 +181,7 @@ async fn cause_of_status(client: &PartitionClient, stored: &Stored) -> Result<Ca
 async fn queued(client: &PartitionClient, stored: &Stored) -> Result<Cause, ScanError> {
     let (info, target) = (&stored.info, &stored.info.target);
     let key = target.key.as_deref().unwrap_or_default();
-    let service = keys::service_in(stored.row.flow.as_deref(), &target.service);
+    let service = keys::service_in(stored.row.concurrency_scope.as_deref(), &target.service);
     let lock = client.row(info.partition, keys::lock(&service, key)).await?;
     let holder = lock.and_then(|lock| InvocationId::from_bytes(lock.get(..InvocationId::LENGTH)?));
     if let Some(holder) = holder.filter(|holder| *holder != info.id) {

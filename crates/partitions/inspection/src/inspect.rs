@@ -119,8 +119,8 @@ impl Inspected {
             // A journal with only the input fits each version.
             protocol: protocol.and_then(ProtocolVersion::from_number).unwrap_or(ProtocolVersion::MIN),
             random_seed: row.random_seed,
-            scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
-            limit_key: row.flow.as_ref().and_then(|flow| flow.limit_key.clone()),
+            scope: row.concurrency_scope.as_ref().map(|it| it.scope.clone()),
+            limit_key: row.concurrency_scope.as_ref().and_then(|it| it.limit_key.clone()),
             idempotency_key: row.idempotency_key.clone(),
             journal: self.journal.clone(),
         })

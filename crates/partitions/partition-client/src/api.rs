@@ -22,7 +22,7 @@ pub struct NewInvocation {
     /// The handler, resolved with the current schema.
     pub target: InvocationTarget,
     /// The scope whose limits apply.
-    pub flow: Option<ConcurrencyScope>,
+    pub concurrency_scope: Option<ConcurrencyScope>,
     /// Headers for the handler, in order.
     pub headers: Vec<(String, String)>,
     /// The body.

@@ -461,7 +461,7 @@ fn into_command(invocation: NewInvocation) -> state::Invoke {
         sink: None,
         invoked_by: Bytes::new(),
         request_id: request_id(),
-        flow: invocation.flow.map(|flow| Box::new(flow.into())),
+        concurrency_scope: invocation.concurrency_scope.map(|it| Box::new(it.into())),
         trace: invocation.trace.map(|trace| Box::new(trace.as_ref().into())),
         client: invocation.client.unwrap_or_default(),
         ..Default::default()

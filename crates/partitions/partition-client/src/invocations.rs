@@ -209,7 +209,9 @@ fn status(invocation: &state::Invocation, attempt: &AttemptInfo) -> InvocationSt
         Status::Invoked if attempt.in_flight => InvocationStatus::Running,
         Status::Invoked if attempt.next_retry_at.is_some() => InvocationStatus::BackingOff,
         // It waits for its first turn in its scope.
-        Status::Invoked if invocation.flow.is_some() && invocation.pinned.is_none() && attempt.started == 0 => {
+        Status::Invoked
+            if invocation.concurrency_scope.is_some() && invocation.pinned.is_none() && attempt.started == 0 =>
+        {
             InvocationStatus::Pending
         }
         Status::Invoked => InvocationStatus::Ready,

@@ -164,8 +164,9 @@ impl Scheduler {
     pub fn keeps_order(&self, lane: LaneId) -> bool {
         let description = self.lanes.get(lane).map(|lane| &lane.description);
         description.is_some_and(|it| {
-            let flow = it.flow.clone().filter(|_| !it.retries);
-            flow.is_some_and(|flow| self.rules.restricts_scope(&it.service, &flow.into()))
+            let concurrency_scope = it.concurrency_scope.clone().filter(|_| !it.retries);
+            concurrency_scope
+                .is_some_and(|concurrency_scope| self.rules.restricts_scope(&it.service, &concurrency_scope.into()))
         })
     }
 

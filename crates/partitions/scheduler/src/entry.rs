@@ -19,7 +19,7 @@ pub struct NewEntry {
     /// From [`Scheduler::handler`](crate::Scheduler::handler).
     pub handler: HandlerId,
     /// Its scope and limit key.
-    pub flow: Option<ConcurrencyScope>,
+    pub concurrency_scope: Option<ConcurrencyScope>,
     /// The subjects of rules that it is known to belong to.
     pub subjects: Vec<String>,
     /// Whether it has to react to a cancellation. Then pauses do not apply, and it starts before others.
@@ -35,7 +35,7 @@ pub struct NewEntry {
 pub(crate) struct Entry {
     pub(crate) age: Age,
     pub(crate) handler: HandlerId,
-    pub(crate) flow: Option<Box<ConcurrencyScope>>,
+    pub(crate) concurrency_scope: Option<Box<ConcurrencyScope>>,
     pub(crate) subjects: Vec<String>,
     pub(crate) is_cancelled: bool,
     pub(crate) is_awaited: bool,
@@ -73,7 +73,7 @@ impl Entry {
         Self {
             age: (new.age, number),
             handler: new.handler,
-            flow: new.flow.map(Box::new),
+            concurrency_scope: new.concurrency_scope.map(Box::new),
             subjects: new.subjects,
             is_cancelled: new.is_cancelled,
             is_awaited: new.is_awaited,

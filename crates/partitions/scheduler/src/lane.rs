@@ -99,8 +99,8 @@ pub(crate) struct Lane {
 }
 
 /// The levels of a scope with its limit key, the deepest first: `scope/level1/level2`, `scope/level1`, `scope`.
-pub(crate) fn levels_of(flow: &ConcurrencyScope) -> impl Iterator<Item = String> {
-    let (scope, (first, second)) = (&flow.scope, flow.levels());
+pub(crate) fn levels_of(concurrency_scope: &ConcurrencyScope) -> impl Iterator<Item = String> {
+    let (scope, (first, second)) = (&concurrency_scope.scope, concurrency_scope.levels());
     let deepest = first.zip(second).map(|(first, second)| format!("{scope}/{first}/{second}"));
     let middle = first.map(|first| format!("{scope}/{first}"));
     [deepest, middle, Some(scope.clone())].into_iter().flatten()
@@ -118,22 +118,22 @@ pub(crate) fn lane_id(stored: LaneId, clients: Clients) -> LaneId {
 
 impl Lane {
     pub(crate) fn new(description: state::Lane, stored: LaneId, clients: Clients, handler: HandlerId) -> Self {
-        let flow = description.flow.clone().map(ConcurrencyScope::from);
-        let party = Party(match &flow {
-            Some(flow) => identify(&flow.scope),
+        let concurrency_scope = description.concurrency_scope.clone().map(ConcurrencyScope::from);
+        let party = Party(match &concurrency_scope {
+            Some(concurrency_scope) => identify(&concurrency_scope.scope),
             None => identify((&description.service, &description.handler)),
         });
         let holder = match clients {
-            _ if flow.is_some() => Some(party),
+            _ if concurrency_scope.is_some() => Some(party),
             Clients::OfKey(key) => Some(key),
             Clients::None | Clients::Any => None,
         };
         // A retry meets the rules in its next lane.
-        let flow = flow.filter(|_| !description.retries);
+        let concurrency_scope = concurrency_scope.filter(|_| !description.retries);
         let subjects = description.subjects.iter().cloned();
         Self {
-            queue: flow.as_ref().map(|flow| flow.queue(&description.service)),
-            levels: subjects.chain(flow.iter().flat_map(levels_of)).collect(),
+            queue: concurrency_scope.as_ref().map(|it| it.queue(&description.service)),
+            levels: subjects.chain(concurrency_scope.iter().flat_map(levels_of)).collect(),
             description,
             stored,
             clients,

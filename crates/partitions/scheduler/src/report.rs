@@ -50,7 +50,7 @@ pub struct QueueState {
     /// The service.
     pub service: String,
     /// Scope and limit key.
-    pub flow: ConcurrencyScope,
+    pub concurrency_scope: ConcurrencyScope,
     /// Number of waiting invocations.
     pub waiting: u64,
     /// The invocation that starts next.
@@ -102,14 +102,14 @@ impl Scheduler {
     fn queue_states(&self, now: Instant) -> Vec<QueueState> {
         let mut states = BTreeMap::new();
         for (_, lane) in self.lanes.iter().filter(|(_, lane)| 0 < lane.waiting()) {
-            let (Some(id), Some(flow)) = (lane.queue, &lane.description.flow) else {
+            let (Some(id), Some(concurrency_scope)) = (lane.queue, &lane.description.concurrency_scope) else {
                 continue;
             };
             let (oldest, state) = states.entry(id).or_insert_with(|| {
                 let state = QueueState {
                     id,
                     service: lane.description.service.clone(),
-                    flow: flow.clone().into(),
+                    concurrency_scope: concurrency_scope.clone().into(),
                     waiting: 0,
                     head: None,
                     blocked: None,

@@ -110,9 +110,9 @@ impl Rules {
     }
 
     /// Like [`Self::restricts`], for the scope and limit key alone.
-    pub(crate) fn restricts_scope(&self, service: &str, flow: &ConcurrencyScope) -> bool {
-        let levels: Vec<_> = levels_of(flow).collect();
-        self.restricts(Some(flow.queue(service)), &levels)
+    pub(crate) fn restricts_scope(&self, service: &str, concurrency_scope: &ConcurrencyScope) -> bool {
+        let levels: Vec<_> = levels_of(concurrency_scope).collect();
+        self.restricts(Some(concurrency_scope.queue(service)), &levels)
     }
 
     pub(crate) fn limits_concurrency(&self, levels: &[String]) -> bool {

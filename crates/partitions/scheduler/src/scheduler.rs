@@ -248,29 +248,29 @@ impl Scheduler {
             None => Clients::Any,
         };
         let plain = lane_id(handler.plain_lane, clients);
-        let is_plain = entry.flow.is_none() && entry.subjects.is_empty() && !entry.is_cancelled;
+        let is_plain = entry.concurrency_scope.is_none() && entry.subjects.is_empty() && !entry.is_cancelled;
         if is_plain && !retries && self.lanes.get(plain).is_some() {
             return Some(plain);
         }
         let mut description = state::Lane {
             service: handler.service.clone(),
             handler: handler.name.clone(),
-            flow: entry.flow.as_deref().cloned().map(Into::into),
+            concurrency_scope: entry.concurrency_scope.as_deref().cloned().map(Into::into),
             retries,
             ..Default::default()
         };
         if retries {
             let own = || self.lanes.get(lane_id(description.id(), clients));
             if LANES_MAX <= self.lanes.len() && own().is_none() {
-                description.flow = None;
+                description.concurrency_scope = None;
             }
             return Some(self.open(description, clients));
         }
         description.subjects.clone_from(&entry.subjects);
         description.cancelled = entry.is_cancelled;
         // Applications rely on the order of a limited scope, whichever handlers they call and however they wait.
-        let flow = entry.flow.as_deref();
-        if flow.is_some_and(|flow| self.rules.restricts_scope(&description.service, flow)) {
+        let concurrency_scope = entry.concurrency_scope.as_deref();
+        if concurrency_scope.is_some_and(|it| self.rules.restricts_scope(&description.service, it)) {
             (description.handler, clients) = (String::new(), Clients::None);
         }
         Some(self.open(description, clients))

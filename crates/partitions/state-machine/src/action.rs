@@ -19,7 +19,7 @@ use crate::values::outcomes::StoredOutcome;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Queue {
     /// The scope and the limit key.
-    pub flow: Option<ConcurrencyScope>,
+    pub concurrency_scope: Option<ConcurrencyScope>,
     /// The subjects whose rules apply, as far as they are known.
     pub subjects: Vec<String>,
 }

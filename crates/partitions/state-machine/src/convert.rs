@@ -56,14 +56,14 @@ impl From<&proto::Target> for InvocationTarget {
 }
 
 impl From<ConcurrencyScope> for proto::ConcurrencyScope {
-    fn from(flow: ConcurrencyScope) -> Self {
-        Self { scope: flow.scope, limit_key: flow.limit_key }
+    fn from(concurrency_scope: ConcurrencyScope) -> Self {
+        Self { scope: concurrency_scope.scope, limit_key: concurrency_scope.limit_key }
     }
 }
 
 impl From<proto::ConcurrencyScope> for ConcurrencyScope {
-    fn from(flow: proto::ConcurrencyScope) -> Self {
-        Self { scope: flow.scope, limit_key: flow.limit_key }
+    fn from(concurrency_scope: proto::ConcurrencyScope) -> Self {
+        Self { scope: concurrency_scope.scope, limit_key: concurrency_scope.limit_key }
     }
 }
 

@@ -256,10 +256,10 @@ pub fn parse_queue(key: &[u8]) -> Option<QueueId> {
 
 /// The service name in the rows of objects and workflows. In a scope it is `scope/service`, so that
 /// scopes have separate rows. Neither part can contain a slash.
-pub fn service_in<'a>(flow: Option<&proto::ConcurrencyScope>, service: &'a str) -> Cow<'a, str> {
-    match flow {
+pub fn service_in<'a>(concurrency_scope: Option<&proto::ConcurrencyScope>, service: &'a str) -> Cow<'a, str> {
+    match concurrency_scope {
         None => Cow::Borrowed(service),
-        Some(flow) => Cow::Owned(format!("{}/{service}", flow.scope)),
+        Some(concurrency_scope) => Cow::Owned(format!("{}/{service}", concurrency_scope.scope)),
     }
 }
 

@@ -329,7 +329,7 @@ async fn trigger(State(context): State<Arc<Context>>, Path(name): Path<String>) 
     let invocation = NewInvocation {
         id: run.id,
         target: run.target,
-        flow: None,
+        concurrency_scope: None,
         headers: definition.headers_of_run(Some(time)),
         input: definition.payload,
         idempotency_key: run.idempotency_key,

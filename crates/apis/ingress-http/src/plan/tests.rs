@@ -35,14 +35,14 @@ fn plan(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Strin
                     .filter(|key| *key != GENERATED_KEY)
                     .map(|key| format!(" key {key:?}"))
                     .unwrap_or_default();
-                let flow = new
-                    .flow
-                    .map(|flow| match flow.limit_key {
-                        Some(key) => format!(" in {} as {key}", flow.scope),
-                        None => format!(" in {}", flow.scope),
+                let concurrency_scope = new
+                    .concurrency_scope
+                    .map(|it| match it.limit_key {
+                        Some(key) => format!(" in {} as {key}", concurrency_scope.scope),
+                        None => format!(" in {}", concurrency_scope.scope),
                     })
                     .unwrap_or_default();
-                format!("{mode:?} {:?}{key}{flow}{at}", new.target.to_string())
+                format!("{mode:?} {:?}{key}{concurrency_scope}{at}", new.target.to_string())
             }
             Operation::Get { read_mode, id, .. } => format!("{read_mode:?} {id}"),
             Operation::GetByBody(read_mode) => {

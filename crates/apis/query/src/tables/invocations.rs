@@ -75,7 +75,7 @@ pub(super) fn is_visible(row: &mut Row, visible: &Visible) -> bool {
     visible.covers(Handler {
         service: &row.target.service,
         handler: Some(&row.target.handler),
-        scope: row.invocation.flow.as_ref().map(|flow| flow.scope.as_str()),
+        scope: row.invocation.concurrency_scope.as_ref().map(|it| it.scope.as_str()),
     })
 }
 
@@ -196,8 +196,8 @@ impl Row {
 
     /// The queue of an invocation with a scope.
     pub(super) fn queue(&self) -> Option<QueueId> {
-        let flow = ConcurrencyScope::from(self.invocation.flow.as_deref()?.clone());
-        Some(flow.queue(&self.target.service))
+        let concurrency_scope = ConcurrencyScope::from(self.invocation.concurrency_scope.as_deref()?.clone());
+        Some(concurrency_scope.queue(&self.target.service))
     }
 
     fn caller(&self) -> Option<abide_types::InvocationTarget> {
@@ -221,7 +221,7 @@ impl Row {
     /// stored as invoked.
     pub(super) fn is_queued(&self) -> bool {
         self.invocation.status() == Status::Invoked
-            && self.invocation.flow.is_some()
+            && self.invocation.concurrency_scope.is_some()
             && self.invocation.pinned.is_none()
             && self.attempt.as_ref().is_some_and(|attempt| attempt.started == 0 && !attempt.in_flight)
     }
@@ -234,7 +234,7 @@ impl Row {
     /// When it started to wait. An invocation with a scope waits from its creation.
     fn inboxed_at(&self) -> u64 {
         let invocation = &self.invocation;
-        match &invocation.flow {
+        match &invocation.concurrency_scope {
             Some(_) if invocation.inboxed_at == 0 && invocation.execute_at == 0 => invocation.created_at,
             _ => invocation.inboxed_at,
         }
@@ -338,12 +338,12 @@ fn target() -> [Column<Row>; 5] {
     ]
 }
 
-fn flow() -> [Column<Row>; 4] {
+fn concurrency_scope() -> [Column<Row>; 4] {
     [
-        Column::new("scope", Ty::Text, |row| row.invocation.flow.as_ref().map(|flow| &flow.scope).into()),
+        Column::new("scope", Ty::Text, |row| row.invocation.concurrency_scope.as_ref().map(|it| &it.scope).into()),
         Column::new("limit_key", Ty::Text, |row| {
-            let flow = row.invocation.flow.as_ref();
-            flow.and_then(|flow| flow.limit_key.as_ref()).into()
+            let concurrency_scope = row.invocation.concurrency_scope.as_ref();
+            concurrency_scope.and_then(|it| it.limit_key.as_ref()).into()
         }),
         Column::new("idempotency_key", Ty::Text, |row| row.invocation.idempotency_key.as_ref().into()),
         Column::new("invoked_by", Ty::Text, |row| row.invoked_by().into()),
@@ -481,7 +481,7 @@ fn last_awaiting() -> Column<Row> {
 fn sys_invocation() -> Vec<Column<Row>> {
     let mut columns = vec![id(), vqueue_id()];
     columns.extend(target());
-    columns.extend(flow());
+    columns.extend(concurrency_scope());
     columns.extend([invoked_by_service_name(), invoked_by_id(), invoked_by_subscription_id(), invoked_by_target()]);
     columns.extend(durable());
     columns.extend([retry_count(), last_start_at(), next_retry_at()]);
@@ -533,7 +533,7 @@ fn sys_invocation_status() -> Vec<Column<Row>> {
     ];
     columns.extend(completion());
     columns.extend(target());
-    columns.extend(flow());
+    columns.extend(concurrency_scope());
     columns.extend([invoked_by_id(), invoked_by_subscription_id(), invoked_by_service_name(), invoked_by_target()]);
     columns.extend(durable());
     columns

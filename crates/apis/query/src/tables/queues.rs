@@ -59,8 +59,8 @@ fn blocked_json(queue: &QueueState) -> Option<String> {
     };
     Some(json::object(|waits| {
         waits.text("resource", "limit-key-concurrency");
-        waits.text("scope", &queue.flow.scope);
-        if let Some(limit_key) = &queue.flow.limit_key {
+        waits.text("scope", &queue.concurrency_scope.scope);
+        if let Some(limit_key) = &queue.concurrency_scope.limit_key {
             waits.text("limit_key", limit_key);
         }
         waits.text("blocked_level", level);

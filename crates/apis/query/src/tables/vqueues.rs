@@ -52,7 +52,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
 
 fn read(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row>, String> {
     let mut rows = invocations::read(page, schema)?;
-    rows.retain(|row| row.invocation.flow.is_some());
+    rows.retain(|row| row.invocation.concurrency_scope.is_some());
     Ok(rows)
 }
 
@@ -259,10 +259,10 @@ impl Queue {
     fn add(&mut self, row: &Row) {
         let invocation = &row.invocation;
         if self.service.is_none() {
-            let flow = invocation.flow.as_deref();
+            let concurrency_scope = invocation.concurrency_scope.as_deref();
             self.service = Some(row.target.service.clone());
-            self.scope = flow.map(|flow| flow.scope.clone());
-            self.limit_key = flow.and_then(|flow| flow.limit_key.clone());
+            self.scope = concurrency_scope.map(|it| it.scope.clone());
+            self.limit_key = concurrency_scope.and_then(|it| it.limit_key.clone());
             self.created_at = invocation.created_at;
         }
         self.created_at = self.created_at.min(invocation.created_at);

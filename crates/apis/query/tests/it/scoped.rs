@@ -10,12 +10,12 @@ use serde_json::json;
 
 use crate::fixture::{CREATED, Rows, YEARS_MS, id_of, rows, sql, sql_with, target};
 
-fn flow() -> ConcurrencyScope {
+fn concurrency_scope() -> ConcurrencyScope {
     ConcurrencyScope { scope: "tenant".to_owned(), limit_key: Some("a".to_owned()) }
 }
 
 pub(super) fn queue() -> QueueId {
-    flow().queue("Greeter")
+    concurrency_scope().queue("Greeter")
 }
 
 /// Adds a running, a waiting and a completed invocation with a scope, and the state of a workflow.
@@ -31,7 +31,7 @@ fn scoped() -> Rows {
             created_at: CREATED + number as u64,
             modified_at: CREATED + 500,
             completion_retention_ms: YEARS_MS,
-            flow: Some(Box::new(flow().into())),
+            concurrency_scope: Some(Box::new(concurrency_scope().into())),
             ..Default::default()
         };
         change(&mut row);
@@ -48,8 +48,8 @@ fn scoped() -> Rows {
     });
     rows.attempt(running, AttemptInfo { in_flight: true, started: 2, ..AttemptInfo::default() });
     rows.attempt(waiting, AttemptInfo::default());
-    let flow = state::ConcurrencyScope::from(flow());
-    let service = keys::service_in(Some(&flow), "Signup");
+    let concurrency_scope = state::ConcurrencyScope::from(concurrency_scope());
+    let service = keys::service_in(Some(&concurrency_scope), "Signup");
     rows.put(PartitionKey::of_scope("tenant"), keys::state(&service, "w", b"n"), &b"1"[..]);
     rows.put(PartitionKey::of_key("w"), keys::state("Signup", "w", b"n"), &b"2"[..]);
     rows

@@ -237,7 +237,7 @@ fn produced(position: u64, input: &'static str) -> Produced {
         invocation: NewInvocation {
             id: target.invocation_id(None, position.into()),
             target,
-            flow: None,
+            concurrency_scope: None,
             headers: Vec::new(),
             input: Bytes::from_static(input.as_bytes()),
             idempotency_key: None,

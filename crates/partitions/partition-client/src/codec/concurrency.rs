@@ -22,8 +22,8 @@ pub(super) fn into_wire(state: ConcurrencyState) -> wire::ConcurrencyState {
     });
     let queues = state.queues.into_iter().map(|queue| wire::ConcurrencyQueue {
         service: queue.service,
-        scope: queue.flow.scope,
-        limit_key: queue.flow.limit_key,
+        scope: queue.concurrency_scope.scope,
+        limit_key: queue.concurrency_scope.limit_key,
         waiting: queue.waiting,
         head: queue.head.map_or_else(Bytes::new, Bytes::from),
         blocked: queue.blocked.map(|blocked| wire::ConcurrencyBlocked {
@@ -50,11 +50,11 @@ pub(super) fn from_wire(partition: PartitionId, state: wire::ConcurrencyState) -
         since: level.waiting_ms.map(Duration::from_millis),
     });
     let queues = state.queues.into_iter().map(|queue| {
-        let flow = ConcurrencyScope { scope: queue.scope, limit_key: queue.limit_key };
+        let concurrency_scope = ConcurrencyScope { scope: queue.scope, limit_key: queue.limit_key };
         QueueState {
-            id: flow.queue(&queue.service),
+            id: concurrency_scope.queue(&queue.service),
             service: queue.service,
-            flow,
+            concurrency_scope,
             waiting: queue.waiting,
             head: InvocationId::from_bytes(&queue.head),
             blocked: queue.blocked.map(|blocked| FullLevel {

@@ -28,8 +28,8 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
     }
     match action {
         Action::Start { id, incarnation, start, handler, queue, is_cancelled } => {
-            if let Some(flow) = queue.as_ref().and_then(|queue| queue.flow.as_ref()) {
-                parts.hot_spots.started_in(id.partition_key(), &flow.scope);
+            if let Some(concurrency_scope) = queue.as_ref().and_then(|queue| queue.concurrency_scope.as_ref()) {
+                parts.hot_spots.started_in(id.partition_key(), &concurrency_scope.scope);
             }
             let started = Started {
                 id,

@@ -275,7 +275,7 @@ fn select_invocation(request: &ScanRequest, key: &[u8], value: &Bytes) -> Result
         let id = keys::parse_invocation(key).map_or_else(String::new, |id| id.to_string());
         format!("the row of invocation {id} is damaged: {error}")
     })?;
-    if request.scoped && row.flow.is_none() {
+    if request.scoped && row.concurrency_scope.is_none() {
         return Ok(None);
     }
     if !request.statuses.is_empty() && !request.statuses.contains(&row.status()) {

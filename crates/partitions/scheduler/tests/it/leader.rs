@@ -32,7 +32,7 @@ pub fn limits() -> Limits {
 }
 
 /// A scope with its limit key, such as `s/a/x`.
-pub fn flow(reference: &str) -> ConcurrencyScope {
+pub fn concurrency_scope(reference: &str) -> ConcurrencyScope {
     let (scope, key) = reference.split_once('/').unzip();
     ConcurrencyScope { scope: scope.unwrap_or(reference).to_owned(), limit_key: key.map(str::to_owned) }
 }
@@ -130,7 +130,7 @@ impl Leader {
             id: id(number),
             age: number,
             handler: self.scheduler.handler(words[0]),
-            flow: after("in").map(flow),
+            concurrency_scope: after("in").map(concurrency_scope),
             subjects: after("for").map(str::to_owned).into_iter().collect(),
             is_cancelled: false,
             is_awaited: false,

@@ -26,17 +26,17 @@ fn set_book(leader: &mut Leader, book: usize) {
     leader.set_rules(&rules.collect::<Vec<_>>());
 }
 
-fn levels(flow: &ConcurrencyScope) -> Vec<String> {
-    let name = [Some(&flow.scope), flow.limit_key.as_ref()].into_iter().flatten();
+fn levels(concurrency_scope: &ConcurrencyScope) -> Vec<String> {
+    let name = [Some(&concurrency_scope.scope), concurrency_scope.limit_key.as_ref()].into_iter().flatten();
     let name = name.cloned().collect::<Vec<_>>().join("/");
     let ends = name.match_indices('/').map(|(at, _)| at).chain([name.len()]);
     ends.map(|end| name[..end].to_owned()).collect()
 }
 
 fn running_at_levels(leader: &Leader) -> BTreeMap<String, u32> {
-    let flows = leader.running.iter().filter_map(|it| leader.open[it].flow.as_ref());
+    let concurrency_scopes = leader.running.iter().filter_map(|it| leader.open[it].concurrency_scope.as_ref());
     let mut counts = BTreeMap::new();
-    flows.flat_map(levels).for_each(|level| *counts.entry(level).or_default() += 1);
+    concurrency_scopes.flat_map(levels).for_each(|level| *counts.entry(level).or_default() += 1);
     counts
 }
 
@@ -84,7 +84,7 @@ proptest! {
             for (number, entry) in &leader.open {
                 let is_true = match leader.why(*number) {
                     None => leader.running.contains(number),
-                    Some(Blocked::Rule) => lacks_slots || entry.flow.iter().flat_map(levels).any(|it| is_full(&it)),
+                    Some(Blocked::Rule) => lacks_slots || entry.concurrency_scope.iter().flat_map(levels).any(|it| is_full(&it)),
                     Some(Blocked::Slots) => lacks_slots,
                     Some(Blocked::BackOff | Blocked::RetryBudget) => entry.has_run,
                     Some(_) => false,

@@ -7,7 +7,7 @@ use abide_clock::Instant;
 use abide_scheduler::{Call, Limits, NewEntry, NodeLoad, Refusal, Scheduler};
 use proptest::prelude::*;
 
-use crate::leader::{Leader, at_most, first_instant, flow, id, limits, ms};
+use crate::leader::{Leader, at_most, concurrency_scope, first_instant, id, limits, ms};
 
 /// Calls of one handler in steps of 100 ms.
 struct Callers {
@@ -193,15 +193,15 @@ fn calls_that_wait_for_a_rule_are_not_an_overload() {
     leader.set_rules(&[("s/*", at_most(1))]);
     let handler = leader.scheduler.handler("S/h");
     for (number, reference, counts) in [(1, "s/a/x", false), (2, "other/a", true)] {
-        let flow = flow(reference);
-        let call = Call { handler, scope: Some(&flow.scope), key: None, is_shared: false };
+        let concurrency_scope = concurrency_scope(reference);
+        let call = Call { handler, scope: Some(&concurrency_scope.scope), key: None, is_shared: false };
         let admitted = leader.scheduler.admit(call, leader.now).unwrap();
         leader.scheduler.accept(id(number), admitted);
         leader.scheduler.add(NewEntry {
             id: id(number),
             age: number,
             handler,
-            flow: Some(flow),
+            concurrency_scope: Some(concurrency_scope),
             subjects: Vec::new(),
             is_cancelled: false,
             is_awaited: false,

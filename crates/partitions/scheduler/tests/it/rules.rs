@@ -6,7 +6,7 @@ use abide_scheduler::Blocked;
 use abide_schema::Limits;
 use abide_types::{PartitionId, Timestamp};
 
-use crate::leader::{Leader, at_most, flow, id, limits, ms};
+use crate::leader::{Leader, at_most, concurrency_scope, id, limits, ms};
 
 const NONE: [u64; 0] = [];
 
@@ -92,7 +92,7 @@ fn new_rules_count_at_once() {
 
 #[test]
 fn a_paused_queue_starts_nothing() {
-    let (mut leader, queue) = (leader(&[]), flow("s").queue("One"));
+    let (mut leader, queue) = (leader(&[]), concurrency_scope("s").queue("One"));
     leader.scheduler.pause_queue(queue, true);
     leader.send("One/h in s");
     leader.send("Two/h in s");

@@ -183,7 +183,7 @@ fn workflow_of(invocation: &Invocation) -> Option<(Cow<'_, str>, &str)> {
     if target.handler_kind() != proto::HandlerKind::Run || invocation.workflow_deleted {
         return None;
     }
-    let service = keys::service_in(invocation.flow.as_deref(), &target.service);
+    let service = keys::service_in(invocation.concurrency_scope.as_deref(), &target.service);
     Some((service, target.key.as_deref().unwrap_or_default()))
 }
 

@@ -17,7 +17,7 @@ impl Lane {
 
     /// Whether its invocations wait in a queue of the rules.
     pub fn has_queue(&self) -> bool {
-        self.flow.is_some() || !self.subjects.is_empty()
+        self.concurrency_scope.is_some() || !self.subjects.is_empty()
     }
 }
 

@@ -124,7 +124,7 @@ impl Transaction<'_> {
             request_id: invoke.request_id,
             invoked_by_target: invoke.invoked_by_target,
             subscription: invoke.producer.map(|producer| producer.subscription),
-            flow: invoke.flow,
+            concurrency_scope: invoke.concurrency_scope,
             trace: invoke.trace,
             client: if self.has(Feature::Rules) { invoke.client } else { String::new() },
             ..Default::default()
@@ -279,14 +279,14 @@ impl Transaction<'_> {
 
     /// Asks the leader for an attempt of the last start. `subjects` are those whose rules are known to apply.
     pub(crate) fn ask_for_attempt(&mut self, id: &InvocationId, invocation: &Invocation, subjects: Vec<String>) {
-        let flow = invocation.flow.as_deref().map(|flow| flow.clone().into());
-        let has_queue = flow.is_some() || !subjects.is_empty();
+        let concurrency_scope = invocation.concurrency_scope.as_deref().map(|it| it.clone().into());
+        let has_queue = concurrency_scope.is_some() || !subjects.is_empty();
         self.actions.push(Action::Start {
             id: *id,
             incarnation: invocation.incarnation,
             start: invocation.starts,
             handler: invocation.target.as_ref().map_or_else(String::new, proto::Target::name),
-            queue: has_queue.then(|| Box::new(Queue { flow, subjects })),
+            queue: has_queue.then(|| Box::new(Queue { concurrency_scope, subjects })),
             is_cancelled: invocation.cancelled,
         });
     }
@@ -391,7 +391,7 @@ impl Transaction<'_> {
             && let Some(target) = &invocation.target
         {
             let key = target.key.as_deref().unwrap_or_default();
-            let service = keys::service_in(invocation.flow.as_deref(), &target.service);
+            let service = keys::service_in(invocation.concurrency_scope.as_deref(), &target.service);
             return self.next_in_inbox(&service, key, None).map(drop);
         }
         let Some((service, key)) = exclusive_object(invocation) else {
@@ -616,7 +616,7 @@ pub(crate) fn exclusive_object(invocation: &Invocation) -> Option<(String, Strin
         return None;
     }
     Some((
-        keys::service_in(invocation.flow.as_deref(), &target.service).into_owned(),
+        keys::service_in(invocation.concurrency_scope.as_deref(), &target.service).into_owned(),
         target.key.clone().unwrap_or_default(),
     ))
 }

@@ -212,7 +212,7 @@ impl Transaction<'_> {
         match invocation.status() {
             Status::Scheduled | Status::Inboxed => true,
             Status::Invoked => {
-                let can_wait = invocation.flow.is_some() || self.has(Feature::Rules);
+                let can_wait = invocation.concurrency_scope.is_some() || self.has(Feature::Rules);
                 waits && can_wait && invocation.pinned.is_none()
             }
             Status::Suspended | Status::Paused | Status::Completed => false,

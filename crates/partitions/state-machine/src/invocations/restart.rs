@@ -81,7 +81,7 @@ impl Transaction<'_> {
             completion_retention_ms: old.completion_retention_ms,
             journal_retention_ms: old.journal_retention_ms,
             pinned: restart.deployment.clone(),
-            flow: old.flow.clone(),
+            concurrency_scope: old.concurrency_scope.clone(),
             client: old.client.clone(),
             restarted_from: Bytes::from(id),
             ..Default::default()

@@ -260,13 +260,13 @@ impl Transaction<'_> {
         request: Request,
         callee: proto::Callee,
     ) -> Result<(), StoreError> {
-        let flow = flow(request.scope, request.limit_key);
+        let concurrency_scope = concurrency_scope(request.scope, request.limit_key);
         let callee_id = callee_id(
             id,
             invocation,
             entry.index,
             &callee,
-            flow.as_deref(),
+            concurrency_scope.as_deref(),
             request.idempotency_key.as_deref(),
             self.term,
         );
@@ -306,7 +306,7 @@ impl Transaction<'_> {
             sink,
             invoked_by: Bytes::from(id),
             invoked_by_target: invocation.target.clone().map(Box::new),
-            flow,
+            concurrency_scope,
             trace,
             is_compensation,
             ..Default::default()
@@ -385,7 +385,7 @@ fn raw_entry(entry: proto::Entry) -> RawEntry {
 pub(crate) fn object(invocation: &Invocation) -> Option<Object> {
     let target = invocation.target.as_ref()?;
     Some(Object {
-        service: keys::service_in(invocation.flow.as_deref(), &target.service).into_owned(),
+        service: keys::service_in(invocation.concurrency_scope.as_deref(), &target.service).into_owned(),
         key: target.key.clone()?,
     })
 }
@@ -442,7 +442,7 @@ pub(crate) fn sink(id: &InvocationId, invocation: &Invocation, completion_id: u3
 }
 
 /// The concurrency scope of a callee. The invoker has validated both parts.
-fn flow(scope: Option<String>, limit_key: Option<String>) -> Option<Box<proto::ConcurrencyScope>> {
+fn concurrency_scope(scope: Option<String>, limit_key: Option<String>) -> Option<Box<proto::ConcurrencyScope>> {
     let limit_key = limit_key.as_deref().unwrap_or_default();
     let limit_key = parse_limit_key(limit_key).ok().flatten();
     scope.map(|scope| Box::new(proto::ConcurrencyScope { scope, limit_key: limit_key.map(str::to_owned) }))
@@ -454,7 +454,7 @@ fn callee_id(
     invocation: &Invocation,
     index: u32,
     callee: &proto::Callee,
-    flow: Option<&proto::ConcurrencyScope>,
+    concurrency_scope: Option<&proto::ConcurrencyScope>,
     idempotency_key: Option<&str>,
     term: Term,
 ) -> InvocationId {
@@ -465,10 +465,10 @@ fn callee_id(
     let random = xxh3_128(&seed);
     let target = InvocationTarget::from(callee.target.as_ref().unwrap_or(&proto::Target::default()));
     let is_plain = target.service_kind == ServiceKind::Service && idempotency_key.is_none();
-    if is_plain && flow.is_none() && index < LOCAL_CALLS_MAX {
+    if is_plain && concurrency_scope.is_none() && index < LOCAL_CALLS_MAX {
         return InvocationId::new(id.partition_key(), random.to_be_bytes());
     }
-    let scope = flow.map(|flow| flow.scope.as_str());
+    let scope = concurrency_scope.map(|it| it.scope.as_str());
     // Without an idempotency key, only this journal has to find the callee again.
     let keys = idempotency_key.map_or(ServiceKeys::Many, |_| term.service_keys);
     id_in((term.version, keys), &target, scope, idempotency_key, random)

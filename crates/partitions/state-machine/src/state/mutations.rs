@@ -70,8 +70,8 @@ impl Transaction<'_> {
         // Only an inbox has references.
         mutation.entries.iter_mut().for_each(|it| it.shared_value = None);
         if let Some(scope) = &mutation.scope {
-            let flow = proto::ConcurrencyScope { scope: scope.clone(), limit_key: None };
-            mutation.service = keys::service_in(Some(&flow), &mutation.service).into_owned();
+            let concurrency_scope = proto::ConcurrencyScope { scope: scope.clone(), limit_key: None };
+            mutation.service = keys::service_in(Some(&concurrency_scope), &mutation.service).into_owned();
         }
         let (service, key) = (&mutation.service, &mutation.key);
         match mutation.service_kind() {

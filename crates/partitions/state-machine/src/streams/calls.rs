@@ -31,8 +31,10 @@ impl Transaction<'_> {
             return self.reject_call(sink, rejection.code, &rejection.message);
         }
         let handler = call.handler();
-        let path =
-            StreamPath { scope: caller.flow.as_ref().map(|flow| flow.scope.clone()), ..call.path.unwrap_or_default() };
+        let path = StreamPath {
+            scope: caller.concurrency_scope.as_ref().map(|it| it.scope.clone()),
+            ..call.path.unwrap_or_default()
+        };
         let id = path.id();
         let mut change = ChangeStream {
             id: Bytes::from(id),

@@ -350,7 +350,7 @@ impl World {
         let target = target("Svc", None, "go");
         let id = target.scoped_id(Some(scope), None, self.random);
         self.name(&id);
-        let flow = ConcurrencyScope { scope: scope.to_owned(), limit_key: None };
+        let concurrency_scope = ConcurrencyScope { scope: scope.to_owned(), limit_key: None };
         let invoke = state::Invoke {
             id: Bytes::copy_from_slice(&id.to_bytes()),
             target: Some(state::Target::from(&target)),
@@ -358,7 +358,7 @@ impl World {
             completion_retention_ms: 1000,
             journal_retention_ms: 1000,
             request_id: Bytes::copy_from_slice(&self.random.to_be_bytes()),
-            flow: Some(Box::new(flow.into())),
+            concurrency_scope: Some(Box::new(concurrency_scope.into())),
             ..Default::default()
         };
         self.apply(self.partition(&id), Kind::Invoke(invoke));

@@ -45,10 +45,10 @@ fn shop() -> Shop {
     let callee = world.started[0];
     let waiter = world.invoke("Obj", Some("busy"), "wait");
     world.invoke_as(&target("Mail", None, "later"), 200, HOUR, HOUR);
-    let flow = world.invoke("Wf", Some("order"), "run");
+    let workflow = world.invoke("Wf", Some("order"), "run");
     let steps = [run("scan", 3), ran(3, &noise(5000)), complete_promise("scanned", &noise(6000), 4)];
-    world.effects(&flow, steps.into());
-    world.effects(&flow, vec![complete_promise("paid", "yes", 1), get_promise("sent", 2)]);
+    world.effects(&workflow, steps.into());
+    world.effects(&workflow, vec![complete_promise("paid", "yes", 1), get_promise("sent", 2)]);
     Shop { world, holder, waiter, callee }
 }
 

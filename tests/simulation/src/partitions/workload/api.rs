@@ -39,7 +39,7 @@ impl Api {
         NewInvocation {
             id: target.scoped_id(scope, Some(&idempotency_key), 0),
             target,
-            flow: scope.map(|scope| ConcurrencyScope {
+            concurrency_scope: scope.map(|scope| ConcurrencyScope {
                 scope: scope.to_owned(),
                 limit_key: (service == "Nested").then(|| limit_key(token).join("/")),
             }),

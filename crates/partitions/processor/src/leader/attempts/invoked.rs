@@ -137,12 +137,13 @@ impl Attempts {
 
     fn insert(&mut self, started: Started<'_>, has_run: bool, now: Instant) -> &mut ActiveInvocation {
         let handler = self.scheduler.handler(started.handler);
-        let (flow, subjects) = started.queue.map_or((None, Vec::new()), |it| (it.flow, it.subjects));
+        let (concurrency_scope, subjects) =
+            started.queue.map_or((None, Vec::new()), |it| (it.concurrency_scope, it.subjects));
         self.scheduler.add(NewEntry {
             id: started.id,
             age: started.start.incarnation,
             handler,
-            flow,
+            concurrency_scope,
             subjects,
             is_cancelled: started.is_cancelled,
             is_awaited: started.is_awaited,
@@ -165,7 +166,10 @@ impl Attempts {
             id,
             start: Start::of(row),
             handler: &row.target.as_ref().map_or_else(String::new, state::Target::name),
-            queue: row.flow.as_deref().map(|flow| Queue { flow: Some(flow.clone().into()), subjects: Vec::new() }),
+            queue: row
+                .concurrency_scope
+                .as_deref()
+                .map(|it| Queue { concurrency_scope: Some(it.clone().into()), subjects: Vec::new() }),
             is_cancelled: row.cancelled,
             is_awaited: false,
         };

@@ -141,8 +141,8 @@ fn start(
         retry_count: active.retry_count,
         since_last_entry: now - active.last_entry,
         random_seed: row.random_seed,
-        scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
-        limit_key: row.flow.and_then(|flow| flow.limit_key),
+        scope: row.concurrency_scope.as_ref().map(|it| it.scope.clone()),
+        limit_key: row.concurrency_scope.and_then(|it| it.limit_key),
         has_streams: Feature::Streams.is_in(partition.version),
         trace,
         unanswered,
@@ -280,7 +280,7 @@ fn preload(
         .resolve(&target.service, &target.handler)
         .map(|handler| handler.settings.eager_state.clone())
         .unwrap_or_default();
-    let service = keys::service_in(row.flow.as_deref(), &target.service);
+    let service = keys::service_in(row.concurrency_scope.as_deref(), &target.service);
     let prefix = keys::state_of(&service, key);
     eager_state::read(partition.store, &prefix, &wanted, options.eager_state_bytes_max)
 }

@@ -41,7 +41,7 @@ fn value_for(store: &impl Store, row: &state::Invocation, name: &[u8]) -> Result
     let Some(target) = &row.target else {
         return Ok(None);
     };
-    let service = keys::service_in(row.flow.as_deref(), &target.service);
+    let service = keys::service_in(row.concurrency_scope.as_deref(), &target.service);
     let key = target.key.as_deref().unwrap_or_default();
     read_state(store, &keys::state(&service, key, name))
 }
@@ -65,7 +65,8 @@ mod tests {
                     key: Some(key.to_owned()),
                     ..Default::default()
                 }),
-                flow: scope.map(|scope| Box::new(state::ConcurrencyScope { scope: scope.to_owned(), limit_key: None })),
+                concurrency_scope: scope
+                    .map(|scope| Box::new(state::ConcurrencyScope { scope: scope.to_owned(), limit_key: None })),
                 ..Default::default()
             };
             value_for(&rows, &row, name).unwrap()

@@ -136,7 +136,7 @@ fn admit(
     let kind = target.handler_kind();
     let call = Call {
         handler: scheduler.handler(&target.name()),
-        scope: invoke.flow.as_deref().map(|flow| flow.scope.as_str()),
+        scope: invoke.concurrency_scope.as_deref().map(|it| it.scope.as_str()),
         // A workflow runs once, so its key has no queue.
         key: target.key.as_deref().filter(|_| kind != state::HandlerKind::Run),
         is_shared: kind != state::HandlerKind::Exclusive,

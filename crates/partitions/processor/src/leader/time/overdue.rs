@@ -135,8 +135,8 @@ fn party_of(key: &[u8], store: &dyn Store) -> u64 {
         return UNKNOWN;
     };
     let (target, mut hasher) = (row.target.unwrap_or_default(), DefaultHasher::new());
-    match (row.flow, target.key) {
-        (Some(flow), _) => ("scope", flow.scope).hash(&mut hasher),
+    match (row.concurrency_scope, target.key) {
+        (Some(concurrency_scope), _) => ("scope", concurrency_scope.scope).hash(&mut hasher),
         (None, Some(_)) => ("service", target.service).hash(&mut hasher),
         (None, None) => ("handler", target.service, target.handler).hash(&mut hasher),
     }

@@ -76,7 +76,7 @@ fn invoke(leader: &Proposer) -> Option<Kind> {
         journal_retention_ms: leader.retention(),
         request_id: leader.request_id(),
         trace: leader.one_in(8).then(|| trace.into()),
-        flow: scope.map(|scope| state::ConcurrencyScope { scope, limit_key }.into()),
+        concurrency_scope: scope.map(|scope| state::ConcurrencyScope { scope, limit_key }.into()),
         producer: leader.one_in(8).then(|| producer.into()),
         client: leader.one_of(["", "shop"]).to_owned(),
         ..Default::default()
@@ -253,7 +253,7 @@ fn mutate_state(leader: &Proposer) -> Option<Kind> {
         service: target.service,
         key: target.key?,
         service_kind: target.service_kind,
-        scope: row.flow.map(|flow| flow.scope),
+        scope: row.concurrency_scope.map(|it| it.scope),
         entries: vec![state::StateEntry { shared_value: None, key: leader.name().to_owned(), value: "set".into() }],
         version: leader.one_in(3).then(|| state_version(&[])),
         expires: leader.one_in(2),
@@ -417,7 +417,7 @@ fn defer(leader: &Proposer) -> Option<Kind> {
             service: target.service,
             handler: target.handler,
             retries,
-            flow: row.flow.map(|flow| *flow),
+            concurrency_scope: row.concurrency_scope.map(|it| *it),
             ..Default::default()
         }),
         due: leader.later(),

@@ -99,7 +99,7 @@ impl Attempts {
             }
         };
         let lane = waiting?.lane;
-        (lane.has_queue() && !lane.retries).then_some(match lane.flow {
+        (lane.has_queue() && !lane.retries).then_some(match lane.concurrency_scope {
             Some(_) => Waits::InScope,
             None => Waits::ForRule,
         })
