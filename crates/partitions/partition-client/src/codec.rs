@@ -426,7 +426,7 @@ mod tests {
             (32, Command::MutateState(Default::default())),
             (42, Command::PauseQueue(Default::default())),
             (45, Command::ChangeSchedule(Default::default())),
-            (47, Command::Purge(Default::default())),
+            (47, Command::Cleanup(Default::default())),
         ];
         for (field, command) in commands {
             let encoded = Request::Propose(command.clone()).encode(PartitionId(0));

@@ -128,7 +128,7 @@ impl StateMachine {
         self.term?.0.keeper_leases
     }
 
-    /// What a `Purge` would find to do in `store`.
+    /// What a `Cleanup` would find to do in `store`.
     ///
     /// # Errors
     /// A row cannot be read.
@@ -300,7 +300,7 @@ impl Transaction<'_> {
             Some(Kind::Pause(pause)) => self.pause_by(pause)?,
             Some(Kind::Fail(fail)) => self.fail_by(fail)?,
             Some(Kind::Defer(defer)) => self.defer(*defer)?,
-            Some(Kind::Purge(purge)) => self.purge_expired(&purge)?,
+            Some(Kind::Cleanup(cleanup)) => self.clean_up(&cleanup)?,
             Some(Kind::ExpireState(expire)) => self.expire_state(&expire)?,
             Some(Kind::MutateState(mutation)) => self.mutate_state(mutation)?,
             Some(Kind::RecordEvent(record)) => self.record_event(record)?,

@@ -67,6 +67,14 @@ impl From<proto::ConcurrencyScope> for ConcurrencyScope {
     }
 }
 
+impl proto::command::Kind {
+    /// A command that changes no row. A leader proposes it when it needs a new committed record, for example to prove
+    /// that it still leads before it answers a read.
+    pub fn no_op() -> Self {
+        Self::Cleanup(proto::Cleanup::default())
+    }
+}
+
 impl proto::Target {
     /// The service and the handler, as `service/handler`.
     pub fn name(&self) -> String {

@@ -421,7 +421,7 @@ impl<'a> Leader<'a> {
                 let (attempts, store) = (&parts.attempts, &*partition.store);
                 parts.index.answer_waiting(Known { attempts, store }, now);
             }
-            Deadline::Retention => self.maintenance.purge(now, partition, &mut self.machine)?,
+            Deadline::Retention => self.maintenance.clean_up(now, partition, &mut self.machine)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, partition)?,
             Deadline::Backup => self.maintenance.update_hold(now, partition),
             Deadline::Archive => self.maintenance.archive(now, partition, self.log.sequencer_mut())?,

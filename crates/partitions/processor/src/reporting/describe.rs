@@ -83,7 +83,7 @@ fn command(command: &Command) -> Value {
             "invocation": invocation(&defer.id),
             "retries": defer.lane.as_ref().map(|lane| lane.retries),
         }),
-        Some(Kind::Purge(purge)) => json!({ "kind": "purge", "expired": purge.expired.len() }),
+        Some(Kind::Cleanup(cleanup)) => json!({ "kind": "purge", "expired": cleanup.expired.len() }),
         Some(Kind::ExpireState(expire)) => {
             json!({ "kind": "expire-state", "objects": expire.objects.len() })
         }

@@ -14,7 +14,7 @@ use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::deletion::retention::journal_expires_at;
-use crate::invocations::lifecycle::{expires_at, purge_at};
+use crate::invocations::lifecycle::{expires_at, first_deletion_at};
 use crate::keys::{self, TallyId};
 use crate::proto::{ExpiryPage, Invocation, PageLink, Status, Tally};
 use crate::store::{Store, StoreError};
@@ -49,7 +49,7 @@ impl Transaction<'_> {
         invocation: &Invocation,
         (tally_id, tally): (TallyId, &mut Tally),
     ) -> Result<(), StoreError> {
-        let mut due = page_time(purge_at(invocation));
+        let mut due = page_time(first_deletion_at(invocation));
         let last_due = page_time(expires_at(invocation));
         if due < last_due && self.has(Feature::BoundedHistory) {
             let hash = !tally_id.hash;

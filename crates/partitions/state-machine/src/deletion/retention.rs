@@ -24,19 +24,19 @@ const ALL: usize = usize::MAX;
 impl Transaction<'_> {
     /// Orders upkeep, or deletes the invocations that a leader before version 7 has found. It read an earlier state, so
     /// each one is checked again.
-    pub(crate) fn purge_expired(&mut self, purge: &proto::Purge) -> Result<(), StoreError> {
-        if purge.completes_names {
+    pub(crate) fn clean_up(&mut self, cleanup: &proto::Cleanup) -> Result<(), StoreError> {
+        if cleanup.completes_names {
             self.complete_names();
         }
-        if purge.expired.is_empty() && 0 < purge.rows_max {
-            self.allowance.rows += purge.rows_max as usize;
-            self.note_seen(purge.seen);
+        if cleanup.expired.is_empty() && 0 < cleanup.rows_max {
+            self.allowance.rows += cleanup.rows_max as usize;
+            self.note_seen(cleanup.seen);
         }
-        let mut rows = match purge.rows_max {
+        let mut rows = match cleanup.rows_max {
             rows if rows > 0 && self.has(Feature::Terms) => rows as usize,
             _ => ALL,
         };
-        for expired in &purge.expired {
+        for expired in &cleanup.expired {
             if rows == 0 {
                 break;
             }

@@ -2,7 +2,7 @@
 //! invocations of earlier versions.
 //!
 //! A record earns this work by what it writes, so deleting keeps up with any rate, whichever replica leads. An idle
-//! leader orders more with a `Purge`. Start at [`Transaction::do_upkeep`].
+//! leader orders more with a `Cleanup`. Start at [`Transaction::do_upkeep`].
 
 use abide_types::{Feature, Lsn};
 

@@ -583,7 +583,7 @@ pub fn expires_at(invocation: &Invocation) -> Timestamp {
 }
 
 /// When the next rows of a completed invocation can be deleted: its journal, or all.
-pub(crate) fn purge_at(invocation: &Invocation) -> Timestamp {
+pub(crate) fn first_deletion_at(invocation: &Invocation) -> Timestamp {
     let journal = (0 < invocation.journal_length).then(|| retained_until(invocation, invocation.journal_retention_ms));
     let whole = expires_at(invocation);
     journal.map_or(whole, |journal| journal.min(whole))

@@ -298,7 +298,7 @@ fn invalid_commands_change_nothing() {
         Kind::Delivery(state::Delivery { from_partition: 1 << 20, ..Default::default() }),
         Kind::Pause(state::Pause::default()),
         Kind::Fail(state::Fail::default()),
-        Kind::Purge(state::Purge { expired: vec![state::Expired::default()], rows_max: 0, ..Default::default() }),
+        Kind::Cleanup(state::Cleanup { expired: vec![state::Expired::default()], rows_max: 0, ..Default::default() }),
     ] {
         world.apply(partition, kind);
     }

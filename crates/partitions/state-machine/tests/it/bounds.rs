@@ -56,8 +56,8 @@ fn assert_bounded(mut world: World) {
     let partitions = world.stores.len() as u16;
     for partition in (0..partitions).flat_map(|it| [PartitionId(it); 4]) {
         let seen = world.log.iter().filter(|it| it.0 == partition).count() as u64;
-        let purge = state::Purge { rows_max: 1000, seen, ..Default::default() };
-        world.apply(partition, Kind::Purge(purge));
+        let cleanup = state::Cleanup { rows_max: 1000, seen, ..Default::default() };
+        world.apply(partition, Kind::Cleanup(cleanup));
     }
     assert_eq!((world.rows(Table::Invocation), world.rows(Table::Piece)), (0, 0));
     for Measured { command, bytes, costs } in replay(partitions, world.log) {

@@ -417,7 +417,7 @@ impl World {
 
     /// The command with which the idle leader of the first partition orders upkeep now.
     pub fn purge(&self, rows_max: u32) -> Kind {
-        Kind::Purge(state::Purge { rows_max, seen: self.next_lsn[0] - 1, ..Default::default() })
+        Kind::Cleanup(state::Cleanup { rows_max, seen: self.next_lsn[0] - 1, ..Default::default() })
     }
 
     /// Applies [`Self::purge`].

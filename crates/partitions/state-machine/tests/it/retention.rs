@@ -81,8 +81,8 @@ fn a_command_deletes_a_limited_number_of_rows() {
             incarnation: world.incarnation(call),
             journal_only: false,
         });
-        let purge = state::Purge { expired: expired.collect(), rows_max: 25, ..Default::default() };
-        world.apply(PartitionId(0), Kind::Purge(purge));
+        let purge = state::Cleanup { expired: expired.collect(), rows_max: 25, ..Default::default() };
+        world.apply(PartitionId(0), Kind::Cleanup(purge));
         counts.push(rows(&world));
     }
     assert_eq!(counts, [64, 39, 14, 0]);
@@ -149,7 +149,7 @@ fn nothing_expires_by_a_clock_that_is_in_doubt_since_version_6() {
         world.effects(&run, vec![set("a", "1"), output("one"), end()]);
         let expired =
             state::Expired { id: Bytes::from(run), incarnation: world.incarnation(&run), journal_only: false };
-        let purge = Kind::Purge(state::Purge { expired: vec![expired], rows_max: 0, ..Default::default() });
+        let purge = Kind::Cleanup(state::Cleanup { expired: vec![expired], rows_max: 0, ..Default::default() });
         world.expiry = Some(world.now + 1);
         world.pass_time(world.now + 365 * 24 * 3_600_000);
         world.apply(PartitionId(0), purge.clone());

@@ -215,8 +215,7 @@ impl Grants {
         context.post(from, wire::post::Kind::GrantStarts(answer));
         // If the queue is full, records follow anyway.
         if partition.proposals.has_room() && keeper.needs_record(now) {
-            // An empty purge changes nothing. It only has to be committed.
-            let command = Kind::Purge(state::Purge::default());
+            let command = Kind::no_op();
             partition.proposals.propose(command, Callback::None);
         }
     }

@@ -72,8 +72,7 @@ pub(crate) fn answer(
         Some(response) => responder.answer(response),
         None => {
             probe::reached(Probe::LeadershipConfirmed);
-            // An empty purge changes nothing. It only has to be committed.
-            let command = Kind::Purge(state::Purge::default());
+            let command = Kind::no_op();
             let callback = Callback::Read(Box::new(request), responder);
             partition.proposals.propose(command, callback);
         }

@@ -60,13 +60,13 @@ impl<'a> Maintenance<'a> {
         }
     }
 
-    /// When [`Self::purge`] continues.
+    /// When [`Self::clean_up`] continues.
     pub(crate) fn next_purge(&self) -> Instant {
         self.retention.next_step
     }
 
     /// Proposes to delete the next invocations whose retention has passed.
-    pub(crate) fn purge(
+    pub(crate) fn clean_up(
         &mut self,
         now: Instant,
         partition: &mut Partition<'_>,

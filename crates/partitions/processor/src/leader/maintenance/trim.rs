@@ -9,7 +9,7 @@ use abide_clock::Instant;
 use abide_log::Sequencer;
 use abide_rpc::proto::partition::{Progress, ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer};
 use abide_state_machine::StoreError;
-use abide_state_machine::proto::{Purge, command::Kind};
+use abide_state_machine::proto::command::Kind;
 use abide_types::{Lsn, NodeId, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
@@ -297,5 +297,5 @@ impl Trimming {
 
 /// Log servers learn the trim point with the next record, so an empty one is proposed.
 fn tell_log_servers(partition: &mut Partition<'_>) {
-    partition.proposals.propose(Kind::Purge(Purge::default()), Callback::None);
+    partition.proposals.propose(Kind::no_op(), Callback::None);
 }

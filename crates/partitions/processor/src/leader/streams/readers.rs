@@ -10,7 +10,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Response, STREAM_WAIT_MAX};
-use abide_state_machine::proto::{ChangeStream, Purge, ReadStream, StreamOperation, StreamStatus, command::Kind};
+use abide_state_machine::proto::{ChangeStream, ReadStream, StreamOperation, StreamStatus, command::Kind};
 use abide_state_machine::streams::{self, Read, StreamId};
 use abide_types::{Feature, Timestamp, error_chain};
 
@@ -113,7 +113,7 @@ fn confirm(partition: &mut Partition<'_>, request: Box<ReadStream>, responder: R
             ..ChangeStream::default()
         }))
     } else {
-        Kind::Purge(Purge::default())
+        Kind::no_op()
     };
     partition.proposals.propose(command, Callback::ReadStream(request, responder));
 }

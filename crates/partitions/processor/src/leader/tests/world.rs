@@ -298,7 +298,7 @@ impl World {
             ["attach", name] => self.ask(Request::Attach(id(name))),
             ["output", name] => self.ask(Request::Output(id(name))),
             ["finish", name, result] => self.finish(name, result).await,
-            ["propose", "purge"] => self.propose(Kind::Purge(state::Purge::default())),
+            ["propose", "purge"] => self.propose(Kind::no_op()),
             ["fail", name] => self.fail(name, Duration::from_secs(3600)).await,
             ["retry", name] => self.fail(name, Duration::ZERO).await,
             ["occupy", "all", "slots"] => {

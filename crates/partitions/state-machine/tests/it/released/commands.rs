@@ -231,7 +231,7 @@ fn purge(leader: &Proposer) -> Option<Kind> {
         })?;
         Some(state::Expired { id: id.into(), incarnation: row.incarnation, journal_only: leader.one_in(4) })
     });
-    Some(Kind::Purge(state::Purge {
+    Some(Kind::Cleanup(state::Cleanup {
         expired: expired.take(leader.one_of([0, 4])).collect(),
         rows_max: leader.one_of([0, 0, 3]),
         seen: leader.applied.0,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::proto::{self as state, Purge, Status, command::Kind};
+use abide_state_machine::proto::{self as state, Cleanup, Status, command::Kind};
 use abide_state_machine::{StateMachine, Store, StoreError, expires_at, journal_expires_at};
 use abide_types::{Feature, Timestamp};
 use bytes::Bytes;
@@ -42,7 +42,7 @@ impl<'a> Retention<'a> {
         }
     }
 
-    /// Proposes a `Purge` if there is work and the last one is applied.
+    /// Proposes a `Cleanup` if there is work and the last one is applied.
     pub(crate) fn step(
         &mut self,
         partition: &mut Partition<'_>,
@@ -54,27 +54,27 @@ impl<'a> Retention<'a> {
         let upkeep = machine.upkeep(partition.store)?;
         self.lag = upkeep.expires_at.map_or(Duration::ZERO, |at| time.since(at));
         partition.context.metrics.expiry_lag(partition.id, self.lag);
-        let deletes = |command: &Kind| matches!(command, Kind::Purge(it) if 0 < it.rows_max);
+        let deletes = |command: &Kind| matches!(command, Kind::Cleanup(it) if 0 < it.rows_max);
         if partition.proposals.commands().any(deletes) {
             return Ok(());
         }
-        let purge = if !Feature::History.is_in(partition.version) {
-            let purge = search(&mut self.unindexed, partition.store, time, now)?;
+        let cleanup = if !Feature::History.is_in(partition.version) {
+            let cleanup = search(&mut self.unindexed, partition.store, time, now)?;
             self.next_step = self.unindexed.next_step();
-            purge
+            cleanup
         } else if upkeep.has_other_work
             || [upkeep.expires_at, upkeep.streams_due].into_iter().flatten().any(|at| at <= time)
         {
             // Most invocations have two rows.
             let rows_max = (2 * options.cleanup_rows_max as u32).min(options.cleanup_deleted_rows_max);
-            Some(Purge { rows_max, seen: partition.store.applied().0, ..Purge::default() })
+            Some(Cleanup { rows_max, seen: partition.store.applied().0, ..Cleanup::default() })
         } else {
             self.next_step = now + options.cleanup_interval.min(CHECK_INTERVAL);
             None
         };
-        if let Some(purge) = purge {
+        if let Some(cleanup) = cleanup {
             probe::reached(Probe::RetentionPurged);
-            partition.proposals.propose(Kind::Purge(purge), Callback::None);
+            partition.proposals.propose(Kind::Cleanup(cleanup), Callback::None);
         }
         Ok(())
     }
@@ -86,7 +86,7 @@ fn search(
     store: &dyn Store,
     time: Timestamp,
     now: Instant,
-) -> Result<Option<Purge>, StoreError> {
+) -> Result<Option<Cleanup>, StoreError> {
     if !sweep.is_due(now, None) {
         return Ok(None);
     }
@@ -110,7 +110,7 @@ fn search(
             ControlFlow::Break(())
         }
     })?;
-    Ok((!expired.is_empty()).then_some(Purge { expired, rows_max, ..Purge::default() }))
+    Ok((!expired.is_empty()).then_some(Cleanup { expired, rows_max, ..Cleanup::default() }))
 }
 
 #[cfg(test)]
@@ -129,8 +129,8 @@ mod tests {
     /// The invocations that the next step finds, when all completed ones have expired.
     fn found(sweep: &mut Sweep<'_>, rows: &MemoryRows) -> usize {
         while !sweep.is_due(sweep.next_step(), None) {}
-        let purge = search(sweep, rows, Timestamp(u64::MAX), sweep.next_step());
-        purge.unwrap().unwrap_or_default().expired.len()
+        let cleanup = search(sweep, rows, Timestamp(u64::MAX), sweep.next_step());
+        cleanup.unwrap().unwrap_or_default().expired.len()
     }
 
     #[test]
