@@ -146,7 +146,7 @@ fn measure(arguments: &Arguments, call: Call, in_flight: usize) -> Result<Measur
 impl Leaders {
     fn start(directory: &Path, logs: u16, record_bytes: usize) -> Result<Self, Box<dyn Error>> {
         let server = LogServer::open(directory, LogServerOptions::default())?;
-        server.seal_journal();
+        server.seal_wal();
         let (sender, replies) = mpsc::channel();
         let empty = Log { next: Lsn::FIRST, committed: Lsn::FIRST, trimmed: Lsn::ZERO };
         Ok(Self {

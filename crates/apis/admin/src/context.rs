@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_access::{AccessControl, Mode};
+use abide_encryption::SecretHeaders;
 use abide_listener::{ByteBudget, ConnectionLimit};
 use abide_schema::Schema;
-use abide_sealing::SecretHeaders;
 use tokio::sync::{Semaphore, watch};
 
 use crate::engine::Engine;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use abide_access::AccessControl;
+use abide_encryption::SecretHeaders;
 use abide_invoker::Invoker;
 use abide_listener::{
     BodyError, ByteBudget, ClientInfo, Closing, Connection, HttpServer, Limits, Listen, Parties, read_body,
@@ -11,7 +12,6 @@ use abide_metadata::Metadata;
 use abide_partition_client::PartitionClient as Partitions;
 use abide_partition_client::streams::Tails;
 use abide_schema::Schema;
-use abide_sealing::SecretHeaders;
 use abide_tls::Tls;
 use axum::Router;
 use axum::body::{Body, HttpBody as _};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use abide_access::{AccessControl, Sender};
+use abide_encryption::SecretHeaders;
 use abide_partition_client::PartitionClient;
 use abide_schema::Schema;
-use abide_sealing::SecretHeaders;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use http::header::CONTENT_TYPE;

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use abide_access::{AccessControl, Action, Denied, Handler, Sender, Target};
+use abide_encryption::SecretHeaders;
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::{NewInvocation, Produced, Producer};
 use abide_partition_client::source::Source;
 use abide_schema::Schema;
-use abide_sealing::SecretHeaders;
 use abide_types::{PartitionId, Timestamp, check_name};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -219,7 +219,7 @@ where
         allowed.map_err(|denied| rejection(denied.into()))?;
         produced.invocation.client = self.client.sender.client().map(str::to_owned);
         let secret_headers = &self.context.secret_headers;
-        secret_headers.seal(&mut produced.invocation.headers);
+        secret_headers.encrypt(&mut produced.invocation.headers);
         let to = self.context.partitions.partition_of(&produced.invocation.id);
         self.source.push(position, to, bytes, produced);
         self.deliver(to);

@@ -96,7 +96,7 @@ impl IngressService {
         Self {
             rotation: PartitionRotation::new(partitions.leaders(), partitions.partition_count(), width),
             ingress_rates: IngressRates::new(partitions.fabric()),
-            streams: Streams::new(partitions.clone(), Arc::clone(options.secret_headers.sealer()), budget.clone()),
+            streams: Streams::new(partitions.clone(), Arc::clone(options.secret_headers.cipher()), budget.clone()),
             admission: Admission::new(options.connections.connections.clone(), options.waiting_streams_max),
             overloads: Overloads::default(),
             options,
@@ -383,7 +383,7 @@ impl IngressService {
         }
         let mut invocation = plan::new_invocation(callee, parts, body, arrival, keys)?;
         invocation.client = sender.client().map(str::to_owned);
-        self.options.secret_headers.seal(&mut invocation.headers);
+        self.options.secret_headers.encrypt(&mut invocation.headers);
         if self.options.tracer.is_on() {
             trace::accepted(&self.options.tracer, parts, &mut invocation);
         }

@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use abide_access::{AccessControl, Mode};
+use abide_encryption::SecretHeaders;
 use abide_listener::Limits;
-use abide_sealing::SecretHeaders;
 use abide_telemetry::Tracer;
 
 use crate::rate::{RateLimiter, RateOptions};

@@ -1,6 +1,6 @@
 //! Options of the Kafka ingress.
 
-use abide_sealing::SecretHeaders;
+use abide_encryption::SecretHeaders;
 use abide_telemetry::Tracer;
 
 /// Limits and tracing of the Kafka ingress.

@@ -389,7 +389,7 @@ impl<'a> Session<'a> {
             match record.invocation(subscription, &assigned.producer.id, &schema, keys) {
                 Ok(mut produced) => {
                     let secret_headers = &self.reader.options.secret_headers;
-                    secret_headers.seal(&mut produced.invocation.headers);
+                    secret_headers.encrypt(&mut produced.invocation.headers);
                     let tracer = &self.reader.options.tracer;
                     if tracer.is_on() {
                         trace::read(tracer, subscription, &assigned.producer.id, record, &mut produced);

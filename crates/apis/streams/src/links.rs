@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
+use abide_encryption::HeaderCipher;
 use abide_partition_client::streams::StreamId;
-use abide_sealing::HeaderSealer;
 use abide_types::Timestamp;
 
 /// How long a link is valid by default, and at most.
@@ -15,16 +15,16 @@ pub(crate) const VALID_FOR: Duration = Duration::from_hours(1);
 pub(crate) const VALID_FOR_MAX: Duration = Duration::from_hours(7 * 24);
 
 /// The value of a link and its expiry, which is `until` rounded up. `None` while the node lacks the key of the cluster.
-pub(crate) fn sign(sealer: &HeaderSealer, id: &StreamId, until: Timestamp) -> Option<(String, Timestamp)> {
+pub(crate) fn sign(cipher: &HeaderCipher, id: &StreamId, until: Timestamp) -> Option<(String, Timestamp)> {
     let seconds = until.0.div_ceil(1000);
-    let signature = sealer.sign_link(&permitted(id, seconds))?;
+    let signature = cipher.sign_link(&permitted(id, seconds))?;
     Some((format!("{seconds}.{signature}"), Timestamp(seconds * 1000)))
 }
 
 /// The expiry of a link, if the cluster has signed it for this stream.
-pub(crate) fn expiry(sealer: &HeaderSealer, id: &StreamId, link: &str) -> Option<Timestamp> {
+pub(crate) fn expiry(cipher: &HeaderCipher, id: &StreamId, link: &str) -> Option<Timestamp> {
     let (seconds, signature) = parts(link)?;
-    sealer.has_signed_link(&permitted(id, seconds), signature).then(|| Timestamp(seconds * 1000))
+    cipher.has_signed_link(&permitted(id, seconds), signature).then(|| Timestamp(seconds * 1000))
 }
 
 /// Whether a text has the form of a link.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_encryption::HeaderCipher;
 use abide_listener::{ByteBudget, Parties, Reservation};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::HeldMemory;
@@ -12,7 +13,6 @@ use abide_partition_client::streams::{
     ChangeStream, Empty, PAGE_BYTES, ReadStream, Reader, Start, StreamId, StreamLimits, StreamOperation, StreamPage,
     StreamStatus, Tails,
 };
-use abide_sealing::HeaderSealer;
 use abide_types::Timestamp;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
@@ -40,7 +40,7 @@ const JOINED_PAGES: usize = 64;
 pub struct Streams {
     partitions: PartitionClient,
     tails: Tails,
-    sealer: Arc<HeaderSealer>,
+    cipher: Arc<HeaderCipher>,
     budget: ByteBudget,
 }
 
@@ -74,9 +74,9 @@ struct Pages {
 }
 
 impl Streams {
-    /// Responses with large appends take their memory from `budget`, and `sealer` signs links.
-    pub fn new(partitions: PartitionClient, sealer: Arc<HeaderSealer>, budget: ByteBudget) -> Self {
-        Self { tails: Tails::new(partitions.clone()), partitions, sealer, budget }
+    /// Responses with large appends take their memory from `budget`, and `cipher` signs links.
+    pub fn new(partitions: PartitionClient, cipher: Arc<HeaderCipher>, budget: ByteBudget) -> Self {
+        Self { tails: Tails::new(partitions.clone()), partitions, cipher, budget }
     }
 
     /// For how long the link of a request is still valid. `None` if it has no link.
@@ -84,7 +84,7 @@ impl Streams {
     /// # Errors
     /// The link is not valid for this stream, or no longer.
     pub fn check_link(&self, id: &StreamId, request: &Request) -> Result<Option<Duration>, StreamError> {
-        let left = |link| Some(links::expiry(&self.sealer, id, link)?.since(now())).filter(|it| !it.is_zero());
+        let left = |link| Some(links::expiry(&self.cipher, id, link)?.since(now())).filter(|it| !it.is_zero());
         request.link.as_deref().map(|link| left(link).ok_or(StreamError::InvalidLink)).transpose()
     }
 
@@ -100,7 +100,7 @@ impl Streams {
             Operation::ReadAfterClose => Ok(response::complete(StatusCode::NO_CONTENT, Bytes::new())),
             Operation::Link(validity) => {
                 let until = Timestamp::from_system(abide_clock::time_of_day() + validity);
-                let signed = links::sign(&self.sealer, &exchange.id, until);
+                let signed = links::sign(&self.cipher, &exchange.id, until);
                 let (link, until) =
                     signed.ok_or_else(|| StreamError::Unavailable("the node has no key for links yet".to_owned()))?;
                 Ok(response::of_link(&(exchange.origin)(), &format!("{}?link={link}", exchange.path), until))

@@ -61,7 +61,7 @@ probes! {
     LogDiskFull,
     /// A log server no longer had the requested records in memory.
     LogReadFromDisk,
-    /// A log server has kept a full journal file, and stored its index.
+    /// A log server has kept a full write-ahead log file, and stored its index.
     LogFileSealed,
     /// A log server has looked up records in the index of a sealed file.
     SealedFileRead,

@@ -102,14 +102,14 @@ features! {
     ScheduledTime = Version(8),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
-    /// The journals of log servers have salted checksums.
-    SaltedJournal = Announced("log-journal-2"),
-    /// Log servers keep records in sealed journal files, instead of copying them to their databases.
-    SealedJournal = Announced("log-journal-3"),
-    /// Secret headers are encrypted. Older nodes would send sealed values to handlers.
-    SealedHeaders = Announced("sealed-headers"),
-    /// So are those of calls between handlers. Older nodes do not open them, so that a replay would differ.
-    SealedCalls = Announced("sealed-calls"),
+    /// The write-ahead logs of log servers have salted checksums.
+    SaltedWal = Announced("log-journal-2"),
+    /// Log servers keep records in sealed write-ahead log files, instead of copying them to their databases.
+    SealedWalFiles = Announced("log-journal-3"),
+    /// Secret headers are encrypted. Older nodes would send the encrypted values to handlers.
+    EncryptedHeaders = Announced("sealed-headers"),
+    /// The secret headers of calls between handlers are encrypted too. Older nodes do not decrypt them, so that a replay would differ.
+    EncryptedCalls = Announced("sealed-calls"),
     /// Rules can have other subjects than scopes, and other limits than concurrency.
     ExtendedRules = Announced("extended-rules"),
     /// Partition stores keep large values in blob files, which exports include.

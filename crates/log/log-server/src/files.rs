@@ -9,11 +9,11 @@ use abide_log::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::journal::{JournalError, JournalFile, JournalOptions};
 use crate::metrics::Metrics;
 use crate::platform::{Database, Disk};
 use crate::retained::{FEW_DIVISOR, Retained, Retired, Sealing};
 use crate::space::FreeSpace;
+use crate::wal::{WalError, WalFile, WalOptions};
 
 /// Without room for this many files, space counts more than writes: new records go to the database, which compresses
 /// them, half-empty files are copied, and no spare files are kept.
@@ -32,7 +32,7 @@ pub(crate) enum FileTask {
     /// Flush the database, then finish with this file.
     Flush(Retired),
     /// Prepare the next file.
-    Make(BoxFuture<'static, Result<JournalFile, JournalError>>),
+    Make(BoxFuture<'static, Result<WalFile, WalError>>),
     /// A file has become full.
     Rotated,
     /// Look for files that can be freed.
@@ -46,11 +46,11 @@ pub(crate) struct Files {
     pub db: Arc<dyn Database>,
     pub disk: Arc<dyn Disk>,
     pub retained: Arc<Retained>,
-    pub free: Arc<Mutex<Vec<JournalFile>>>,
+    pub free: Arc<Mutex<Vec<WalFile>>>,
     /// The directory of the journal.
     pub directory: PathBuf,
     pub free_space: FreeSpace,
-    pub journal: JournalOptions,
+    pub wal: WalOptions,
     pub metrics: Arc<Metrics>,
 }
 
@@ -72,7 +72,7 @@ impl Files {
                     FileTask::Make(make) => match make.await {
                         Ok(file) => self.free.lock().push(file),
                         Err(error) => {
-                            tracing::warn!(%error, "cannot prepare the next log journal file")
+                            tracing::warn!(%error, "cannot prepare the next write-ahead log file")
                         }
                     },
                     FileTask::Rotated => rotated_at = Some(now()),
@@ -107,11 +107,11 @@ impl Files {
     /// The number of files that fit on the disk.
     fn room(&self) -> u64 {
         let free = (self.free_space)(&self.directory);
-        free.map_or(COPY_FILES_MIN, |free| free / self.journal.file_bytes)
+        free.map_or(COPY_FILES_MIN, |free| free / self.wal.file_bytes)
     }
 
     fn retire_full(&self, room: u64, retired: &mut Vec<Retired>) {
-        let sealing = Sealing::of(&self.journal, ROOM_FILES_MIN <= room);
+        let sealing = Sealing::of(&self.wal, ROOM_FILES_MIN <= room);
         // Not those that fill up meanwhile, so that the flush is not postponed forever.
         let count = self.retained.unsealed.lock().full.len();
         for _ in 0..count {
@@ -119,7 +119,7 @@ impl Files {
                 Ok(file) => retired.extend(file),
                 // The next task tries again. The writer stops if too many files remain.
                 Err(error) => {
-                    return tracing::error!(%error, "cannot move a log journal file to the database");
+                    return tracing::error!(%error, "cannot move a write-ahead log file to the database");
                 }
             }
         }
@@ -130,17 +130,17 @@ impl Files {
     fn empty_sparse(&self, room: u64, retired: &mut Vec<Retired>) -> bool {
         let bytes_max = match room {
             ..COPY_FILES_MIN => 0,
-            COPY_FILES_MIN..ROOM_FILES_MIN => self.journal.file_bytes / 2,
-            ROOM_FILES_MIN.. => self.journal.file_bytes / FEW_DIVISOR,
+            COPY_FILES_MIN..ROOM_FILES_MIN => self.wal.file_bytes / 2,
+            ROOM_FILES_MIN.. => self.wal.file_bytes / FEW_DIVISOR,
         };
         let mut copied = 0;
         for (bytes, file) in self.retained.sparse(bytes_max) {
-            if self.journal.file_bytes <= copied {
+            if self.wal.file_bytes <= copied {
                 return true;
             }
             if 0 < bytes {
                 // Few records can be spread over the whole file, so each file counts as nearly empty at least.
-                copied += bytes.max(self.journal.file_bytes / FEW_DIVISOR);
+                copied += bytes.max(self.wal.file_bytes / FEW_DIVISOR);
             }
             match self.retained.empty(file) {
                 Ok(file) => retired.push(file),
@@ -167,8 +167,8 @@ impl Files {
                 Retired::Copied(file) => self.free.lock().push(file),
                 Retired::Sealed(file) => self.rename(file),
                 Retired::Emptied(path) => match self.disk.size(&path) {
-                    Ok(bytes) if bytes == self.journal.file_bytes => {
-                        self.journal.spare.lock().push(path);
+                    Ok(bytes) if bytes == self.wal.file_bytes => {
+                        self.wal.spare.lock().push(path);
                     }
                     _ => self.remove(path),
                 },
@@ -188,7 +188,7 @@ impl Files {
         for file in excess(&self.free, FREE_FILES_MAX) {
             self.remove(file.into_path());
         }
-        for path in excess(&self.journal.spare, spare_max) {
+        for path in excess(&self.wal.spare, spare_max) {
             self.remove(path);
         }
     }
@@ -197,7 +197,7 @@ impl Files {
         if let Err(error) = self.disk.remove(&path)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            tracing::warn!(file = %path.display(), %error, "cannot remove a spare log journal file");
+            tracing::warn!(file = %path.display(), %error, "cannot remove a spare write-ahead log file");
         }
     }
 }

@@ -47,7 +47,7 @@ impl Reader {
     }
 
     /// The approximate size of some records of a log in the journal.
-    pub(crate) fn journal_bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
+    pub(crate) fn wal_bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
         self.retained.bytes(log, records)
     }
 

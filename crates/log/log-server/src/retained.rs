@@ -20,7 +20,6 @@ use rocksdb::WriteBatch;
 
 use crate::changes::{self, Change};
 use crate::index::{Extent, Location, Run, SegmentId, Stretch};
-use crate::journal::{Frame, FullFile, JournalFile, JournalOptions};
 use crate::keys::{
     FORMAT_SEALED, Key, put_record, read_committed, read_number, read_record, read_storage, storage_value,
 };
@@ -29,6 +28,7 @@ use crate::platform::{Database, DatabaseError, Disk};
 use crate::sealed::SealedFiles;
 use crate::span::Span;
 use crate::unsealed::Unsealed;
+use crate::wal::{Frame, FullFile, WalFile, WalOptions};
 
 /// A file is nearly empty if its records have at most this fraction of its size.
 pub(crate) const FEW_DIVISOR: u64 = 16;
@@ -55,7 +55,7 @@ pub(crate) struct Retained {
 /// What has happened to a file. It takes effect with the next flush of the database.
 pub(crate) enum Retired {
     /// The database has its records.
-    Copied(JournalFile),
+    Copied(WalFile),
     /// The database has its index.
     Sealed(u32),
     /// It was sealed, and the database has the records that are not trimmed.
@@ -76,8 +76,8 @@ pub(crate) enum Sealing {
 }
 
 impl Sealing {
-    pub(crate) fn of(journal: &JournalOptions, has_room: bool) -> Self {
-        match (journal.may_seal(), has_room) {
+    pub(crate) fn of(wal: &WalOptions, has_room: bool) -> Self {
+        match (wal.may_seal(), has_room) {
             (false, _) => Self::Forbidden,
             (true, false) => Self::IfDamaged,
             (true, true) => Self::Preferred,
@@ -116,7 +116,7 @@ impl Retained {
     /// Notes the records of a durable frame, and writes its other changes to the database. Returns whether it trims a
     /// log.
     pub(crate) fn apply(&self, frame: &Frame<'_>) -> Result<bool, DatabaseError> {
-        let invalid = || format!("invalid content in frame {} of the journal", frame.number);
+        let invalid = || format!("invalid content in frame {} of the write-ahead log", frame.number);
         let (mut batch, mut trims) = (None::<WriteBatch>, false);
         for change in changes::decode(frame.payload).ok_or_else(invalid)? {
             match change {
@@ -177,7 +177,7 @@ impl Retained {
                 let _ = self.visit(&path, span, &mut |location, value| {
                     let Some(record) = value.and_then(|value| location.record(value)) else {
                         let ((partition, _), lsn) = (location.segment, location.lsn);
-                        tracing::error!(file = %path.display(), %partition, %lsn, "cannot read a record in the log journal");
+                        tracing::error!(file = %path.display(), %partition, %lsn, "cannot read a record in the write-ahead log");
                         return ControlFlow::Break(());
                     };
                     intact.push(record);
@@ -413,7 +413,7 @@ impl Retained {
                 halves.into_iter().try_for_each(|half| self.visit(path, half, visit))
             }
             (Err(error), _) => {
-                tracing::debug!(file = %path.display(), %error, "cannot read the log journal");
+                tracing::debug!(file = %path.display(), %error, "cannot read the write-ahead log");
                 span.locations().iter().try_for_each(|it| visit(it, None))
             }
         }

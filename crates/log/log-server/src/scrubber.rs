@@ -14,10 +14,10 @@ use abide_clock::{Instant, now, sleep, sleep_until};
 use abide_log::{LocalLog as _, LogClient};
 
 use crate::index::{SegmentId, Stretch};
-use crate::journal::FrameCheck;
 use crate::repair::{ChainOf, Repair};
 use crate::server::LogServer;
 use crate::span::Span;
+use crate::wal::FrameCheck;
 
 /// The rate of a check. It reads 100 GiB in seven hours.
 const BYTES_PER_SECOND: u64 = 4 << 20;
@@ -118,7 +118,7 @@ impl Scrubber {
         };
         let sizes = self.server.blocking(measure).await.unwrap_or_default();
         let before = std::mem::replace(&mut self.sizes, sizes);
-        let usual = Some(self.server.journal.file_bytes);
+        let usual = Some(self.server.wal.file_bytes);
         let resized = self.sizes.iter().filter(|(file, size)| before.get(file).unwrap_or(&usual) != *size);
         resized.map(|(file, _)| *file).collect()
     }
@@ -128,7 +128,7 @@ impl Scrubber {
             if self.has_intact_frames(file, speed).await {
                 return;
             }
-            tracing::error!(file, "the current file of the log journal is damaged; continuing in another one");
+            tracing::error!(file, "the current file of the write-ahead log is damaged; continuing in another one");
             self.server.leave_file(file);
         }
         let list = move |server: &LogServer| server.reader.retained.content_of(file);

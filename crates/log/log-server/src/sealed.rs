@@ -13,9 +13,9 @@ use abide_probe::{self as probe, Probe};
 use abide_types::{Lsn, PartitionId};
 
 use crate::index::Extent;
-use crate::journal::{self, JournalError};
 use crate::keys::{Key, kind};
 use crate::platform::{Database, DatabaseError, Disk};
+use crate::wal::{self, WalError};
 
 const EXTENSION: &str = "sealed";
 
@@ -71,8 +71,8 @@ impl SealedFiles {
         disk: &dyn Disk,
         directory: &Path,
         stored: BTreeMap<u32, Vec<Extent>>,
-    ) -> Result<OpenedFiles, JournalError> {
-        let failed = |doing| move |source| journal::error(doing, directory, source);
+    ) -> Result<OpenedFiles, WalError> {
+        let failed = |doing| move |source| wal::error(doing, directory, source);
         disk.create_directory(directory).map_err(failed("create"))?;
         let mut sealed = Self { directory: directory.to_path_buf(), files: BTreeMap::new() };
         let mut last = stored.last_key_value().map_or(0, |(file, _)| *file);
@@ -83,12 +83,12 @@ impl SealedFiles {
         let mut spare = Vec::new();
         for path in disk.list(directory).map_err(failed("list"))? {
             let is_stored = |file: &u32| sealed.files.contains_key(file);
-            if let Some(file) = journal::number_of(&path, journal::EXTENSION).filter(is_stored) {
+            if let Some(file) = wal::number_of(&path, wal::EXTENSION).filter(is_stored) {
                 let renamed = disk.rename(&path, &sealed.path(file));
                 renamed
                     .and_then(|()| disk.sync_directory(directory))
-                    .map_err(|source| journal::error("rename", &path, source))?;
-            } else if let Some(file) = journal::number_of(&path, EXTENSION)
+                    .map_err(|source| wal::error("rename", &path, source))?;
+            } else if let Some(file) = wal::number_of(&path, EXTENSION)
                 && !is_stored(&file)
             {
                 last = last.max(file);
@@ -122,7 +122,7 @@ impl SealedFiles {
 
     /// The path of any file of the journal.
     pub(crate) fn path(&self, file: u32) -> PathBuf {
-        let path = journal::path_of(&self.directory, file);
+        let path = wal::path_of(&self.directory, file);
         if self.files.get(&file).is_some_and(|it| it.is_renamed) { path.with_extension(EXTENSION) } else { path }
     }
 

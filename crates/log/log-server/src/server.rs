@@ -17,7 +17,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::damage::Damage;
 use crate::files::FileTask;
-use crate::journal::JournalOptions;
 use crate::metrics::Metrics;
 use crate::platform::{Join, Platform, Threads};
 use crate::reader::{DiskRead, Reader};
@@ -25,6 +24,7 @@ use crate::reclaim::Reclaimer;
 use crate::space::{FreeSpace, Space, free_space};
 use crate::store::{Opened, Store, StoreError, StoreOptions};
 use crate::view::{Lookup, Views};
+use crate::wal::WalOptions;
 use crate::writer::{Job, PeerReplies, Queue, ReplyTo, Writer, WriterLimits};
 
 /// Options of a log server.
@@ -42,7 +42,7 @@ pub struct LogServerOptions {
     /// Minimum free disk space. Below it, only records that may use this reserve are stored.
     pub free_bytes_min: u64,
     /// Size of a journal file.
-    pub journal_file_bytes: u64,
+    pub wal_file_bytes: u64,
     /// Called once after a failed write or sync. It must end the process.
     pub fatal: Arc<dyn Fn(&StoreError) + Send + Sync>,
     /// Returns the free space of the disk that contains a directory.
@@ -59,7 +59,7 @@ impl Default for LogServerOptions {
             batch_bytes_max: 8 << 20,
             queue_bytes_max: 256 << 20,
             free_bytes_min: 512 << 20,
-            journal_file_bytes: 32 << 20,
+            wal_file_bytes: 32 << 20,
             fatal: Arc::new(|error| {
                 tracing::error!(error = error as &dyn std::error::Error, "cannot write to the log");
                 std::process::abort();
@@ -73,14 +73,14 @@ impl Default for LogServerOptions {
 impl LogServerOptions {
     fn space(&self, directory: &Path) -> Arc<Space> {
         let (free, reserve) = (self.free_space.clone(), self.free_bytes_min);
-        Arc::new(Space::new(directory.into(), free, reserve, self.journal_file_bytes))
+        Arc::new(Space::new(directory.into(), free, reserve, self.wal_file_bytes))
     }
 
     fn store(&self) -> StoreOptions {
         StoreOptions {
-            journal: JournalOptions {
-                first_bytes: self.journal_file_bytes.min(4 << 20),
-                file_bytes: self.journal_file_bytes,
+            wal: WalOptions {
+                first_bytes: self.wal_file_bytes.min(4 << 20),
+                file_bytes: self.wal_file_bytes,
                 is_salted: Arc::default(),
                 is_sealing: Arc::default(),
                 spare: Arc::default(),
@@ -114,7 +114,7 @@ pub struct LogServer {
     peers: Arc<OnceLock<PeerReplies>>,
     directory: PathBuf,
     free_space: FreeSpace,
-    pub(crate) journal: JournalOptions,
+    pub(crate) wal: WalOptions,
     pub(crate) metrics: Arc<Metrics>,
     threads: Arc<dyn Threads>,
     /// Dropping it waits for the writer.
@@ -132,7 +132,7 @@ impl LogServer {
     pub async fn start(directory: &Path, options: LogServerOptions) -> Result<Arc<Self>, StoreError> {
         let metrics = Arc::new(Metrics::new());
         let store_options = options.store();
-        let journal = store_options.journal.clone();
+        let wal = store_options.wal.clone();
         let Opened { store, reader, storage, logs, chains } =
             Store::open(directory, &options.platform, store_options, metrics.clone()).await?;
         let views = Views::new(logs, chains);
@@ -146,7 +146,7 @@ impl LogServer {
             views: views.clone(),
             directory: directory.clone(),
             free_space: options.free_space.clone(),
-            garbage_bytes_min: options.journal_file_bytes / 4,
+            garbage_bytes_min: options.wal_file_bytes / 4,
         };
         let threads = options.platform.threads;
         let reclaimer = threads.spawn("log-reclaim", Box::pin(reclaimer.run(trims)));
@@ -179,7 +179,7 @@ impl LogServer {
             peers,
             directory,
             free_space: options.free_space,
-            journal,
+            wal,
             metrics,
             threads,
             _writer: writer.map_err(StoreError::Threads)?,
@@ -191,15 +191,15 @@ impl LogServer {
         self.storage
     }
 
-    /// Writes the journal in the format of `Feature::SaltedJournal` from now on.
-    pub fn salt_journal(&self) {
-        self.journal.is_salted.store(true, Ordering::Relaxed);
+    /// Writes the journal in the format of `Feature::SaltedWal` from now on.
+    pub fn salt_wal(&self) {
+        self.wal.is_salted.store(true, Ordering::Relaxed);
     }
 
-    /// Keeps records in journal files from now on, as `Feature::SealedJournal` allows. Until then, those of each full
+    /// Keeps records in journal files from now on, as `Feature::SealedWal` allows. Until then, those of each full
     /// file are copied to the database. Earlier versions reject the directory after the first file is sealed.
-    pub fn seal_journal(&self) {
-        self.journal.allow_sealing();
+    pub fn seal_wal(&self) {
+        self.wal.allow_sealing();
     }
 
     /// Returns the overall state.
@@ -460,7 +460,7 @@ impl LocalLog for LogServer {
         // Only the files know the size of records from before the start.
         let records = first.max(records.start).min(records.end)..records.end;
         let in_database = self.reader.segment_bytes(partition, &segments, &records);
-        counted.max(in_database + self.reader.journal_bytes(partition, &records))
+        counted.max(in_database + self.reader.wal_bytes(partition, &records))
     }
 
     fn is_full(&self) -> bool {

@@ -15,7 +15,6 @@ use rocksdb::WriteBatch;
 use tokio::sync::mpsc::{UnboundedSender, WeakUnboundedSender, unbounded_channel};
 
 use crate::files::{FileTask, Files};
-use crate::journal::{FullFile, Journal, JournalError, JournalFile, JournalOptions, Start};
 use crate::keys::{
     FORMAT_PLAIN, FORMAT_SEALED, Key, chain_value, put_record, read_number, read_storage, storage_value,
 };
@@ -25,6 +24,7 @@ use crate::reader::{Problem, Reader};
 use crate::retained::{Retained, Retired, Sealing};
 use crate::sealed::{OpenedFiles, SealedFiles};
 use crate::space::FreeSpace;
+use crate::wal::{FullFile, Start, Wal, WalError, WalFile, WalOptions};
 
 /// The advice of each error that can mean damage. A node that does not start cannot know whether other copies exist.
 const KEEP_FILES: &str = "keep the log directory, because it can have the only copy of its records; check the disk and \
@@ -42,8 +42,8 @@ pub enum StoreError {
         source: DatabaseError,
     },
     /// The journal failed to open, read or write.
-    #[error("cannot use the log journal; {KEEP_FILES}")]
-    Journal(#[from] JournalError),
+    #[error("cannot use the write-ahead log; {KEEP_FILES}")]
+    Wal(#[from] WalError),
     /// The stored data is invalid.
     #[error("the log database in {} is damaged at {at}; {KEEP_FILES}", directory.display())]
     Damaged {
@@ -68,7 +68,7 @@ pub enum StoreError {
 /// Options of a store.
 pub(crate) struct StoreOptions {
     pub free_space: FreeSpace,
-    pub journal: JournalOptions,
+    pub wal: WalOptions,
     pub memory_bytes: usize,
 }
 
@@ -84,12 +84,12 @@ pub(crate) struct Opened {
 /// The write side. Owned by the writer's task.
 pub(crate) struct Store {
     directory: PathBuf,
-    journal: Journal,
+    wal: Wal,
     retained: Arc<Retained>,
     /// The next frame.
     batch: WriteBatch,
     value: Vec<u8>,
-    free: Arc<Mutex<Vec<JournalFile>>>,
+    free: Arc<Mutex<Vec<WalFile>>>,
     asked_for_file: bool,
     metrics: Arc<Metrics>,
     /// Dropped before the task that receives from it, which ends the task.
@@ -116,7 +116,7 @@ impl Store {
         // Before any file is changed.
         let identity = read_identity(&*db, directory)?;
         if let Some((_, FORMAT_SEALED)) = identity {
-            options.journal.allow_sealing();
+            options.wal.allow_sealing();
         }
         let path = directory.join("journal");
         let stored = SealedFiles::stored(&*db).map_err(failed)?;
@@ -124,7 +124,7 @@ impl Store {
         let start = start_of(&*db, identity, &found).map_err(|it| found_in(directory, it))?;
         let retained = Retained::new(disk.clone(), db.clone(), found.sealed, metrics.clone());
         let retained = Arc::new(retained);
-        let opened = Journal::open(platform, &path, options.journal.clone(), start, |frame| {
+        let opened = Wal::open(platform, &path, options.wal.clone(), start, |frame| {
             retained.apply(&frame).map(drop).map_err(failed)
         });
         let opened = opened.await?;
@@ -144,14 +144,14 @@ impl Store {
             free: free.clone(),
             directory: path,
             free_space: options.free_space,
-            journal: options.journal,
+            wal: options.wal,
             metrics: metrics.clone(),
         };
         let (file_manager, work) = unbounded_channel();
         let task = platform.threads.spawn("log-files", Box::pin(files.run(work)));
         let mut store = Self {
             directory: directory.to_path_buf(),
-            journal: opened.journal,
+            wal: opened.wal,
             retained,
             batch: WriteBatch::default(),
             value: Vec::new(),
@@ -233,17 +233,17 @@ impl Store {
     /// unknown and the process must end.
     pub(crate) async fn commit(&mut self) -> Result<(), StoreError> {
         let bytes = self.batch.data().len();
-        let is_outdated = self.journal.is_outdated();
-        if self.journal.is_full(bytes) || (is_outdated && !self.free.lock().is_empty()) {
+        let is_outdated = self.wal.is_outdated();
+        if self.wal.is_full(bytes) || (is_outdated && !self.free.lock().is_empty()) {
             self.rotate(bytes).await?;
-        } else if !self.asked_for_file && (is_outdated || self.journal.is_half_full()) {
+        } else if !self.asked_for_file && (is_outdated || self.wal.is_half_full()) {
             self.asked_for_file = true;
             if self.free.lock().is_empty() {
-                let make = self.journal.make_file(self.journal.options().file_bytes);
+                let make = self.wal.make_file(self.wal.options().file_bytes);
                 self.manage(FileTask::Make(Box::pin(make)));
             }
         }
-        let frame = self.journal.append(self.batch.data()).await?;
+        let frame = self.wal.append(self.batch.data()).await?;
         let trims = self.retained.apply(&frame);
         if trims.map_err(|source| database_error(&self.directory, source))? {
             self.review_files();
@@ -268,19 +268,19 @@ impl Store {
 
     /// Notes damage in a journal file, if frames are still written to it.
     pub(crate) fn mark_damaged(&mut self, file: u32) {
-        let current = self.journal.current();
+        let current = self.wal.current();
         current.is_damaged |= current.number() == file;
     }
 
     /// Continues in another file if the current one is damaged. A start then does not need its frames.
     pub(crate) async fn leave_damaged_file(&mut self) -> Result<(), StoreError> {
-        if self.journal.current().is_damaged { self.rotate(0).await } else { Ok(()) }
+        if self.wal.current().is_damaged { self.rotate(0).await } else { Ok(()) }
     }
 
     /// Continues in a file with room for a payload of `bytes`.
     async fn rotate(&mut self, bytes: usize) -> Result<(), StoreError> {
         let ready = self.free.lock().pop();
-        let full = self.journal.rotate(ready, bytes).await?;
+        let full = self.wal.rotate(ready, bytes).await?;
         self.metrics.rotations.increment(1);
         self.asked_for_file = false;
         self.retain(full)
@@ -293,7 +293,7 @@ impl Store {
         let is_behind = FULL_FILES_MAX < unsealed.full.len();
         drop(unsealed);
         if is_behind {
-            let retired = self.retained.retire(Sealing::of(self.journal.options(), true));
+            let retired = self.retained.retire(Sealing::of(self.wal.options(), true));
             if let Some(file) = retired.map_err(|source| database_error(&self.directory, source))? {
                 self.manage(FileTask::Flush(file));
             }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use abide_types::{Epoch, Lsn, PartitionId};
 
 use crate::index::{Location, Run, SegmentId};
-use crate::journal::FullFile;
+use crate::wal::FullFile;
 
 /// The records that the database does not know.
 #[derive(Default)]

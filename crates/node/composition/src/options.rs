@@ -10,6 +10,7 @@ use abide_access::{AccessControl, ClaimGrants, Grant, TrustedIssuer};
 use abide_admin::AdminOptions;
 use abide_config::{AccessMode, Config, IssuerConfig, KafkaClusterConfig, Sizing};
 use abide_controller::ControllerOptions;
+use abide_encryption::SecretHeaders;
 use abide_ingress_http::{IngressOptions, RateOptions};
 use abide_ingress_kafka::KafkaOptions;
 use abide_invoker::{Identity, IdentityError, InvokerOptions, Proxy, ProxyError};
@@ -24,7 +25,6 @@ use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions, Schedule
 use abide_query::QueryOptions;
 use abide_rpc::{FabricOptions, Tcp};
 use abide_schema::{Defaults, KafkaCluster, OnMaxAttempts, RetryPolicy};
-use abide_sealing::SecretHeaders;
 use abide_snapshots::StoreSettings;
 use abide_telemetry::{EndpointError, Exporting, TelemetryOptions, Tracer};
 use abide_tls::Tls;

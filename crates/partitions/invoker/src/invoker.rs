@@ -174,8 +174,8 @@ impl Invoker {
             let (invocation, number) = (attempt.invocation, attempt.attempt);
             let tails = attempt.large_values.values_mut().map(|it| &mut it.tail);
             let entries = attempt.journal.iter_mut().chain(tails);
-            let opened = shared.options.secret_headers.open(entries);
-            let error = if opened.is_ok() {
+            let decrypted = shared.options.secret_headers.decrypt(entries);
+            let error = if decrypted.is_ok() {
                 let run = attempt::run(&shared, claim, attempt, effects.clone(), messages, token);
                 // Report a panic as a failure. Otherwise the leader would wait forever.
                 let panicked = AssertUnwindSafe(run).catch_unwind().await.is_err();

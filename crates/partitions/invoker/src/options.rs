@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_encryption::SecretHeaders;
 use abide_rpc::Dialer;
-use abide_sealing::SecretHeaders;
 use abide_service_protocol::{ErrorCode, awaiting, frame};
 use abide_telemetry::Tracer;
 

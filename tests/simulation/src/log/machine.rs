@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use abide_clock::sleep;
 use abide_log::{BoxFuture, LocalLog, LogClient, LogTransport, TailReply};
-use abide_log_server::{JournalError, LogServer, LogService, StoreError};
+use abide_log_server::{LogServer, LogService, StoreError, WalError};
 use abide_rpc::{CallError, SendError, Service};
 use abide_types::{Generation, NodeId, NodeIncarnation, PartitionId, error_chain};
 use bytes::Bytes;
@@ -171,7 +171,7 @@ impl Machine {
 
     /// Starts again after an I/O error. Other errors mean that the log server has damaged its data.
     fn on_failed_start(&self, process: &Process, error: &StoreError) {
-        let is_io = matches!(error, StoreError::Journal(JournalError::Io { .. }));
+        let is_io = matches!(error, StoreError::Journal(WalError::Io { .. }));
         if is_io && process.is_alive() {
             self.crash(self.random.millis(1..500));
         } else if process.is_alive() {

@@ -28,7 +28,7 @@ pub(crate) fn options(disk: &Disk, process: &Process, random: &Arc<Random>, cras
         recent_bytes_max: 8 << 10,
         batch_bytes_max: 32 << 10,
         queue_bytes_max: 256 << 10,
-        journal_file_bytes: 64 << 10,
+        wal_file_bytes: 64 << 10,
         free_bytes_min: FREE_BYTES_MIN,
         fatal: Arc::new(move |error| {
             tracing::warn!(%error, "fatal error of a log server");
@@ -44,8 +44,8 @@ pub(crate) fn options(disk: &Disk, process: &Process, random: &Arc<Random>, cras
 pub(crate) fn use_formats(server: &LogServer, random: &Random) {
     match random.index(10) {
         0 | 1 => {}
-        2 => server.salt_journal(),
-        _ => server.seal_journal(),
+        2 => server.salt_wal(),
+        _ => server.seal_wal(),
     }
 }
 

@@ -18,7 +18,7 @@ use crate::world::{Violation, World};
 const BUSY: PartitionId = PartitionId(1);
 const QUIET: PartitionId = PartitionId(2);
 const EPOCH: Epoch = Epoch(1);
-/// How many records are appended to each log after each start. They fill several journal files.
+/// How many records are appended to each log after each start. They fill several write-ahead log files.
 const RECORDS: u64 = 25;
 /// How many records of the busy log are not trimmed.
 const KEPT_RECORDS: u64 = 9;
@@ -69,7 +69,7 @@ pub async fn run(world: World, crashes: &[u32]) -> Result<(), Violation> {
 async fn program(options: LogServerOptions, progress: Arc<Progress>) -> Result<(), Violation> {
     let started = LogServer::start(Path::new("/log"), options).await;
     let server = started.map_err(|error| Violation(error_chain(&error)))?;
-    server.seal_journal();
+    server.seal_wal();
     let next = progress.acknowledged.load(Ordering::Relaxed) + 1;
     check_all(&server, &progress).await?;
     for lsn in next..next + RECORDS {

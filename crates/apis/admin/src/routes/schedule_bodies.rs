@@ -7,13 +7,13 @@ use std::time::Duration;
 use abide_admin_types::Time;
 use abide_admin_types::schedules::{Run, RunStatus, ScheduleBackfill, ScheduleState, Skip};
 use abide_calendar::Calendar;
+use abide_encryption::shown;
 use abide_input::cron::{self, Expression};
 use abide_input::time::{Direction, zone};
 use abide_partition_client::millis;
 use abide_partition_client::schedules::{
     Backfill, Overlap, Pair, Schedule, ScheduleDefinition, ScheduleRun, ScheduleTimes, SkipReason,
 };
-use abide_sealing::shown;
 use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 use jiff::tz::TimeZone;

@@ -7,9 +7,9 @@ use abide_access::{Handler, Visible};
 use abide_admin_types::Time;
 use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_calendar::{Calendar, text_of};
+use abide_encryption::is_hidden;
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
 use abide_partition_client::schedules::{Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of};
-use abide_sealing::is_hidden;
 use abide_types::{Feature, Timestamp, check_name};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -186,7 +186,7 @@ async fn write(
     check(&context, &name, &definition, existing.as_ref()).map_err(invalid)?;
     for header in &mut definition.headers {
         let secret = &context.secret_headers;
-        secret.seal_for_schedule(&header.key, &mut header.value);
+        secret.encrypt_for_schedule(&header.key, &mut header.value);
     }
     if is_dry {
         let schedule = existing.unwrap_or_else(|| Schedule { name, ..Default::default() });

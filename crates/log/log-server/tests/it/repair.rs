@@ -11,7 +11,7 @@ use abide_types::PartitionId;
 use crate::space::{KIB, append, read, wait_until};
 use crate::three::{Cluster, LOG};
 
-/// Ten of them fill a journal file.
+/// Ten of them fill a write-ahead log file.
 const RECORD_BYTES: u64 = 100 * KIB;
 const RECORDS: u64 = 25;
 
@@ -24,7 +24,7 @@ fn payload(lsn: u64) -> Vec<u8> {
 async fn filled(seals: bool) -> Cluster {
     let mut cluster = Cluster::new();
     for node in (1..=3).filter(|_| seals) {
-        cluster.server(node).seal_journal();
+        cluster.server(node).seal_wal();
         fill_first_files(cluster.server(node));
     }
     cluster.store(1, (1..=RECORDS).map(payload)).await;
@@ -56,7 +56,7 @@ fn find(cluster: &Cluster, node: u32, lsn: u64) -> (PathBuf, u64) {
         let block = content.chunks(4096).position(|block| *block == [lsn as u8; 4096])?;
         Some((path, block as u64 * 4096))
     });
-    found.next().expect("a journal file has the record")
+    found.next().expect("a write-ahead log file has the record")
 }
 
 fn open(path: &Path) -> fs::File {

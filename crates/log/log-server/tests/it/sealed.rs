@@ -1,4 +1,4 @@
-//! Records stay in journal files until they are trimmed: what is written and read, and what damage does.
+//! Records stay in write-ahead log files until they are trimmed: what is written and read, and what damage does.
 
 use std::fs;
 use std::io;
@@ -35,14 +35,14 @@ struct Counts {
 }
 
 impl Node {
-    /// A node with one journal file, which is full and has no records.
+    /// A node with one write-ahead log file, which is full and has no records.
     fn new() -> Self {
         let counts = Arc::<Counts>::default();
         counts.free_bytes.store(1 << 40, Relaxed);
         let directory = tempfile::tempdir().unwrap();
         let node = Self { directory, counts };
         let server = node.start_unsealed();
-        server.salt_journal();
+        server.salt_wal();
         for (lsn, bytes, trimmed) in [(1, 507 * KIB, 0), (2, 507 * KIB, 0), (3, 8, 4)] {
             append(&server, PartitionId(9), lsn, bytes, trimmed);
         }
@@ -62,7 +62,7 @@ impl Node {
 
     fn start(&self) -> Arc<LogServer> {
         let server = self.start_unsealed();
-        server.seal_journal();
+        server.seal_wal();
         server
     }
 

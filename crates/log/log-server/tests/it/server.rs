@@ -15,7 +15,7 @@ const LOG: PartitionId = PartitionId(1);
 fn options() -> LogServerOptions {
     LogServerOptions {
         memory_bytes: 8 << 20,
-        journal_file_bytes: 64 << 10,
+        wal_file_bytes: 64 << 10,
         fatal: Arc::new(|error| panic!("fatal: {error}")),
         ..Default::default()
     }
@@ -23,7 +23,7 @@ fn options() -> LogServerOptions {
 
 fn open(directory: &Path) -> Arc<LogServer> {
     let server = LogServer::open(directory, options()).unwrap();
-    server.seal_journal();
+    server.seal_wal();
     server
 }
 
@@ -364,7 +364,7 @@ fn a_corrupt_record_is_reported_with_its_lsn() {
     let directory = tempfile::tempdir().unwrap();
     let server = open(directory.path());
     append(&server, 1, 1, 1, 6, 7);
-    // Fill the journal file, so that its records are copied to the database.
+    // Fill the write-ahead log file, so that its records are copied to the database.
     for epoch in 2..200 {
         fence(&server, epoch, 1);
     }
@@ -418,12 +418,12 @@ fn damaged_files_are_reported_at_startup() {
     assert!(what.contains("keep the log directory"), "{what}");
     assert!(source.contains(table.file_name().unwrap().to_str().unwrap()), "{source}");
     std::fs::write(&table, &intact).unwrap();
-    let journal = files("journal", ".journal").remove(0);
-    let intact = std::fs::read(&journal).unwrap();
-    std::fs::write(&journal, &intact[..intact.len() / 2]).unwrap();
+    let wal = files("journal", ".journal").remove(0);
+    let intact = std::fs::read(&wal).unwrap();
+    std::fs::write(&wal, &intact[..intact.len() / 2]).unwrap();
     let (what, source) = error();
     assert!(what.contains("keep the log directory"), "{what}");
-    assert!(source.contains(journal.to_str().unwrap()), "{source}");
-    std::fs::write(&journal, &intact).unwrap();
+    assert!(source.contains(wal.to_str().unwrap()), "{source}");
+    std::fs::write(&wal, &intact).unwrap();
     drop(open(directory.path()));
 }

@@ -13,10 +13,10 @@ use abide_types::{Epoch, Lsn, PartitionId};
 pub const LOG: PartitionId = PartitionId(1);
 pub const KIB: u64 = 1024;
 
-/// A disk without room to seal journal files.
+/// A disk without room to seal write-ahead log files.
 pub fn options() -> LogServerOptions {
     LogServerOptions {
-        journal_file_bytes: 512 * KIB,
+        wal_file_bytes: 512 * KIB,
         free_space: Arc::new(|_| Ok(32 << 20)),
         free_bytes_min: 1,
         fatal: Arc::new(|error| panic!("fatal: {error}")),
@@ -60,7 +60,7 @@ fn filled(directory: &Path) -> Arc<LogServer> {
     for lsn in 1..=40 {
         append(&server, LOG, lsn, 100 * KIB, 0);
     }
-    // This begins another journal file.
+    // This begins another write-ahead log file.
     append(&server, PartitionId(3), 1, 100 * KIB, 0);
     drop(server);
     let server = LogServer::open(directory, options()).unwrap();
@@ -156,7 +156,7 @@ fn a_full_disk_does_not_prevent_trimming() {
 }
 
 #[test]
-fn records_that_exceed_a_journal_file_leave_no_files_behind() {
+fn records_that_exceed_a_wal_file_leave_no_files_behind() {
     let directory = tempfile::tempdir().unwrap();
     let server = LogServer::open(directory.path(), options()).unwrap();
     for lsn in 1..=20 {

@@ -126,7 +126,7 @@ impl Cluster {
     pub fn start(&mut self, node: u32) {
         let options = LogServerOptions {
             memory_bytes: 8 << 20,
-            journal_file_bytes: 1 << 20,
+            wal_file_bytes: 1 << 20,
             recent_bytes_max: 4 << 10,
             free_space: Arc::new(|_| Ok(1 << 40)),
             fatal: Arc::new(|error| panic!("fatal: {error}")),
@@ -503,7 +503,7 @@ async fn a_corrupt_record_is_read_from_another_replica() {
     second.append(1);
     second.settle().await;
     cluster.kill(2).await;
-    // The records of a full journal file are copied to the database.
+    // The records of a full write-ahead log file are copied to the database.
     let server = LogServer::open(&cluster.path(2), space::options()).unwrap();
     space::append(&server, PartitionId(4), 1, 1 << 20, 0);
     drop(server);

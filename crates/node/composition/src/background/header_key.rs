@@ -1,12 +1,12 @@
-//! Provides the key that seals the secret headers in journals. See [`abide_sealing`].
+//! Provides the key that encrypts the secret headers in journals. See [`abide_encryption`].
 //!
 //! The first node that finds no key in the metadata creates one, when all nodes support the feature.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_encryption::{HeaderCipher, KEY_BYTES, generate_key};
 use abide_metadata::{Metadata, Txn, View, keys};
-use abide_sealing::{HeaderSealer, KEY_BYTES, generate_key};
 use abide_types::Feature;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -17,21 +17,21 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const USE_AFTER: Duration = Duration::from_secs(10);
 
 /// Sets the key if it exists already, so that the first attempt of this node can use it.
-pub(crate) fn set_if_known(sealer: &HeaderSealer, view: &View) -> bool {
+pub(crate) fn set_if_known(cipher: &HeaderCipher, view: &View) -> bool {
     let key = view.raw(keys::HEADER_KEY);
-    key.is_some_and(|key| sealer.set_key(&key.value))
+    key.is_some_and(|key| cipher.set_key(&key.value))
 }
 
-/// Waits for the key or creates it, and then seals headers.
-pub(crate) async fn follow(metadata: Metadata, sealer: Arc<HeaderSealer>, stop: CancellationToken) {
-    let is_old = set_if_known(&sealer, &metadata.view());
+/// Waits for the key or creates it, and then encrypts headers.
+pub(crate) async fn follow(metadata: Metadata, cipher: Arc<HeaderCipher>, stop: CancellationToken) {
+    let is_old = set_if_known(&cipher, &metadata.view());
     let mut views = metadata.watch();
     loop {
         let view = Arc::clone(&views.borrow_and_update());
-        if set_if_known(&sealer, &view) {
+        if set_if_known(&cipher, &view) {
             break;
         }
-        let creates = view.has(Feature::SealedHeaders);
+        let creates = view.has(Feature::EncryptedHeaders);
         if creates {
             create(&metadata).await;
         }
@@ -47,12 +47,12 @@ pub(crate) async fn follow(metadata: Metadata, sealer: Arc<HeaderSealer>, stop: 
             () = sleep(USE_AFTER) => {}
         }
     }
-    sealer.enable();
-    let opens_calls = |view: &Arc<View>| view.has(Feature::SealedCalls);
-    let enabled = async { views.wait_for(opens_calls).await.is_ok() };
+    cipher.enable();
+    let decrypts_calls = |view: &Arc<View>| view.has(Feature::EncryptedCalls);
+    let enabled = async { views.wait_for(decrypts_calls).await.is_ok() };
     tokio::select! {
         () = stop.cancelled() => {}
-        is_enabled = enabled => if is_enabled { sealer.enable_for_calls() },
+        is_enabled = enabled => if is_enabled { cipher.enable_for_calls() },
     }
 }
 

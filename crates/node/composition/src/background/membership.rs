@@ -84,11 +84,11 @@ fn check_membership(view: &View, member: &Member) -> Option<NodeError> {
 /// Starts to write the formats that the cluster has enabled.
 fn use_features(view: &View, member: &Member) {
     if let Some(server) = &member.log_server
-        && view.has(Feature::SaltedJournal)
+        && view.has(Feature::SaltedWal)
     {
-        server.salt_journal();
-        if view.has(Feature::SealedJournal) {
-            server.seal_journal();
+        server.salt_wal();
+        if view.has(Feature::SealedWalFiles) {
+            server.seal_wal();
         }
     }
     if let Some(stores) = member.stores.as_ref().and_then(Weak::upgrade)

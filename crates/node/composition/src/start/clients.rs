@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use abide_access::AccessControl;
 use abide_admin::{Admin, Sql};
+use abide_encryption::SecretHeaders;
 use abide_ingress_http::{Ingress, IngressOptions};
 use abide_ingress_kafka::KafkaIngress;
 use abide_listener::ByteBudget;
@@ -12,7 +13,6 @@ use abide_node_status::observer::AdminObserver;
 use abide_node_status::ports::Port;
 use abide_node_status::state::Member;
 use abide_query::{QueryEngine, Sources};
-use abide_sealing::SecretHeaders;
 use abide_types::Role;
 
 use super::member::Engine;

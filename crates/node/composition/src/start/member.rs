@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use abide_controller::{Controller, ControllerParts};
+use abide_encryption::{HeaderCipher, SecretHeaders};
 use abide_invoker::{Invoker, InvokerOptions};
 use abide_log::{LocalLog, LogClient, LogTransport};
 use abide_log_server::LogService;
@@ -13,7 +14,6 @@ use abide_node_status::state::Member;
 use abide_processor::{Dependencies, PartitionManager, ProcessorOptions, RunAttempts, SnapshotRepository};
 use abide_rpc::{Fabric, Identity, Service};
 use abide_schema::Schema;
-use abide_sealing::{HeaderSealer, SecretHeaders};
 use abide_supervisor::guard;
 use futures::FutureExt as _;
 use tokio::sync::watch;
@@ -64,18 +64,18 @@ impl<'a> MemberParts<'a> {
             options::schema_defaults(&self.running.state.config),
             self.running.background.clone(),
         );
-        let sealer = Arc::new(HeaderSealer::default());
+        let cipher = Arc::new(HeaderCipher::default());
         let names = &self.running.state.config.ingress.secret_headers;
-        let secret_headers = SecretHeaders::new(names, Arc::clone(&sealer));
+        let secret_headers = SecretHeaders::new(names, Arc::clone(&cipher));
         let invoker =
             InvokerOptions { tracer: self.running.tracer.clone(), secret_headers: secret_headers.clone(), ..invoker };
         let invoker = Arc::new(Invoker::new(invoker, schema.clone()));
         member.invoker.get_or_init(|| Arc::clone(&invoker));
         let partitions = self.partition_count().await;
         // Before the first attempt, which needs it.
-        header_key::set_if_known(&sealer, &self.metadata.view());
+        header_key::set_if_known(&cipher, &self.metadata.view());
         let stop = &self.running.background;
-        let follow = header_key::follow(self.metadata.clone(), sealer, stop.clone());
+        let follow = header_key::follow(self.metadata.clone(), cipher, stop.clone());
         tokio::spawn(guard("header key", follow));
         let dependencies = self.dependencies(member, &databases, &schema, partitions);
         let stores = databases.partition_stores;

@@ -1,8 +1,8 @@
 //! Reads the key for the secrets in backups.
 
 use abide_config::Config;
+use abide_encryption::BackupKey;
 use abide_input::text;
-use abide_sealing::BackupKey;
 
 /// The key in `worker.snapshots.backup-key-file`, if that is set. Each backup reads it again, so that it can be
 /// replaced.

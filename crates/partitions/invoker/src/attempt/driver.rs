@@ -494,7 +494,7 @@ impl<'a> Driver<'a> {
                     self.session.on_message(message, &mut self.outgoing);
                     // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather`
                     // would stall.
-                    self.outgoing.seal();
+                    self.outgoing.finish_chunk();
                     self.note_activity();
                 }
                 // The request has ended. The next attempt receives the message with the journal.

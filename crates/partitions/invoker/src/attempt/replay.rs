@@ -25,8 +25,8 @@ pub(crate) async fn replay(
     deployment: DeploymentId,
     mut recording: Recording,
 ) -> Result<Verdict, String> {
-    let opened = shared.options.secret_headers.open(&mut recording.journal);
-    opened.map_err(|_| "a call in the journal has headers that another cluster has encrypted")?;
+    let decrypted = shared.options.secret_headers.decrypt(&mut recording.journal);
+    decrypted.map_err(|_| "a call in the journal has headers that another cluster has encrypted")?;
     let schema = shared.schema.borrow().clone();
     let attempt = attempt_of(&schema, deployment, &recording)?;
     let (plan, deployment) = plan(&schema, &attempt).map_err(|(error, _)| error.failure.message.clone())?;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use abide_encryption::SecretHeaders;
 use abide_schema::Schema;
-use abide_sealing::SecretHeaders;
 use abide_service_protocol::{
     AttachTarget, Await, AwaitError, Command, ErrorCode, Failure, Frame, FrameError, MessageClass, MessageType,
     Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code, proto,
@@ -243,7 +243,7 @@ impl Session {
             })
             .map_err(|error| error.related_to(related(entry.command_name())))?;
         if callee.is_some() {
-            self.secret_headers.seal_call(&mut entry);
+            self.secret_headers.encrypt_call(&mut entry);
         }
         self.commands += 1;
         self.wakes_up_at = wakes_up_at;

@@ -16,8 +16,8 @@ pub(crate) const PIECE_MAX: usize = 256 * 1024;
 /// Frames in order. Small ones are joined to reduce the number of writes.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
-    sealed: VecDeque<Bytes>,
-    sealed_length: usize,
+    finished: VecDeque<Bytes>,
+    finished_length: usize,
     open: BytesMut,
     /// The rest of the last frame. Invariant: no frame is added meanwhile.
     unread: Option<Box<LargeValue>>,
@@ -26,17 +26,17 @@ pub(crate) struct Outgoing {
 impl From<Bytes> for Outgoing {
     /// Frames that are encoded already.
     fn from(frames: Bytes) -> Self {
-        Self { sealed_length: frames.len(), sealed: [frames].into(), ..Self::default() }
+        Self { finished_length: frames.len(), finished: [frames].into(), ..Self::default() }
     }
 }
 
 impl Outgoing {
     pub(crate) fn is_empty(&self) -> bool {
-        self.sealed.is_empty() && self.open.is_empty()
+        self.finished.is_empty() && self.open.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.sealed_length + self.open.len()
+        self.finished_length + self.open.len()
     }
 
     pub(crate) fn clear(&mut self) {
@@ -82,29 +82,29 @@ impl Outgoing {
         if bytes.len() < COPY_MAX {
             self.open.extend_from_slice(&bytes);
         } else {
-            self.seal();
-            self.sealed_length += bytes.len();
-            self.sealed.push_back(bytes);
+            self.finish_chunk();
+            self.finished_length += bytes.len();
+            self.finished.push_back(bytes);
         }
     }
 
     /// The next piece, of at most `length` bytes.
     pub(crate) fn take(&mut self, length: usize) -> Option<Bytes> {
-        if self.sealed.is_empty() {
-            self.seal();
+        if self.finished.is_empty() {
+            self.finish_chunk();
         }
-        let first = self.sealed.front_mut()?;
-        let piece = if first.len() <= length { self.sealed.pop_front()? } else { first.split_to(length) };
-        self.sealed_length -= piece.len();
+        let first = self.finished.front_mut()?;
+        let piece = if first.len() <= length { self.finished.pop_front()? } else { first.split_to(length) };
+        self.finished_length -= piece.len();
         Some(piece)
     }
 
     /// Ends the current piece, which HTTP/2 sends in a DATA frame of its own.
-    pub(crate) fn seal(&mut self) {
+    pub(crate) fn finish_chunk(&mut self) {
         if !self.open.is_empty() {
             let open = std::mem::take(&mut self.open).freeze();
-            self.sealed_length += open.len();
-            self.sealed.push_back(open);
+            self.finished_length += open.len();
+            self.finished.push_back(open);
         }
     }
 }

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use crate::support::*;
+use abide_encryption::{HeaderCipher, KEY_BYTES, SecretHeaders};
 use abide_invoker::api::Effect;
 use abide_schema::HttpVersion;
-use abide_sealing::{HeaderSealer, KEY_BYTES, SecretHeaders};
 use abide_service_protocol::{MessageType, RawEntry, proto};
 use bytes::Bytes;
 
 fn secret_headers(key: u8) -> SecretHeaders {
-    let sealer = HeaderSealer::default();
-    assert!(sealer.set_key(&[key; KEY_BYTES]));
-    sealer.enable();
-    sealer.enable_for_calls();
-    SecretHeaders::new(&["authorization".to_owned()], Arc::new(sealer))
+    let cipher = HeaderCipher::default();
+    assert!(cipher.set_key(&[key; KEY_BYTES]));
+    cipher.enable();
+    cipher.enable_for_calls();
+    SecretHeaders::new(&["authorization".to_owned()], Arc::new(cipher))
 }
 
 fn call() -> Bytes {

@@ -9,13 +9,13 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use abide_clock::{now, sleep, time_of_day, timeout};
+use abide_encryption::BackupKey;
 use abide_metadata::{Metadata, View, keys};
 use abide_partition_client::PartitionClient;
 use abide_rpc::proto::partition::{
     ArchiveRequest, Cut, Hold, archive_reply::Kind as Answer, archive_request::Kind as Ask,
 };
 use abide_rpc::proto::snapshots::backup_progress::Step;
-use abide_sealing::BackupKey;
 use abide_snapshots::{
     BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, MADE_WITHIN, RepositoryError,
     RestoredFrom, SnapshotRef,
@@ -177,7 +177,7 @@ async fn one_attempt(
     let documents = reading.await?;
     let mut secrets = Vec::new();
     if let Some(key) = &order.key {
-        let reading: Reading<'_> = Box::pin(read(metadata, &SECRETS, |name, it| key.seal(name, it)));
+        let reading: Reading<'_> = Box::pin(read(metadata, &SECRETS, |name, it| key.encrypt(name, it)));
         secrets = reading.await?;
     }
     let snapshots = wait_for_uploads(router, cuts, progress).await?;

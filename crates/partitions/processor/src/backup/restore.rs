@@ -1,8 +1,8 @@
 //! Restores a backup: a new cluster starts with its documents, and each partition with a state from it.
 
+use abide_encryption::BackupKey;
 use abide_metadata::{ClusterDocument, Document as _, Versioned, keys};
 use abide_rpc::proto::snapshots::{Backup, Document, PlanRestoreReply, RestoredFrom};
-use abide_sealing::BackupKey;
 use abide_snapshots::{BackedUpDocument, BackupManifest};
 use abide_types::{PartitionId, error_chain};
 use bytes::Bytes;
@@ -39,7 +39,7 @@ pub fn plan_restore(
     if let Some(backup_key) = backup_key {
         for BackedUpDocument { key, value } in manifest.secrets {
             let reason = "it was encrypted with another `worker.snapshots.backup-key-file`";
-            let value = backup_key.open(&key, &value);
+            let value = backup_key.decrypt(&key, &value);
             let value = value.ok_or_else(|| invalid(&key, reason.to_owned()))?.into();
             reply.documents.push(Document { key, value });
         }

@@ -99,11 +99,11 @@ async fn a_trigger_invokes_the_handler_with_the_payload() {
 
 #[tokio::test]
 async fn secret_headers_are_stored_encrypted_and_not_shown() {
-    let sealer = abide_sealing::HeaderSealer::default();
-    assert!(sealer.set_key(&[7; abide_sealing::KEY_BYTES]));
-    sealer.enable();
+    let cipher = abide_encryption::HeaderCipher::default();
+    assert!(cipher.set_key(&[7; abide_encryption::KEY_BYTES]));
+    cipher.enable();
     let names = ["authorization".to_owned()];
-    let api = with_ports(Ports { secret_headers: SecretHeaders::new(&names, Arc::new(sealer)), ..Ports::default() });
+    let api = with_ports(Ports { secret_headers: SecretHeaders::new(&names, Arc::new(cipher)), ..Ports::default() });
     api.register(json!({"uri": "http://endpoint/"})).await;
     let put = async |value: &str, is_dry: bool| {
         let headers = json!({"Authorization": value, "accept": "*/*"});

@@ -1,5 +1,6 @@
 //! Records over gRPC, sent by a generated client.
 
+use abide_encryption::{HeaderCipher, SecretHeaders};
 use abide_ingress_grpc::proto::ingestion_request::Payload;
 use abide_ingress_grpc::proto::ingestion_response::Response as Kind;
 use abide_ingress_grpc::proto::ingestion_svc_client::IngestionSvcClient;
@@ -7,7 +8,6 @@ use abide_ingress_grpc::proto::{
     DeduplicationMode, ErrorKind, IngestionDefaults, IngestionInvocation, IngestionRequest, IngestionResponse,
     IngestionStart,
 };
-use abide_sealing::{HeaderSealer, SecretHeaders};
 use futures::channel::mpsc;
 use tonic::Streaming;
 
@@ -186,12 +186,12 @@ async fn records_need_a_grant_for_their_handler() {
 
 #[tokio::test]
 async fn headers_with_secrets_are_encrypted() {
-    let sealer = HeaderSealer::default();
-    assert!(sealer.set_key(&[7; 32]));
-    sealer.enable();
+    let cipher = HeaderCipher::default();
+    assert!(cipher.set_key(&[7; 32]));
+    cipher.enable();
     let fake = FakePartitions::new(1);
     let options = IngressOptions {
-        secret_headers: SecretHeaders::new(&["cookie".to_owned()], Arc::new(sealer)),
+        secret_headers: SecretHeaders::new(&["cookie".to_owned()], Arc::new(cipher)),
         ..IngressOptions::default()
     };
     let running = super::start(&fake, options).await;

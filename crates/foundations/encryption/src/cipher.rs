@@ -1,4 +1,4 @@
-//! Seals and opens single values. Start at [`HeaderSealer`].
+//! Encrypts and decrypts single values. Start at [`HeaderCipher`].
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -13,28 +13,28 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 /// Number of bytes of a key.
 pub const KEY_BYTES: usize = 32;
 
-/// The start of a sealed value. The number is the version of the format.
+/// The start of an encrypted value. The number is the version of the format.
 pub(crate) const PREFIX: &str = "abide-sealed.1.";
 
-/// Seals and opens the values of headers. Does neither before it has a key.
+/// Encrypts and decrypts the values of headers. Does neither before it has a key.
 #[derive(Default)]
-pub struct HeaderSealer {
+pub struct HeaderCipher {
     keys: OnceLock<Keys>,
-    seals: AtomicBool,
-    seals_calls: AtomicBool,
+    encrypts: AtomicBool,
+    encrypts_calls: AtomicBool,
 }
 
 struct Keys {
     values: LessSafeKey,
-    /// Derives nonces from values. See [`HeaderSealer::seal_repeatably`].
+    /// Derives nonces from values. See [`HeaderCipher::encrypt_repeatably`].
     nonces: hmac::Key,
     /// Signs links.
     links: hmac::Key,
 }
 
-impl fmt::Debug for HeaderSealer {
+impl fmt::Debug for HeaderCipher {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("HeaderSealer").finish_non_exhaustive()
+        formatter.debug_struct("HeaderCipher").finish_non_exhaustive()
     }
 }
 
@@ -45,8 +45,8 @@ pub fn generate_key() -> Option<[u8; KEY_BYTES]> {
     Some(key)
 }
 
-impl HeaderSealer {
-    /// Sets the key, with which sealed values can be opened. Returns false if it has another length.
+impl HeaderCipher {
+    /// Sets the key, with which encrypted values can be decrypted. Returns false if it has another length.
     pub fn set_key(&self, key: &[u8]) -> bool {
         let Ok(values) = UnboundKey::new(&AES_256_GCM, key) else {
             return false;
@@ -62,48 +62,48 @@ impl HeaderSealer {
         true
     }
 
-    /// Starts to seal values. Call it when all nodes have the key.
+    /// Starts to encrypt values. Call it when all nodes have the key.
     pub fn enable(&self) {
-        self.seals.store(true, Ordering::Relaxed);
+        self.encrypts.store(true, Ordering::Relaxed);
     }
 
-    /// Starts to seal values in calls. Call it when all nodes open them.
+    /// Starts to encrypt values in calls. Call it when all nodes decrypt them.
     pub fn enable_for_calls(&self) {
-        self.seals_calls.store(true, Ordering::Relaxed);
+        self.encrypts_calls.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn seals_calls(&self) -> bool {
-        self.seals_calls.load(Ordering::Relaxed)
+    pub(crate) fn encrypts_calls(&self) -> bool {
+        self.encrypts_calls.load(Ordering::Relaxed)
     }
 
-    /// Seals the value of a header. Returns `None` if sealing is not enabled yet.
-    pub fn seal(&self, name: &str, value: &str) -> Option<String> {
+    /// Encrypts the value of a header. Returns `None` if encrypting is not enabled yet.
+    pub fn encrypt(&self, name: &str, value: &str) -> Option<String> {
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).ok()?;
-        self.seal_with(nonce, name, value)
+        self.encrypt_with(nonce, name, value)
     }
 
-    /// Like [`seal`](Self::seal), but always returns the same text for the same value. The nonce is an authentication
+    /// Like [`encrypt`](Self::encrypt), but always returns the same text for the same value. The nonce is an authentication
     /// code of the value, so that two values never have the same one.
-    pub(crate) fn seal_repeatably(&self, name: &str, value: &str) -> Option<String> {
+    pub(crate) fn encrypt_repeatably(&self, name: &str, value: &str) -> Option<String> {
         let mut context = hmac::Context::with_key(&self.keys.get()?.nonces);
         context.update(&name.len().to_be_bytes());
         context.update(name.as_bytes());
         context.update(value.as_bytes());
         let nonce = *context.sign().as_ref().first_chunk()?;
-        self.seal_with(nonce, name, value)
+        self.encrypt_with(nonce, name, value)
     }
 
-    fn seal_with(&self, nonce: [u8; NONCE_LEN], name: &str, value: &str) -> Option<String> {
-        if !self.seals.load(Ordering::Relaxed) {
+    fn encrypt_with(&self, nonce: [u8; NONCE_LEN], name: &str, value: &str) -> Option<String> {
+        if !self.encrypts.load(Ordering::Relaxed) {
             return None;
         }
         let key = &self.keys.get()?.values;
-        let mut sealed = value.as_bytes().to_vec();
+        let mut encrypted = value.as_bytes().to_vec();
         let unique = Nonce::assume_unique_for_key(nonce);
-        key.seal_in_place_append_tag(unique, Aad::from(name), &mut sealed).ok()?;
+        key.seal_in_place_append_tag(unique, Aad::from(name), &mut encrypted).ok()?;
         let mut text = PREFIX.to_owned();
-        URL_SAFE_NO_PAD.encode_string([&nonce[..], &sealed].concat(), &mut text);
+        URL_SAFE_NO_PAD.encode_string([&nonce[..], &encrypted].concat(), &mut text);
         Some(text)
     }
 
@@ -120,14 +120,14 @@ impl HeaderSealer {
             .is_some_and(|(keys, signature)| hmac::verify(&keys.links, permitted, &signature).is_ok())
     }
 
-    /// Opens a sealed value. Returns `None` if it was sealed with another key or for another header.
-    pub(crate) fn open(&self, name: &str, value: &str) -> Option<String> {
-        let sealed = value.strip_prefix(PREFIX)?;
-        let mut bytes = URL_SAFE_NO_PAD.decode(sealed).ok()?;
-        let (nonce, sealed) = bytes.split_at_mut_checked(NONCE_LEN)?;
+    /// Decrypts an encrypted value. Returns `None` if it was encrypted with another key or for another header.
+    pub(crate) fn decrypt(&self, name: &str, value: &str) -> Option<String> {
+        let encrypted = value.strip_prefix(PREFIX)?;
+        let mut bytes = URL_SAFE_NO_PAD.decode(encrypted).ok()?;
+        let (nonce, encrypted) = bytes.split_at_mut_checked(NONCE_LEN)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
         let key = &self.keys.get()?.values;
-        let opened = key.open_in_place(nonce, Aad::from(name), sealed);
-        String::from_utf8(opened.ok()?.to_vec()).ok()
+        let decrypted = key.open_in_place(nonce, Aad::from(name), encrypted);
+        String::from_utf8(decrypted.ok()?.to_vec()).ok()
     }
 }

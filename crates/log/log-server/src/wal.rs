@@ -1,7 +1,7 @@
 //! The write-ahead journal of a log server, and the only place where requests wait for a disk sync.
 //!
 //! Journal files have a fixed size, and get direct, synchronous writes. A frame contains the writes
-//! of one group commit and has a number. Start at [`Journal::append`].
+//! of one group commit and has a number. Start at [`Wal::append`].
 //!
 //! The first write to a block forces the file system to commit its own journal with the sync: on
 //! ext4, 1.6–4 ms and 5.6 kB per commit instead of 0.2 ms and the size of the data. RocksDB's own log
@@ -34,7 +34,7 @@ use crate::platform::{Disk, DiskFile, Platform};
 
 /// Why the journal cannot be read or written.
 #[derive(Debug, thiserror::Error)]
-pub enum JournalError {
+pub enum WalError {
     /// An I/O error.
     #[error("{doing} {}", file.display())]
     Io {
@@ -57,7 +57,7 @@ pub enum JournalError {
 
 /// Options of a journal.
 #[derive(Debug, Clone)]
-pub(crate) struct JournalOptions {
+pub(crate) struct WalOptions {
     /// Size of the first file. Small, so that a new node starts quickly.
     pub first_bytes: u64,
     /// Size of all other files.
@@ -93,7 +93,7 @@ const SECTOR_MAX: usize = 4096;
 const MEMORY_ALIGNMENT: usize = 4096;
 
 /// A journal file that is open for writing.
-pub(crate) struct JournalFile {
+pub(crate) struct WalFile {
     number: u32,
     path: PathBuf,
     file: Box<dyn DiskFile>,
@@ -109,7 +109,7 @@ pub(crate) struct JournalFile {
 
 /// A file that the journal has left.
 pub(crate) struct FullFile {
-    pub file: JournalFile,
+    pub file: WalFile,
     /// The number of the last frame before the next file.
     pub last: u64,
 }
@@ -118,11 +118,11 @@ pub(crate) struct FullFile {
 type Salt = Option<[u8; 4]>;
 
 /// The journal of a log server. Owned by its writer thread.
-pub(crate) struct Journal {
+pub(crate) struct Wal {
     platform: Platform,
     directory: PathBuf,
-    options: JournalOptions,
-    current: JournalFile,
+    options: WalOptions,
+    current: WalFile,
     position: u64,
     /// The smallest write that the disk accepts. Files from another disk can have smaller blocks.
     sector: usize,
@@ -156,23 +156,23 @@ pub(crate) struct Start {
 }
 
 /// A journal that was opened, and its other files.
-pub(crate) struct OpenedJournal {
-    pub journal: Journal,
+pub(crate) struct OpenedWal {
+    pub wal: Wal,
     /// Files that can be reused.
-    pub free: Vec<JournalFile>,
+    pub free: Vec<WalFile>,
     /// Full files whose frames were replayed, the oldest first.
     pub replayed: Vec<FullFile>,
 }
 
-impl Journal {
+impl Wal {
     /// Opens the journal in `directory` and passes all frames after `applied` to `replay`.
-    pub(crate) async fn open<E: From<JournalError>>(
+    pub(crate) async fn open<E: From<WalError>>(
         platform: &Platform,
         directory: &Path,
-        options: JournalOptions,
+        options: WalOptions,
         start: Start,
         mut replay: impl FnMut(Frame<'_>) -> Result<(), E>,
-    ) -> Result<OpenedJournal, E> {
+    ) -> Result<OpenedWal, E> {
         let (disk, applied) = (&platform.disk, start.applied);
         let (files, file_next) = Found::all(&**disk, directory)?;
         let file_next = file_next.max(start.file_min);
@@ -182,7 +182,7 @@ impl Journal {
         }
         let Some(end) = replay_all(&**disk, &files, applied, &mut replay)? else {
             if applied != 0 {
-                let problem = format!("the journal is empty, but the database contains frame {applied}");
+                let problem = format!("the write-ahead log is empty, but the database contains frame {applied}");
                 return Err(damaged(directory, problem).into());
             }
             return Ok(Self::begin(platform, directory, options, files, file_next).await?);
@@ -205,7 +205,7 @@ impl Journal {
         let Some(mut current) = current else {
             return Err(damaged(directory, "the last file is missing".to_owned()).into());
         };
-        let journal = Self {
+        let wal = Self {
             platform: platform.clone(),
             directory: directory.to_path_buf(),
             options,
@@ -217,17 +217,17 @@ impl Journal {
             mean_bytes: 0,
             buffer: AlignedBuffer::default(),
         };
-        Ok(OpenedJournal { journal, free, replayed })
+        Ok(OpenedWal { wal, free, replayed })
     }
 
     /// Begins an empty journal in one of the files.
     async fn begin(
         platform: &Platform,
         directory: &Path,
-        options: JournalOptions,
+        options: WalOptions,
         files: Vec<Found>,
         file_next: u32,
-    ) -> Result<OpenedJournal, JournalError> {
+    ) -> Result<OpenedWal, WalError> {
         let disk = &platform.disk;
         let mut free = Vec::new();
         for found in files {
@@ -235,10 +235,10 @@ impl Journal {
         }
         let mut current = match free.pop() {
             Some(file) => file,
-            None => JournalFile::make(&**disk, directory, file_next, options.first_bytes, &options).await?,
+            None => WalFile::make(&**disk, directory, file_next, options.first_bytes, &options).await?,
         };
         current.begin(1, options.salt(platform)).await?;
-        let journal = Self {
+        let wal = Self {
             platform: platform.clone(),
             directory: directory.to_path_buf(),
             options,
@@ -250,7 +250,7 @@ impl Journal {
             mean_bytes: 0,
             buffer: AlignedBuffer::default(),
         };
-        Ok(OpenedJournal { journal, free, replayed: Vec::new() })
+        Ok(OpenedWal { wal, free, replayed: Vec::new() })
     }
 
     /// Whether a payload of this size requires another file.
@@ -259,7 +259,7 @@ impl Journal {
     }
 
     /// The file that gets the next frame.
-    pub(crate) fn current(&mut self) -> &mut JournalFile {
+    pub(crate) fn current(&mut self) -> &mut WalFile {
         &mut self.current
     }
 
@@ -274,16 +274,16 @@ impl Journal {
     }
 
     /// Continues in `file`, or in a new one. Returns the previous file.
-    pub(crate) async fn rotate(&mut self, file: Option<JournalFile>, payload: usize) -> Result<FullFile, JournalError> {
+    pub(crate) async fn rotate(&mut self, file: Option<WalFile>, payload: usize) -> Result<FullFile, WalError> {
         let needed = HEAD as u64 + self.frame_bytes(payload);
         // Frames that are written to a deleted file would be lost at the next start.
-        let exists = |it: &JournalFile| self.platform.disk.size(&it.path).ok() == Some(it.bytes);
+        let exists = |it: &WalFile| self.platform.disk.size(&it.path).ok() == Some(it.bytes);
         let mut file = match file {
             Some(file) if needed <= file.bytes && exists(&file) => file,
             unusable => {
-                let remove = |file: JournalFile| self.platform.disk.remove(&file.into_path());
+                let remove = |file: WalFile| self.platform.disk.remove(&file.into_path());
                 if let Some(Err(error)) = unusable.map(remove) {
-                    tracing::warn!(%error, "cannot remove a spare log journal file");
+                    tracing::warn!(%error, "cannot remove a spare write-ahead log file");
                 }
                 self.make_file(self.options.file_bytes.max(needed)).await?
             }
@@ -295,23 +295,20 @@ impl Journal {
     }
 
     /// Creates a file. The future is independent of the journal and can run on another thread.
-    pub(crate) fn make_file(
-        &mut self,
-        bytes: u64,
-    ) -> impl Future<Output = Result<JournalFile, JournalError>> + Send + use<> {
+    pub(crate) fn make_file(&mut self, bytes: u64) -> impl Future<Output = Result<WalFile, WalError>> + Send + use<> {
         self.file_next += 1;
         let (disk, directory) = (self.platform.disk.clone(), self.directory.clone());
         let (number, options) = (self.file_next - 1, self.options.clone());
-        async move { JournalFile::make(&*disk, &directory, number, bytes, &options).await }
+        async move { WalFile::make(&*disk, &directory, number, bytes, &options).await }
     }
 
-    pub(crate) fn options(&self) -> &JournalOptions {
+    pub(crate) fn options(&self) -> &WalOptions {
         &self.options
     }
 
     /// Writes a frame durably. After an error, the content of the disk is unknown and the journal must
     /// not be used again.
-    pub(crate) async fn append<'a>(&mut self, payload: &'a [u8]) -> Result<Frame<'a>, JournalError> {
+    pub(crate) async fn append<'a>(&mut self, payload: &'a [u8]) -> Result<Frame<'a>, WalError> {
         assert!(!self.is_full(payload.len()), "the writer must rotate first");
         let bytes = self.frame_bytes(payload.len());
         self.mean_bytes = (self.mean_bytes * (MEAN_FRAMES - 1) + bytes) / MEAN_FRAMES;
@@ -347,7 +344,7 @@ impl Journal {
     }
 }
 
-impl JournalOptions {
+impl WalOptions {
     /// Allows sealed files from now on. Each version that reads them also reads salted files.
     pub(crate) fn allow_sealing(&self) {
         self.is_salted.store(true, Ordering::Relaxed);
@@ -372,12 +369,12 @@ fn frame_checksum(salt: Salt, length: [u8; 4], number: [u8; 8], payload: &[u8]) 
     crc32c::crc32c_append(checksum, payload)
 }
 
-pub(crate) fn error(doing: &'static str, file: &Path, source: io::Error) -> JournalError {
-    JournalError::Io { doing, file: file.to_path_buf(), source }
+pub(crate) fn error(doing: &'static str, file: &Path, source: io::Error) -> WalError {
+    WalError::Io { doing, file: file.to_path_buf(), source }
 }
 
-fn damaged(file: &Path, problem: String) -> JournalError {
-    JournalError::Damaged { file: file.to_path_buf(), problem }
+fn damaged(file: &Path, problem: String) -> WalError {
+    WalError::Damaged { file: file.to_path_buf(), problem }
 }
 
 pub(crate) fn path_of(directory: &Path, number: u32) -> PathBuf {
@@ -390,15 +387,15 @@ pub(crate) fn number_of(path: &Path, extension: &str) -> Option<u32> {
     number.parse().ok().filter(|_| found == extension)
 }
 
-impl JournalFile {
+impl WalFile {
     /// Creates an unused file, from a spare one if possible.
     async fn make(
         disk: &dyn Disk,
         directory: &Path,
         number: u32,
         bytes: u64,
-        options: &JournalOptions,
-    ) -> Result<Self, JournalError> {
+        options: &WalOptions,
+    ) -> Result<Self, WalError> {
         let path = path_of(directory, number);
         let fits = bytes == options.file_bytes;
         let spare = options.spare.lock().pop_if(|_| fits);
@@ -438,7 +435,7 @@ impl JournalFile {
 
     /// Starts to reuse the file with frame `first`. Frames left from its previous use have lower
     /// numbers.
-    async fn begin(&mut self, first: u64, salt: Salt) -> Result<(), JournalError> {
+    async fn begin(&mut self, first: u64, salt: Salt) -> Result<(), WalError> {
         self.salt = salt;
         let mut head = [0; HEAD_USED];
         head[8..16].copy_from_slice(&self.bytes.to_le_bytes());
@@ -463,7 +460,7 @@ impl JournalFile {
         self.write(block, 0).await
     }
 
-    async fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), JournalError> {
+    async fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), WalError> {
         self.written = self.written.max(at + bytes.len() as u64);
         let written = self.file.write(bytes, at).await;
         written.map_err(|source| error("write", &self.path, source))
@@ -505,7 +502,7 @@ struct End {
 }
 
 /// Passes the frames after `applied` to `replay`. Returns `None` if no file has a frame.
-fn replay_all<E: From<JournalError>>(
+fn replay_all<E: From<WalError>>(
     disk: &dyn Disk,
     files: &[Found],
     applied: u64,
@@ -539,7 +536,7 @@ fn replay_all<E: From<JournalError>>(
 
 impl Found {
     /// All files in `directory` by their first frame, and the number of the next file.
-    fn all(disk: &dyn Disk, directory: &Path) -> Result<(Vec<Self>, u32), JournalError> {
+    fn all(disk: &dyn Disk, directory: &Path) -> Result<(Vec<Self>, u32), WalError> {
         let mut files = Vec::new();
         let mut file_next = 1;
         let paths = disk.list(directory);
@@ -563,14 +560,14 @@ impl Found {
         Ok((files, file_next))
     }
 
-    fn has_frames(&self, disk: &dyn Disk) -> Result<bool, JournalError> {
+    fn has_frames(&self, disk: &dyn Disk) -> Result<bool, WalError> {
         let contents = disk.read(&self.path, self.bytes);
         let contents = contents.map_err(|source| error("read", &self.path, source))?;
         let first = self.frame_at(&contents, HEAD);
         Ok(0 < self.first && first.is_some_and(|frame| frame.number == self.first))
     }
 
-    fn read(disk: &dyn Disk, number: u32, path: PathBuf) -> Result<Self, JournalError> {
+    fn read(disk: &dyn Disk, number: u32, path: PathBuf) -> Result<Self, WalError> {
         let failed = |source| error("read", &path, source);
         let bytes = disk.size(&path).map_err(failed)?;
         let content = disk.read(&path, HEAD_USED as u64).map_err(failed)?;
@@ -601,7 +598,7 @@ impl Found {
     }
 
     /// Returns the frames from `next` on, the end position, and the number after the last frame.
-    fn replay<E: From<JournalError>>(
+    fn replay<E: From<WalError>>(
         &self,
         disk: &dyn Disk,
         next: u64,
@@ -631,10 +628,10 @@ impl Found {
         Ok((position as u64, number))
     }
 
-    fn open(self, disk: &dyn Disk) -> Result<JournalFile, JournalError> {
+    fn open(self, disk: &dyn Disk) -> Result<WalFile, WalError> {
         let file = disk.open(&self.path);
         let file = file.map_err(|source| error("open", &self.path, source))?;
-        Ok(JournalFile {
+        Ok(WalFile {
             number: self.number,
             path: self.path,
             written: file.written(),
@@ -690,5 +687,5 @@ impl AlignedBuffer {
 }
 
 #[cfg(test)]
-#[path = "journal_tests.rs"]
+#[path = "wal_tests.rs"]
 mod tests;

@@ -7,8 +7,8 @@ use super::*;
 use futures::executor::block_on;
 use proptest::prelude::*;
 
-fn options(is_salted: bool) -> JournalOptions {
-    JournalOptions {
+fn options(is_salted: bool) -> WalOptions {
+    WalOptions {
         first_bytes: 16 << 10,
         file_bytes: 32 << 10,
         is_salted: Arc::new(AtomicBool::new(is_salted)),
@@ -17,26 +17,26 @@ fn options(is_salted: bool) -> JournalOptions {
     }
 }
 
-fn open(directory: &Path, applied: u64) -> Result<(Journal, Vec<Vec<u8>>), JournalError> {
+fn open(directory: &Path, applied: u64) -> Result<(Wal, Vec<Vec<u8>>), WalError> {
     open_with(directory, applied, true)
 }
 
-fn open_with(directory: &Path, applied: u64, is_salted: bool) -> Result<(Journal, Vec<Vec<u8>>), JournalError> {
+fn open_with(directory: &Path, applied: u64, is_salted: bool) -> Result<(Wal, Vec<Vec<u8>>), WalError> {
     let mut frames = Vec::new();
-    let replay = |frame: Frame<'_>| -> Result<(), JournalError> {
+    let replay = |frame: Frame<'_>| -> Result<(), WalError> {
         frames.push(frame.payload.to_vec());
         Ok(())
     };
     let platform = Platform::default();
     let start = Start { applied, file_min: 1, first_min: 0 };
-    let opened = Journal::open(&platform, directory, options(is_salted), start, replay);
-    Ok((block_on(opened)?.journal, frames))
+    let opened = Wal::open(&platform, directory, options(is_salted), start, replay);
+    Ok((block_on(opened)?.wal, frames))
 }
 
-fn append(journal: &mut Journal, payload: &[u8]) -> Option<JournalFile> {
-    let full = journal.is_full(payload.len());
-    let old = full.then(|| block_on(journal.rotate(None, payload.len())).unwrap().file);
-    block_on(journal.append(payload)).unwrap();
+fn append(wal: &mut Wal, payload: &[u8]) -> Option<WalFile> {
+    let full = wal.is_full(payload.len());
+    let old = full.then(|| block_on(wal.rotate(None, payload.len())).unwrap().file);
+    block_on(wal.append(payload)).unwrap();
     old
 }
 
@@ -57,29 +57,29 @@ fn frames_survive_rotation_and_restarts() {
     let directory = tempfile::tempdir().unwrap();
     let payload = |index: usize| vec![index as u8; 1 + index * 97];
     {
-        let (mut journal, frames) = open(directory.path(), 0).unwrap();
+        let (mut wal, frames) = open(directory.path(), 0).unwrap();
         assert!(frames.is_empty());
         for index in 0..50 {
-            append(&mut journal, &payload(index));
+            append(&mut wal, &payload(index));
         }
     }
-    let (mut journal, frames) = open(directory.path(), 0).unwrap();
+    let (mut wal, frames) = open(directory.path(), 0).unwrap();
     assert_eq!(frames, (0..50).map(payload).collect::<Vec<_>>());
-    append(&mut journal, b"more");
-    drop(journal);
-    let (journal, frames) = open(directory.path(), 49).unwrap();
+    append(&mut wal, b"more");
+    drop(wal);
+    let (wal, frames) = open(directory.path(), 49).unwrap();
     assert_eq!(frames, [payload(49), b"more".to_vec()]);
-    assert_eq!(journal.next, 52);
+    assert_eq!(wal.next, 52);
 }
 
 #[test]
 fn a_frame_larger_than_a_file_gets_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let large = vec![7; 100 << 10];
-    let (mut journal, _) = open(directory.path(), 0).unwrap();
-    append(&mut journal, b"small");
-    assert!(append(&mut journal, &large).is_some());
-    drop(journal);
+    let (mut wal, _) = open(directory.path(), 0).unwrap();
+    append(&mut wal, b"small");
+    assert!(append(&mut wal, &large).is_some());
+    drop(wal);
     let (_, frames) = open(directory.path(), 0).unwrap();
     assert_eq!(frames, [b"small".to_vec(), large]);
 }
@@ -87,23 +87,23 @@ fn a_frame_larger_than_a_file_gets_its_own() {
 #[test]
 fn free_files_are_reused() {
     let directory = tempfile::tempdir().unwrap();
-    let (mut journal, _) = open(directory.path(), 0).unwrap();
-    let mut free: Vec<JournalFile> = Vec::new();
+    let (mut wal, _) = open(directory.path(), 0).unwrap();
+    let mut free: Vec<WalFile> = Vec::new();
     for index in 0..400_u32 {
         let payload = [index as u8; 600];
-        if journal.is_full(payload.len()) {
+        if wal.is_full(payload.len()) {
             let ready = (free.len() == 2).then(|| free.remove(0));
-            free.push(block_on(journal.rotate(ready, payload.len())).unwrap().file);
+            free.push(block_on(wal.rotate(ready, payload.len())).unwrap().file);
         }
-        block_on(journal.append(&payload)).unwrap();
+        block_on(wal.append(&payload)).unwrap();
     }
-    drop(journal);
+    drop(wal);
     assert!(fs::read_dir(directory.path()).unwrap().count() < 5);
     // The overwritten frames had been applied.
-    let (journal, frames) = open(directory.path(), 390).unwrap();
+    let (wal, frames) = open(directory.path(), 390).unwrap();
     assert_eq!(frames.len(), 10);
-    assert_eq!(journal.next, 401);
-    drop(journal);
+    assert_eq!(wal.next, 401);
+    drop(wal);
     let error = open(directory.path(), 3).err().unwrap().to_string();
     assert!(error.contains("frame 4 is missing"), "{error}");
 }
@@ -113,15 +113,15 @@ fn free_files_are_reused() {
 fn an_empty_file_can_be_replaced() {
     for reuses_first in [false, true] {
         let directory = tempfile::tempdir().unwrap();
-        let (mut journal, _) = open(directory.path(), 0).unwrap();
-        append(&mut journal, b"one");
-        let first = block_on(journal.rotate(None, 1)).unwrap().file;
-        block_on(journal.rotate(Some(first).filter(|_| reuses_first), 1)).unwrap();
-        append(&mut journal, b"two");
-        drop(journal);
+        let (mut wal, _) = open(directory.path(), 0).unwrap();
+        append(&mut wal, b"one");
+        let first = block_on(wal.rotate(None, 1)).unwrap().file;
+        block_on(wal.rotate(Some(first).filter(|_| reuses_first), 1)).unwrap();
+        append(&mut wal, b"two");
+        drop(wal);
         for (applied, left) in [(1, vec![b"two".to_vec()]), (2, Vec::new())] {
-            let (journal, frames) = open(directory.path(), applied).unwrap();
-            assert_eq!((frames, journal.next), (left, 3));
+            let (wal, frames) = open(directory.path(), applied).unwrap();
+            assert_eq!((frames, wal.next), (left, 3));
         }
     }
 }
@@ -129,16 +129,16 @@ fn an_empty_file_can_be_replaced() {
 #[test]
 fn a_torn_last_frame_is_ignored() {
     let directory = tempfile::tempdir().unwrap();
-    let (mut journal, _) = open(directory.path(), 0).unwrap();
-    append(&mut journal, b"one");
-    let at = journal.position;
-    append(&mut journal, &[9; 3000]);
-    drop(journal);
+    let (mut wal, _) = open(directory.path(), 0).unwrap();
+    append(&mut wal, b"one");
+    let at = wal.position;
+    append(&mut wal, &[9; 3000]);
+    drop(wal);
     flip(&only_file(directory.path()), at + 2000);
-    let (mut journal, frames) = open(directory.path(), 0).unwrap();
+    let (mut wal, frames) = open(directory.path(), 0).unwrap();
     assert_eq!(frames, [b"one".to_vec()]);
-    append(&mut journal, b"two");
-    drop(journal);
+    append(&mut wal, b"two");
+    drop(wal);
     let (_, frames) = open(directory.path(), 0).unwrap();
     assert_eq!(frames, [b"one".to_vec(), b"two".to_vec()]);
 }
@@ -146,11 +146,11 @@ fn a_torn_last_frame_is_ignored() {
 #[test]
 fn damage_is_reported_with_the_name_of_the_file() {
     let directory = tempfile::tempdir().unwrap();
-    let (mut journal, _) = open(directory.path(), 0).unwrap();
-    let at = journal.position;
-    append(&mut journal, b"one");
-    append(&mut journal, b"two");
-    drop(journal);
+    let (mut wal, _) = open(directory.path(), 0).unwrap();
+    let at = wal.position;
+    append(&mut wal, b"one");
+    append(&mut wal, b"two");
+    drop(wal);
     let file = only_file(directory.path());
     let name = file.display().to_string();
     let refused = |applied: u64, problem: &str| {
@@ -171,7 +171,7 @@ fn damage_is_reported_with_the_name_of_the_file() {
     refused(0, "it has only 100 bytes");
     fs::remove_file(&file).unwrap();
     let error = open(directory.path(), 2).err().unwrap().to_string();
-    assert!(error.contains("the journal is empty"), "{error}");
+    assert!(error.contains("the write-ahead log is empty"), "{error}");
 }
 
 /// The bytes of a valid frame without a salt.
@@ -184,38 +184,38 @@ fn forged_frame(number: u64) -> Vec<u8> {
 #[test]
 fn a_payload_cannot_pass_as_a_frame() {
     let directory = tempfile::tempdir().unwrap();
-    let (mut journal, _) = open(directory.path(), 0).unwrap();
+    let (mut wal, _) = open(directory.path(), 0).unwrap();
     // Forged frames at the beginning of each block, as a client can send them.
     let mut payload = vec![0; 10_000];
     for at in (512 - FRAME_HEAD..9_000).step_by(512) {
         payload[at..at + FRAME_HEAD].copy_from_slice(&forged_frame(99));
     }
-    append(&mut journal, &payload);
-    let first = append(&mut journal, &[0; 10_000]).unwrap();
-    let _second = block_on(journal.rotate(Some(first), 3)).unwrap();
-    append(&mut journal, b"new");
-    drop(journal);
+    append(&mut wal, &payload);
+    let first = append(&mut wal, &[0; 10_000]).unwrap();
+    let _second = block_on(wal.rotate(Some(first), 3)).unwrap();
+    append(&mut wal, b"new");
+    drop(wal);
     let (_, frames) = open(directory.path(), 2).unwrap();
     assert_eq!(frames, [b"new".to_vec()]);
 }
 
 #[test]
-fn journals_of_the_previous_version_are_continued_and_replaced() {
+fn wal_files_of_the_previous_version_are_continued_and_replaced() {
     let directory = tempfile::tempdir().unwrap();
-    let (mut journal, _) = open_with(directory.path(), 0, false).unwrap();
-    append(&mut journal, b"one");
+    let (mut wal, _) = open_with(directory.path(), 0, false).unwrap();
+    append(&mut wal, b"one");
     let head = fs::read(only_file(directory.path())).unwrap();
     assert_eq!(&head[..8], HEAD_MAGIC);
-    assert!(!journal.is_outdated());
-    drop(journal);
-    let (mut journal, frames) = open_with(directory.path(), 0, true).unwrap();
+    assert!(!wal.is_outdated());
+    drop(wal);
+    let (mut wal, frames) = open_with(directory.path(), 0, true).unwrap();
     assert_eq!(frames, [b"one".to_vec()]);
-    append(&mut journal, b"two");
-    assert!(journal.is_outdated());
-    let _old = block_on(journal.rotate(None, 5)).unwrap();
-    assert!(!journal.is_outdated());
-    append(&mut journal, b"three");
-    drop(journal);
+    append(&mut wal, b"two");
+    assert!(wal.is_outdated());
+    let _old = block_on(wal.rotate(None, 5)).unwrap();
+    assert!(!wal.is_outdated());
+    append(&mut wal, b"three");
+    drop(wal);
     let (_, frames) = open_with(directory.path(), 0, false).unwrap();
     assert_eq!(frames, [b"one".to_vec(), b"two".to_vec(), b"three".to_vec()]);
 }
@@ -228,13 +228,13 @@ proptest! {
     #[test]
     fn a_damaged_file_yields_no_wrong_frame(sizes in prop::collection::vec(1usize..300, 1..4), at in 0u64..16 << 10, damage in prop::collection::vec(any::<u8>(), 1..40), is_salted: bool) {
         let directory = tempfile::tempdir().unwrap();
-        let (mut journal, _) = open_with(directory.path(), 0, is_salted).unwrap();
+        let (mut wal, _) = open_with(directory.path(), 0, is_salted).unwrap();
         let payloads: Vec<Vec<u8>> = sizes.iter().map(|size| vec![*size as u8; *size]).collect();
         for payload in &payloads {
-            append(&mut journal, payload);
+            append(&mut wal, payload);
         }
-        let (path, end) = (journal.current.path.clone(), journal.position);
-        drop(journal);
+        let (path, end) = (wal.current.path.clone(), wal.position);
+        drop(wal);
         let file = OpenOptions::new().write(true).open(path).unwrap();
         // Half of the cases hit the header of a block.
         let at = if at % 2 == 0 { at / 4096 * 4096 + at % 48 } else { at };
@@ -249,14 +249,14 @@ proptest! {
     #[test]
     fn acked_frames_survive_any_tear(sizes in prop::collection::vec(0usize..5000, 1..20), torn in prop::collection::vec(any::<u8>(), 0..2000)) {
         let directory = tempfile::tempdir().unwrap();
-        let (mut journal, _) = open(directory.path(), 0).unwrap();
+        let (mut wal, _) = open(directory.path(), 0).unwrap();
         let payloads: Vec<Vec<u8>> = sizes.iter().map(|size| vec![*size as u8; *size]).collect();
         for payload in &payloads {
-            append(&mut journal, payload);
+            append(&mut wal, payload);
         }
-        let (path, at) = (journal.current.path.clone(), journal.position);
-        let room = (journal.current.bytes - at) as usize;
-        drop(journal);
+        let (path, at) = (wal.current.path.clone(), wal.position);
+        let room = (wal.current.bytes - at) as usize;
+        drop(wal);
         let file = OpenOptions::new().write(true).open(path).unwrap();
         file.write_all_at(&torn[..torn.len().min(room)], at).unwrap();
         drop(file);

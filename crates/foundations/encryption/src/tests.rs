@@ -4,18 +4,18 @@ use abide_service_protocol::proto;
 
 use super::*;
 
-fn sealer() -> HeaderSealer {
-    let sealer = HeaderSealer::default();
-    assert!(sealer.set_key(&generate_key().unwrap()));
-    sealer.enable();
-    sealer.enable_for_calls();
-    sealer
+fn cipher() -> HeaderCipher {
+    let cipher = HeaderCipher::default();
+    assert!(cipher.set_key(&generate_key().unwrap()));
+    cipher.enable();
+    cipher.enable_for_calls();
+    cipher
 }
 
 /// `cookie` and `authorization`.
-fn secret_headers(sealer: HeaderSealer) -> SecretHeaders {
+fn secret_headers(cipher: HeaderCipher) -> SecretHeaders {
     let names = ["Cookie", "authorization"].map(str::to_owned);
-    SecretHeaders::new(&names, Arc::new(sealer))
+    SecretHeaders::new(&names, Arc::new(cipher))
 }
 
 fn owned(headers: &[(&str, &str)]) -> Vec<(String, String)> {
@@ -41,103 +41,103 @@ fn send(headers: &[(&str, &str)]) -> RawEntry {
 
 #[test]
 fn handlers_receive_what_the_journal_hides() {
-    let secret = secret_headers(sealer());
+    let secret = secret_headers(cipher());
     let mut headers = owned(&[("accept", "*/*"), ("authorization", "Bearer x")]);
-    secret.seal(&mut headers);
+    secret.encrypt(&mut headers);
     assert_eq!(headers[0].1, "*/*");
     assert!(headers[1].1.starts_with(PREFIX) && !headers[1].1.contains("Bearer"));
     let mut again = owned(&[("authorization", "Bearer x")]);
-    secret.seal(&mut again);
+    secret.encrypt(&mut again);
     assert_ne!(again[0], headers[1]);
 
     let mut journal = [RawEntry::input(headers, "7".into())];
-    secret.open(&mut journal).unwrap();
+    secret.decrypt(&mut journal).unwrap();
     let expected = input(&[("accept", "*/*"), ("authorization", "Bearer x")]);
     assert_eq!(journal, [expected]);
 }
 
 #[test]
 fn a_replay_contains_the_same_calls() {
-    let secret = secret_headers(sealer());
+    let secret = secret_headers(cipher());
     let call = send(&[("x", "1"), ("Authorization", "Bearer x"), ("cookie", "")]);
     let mut stored = call.clone();
-    secret.seal_call(&mut stored);
+    secret.encrypt_call(&mut stored);
     let contains = |text: &[u8]| memmem::find(&stored.payload, text).is_some();
     assert!(contains(PREFIX.as_bytes()) && !contains(b"Bearer"));
     let mut journal = [stored];
-    secret.open(&mut journal).unwrap();
+    secret.decrypt(&mut journal).unwrap();
     assert_eq!(journal, std::slice::from_ref(&call));
 
-    // Only when all nodes open them.
-    let sealer = HeaderSealer::default();
-    sealer.set_key(&[7; KEY_BYTES]);
-    sealer.enable();
-    let mut unsealed = call.clone();
-    secret_headers(sealer).seal_call(&mut unsealed);
-    assert_eq!(unsealed, call);
+    // Only when all nodes decrypt them.
+    let cipher = HeaderCipher::default();
+    cipher.set_key(&[7; KEY_BYTES]);
+    cipher.enable();
+    let mut unchanged = call.clone();
+    secret_headers(cipher).encrypt_call(&mut unchanged);
+    assert_eq!(unchanged, call);
 }
 
 #[test]
 fn a_handler_cannot_open_what_it_read_elsewhere() {
-    let secret = secret_headers(sealer());
+    let secret = secret_headers(cipher());
     let mut stolen = owned(&[("authorization", "Bearer x")]);
-    secret.seal(&mut stolen);
+    secret.encrypt(&mut stolen);
     let call = send(&[("authorization", &stolen[0].1)]);
     let mut journal = [call.clone()];
-    secret.seal_call(&mut journal[0]);
-    secret.open(&mut journal).unwrap();
+    secret.encrypt_call(&mut journal[0]);
+    secret.decrypt(&mut journal).unwrap();
     assert_eq!(journal, [call]);
 }
 
 #[test]
 fn values_of_another_cluster_or_header_are_removed() {
-    let secret = secret_headers(sealer());
+    let secret = secret_headers(cipher());
     let mut headers = owned(&[("authorization", "Bearer x")]);
-    secret.seal(&mut headers);
+    secret.encrypt(&mut headers);
     let token = &headers[0].1;
-    let opened = |secret: &SecretHeaders, headers: &[(&str, &str)]| {
+    let decrypted = |secret: &SecretHeaders, headers: &[(&str, &str)]| {
         let mut journal = [input(headers)];
-        secret.open(&mut journal).unwrap();
+        secret.decrypt(&mut journal).unwrap();
         journal[0].clone()
     };
-    let moved = opened(&secret, &[("x-visible", token), ("accept", "*/*")]);
+    let moved = decrypted(&secret, &[("x-visible", token), ("accept", "*/*")]);
     assert_eq!(moved, input(&[("accept", "*/*")]));
-    let invalid = opened(&secret, &[("authorization", PREFIX), ("cookie", "abide-sealed.1.?")]);
+    let invalid = decrypted(&secret, &[("authorization", PREFIX), ("cookie", "abide-sealed.1.?")]);
     assert_eq!(invalid, input(&[]));
-    for other in [self::sealer(), HeaderSealer::default()] {
+    for other in [self::cipher(), HeaderCipher::default()] {
         let other = secret_headers(other);
-        assert_eq!(opened(&other, &[("authorization", token)]), input(&[]));
+        assert_eq!(decrypted(&other, &[("authorization", token)]), input(&[]));
         // Without the header, the replay would differ.
         let mut journal = [send(&[("authorization", token)])];
-        assert_eq!(other.open(&mut journal), Err(ForeignHeaders));
+        assert_eq!(other.decrypt(&mut journal), Err(ForeignHeaders));
     }
 }
 
 #[test]
 fn clients_see_whether_a_schedule_has_changed_but_not_its_secrets() {
-    let secret = secret_headers(sealer());
-    let sealed = |name: &str, value: &str| {
+    let secret = secret_headers(cipher());
+    let encrypted = |name: &str, value: &str| {
         let mut value = value.to_owned();
-        secret.seal_for_schedule(name, &mut value);
+        secret.encrypt_for_schedule(name, &mut value);
         value
     };
-    let token = sealed("authorization", "Bearer x");
-    assert_eq!(sealed("authorization", "Bearer x"), token);
-    assert_ne!(shown(&sealed("authorization", "Bearer y")), shown(&token));
+    let token = encrypted("authorization", "Bearer x");
+    assert_eq!(encrypted("authorization", "Bearer x"), token);
+    assert_ne!(shown(&encrypted("authorization", "Bearer y")), shown(&token));
     assert!(is_hidden(&shown(&token)) && !shown(&token).contains("Bearer"));
-    assert_eq!(shown(&sealed("accept", "*/*")), "*/*");
+    assert_eq!(shown(&encrypted("accept", "*/*")), "*/*");
     let mut journal = [input(&[("authorization", &token)])];
-    secret.open(&mut journal).unwrap();
+    secret.decrypt(&mut journal).unwrap();
     assert_eq!(journal, [input(&[("authorization", "Bearer x")])]);
 }
 
 #[test]
-fn values_are_not_sealed_before_all_nodes_have_the_key() {
-    let sealer = HeaderSealer::default();
-    assert!(!sealer.set_key(b"short"));
-    sealer.enable();
-    assert_eq!(sealer.seal("authorization", "x"), None);
-    let sealer = HeaderSealer::default();
-    assert!(sealer.set_key(&[7; KEY_BYTES]));
-    assert_eq!(sealer.seal("authorization", "x"), None);
+fn values_are_not_encrypted_before_all_nodes_have_the_key() {
+    let cipher = HeaderCipher::default();
+    assert!(!cipher.set_key(b"short"));
+    cipher.enable();
+    assert_eq!(cipher.encrypt("authorization", "x"), None);
+    let cipher = HeaderCipher::default();
+    assert!(cipher.set_key(&[7; KEY_BYTES]));
+    assert_eq!(cipher.encrypt("authorization", "x"), None);
 }

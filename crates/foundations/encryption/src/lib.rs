@@ -2,11 +2,11 @@
 //!
 //! A journal contains the headers of its request and of the calls that its handler makes, because a handler must see
 //! the same ones after a failover. Queries, snapshots and backups contain journals. Therefore the ingress and the
-//! invoker seal the values, and the invoker opens them for each attempt. All nodes have the same key, from the
+//! invoker encrypt the values, and the invoker decrypts them for each attempt. All nodes have the same key, from the
 //! cluster's metadata. Start at [`SecretHeaders`].
 
 mod backup_key;
-mod sealer;
+mod cipher;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -15,38 +15,38 @@ use abide_service_protocol::{HeaderChange, MessageType, RawEntry};
 use memchr::memmem;
 
 pub use backup_key::BackupKey;
-use sealer::PREFIX;
-pub use sealer::{HeaderSealer, KEY_BYTES, generate_key};
+use cipher::PREFIX;
+pub use cipher::{HeaderCipher, KEY_BYTES, generate_key};
 
-/// Headers are at the start of an input. The rest is not searched for sealed values.
+/// Headers are at the start of an input. The rest is not searched for encrypted values.
 const SEARCHED_BYTES_MAX: usize = 64 << 10;
-/// The start of what clients see instead of a sealed value.
+/// The start of what clients see instead of an encrypted value.
 const SHOWN_PREFIX: &str = "(encrypted ";
-/// Number of characters that distinguish sealed values for clients.
+/// Number of characters that distinguish encrypted values for clients.
 const SHOWN_CHARS: usize = 8;
 
-/// The headers with secret values. Every part that stores headers of clients or handlers seals them.
+/// The headers with secret values. Every part that stores headers of clients or handlers encrypts them.
 #[derive(Debug, Clone, Default)]
 pub struct SecretHeaders {
     names: Arc<[String]>,
-    sealer: Arc<HeaderSealer>,
+    cipher: Arc<HeaderCipher>,
 }
 
-/// A call in the journal has headers that were sealed with the key of another cluster. Without them, the replay would
+/// A call in the journal has headers that were encrypted with the key of another cluster. Without them, the replay would
 /// differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ForeignHeaders;
 
 impl SecretHeaders {
     /// Headers with these names, in any case.
-    pub fn new(names: &[String], sealer: Arc<HeaderSealer>) -> Self {
+    pub fn new(names: &[String], cipher: Arc<HeaderCipher>) -> Self {
         let names = names.iter().map(|name| name.to_ascii_lowercase());
-        Self { names: names.collect(), sealer }
+        Self { names: names.collect(), cipher }
     }
 
     /// What has the key of the cluster.
-    pub fn sealer(&self) -> &Arc<HeaderSealer> {
-        &self.sealer
+    pub fn cipher(&self) -> &Arc<HeaderCipher> {
+        &self.cipher
     }
 
     fn contains(&self, name: &str) -> bool {
@@ -54,48 +54,48 @@ impl SecretHeaders {
         names.any(|secret| secret.eq_ignore_ascii_case(name))
     }
 
-    /// Seals the secret values among the headers of an invocation.
-    pub fn seal(&self, headers: &mut [(String, String)]) {
+    /// Encrypts the secret values among the headers of an invocation.
+    pub fn encrypt(&self, headers: &mut [(String, String)]) {
         for (name, value) in headers {
             if self.contains(name)
-                && let Some(sealed) = self.sealer.seal(name, value)
+                && let Some(encrypted) = self.cipher.encrypt(name, value)
             {
-                *value = sealed;
+                *value = encrypted;
             }
         }
     }
 
-    /// Seals the value of a header that a schedule sends. Equal values stay equal, so that clients can tell whether a
+    /// Encrypts the value of a header that a schedule sends. Equal values stay equal, so that clients can tell whether a
     /// schedule has changed.
-    pub fn seal_for_schedule(&self, name: &str, value: &mut String) {
+    pub fn encrypt_for_schedule(&self, name: &str, value: &mut String) {
         if self.contains(name)
-            && let Some(sealed) = self.sealer.seal_repeatably(name, value)
+            && let Some(encrypted) = self.cipher.encrypt_repeatably(name, value)
         {
-            *value = sealed;
+            *value = encrypted;
         }
     }
 
-    /// Seals the secret values in a call that a handler makes.
-    pub fn seal_call(&self, call: &mut RawEntry) {
-        if !self.sealer.seals_calls() {
+    /// Encrypts the secret values in a call that a handler makes.
+    pub fn encrypt_call(&self, call: &mut RawEntry) {
+        if !self.cipher.encrypts_calls() {
             return;
         }
         call.change_headers(|name, value| {
             let is_secret = self.contains(name);
-            let sealed = is_secret.then(|| self.sealer.seal(name, value)).flatten();
-            sealed.map_or(HeaderChange::Keep, HeaderChange::Replace)
+            let encrypted = is_secret.then(|| self.cipher.encrypt(name, value)).flatten();
+            encrypted.map_or(HeaderChange::Keep, HeaderChange::Replace)
         });
     }
 
-    /// Opens the sealed headers in a journal. Those of the input are removed if they were sealed with another key.
+    /// Decrypts the encrypted headers in a journal. Those of the input are removed if they were encrypted with another key.
     ///
     /// # Errors
-    /// Those of a call were sealed with another key.
-    pub fn open<'a>(&self, journal: impl IntoIterator<Item = &'a mut RawEntry>) -> Result<(), ForeignHeaders> {
-        journal.into_iter().try_for_each(|entry| self.open_entry(entry))
+    /// Those of a call were encrypted with another key.
+    pub fn decrypt<'a>(&self, journal: impl IntoIterator<Item = &'a mut RawEntry>) -> Result<(), ForeignHeaders> {
+        journal.into_iter().try_for_each(|entry| self.decrypt_entry(entry))
     }
 
-    /// Removes the secret headers from a journal, sealed or not.
+    /// Removes the secret headers from a journal, encrypted or not.
     pub fn remove(&self, journal: &mut [RawEntry]) {
         for entry in journal {
             entry.change_headers(|name, value| {
@@ -104,7 +104,7 @@ impl SecretHeaders {
         }
     }
 
-    fn open_entry(&self, entry: &mut RawEntry) -> Result<(), ForeignHeaders> {
+    fn decrypt_entry(&self, entry: &mut RawEntry) -> Result<(), ForeignHeaders> {
         let is_input = entry.ty == MessageType::Input.code();
         let searched = match entry.message_type() {
             Some(MessageType::Input) => &entry.payload[..entry.payload.len().min(SEARCHED_BYTES_MAX)],
@@ -119,7 +119,7 @@ impl SecretHeaders {
             if !value.starts_with(PREFIX) {
                 return HeaderChange::Keep;
             }
-            match self.sealer.open(name, value) {
+            match self.cipher.decrypt(name, value) {
                 Some(value) => HeaderChange::Replace(value),
                 None if is_input => HeaderChange::Remove,
                 None => {
@@ -132,18 +132,18 @@ impl SecretHeaders {
     }
 }
 
-/// What clients see of the value of a header. Sealed values are replaced by a text that distinguishes them.
+/// What clients see of the value of a header. Encrypted values are replaced by a text that distinguishes them.
 pub fn shown(value: &str) -> Cow<'_, str> {
     match value.strip_prefix(PREFIX) {
-        Some(sealed) => {
-            let start = sealed.get(..SHOWN_CHARS).unwrap_or_default();
+        Some(encrypted) => {
+            let start = encrypted.get(..SHOWN_CHARS).unwrap_or_default();
             Cow::Owned(format!("{SHOWN_PREFIX}{start})"))
         }
         None => Cow::Borrowed(value),
     }
 }
 
-/// Whether a value is what [`shown`] returned for a sealed one.
+/// Whether a value is what [`shown`] returned for an encrypted one.
 pub fn is_hidden(value: &str) -> bool {
     value.starts_with(SHOWN_PREFIX)
 }
