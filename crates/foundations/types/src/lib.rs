@@ -4,6 +4,7 @@
 //! [`InvocationId`] for the IDs that clients see, and at [`Lsn`] for log positions.
 
 mod codec;
+pub mod concurrency;
 mod concurrency_scope;
 mod error_chain;
 mod feature;
@@ -16,6 +17,7 @@ mod role;
 mod target;
 mod time;
 mod trace;
+mod waiting;
 
 pub use codec::IdError;
 pub use concurrency_scope::{ConcurrencyScope, LimitKeyError, NameError, check_name, parse_limit_key};
@@ -30,6 +32,7 @@ pub use role::{Role, RoleError};
 pub use target::{HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind};
 pub use time::Timestamp;
 pub use trace::TraceContext;
+pub use waiting::{Blocked, Refusal};
 
 /// The version of the HTTP and SQL interfaces, not of this server. Tools select the form of their requests by it.
 pub const INTERFACE_VERSION: &str = "1.8.1";

@@ -31,9 +31,9 @@ mod summarize;
 pub mod summary;
 pub mod troubles;
 
-pub use abide_scheduler::{Blocked, Refusal, report as concurrency};
 pub use abide_state_machine::cause_of;
 pub use abide_state_machine::{entry_version, state_version};
+pub use abide_types::{Blocked, Refusal, concurrency};
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};
 pub use invocations::{Stored, describe_attempted};

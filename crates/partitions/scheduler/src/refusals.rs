@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_types::InvocationId;
+use abide_types::{InvocationId, Refusal};
 use parking_lot::Mutex;
 
 use crate::callers::{Admitted, Queue};
@@ -25,34 +25,6 @@ const OVERLOAD_LASTS: Duration = Duration::from_secs(2);
 
 /// Until when a queue counts as overloaded.
 type OverloadedUntil = Mutex<Option<Instant>>;
-
-/// Why a call was refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// Its key has too long a queue.
-    #[error("too many calls wait for this key")]
-    Key,
-    /// Its handler has too long a queue, in the scope of the call.
-    #[error("calls of this handler arrive faster than they can start")]
-    Handler,
-    /// One of its parties holds too much of the ingress, which decides that. So do the leaders of earlier releases.
-    #[error("the node has no room for more waiting calls")]
-    Room,
-}
-
-impl Refusal {
-    /// All variants, in their order.
-    pub const ALL: [Self; 3] = [Self::Key, Self::Handler, Self::Room];
-
-    /// Its name in metrics and between nodes.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Key => "key",
-            Self::Handler => "handler",
-            Self::Room => "room",
-        }
-    }
-}
 
 /// A new invocation whose client waits for the result.
 #[derive(Debug, Clone, Copy)]

@@ -5,65 +5,12 @@ use std::collections::BTreeMap;
 use abide_clock::Instant;
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
-use abide_types::InvocationId;
+use abide_types::{Blocked, InvocationId};
 
 use crate::entry::EntryState;
 use crate::handlers::Gate;
 use crate::lane::{Lane, LaneState};
 use crate::scheduler::Scheduler;
-
-/// What keeps the next attempt of an invocation from starting.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Blocked {
-    /// The whole cluster is paused.
-    ClusterPaused,
-    /// An operator has paused the queue of its scope and limit key.
-    QueuePaused,
-    /// A pause, a concurrency or a rate of a rule.
-    Rule,
-    /// The delay of its retry policy.
-    BackOff,
-    /// Many invocations of its handler fail, so that their retries have a budget.
-    RetryBudget,
-    /// Its service is slow to begin the attempts that it has.
-    Service,
-    /// Commits are slow because the node is at its capacity, or the calls of its overloaded handler come first.
-    Capacity,
-    /// The node runs as many attempts as it may, or has no memory for their journals.
-    Slots,
-    /// Nothing but a commit that is on its way.
-    Commit,
-}
-
-impl Blocked {
-    /// All variants, in their order.
-    pub const ALL: [Self; 9] = [
-        Self::ClusterPaused,
-        Self::QueuePaused,
-        Self::Rule,
-        Self::BackOff,
-        Self::RetryBudget,
-        Self::Service,
-        Self::Capacity,
-        Self::Slots,
-        Self::Commit,
-    ];
-
-    /// Its name in the admin API, in SQL, in metrics and between nodes.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::ClusterPaused => "cluster-paused",
-            Self::QueuePaused => "queue-paused",
-            Self::Rule => "rule",
-            Self::BackOff => "back-off",
-            Self::RetryBudget => "retry-budget",
-            Self::Service => "service",
-            Self::Capacity => "capacity",
-            Self::Slots => "slots",
-            Self::Commit => "commit",
-        }
-    }
-}
 
 /// The invocations of a service that need one of its instances.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
