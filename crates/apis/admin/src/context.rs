@@ -11,10 +11,10 @@ use abide_schema::Schema;
 use tokio::sync::{Semaphore, watch};
 
 use crate::engine::Engine;
-use crate::ports::{MetricsText, Observer, Operator, Sql};
 use crate::stranded::StrandedCounts;
 use crate::value_reads::ValueReads;
 use crate::watches::Watches;
+use abide_admin_ports::{MetricsText, Observer, Operator, Sql};
 
 /// The settings of the admin API.
 #[derive(Debug, Clone)]

@@ -22,7 +22,7 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 
 use crate::engine::StoreError;
-use crate::ports::OperatorError;
+use abide_admin_ports::OperatorError;
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]

@@ -2,7 +2,7 @@
 //!
 //! `server` merges the routes of all resources (`routes/`, one file per resource) and serves them. Handlers share a
 //! `context`: they call the cluster through `engine`, follow invocations through `watches`, change documents through
-//! `document_change`, and call the rest of the node through `ports`. `authorize` checks tokens, and `browser` keeps
+//! `document_change`, and call the rest of the node through [`abide_admin_ports`]. `authorize` checks tokens, and `browser` keeps
 //! other websites out. `error` maps every error to a status and a body. Start
 //! at [`Admin::router`].
 //!
@@ -15,7 +15,6 @@ mod document_change;
 mod engine;
 mod error;
 mod openapi;
-mod ports;
 mod request;
 mod routes;
 mod server;
@@ -23,10 +22,5 @@ mod stranded;
 mod value_reads;
 mod watches;
 
-pub use self::routes::cluster_stats::ClusterStats;
 pub use context::AdminOptions;
-pub use ports::{
-    ClusterEvent, ClusterEventKind, FilterChange, FilterState, MetricsText, NodeChange, NodeChangeRequest, Observer,
-    Operator, OperatorError, Sql, SqlError, SqlFormat, SqlRows,
-};
 pub use server::Admin;

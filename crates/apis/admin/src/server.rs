@@ -28,7 +28,6 @@ use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Pr
 use crate::context::{AdminOptions, Context};
 use crate::engine::ClusterEngine;
 use crate::error::AdminError;
-use crate::ports::{MetricsText, Observer, Operator, Sql};
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
     cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits, object_state,
@@ -36,6 +35,7 @@ use crate::routes::{
     traffic, web_ui, why,
 };
 use crate::{authorize, browser, request};
+use abide_admin_ports::{MetricsText, Observer, Operator, Sql};
 
 /// Maximum size of a request body, except for a value of a state.
 const BODY_BYTES_MAX: usize = 2 << 20;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use abide_admin::{ClusterEvent, ClusterEventKind};
+use abide_admin_ports::{ClusterEvent, ClusterEventKind};
 use abide_rpc::proto::cluster::Problem;
 use abide_types::{NodeId, PartitionId, Timestamp};
 

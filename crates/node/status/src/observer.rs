@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_admin::{ClusterEvent, ClusterStats, FilterChange, FilterState, Observer};
+use abide_admin_ports::{ClusterEvent, ClusterStats, FilterChange, FilterState, Observer};
 use abide_ingress_http::{NodeStatus, Refreshed, Stats};
 use abide_rpc::proto::cluster::LogFilterChange;
 use async_trait::async_trait;

@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use abide_admin::{MetricsText, Sql};
+use abide_admin_ports::{MetricsText, Sql};
 use abide_audit::AuditLog;
 use abide_clock::Instant;
 use abide_config::Config;

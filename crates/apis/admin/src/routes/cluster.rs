@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::bodies::time;
-use super::cluster_stats::ClusterStats;
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, InvalidJson, NotImplemented, ServiceUnavailable};
-use crate::ports::{ClusterEvent, ClusterEventKind, FilterChange, FilterState, Observer};
 use crate::request::{Json, Query};
+use abide_admin_ports::ClusterStats;
+use abide_admin_ports::{ClusterEvent, ClusterEventKind, FilterChange, FilterState, Observer};
 
 const STATS: &str = "/api/v1/cluster/stats";
 const EVENTS: &str = "/api/v1/cluster/events";

@@ -6,7 +6,6 @@
 mod bodies;
 mod cancel_order;
 pub(crate) mod cluster;
-pub(crate) mod cluster_stats;
 mod deployment_batches;
 mod deployment_removal;
 pub(crate) mod deployments;

@@ -12,8 +12,8 @@ use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServiceUnavailable};
-use crate::ports::{NodeChange, NodeChangeRequest, Operator};
 use crate::request::{Json, Query};
+use abide_admin_ports::{NodeChange, NodeChangeRequest, Operator};
 
 const DRAIN: &str = "/api/v1/cluster/nodes/{node}/drain";
 const ACTIVATE: &str = "/api/v1/cluster/nodes/{node}/activate";

@@ -19,8 +19,8 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, InvalidJson, ServerError};
-use crate::ports::{SqlError, SqlFormat};
 use crate::request::Json;
+use abide_admin_ports::{SqlError, SqlFormat};
 
 #[derive(OpenApi)]
 #[openapi(paths(query))]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use abide_admin::MetricsText;
+use abide_admin_ports::MetricsText;
 use abide_tls::Tls;
 use axum::Router;
 use axum::routing::{MethodRouter, get};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use abide_admin::MetricsText;
+use abide_admin_ports::MetricsText;
 use abide_node_operations::services::grpc;
 use abide_node_status::health;
 use abide_node_status::state::NodeState;

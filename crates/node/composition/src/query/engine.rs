@@ -1,7 +1,7 @@
 //! Runs SQL queries for the admin API and for `abidectl sql`.
 
 use abide_access::Visible;
-use abide_admin::{Sql, SqlError, SqlFormat, SqlRows};
+use abide_admin_ports::{Sql, SqlError, SqlFormat, SqlRows};
 use abide_query::{Format, QueryEngine, QueryError};
 use async_trait::async_trait;
 use futures::TryStreamExt as _;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use abide_access::AccessControl;
-use abide_admin::{Admin, Sql};
+use abide_admin::Admin;
+use abide_admin_ports::Sql;
 use abide_encryption::SecretHeaders;
 use abide_ingress_http::{Ingress, IngressOptions};
 use abide_ingress_kafka::KafkaIngress;

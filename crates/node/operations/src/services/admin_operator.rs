@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use abide_admin::{NodeChange, NodeChangeRequest, Operator, OperatorError};
+use abide_admin_ports::{NodeChange, NodeChangeRequest, Operator, OperatorError};
 use abide_node_status::state::NodeState;
 use abide_rpc::proto::operations::change_node::Change;
 use abide_rpc::proto::operations::change_rules::{Change as RuleChange, Unset};

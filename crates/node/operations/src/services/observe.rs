@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use abide_access::Visible;
-use abide_admin::{SqlError, SqlFormat};
+use abide_admin_ports::{SqlError, SqlFormat};
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::peer_calls;
 use abide_node_status::state::{Member, NodeState};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use abide_admin::MetricsText;
+use abide_admin_ports::MetricsText;
 use abide_config::Config;
 use metrics::gauge;
 use metrics_exporter_prometheus::formatting::sanitize_label_value;

@@ -3,7 +3,7 @@
 use abide_types::NodeId;
 
 use super::*;
-use crate::ports::{ClusterEvent, ClusterEventKind, FilterChange, FilterState, Observer};
+use abide_admin_ports::{ClusterEvent, ClusterEventKind, FilterChange, FilterState, Observer};
 
 struct FakeObserver {
     has_status: bool,

@@ -4,7 +4,7 @@ use abide_access::Visible;
 use futures::{StreamExt as _, stream};
 
 use super::*;
-use crate::ports::{SqlError, SqlFormat, SqlRows};
+use abide_admin_ports::{SqlError, SqlFormat, SqlRows};
 
 const PIECES: usize = 3;
 

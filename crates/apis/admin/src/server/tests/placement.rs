@@ -2,7 +2,7 @@
 
 use abide_types::NodeId;
 
-use crate::ports::{NodeChangeRequest, Operator, OperatorError};
+use abide_admin_ports::{NodeChangeRequest, Operator, OperatorError};
 
 use super::*;
 

@@ -4,7 +4,7 @@ use abide_access::Visible;
 use futures::stream;
 
 use super::*;
-use crate::ports::{SqlError, SqlFormat, SqlRows};
+use abide_admin_ports::{SqlError, SqlFormat, SqlRows};
 
 /// Returns one row, then an error.
 struct FailingSql;

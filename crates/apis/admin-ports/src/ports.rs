@@ -1,6 +1,4 @@
-//! The parts of the node that the API calls through traits: SQL queries, cluster status, log filter and metrics.
-//!
-//! The traits keep the query engine and the node's state out of this crate's dependencies.
+//! The traits that a node implements for its admin API, with their arguments and results.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
