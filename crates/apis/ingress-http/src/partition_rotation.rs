@@ -4,21 +4,20 @@
 //! of each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. `ingress_rates`
 //! chooses the node. Start at [`PartitionRotation::steer`].
 
+mod legacy;
+
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use abide_partition_client::Leaders;
-use abide_types::{Feature, NodeId, PartitionId, ServiceKeys, generated_key, partition_of, with_partition};
+use abide_types::{Feature, NodeId, PartitionId, with_partition};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use ulid::ULID_LEN;
 
 use crate::plan::Arrival;
 
 /// The length of a turn. Much longer than a call, and short enough to spread the data evenly.
 const TURN_MS: u64 = 4000;
-/// The search for a key ends after this many times the expected tries. A partition can have no keys of a service.
-const TRIES_FACTOR: usize = 8;
 
 /// The partitions that have their turn.
 pub(crate) struct PartitionRotation {
@@ -62,22 +61,10 @@ impl PartitionRotation {
         };
         let chosen = &chosen.partitions[choose(&chosen.nodes)];
         if !Feature::Spread.is_in(version) {
-            return self.search(service, unique, chosen);
+            return legacy::search(service, unique, chosen, self.partitions);
         }
         let partition = chosen[unique as usize % chosen.len()];
         with_partition(unique, service, partition, self.partitions)
-    }
-
-    /// Returns `unique` or a slightly later ULID. Older nodes find the partition of each key by its hash.
-    fn search(&self, service: &str, unique: u128, chosen: &[PartitionId]) -> u128 {
-        let tries = TRIES_FACTOR * usize::from(self.partitions) / chosen.len();
-        let mut text = [0; ULID_LEN];
-        let has_turn = |candidate: &u128| {
-            let key = generated_key(*candidate, &mut text);
-            let key = ServiceKeys::Few.key(service, Some(key), 0);
-            chosen.contains(&partition_of(key, self.partitions))
-        };
-        (unique..).take(tries).find(has_turn).unwrap_or(unique)
     }
 
     /// The partitions of this turn, unless no partition has a leader.

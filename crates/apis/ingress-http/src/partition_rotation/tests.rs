@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use abide_partition_client::Leader;
-use abide_types::{Epoch, HandlerKind, InvocationTarget, PartitionKey, ServiceKind, Timestamp, with_mark};
+use abide_types::{Epoch, HandlerKind, InvocationTarget, PartitionKey, ServiceKeys, ServiceKind, Timestamp};
+use abide_types::{generated_key, partition_of, with_mark};
+use ulid::ULID_LEN;
 
 use super::*;
 

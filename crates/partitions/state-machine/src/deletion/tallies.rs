@@ -8,12 +8,11 @@
 //! Messages can contain names, which would give each failure a cause of its own. A handler therefore has at most
 //! [`CAUSES_MAX`] causes for each time, and one more tally counts its other failures.
 //!
-//! Invocations of earlier versions are added in the order of their ids, some with each record. Start at
-//! [`Transaction::index_completion`] and [`Transaction::index_earlier`].
+//! Start at [`Transaction::index_completion`]. `legacy::backfill` adds the invocations of earlier versions.
 
 use std::ops::ControlFlow;
 
-use abide_types::{Feature, InvocationId, PartitionKey, Timestamp};
+use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 use xxhash_rust::xxh3::xxh3_128;
@@ -22,13 +21,9 @@ use crate::action::Trouble;
 use crate::apply::Transaction;
 use crate::invocations::cause::cause_of;
 use crate::invocations::lifecycle::{counted_until, listed_status};
-use crate::keys::{self, Table, TallyId};
-use crate::legacy::indexed::Indexed;
-use crate::proto::{Failures, Invocation, Status, Tally, TallyKind};
-use crate::store::{StoreError, decode_row};
-
-/// One record reads at most this many bytes of earlier invocations, which contain their results.
-const EARLIER_BYTES_MAX: usize = 1 << 20;
+use crate::keys::{self, TallyId};
+use crate::proto::{Failures, Invocation, Tally, TallyKind};
+use crate::store::StoreError;
 
 /// The causes of one handler's failures that are counted apart.
 pub const CAUSES_MAX: usize = 32;
@@ -56,7 +51,7 @@ impl TallyId {
     }
 }
 
-/// Decodes a row of [`Table::Tally`].
+/// Decodes a row of [`Table::Tally`](keys::Table::Tally).
 ///
 /// # Errors
 /// The row is invalid.
@@ -88,49 +83,6 @@ impl Failures {
 }
 
 impl Transaction<'_> {
-    /// Creates the index when its version is announced for the first time.
-    pub(crate) fn begin_index(&mut self) -> Result<(), StoreError> {
-        if self.has(Feature::History) && self.indexed == Indexed::None {
-            self.indexed = Indexed::Below(InvocationId::new(PartitionKey(0), [0; 16]));
-            self.index_earlier(0)?;
-        }
-        Ok(())
-    }
-
-    /// Adds up to `count` invocations that an earlier version has stored to the index and to the table of names.
-    pub(crate) fn index_earlier(&mut self, count: usize) -> Result<(), StoreError> {
-        let Indexed::Below(first) = self.indexed else {
-            return Ok(());
-        };
-        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
-        let (from, to) = (keys::invocation(&first), keys::table_end(Table::Invocation));
-        self.store.scan(&from, &to, &mut |key, row| {
-            let id = keys::parse_invocation(key);
-            if rows.len() == count || EARLIER_BYTES_MAX <= bytes {
-                next = id;
-                return ControlFlow::Break(());
-            }
-            bytes += row.len();
-            rows.extend(id.map(|id| (id, row.clone())));
-            ControlFlow::Continue(())
-        })?;
-        self.indexed = next.map_or(Indexed::All, Indexed::Below);
-        let progress = next.map(Bytes::from).unwrap_or_default();
-        self.store.put(keys::table_start(Table::Unfinished), progress);
-        for (id, row) in rows {
-            let row: Invocation = decode_row("decode invocation", &id, row)?;
-            match row.status() {
-                Status::Completed => self.count(&id, &row)?,
-                _ => self.index_creation(&id),
-            }
-            self.add_missing_names(&id, row);
-        }
-        if next.is_none() {
-            self.complete_names();
-        }
-        Ok(())
-    }
-
     pub(crate) fn index_creation(&mut self, id: &InvocationId) {
         if self.indexed.contains(id) {
             self.store.create(keys::unfinished(id), Bytes::new());

@@ -1,4 +1,4 @@
-//! Code that is needed only for the data of earlier releases. A partition that this release has created never has
-//! work for it.
+//! Brings the rows of earlier releases up to date. In a new partition, this code finds no rows and finishes at once.
 
+mod backfill;
 pub(crate) mod indexed;

@@ -6,18 +6,15 @@
 //! is also sent to other servers. Values of both formats can be in one store, and the first byte
 //! tells them apart. Start at [`Format`].
 
+mod legacy;
+
 use std::io;
 
-use abide_rpc::proto::metadata as pb;
 use bincode::config::standard;
 use bytes::Bytes;
-use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-use crate::server::codec::{
-    Malformed, entry_from, entry_to, log_id_from, log_id_to, optional_log_id_from, stored_membership_from,
-    stored_membership_to, vote_from, vote_to,
-};
+use crate::server::codec::Malformed;
 use crate::server::types::{Entry, LogId, Snapshot, SnapshotMeta, Vote};
 
 /// The version byte of values in bincode. A protobuf message begins with the number and type of a
@@ -37,7 +34,7 @@ pub(crate) enum Format {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InvalidValue {
     #[error(transparent)]
-    Protobuf(#[from] prost::DecodeError),
+    Protobuf(#[from] legacy::InvalidMessage),
     #[error(transparent)]
     Bincode(#[from] bincode::error::DecodeError),
     #[error(transparent)]
@@ -60,21 +57,21 @@ impl Format {
 
     pub(crate) fn vote(self, vote: &Vote) -> io::Result<Vec<u8>> {
         match self {
-            Self::Protobuf => Ok(vote_to(vote).encode_to_vec()),
+            Self::Protobuf => Ok(legacy::vote(vote)),
             Self::Bincode => to_bincode(vote),
         }
     }
 
     pub(crate) fn log_id(self, id: &LogId) -> io::Result<Vec<u8>> {
         match self {
-            Self::Protobuf => Ok(log_id_to(id).encode_to_vec()),
+            Self::Protobuf => Ok(legacy::log_id(id)),
             Self::Bincode => to_bincode(id),
         }
     }
 
     pub(crate) fn entry(self, entry: &Entry) -> io::Result<Vec<u8>> {
         match self {
-            Self::Protobuf => Ok(entry_to(entry).encode_to_vec()),
+            Self::Protobuf => Ok(legacy::entry(entry)),
             Self::Bincode => to_bincode(entry),
         }
     }
@@ -83,12 +80,7 @@ impl Format {
     /// big-endian).
     pub(crate) fn applied(self, applied: &SnapshotMeta, last_delete: u64) -> io::Result<Vec<u8>> {
         match self {
-            Self::Protobuf => Ok(pb::AppliedRecord {
-                last: applied.last_log_id.as_ref().map(log_id_to),
-                membership: Some(stored_membership_to(&applied.last_membership)),
-                last_delete,
-            }
-            .encode_to_vec()),
+            Self::Protobuf => Ok(legacy::applied(applied, last_delete)),
             Self::Bincode => {
                 let mut value = to_bincode(applied)?;
                 value.extend_from_slice(&last_delete.to_be_bytes());
@@ -99,16 +91,10 @@ impl Format {
 
     /// The metadata of a snapshot, followed by its image.
     pub(crate) fn snapshot(self, snapshot: &Snapshot) -> io::Result<Vec<u8>> {
-        let meta = &snapshot.meta;
         match self {
-            Self::Protobuf => Ok(pb::SnapshotRecord {
-                last: meta.last_log_id.as_ref().map(log_id_to),
-                membership: Some(stored_membership_to(&meta.last_membership)),
-                image: snapshot.snapshot.clone(),
-            }
-            .encode_to_vec()),
+            Self::Protobuf => Ok(legacy::snapshot(snapshot)),
             Self::Bincode => {
-                let mut value = to_bincode(meta)?;
+                let mut value = to_bincode(&snapshot.meta)?;
                 value.extend_from_slice(&snapshot.snapshot);
                 Ok(value)
             }
@@ -119,21 +105,21 @@ impl Format {
 pub(crate) fn read_vote(value: &[u8]) -> Result<Vote, InvalidValue> {
     match value.strip_prefix(&[VERSION]) {
         Some(value) => whole(value),
-        None => Ok(vote_from(Some(&pb::Vote::decode(value)?))?),
+        None => Ok(legacy::read_vote(value)?),
     }
 }
 
 pub(crate) fn read_log_id(value: &[u8]) -> Result<LogId, InvalidValue> {
     match value.strip_prefix(&[VERSION]) {
         Some(value) => whole(value),
-        None => Ok(log_id_from(&pb::LogId::decode(value)?)?),
+        None => Ok(legacy::read_log_id(value)?),
     }
 }
 
 pub(crate) fn read_entry(value: &[u8]) -> Result<Entry, InvalidValue> {
     match value.strip_prefix(&[VERSION]) {
         Some(value) => whole(value),
-        None => Ok(entry_from(pb::Entry::decode(value)?)?),
+        None => Ok(legacy::read_entry(value)?),
     }
 }
 
@@ -144,9 +130,7 @@ pub(crate) fn read_applied(value: &[u8]) -> Result<(SnapshotMeta, u64), InvalidV
         let last_delete: [u8; 8] = rest.try_into().map_err(|_| Malformed("version of the last deletion"))?;
         return Ok((applied, u64::from_be_bytes(last_delete)));
     }
-    let record = pb::AppliedRecord::decode(value)?;
-    let applied = meta_from(record.last.as_ref(), record.membership.as_ref())?;
-    Ok((applied, record.last_delete))
+    Ok(legacy::read_applied(value)?)
 }
 
 pub(crate) fn read_snapshot(value: &[u8]) -> Result<Snapshot, InvalidValue> {
@@ -154,12 +138,7 @@ pub(crate) fn read_snapshot(value: &[u8]) -> Result<Snapshot, InvalidValue> {
         let (meta, image) = from_bincode(value)?;
         return Ok(Snapshot { meta, snapshot: Bytes::copy_from_slice(image) });
     }
-    let record = pb::SnapshotRecord::decode(value)?;
-    Ok(Snapshot { meta: meta_from(record.last.as_ref(), record.membership.as_ref())?, snapshot: record.image })
-}
-
-fn meta_from(last: Option<&pb::LogId>, membership: Option<&pb::StoredMembership>) -> Result<SnapshotMeta, Malformed> {
-    Ok(SnapshotMeta { last_log_id: optional_log_id_from(last)?, last_membership: stored_membership_from(membership)? })
+    Ok(legacy::read_snapshot(value)?)
 }
 
 fn to_bincode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
@@ -187,6 +166,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::fmt::Debug;
 
+    use abide_rpc::proto::metadata as pb;
     use openraft::impls::leader_id_adv::LeaderId;
     use openraft::{EmptyNode, EntryPayload};
 
