@@ -1,12 +1,13 @@
-//! Decodes the payload of a journal frame, which is a write batch of RocksDB.
+//! Decodes the payload of a frame of the write-ahead log, which is a write batch of RocksDB.
 //!
-//! RocksDB's own iterator reports neither ranges nor the positions of values. Start at [`decode`].
+//! RocksDB's own iterator over a batch reports neither range deletions nor the positions of values. Start at
+//! [`decode`].
 
 use std::ops::Range;
 
 use prost::encoding::decode_varint;
 
-/// Sequence number (8), count (4).
+/// The size of a batch's header: sequence number (8), count (4).
 const BATCH_HEAD: usize = 12;
 const DELETE: u8 = 0;
 const PUT: u8 = 1;
@@ -41,7 +42,7 @@ pub(crate) fn decode(payload: &[u8]) -> Option<Vec<Change<'_>>> {
     Some(changes)
 }
 
-/// Reads a length, and as many bytes.
+/// Takes a length-prefixed field from the front of `rest`; `None` if the field is invalid or incomplete.
 fn field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(decode_varint(rest).ok()?).ok()?;
     rest.split_off(..length)

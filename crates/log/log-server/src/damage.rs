@@ -1,4 +1,5 @@
-//! What a log server knows about damage on its disk. Readers and the scrubber write it, and the status reads it.
+//! What a log server knows about damage on its disk. Readers and the scrubber report damage here, and the status of
+//! each log shows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,9 +10,11 @@ use parking_lot::Mutex;
 
 use crate::index::{SegmentId, Stretch};
 
-/// The failed reads that are remembered. One is enough to have its whole file checked.
+/// The maximum number of failed reads that are remembered. A few suffice, because each one makes the scrubber check the
+/// whole file.
 const SUSPECTS_MAX: usize = 64;
-/// For this time, the status mentions a repair, because a disk that has lost data can be about to fail.
+/// How long the status reports a repair. Operators should see it, because a disk that has lost data can be about to
+/// fail.
 const RESTORED_SHOWN_FOR: Duration = Duration::from_secs(60 * 60);
 
 /// The damage of all logs.
@@ -22,12 +25,12 @@ pub(crate) struct Damage(Mutex<State>);
 struct State {
     suspects: BTreeSet<(SegmentId, Lsn)>,
     damaged: BTreeMap<PartitionId, u64>,
-    /// The time of the last repair, and the records of the recent ones.
+    /// For each log, the time of its last repair, and the number of records that recent repairs have restored.
     restored: BTreeMap<PartitionId, (Instant, u64)>,
 }
 
 impl Damage {
-    /// Notes a record that a reader could not read.
+    /// Notes a *suspect*: a record that a reader could not read. The scrubber checks it later.
     pub(crate) fn suspect(&self, segment: SegmentId, lsn: Lsn) {
         let suspects = &mut self.0.lock().suspects;
         if suspects.len() < SUSPECTS_MAX {
@@ -40,7 +43,7 @@ impl Damage {
         std::mem::take(&mut self.0.lock().suspects)
     }
 
-    /// Replaces the records that are known to be damaged.
+    /// Replaces the number of damaged records of each log with the number in `stretches`.
     pub(crate) fn set_damaged(&self, stretches: &[Stretch]) {
         let mut damaged = BTreeMap::new();
         for stretch in stretches {

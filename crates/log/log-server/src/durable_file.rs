@@ -1,7 +1,7 @@
 //! Files whose writes are on the disk when they return.
 //!
-//! Linux has flags for that, and can bypass the page cache. On macOS, only `F_FULLFSYNC` empties the cache of the
-//! drive, and [`File::sync_data`] uses it.
+//! On Linux, a file is opened with `O_DSYNC`, and with `O_DIRECT` to bypass the page cache. On macOS, only
+//! `F_FULLFSYNC` empties the cache of the drive, so each write is followed by [`File::sync_data`], which uses it.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -38,7 +38,7 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => open(OFlags::DSYNC),
         opened => opened,
     }?;
-    // Each direct write would have to evict the pages of the file's previous use.
+    // Drop the cached pages of the file's previous use. Otherwise each direct write would have to evict them.
     fadvise(&file, 0, None, Advice::DontNeed)?;
     Ok(file)
 }
@@ -48,14 +48,14 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).open(path)
 }
 
-/// Reads through the page cache, but not ahead into blocks that are about to be written.
+/// Reads through the page cache. Disables read-ahead, which would cache blocks that are about to be written.
 pub(crate) fn read_cached(file: &File, content: &mut [u8], at: u64) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     fadvise(file, 0, None, Advice::Random)?;
     file.read_exact_at(content, at)
 }
 
-/// Reads what the disk has, and leaves nothing in the page cache.
+/// Reads from the disk instead of the page cache, and leaves none of the file's pages in the cache.
 pub(crate) fn read_uncached(file: &File, content: &mut [u8], at: u64) -> io::Result<()> {
     // Pages that were read during a direct write can be outdated.
     #[cfg(target_os = "linux")]

@@ -1,4 +1,8 @@
-//! The task that seals and frees journal files, and prepares new ones. Start at [`Files::run`].
+//! The background task `log-files`, which seals and frees the files of the write-ahead log, and prepares new ones.
+//!
+//! A full file is *retired*: either it is sealed, or its records are copied to the database. A sealed file is *emptied*
+//! when few of its records are left: these are copied to the database too. A file is renamed, reused or deleted only
+//! after the database has been flushed. Start at [`Files::run`].
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,21 +19,22 @@ use crate::retained::{FEW_DIVISOR, Retained, Retired, Sealing};
 use crate::space::FreeSpace;
 use crate::wal::{WalError, WalFile, WalOptions};
 
-/// Without room for this many files, space counts more than writes: new records go to the database, which compresses
-/// them, half-empty files are copied, and no spare files are kept.
+/// If the disk has room for fewer files than this, saving space matters more than saving writes. New records then go to
+/// the database, which compresses them. Half-empty files are copied too, and no spare files are kept.
 const ROOM_FILES_MIN: u64 = 128;
-/// Without room for this many files, no records of sealed files are copied, because the flush could fail.
+/// If the disk has room for fewer files than this, no records are copied from sealed files, because the flush could
+/// fail.
 const COPY_FILES_MIN: u64 = 4;
-/// The number of files that are kept open for the writer.
+/// The maximum number of unused files that are kept open for the writer.
 const FREE_FILES_MAX: usize = 2;
-/// Up to one spare file is kept for each sealed file, because a log grows again by what a trim has freed. While files
-/// are filled within [`BUSY_WITHIN`], at least this many are kept.
+/// Up to one spare file is kept for each sealed file, because a log grows again by what a trim has freed. On a busy log
+/// server, which has filled a file within the last [`BUSY_WITHIN`], that limit is at least this number.
 const BUSY_SPARE_FILES: usize = 8;
 const BUSY_WITHIN: Duration = Duration::from_secs(2);
 
 /// Work for the task.
 pub(crate) enum FileTask {
-    /// Flush the database, then finish with this file.
+    /// Flush the database, then rename, reuse or delete this file.
     Flush(Retired),
     /// Prepare the next file.
     Make(BoxFuture<'static, Result<WalFile, WalError>>),
@@ -47,7 +52,7 @@ pub(crate) struct Files {
     pub disk: Arc<dyn Disk>,
     pub retained: Arc<Retained>,
     pub free: Arc<Mutex<Vec<WalFile>>>,
-    /// The directory of the journal.
+    /// The directory of the write-ahead log.
     pub directory: PathBuf,
     pub free_space: FreeSpace,
     pub wal: WalOptions,
@@ -104,7 +109,7 @@ impl Files {
         }
     }
 
-    /// The number of files that fit on the disk.
+    /// The number of further files that fit into the free space of the disk; [`COPY_FILES_MIN`] if that is unknown.
     fn room(&self) -> u64 {
         let free = (self.free_space)(&self.directory);
         free.map_or(COPY_FILES_MIN, |free| free / self.wal.file_bytes)
@@ -112,12 +117,13 @@ impl Files {
 
     fn retire_full(&self, room: u64, retired: &mut Vec<Retired>) {
         let sealing = Sealing::of(&self.wal, ROOM_FILES_MIN <= room);
-        // Not those that fill up meanwhile, so that the flush is not postponed forever.
+        // Retire only the files that are full now. Otherwise a busy writer could postpone the flush forever.
         let count = self.retained.unsealed.lock().full.len();
         for _ in 0..count {
             match self.retained.retire(sealing) {
                 Ok(file) => retired.extend(file),
-                // The next task tries again. The writer stops if too many files remain.
+                // The next `FileTask` causes another try. If too many full files remain, the writer retires one itself,
+                // and stops if that fails too.
                 Err(error) => {
                     return tracing::error!(%error, "cannot move a write-ahead log file to the database");
                 }
@@ -125,8 +131,8 @@ impl Files {
         }
     }
 
-    /// Empties the sealed files with few records, until it has copied the size of a file. Returns whether more are
-    /// left.
+    /// Empties the sealed files that have few records left, and adds them to `retired`. Stops after copying as many
+    /// bytes as one file holds. Returns true if it stopped there and more such files are left.
     fn empty_sparse(&self, room: u64, retired: &mut Vec<Retired>) -> bool {
         let bytes_max = match room {
             ..COPY_FILES_MIN => 0,
@@ -139,7 +145,8 @@ impl Files {
                 return true;
             }
             if 0 < bytes {
-                // Few records can be spread over the whole file, so each file counts as nearly empty at least.
+                // Even a few records can be spread over the whole file, so each file counts as at least
+                // `1 / FEW_DIVISOR` of its size.
                 copied += bytes.max(self.wal.file_bytes / FEW_DIVISOR);
             }
             match self.retained.empty(file) {
@@ -156,7 +163,7 @@ impl Files {
     async fn flush(&self, retired: Vec<Retired>) {
         if let Err(error) = self.db.flush().await {
             self.metrics.flush_failures.increment(1);
-            // The journal files are kept, and the next start finds them.
+            // The files of the write-ahead log are kept, and the next start finds them.
             return tracing::error!(%error, "cannot flush the log database");
         }
         self.metrics.flushes.increment(1);
@@ -202,7 +209,7 @@ impl Files {
     }
 }
 
-/// Removes the items after the first `count`.
+/// Removes and returns the items after the first `count`.
 fn excess<T>(items: &Mutex<Vec<T>>, count: usize) -> Vec<T> {
     let mut items = items.lock();
     let kept = items.len().min(count);

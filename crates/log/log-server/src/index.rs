@@ -1,8 +1,10 @@
-//! Describes where records are in journal files, and encodes that for the database.
+//! The index of the write-ahead log: where records are in its files, and how the database stores that.
 //!
-//! A [`Run`] has the position of each record, in about four bytes. Those of sealed files stay on disk until a reader
-//! needs them. An [`Extent`] summarizes a run, and stays in memory. Each value is a checksum over its key and its
-//! content (4), followed by numbers of variable length.
+//! A [`Run`] lists the positions of consecutive records of one segment in one file, in about four bytes per record. The
+//! runs of sealed files stay in the database until a reader needs them. An [`Extent`] summarizes a run, and stays in
+//! memory.
+//!
+//! The value of each row is a checksum (4 bytes) over its key and its content, followed by the content as varints.
 
 use std::ops::Range;
 
@@ -12,7 +14,8 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use crate::keys::{Key, read_record};
 
-/// A reader decodes a whole row to find its first record.
+/// The maximum number of records in one row of the index. Rows must be short, because a reader decodes a whole row to
+/// find one record.
 pub(crate) const ROW_RECORDS_MAX: usize = 1024;
 
 /// A segment of a log.
@@ -26,11 +29,11 @@ pub(crate) struct Run {
     pub first: Lsn,
     /// The commit position that was stored with the last record.
     pub committed: Lsn,
-    /// The bytes of the value of each record, in ascending order.
+    /// For each record, the byte range of its value in the file, in ascending order.
     pub values: Vec<Range<u64>>,
 }
 
-/// Where the value of one record is.
+/// The file and the byte range that contain the value of one record.
 #[derive(Debug, Clone)]
 pub(crate) struct Location {
     pub segment: SegmentId,
@@ -89,8 +92,9 @@ impl Run {
         }
     }
 
-    /// The rows of [`Key::Run`]: file, commit position, and for each record the distance from the previous one and its
-    /// size.
+    /// Encodes the run as rows of [`Key::Run`], each with at most [`ROW_RECORDS_MAX`] records. A row contains the file
+    /// number and the commit position. For each record, it then has the distance from the end of the previous record,
+    /// and the size.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (Key, Vec<u8>)> {
         let mut end = self.first;
         self.values.chunks(ROW_RECORDS_MAX).map(move |values| {
@@ -142,7 +146,7 @@ impl Location {
         self.bytes.end - self.bytes.start
     }
 
-    /// Decodes the value that was read from here; `None` if it is damaged.
+    /// Decodes and verifies the `value` that was read from this location; `None` if it is damaged.
     pub(crate) fn record(&self, value: &[u8]) -> Option<Record> {
         Some(read_record(self.segment.0, self.segment.1, self.lsn, value)?.0)
     }
@@ -159,7 +163,8 @@ impl Stretch {
         self.records.end.0.saturating_sub(self.records.start.0)
     }
 
-    /// The parts that lie outside of all `covered` ranges, which are sorted by their start.
+    /// Returns the parts of this stretch that lie outside all `covered` ranges. The ranges must be sorted by their
+    /// start.
     pub(crate) fn without(&self, covered: impl IntoIterator<Item = Range<Lsn>>) -> Vec<Self> {
         let (segment, Range { mut start, end }) = (self.segment, self.records.clone());
         let mut parts = Vec::new();

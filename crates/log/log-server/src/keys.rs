@@ -8,8 +8,8 @@ use abide_log::{LogChain, PublishedChain, Record, StorageId};
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::{BufMut, Bytes};
 
-/// Versions of the disk format. Directories with another version are rejected. A directory has the first one until a
-/// file is sealed, so that earlier versions can open it.
+/// The first version of the disk format. A directory keeps it until a file is sealed, so that earlier versions can open
+/// the directory. It then changes to [`FORMAT_SEALED`]. Directories with any other version are rejected.
 pub(crate) const FORMAT_PLAIN: u32 = 1;
 pub(crate) const FORMAT_SEALED: u32 = 2;
 
@@ -24,7 +24,7 @@ const KEY_BYTES_MAX: usize = 20;
 pub(crate) enum Key {
     /// `1` → storage id (8), format (4).
     Storage = 1,
-    /// `2` → number of the last journal frame whose records are in the database or in sealed files (8).
+    /// `2` → number of the last WAL frame whose records are in the database or in sealed files (8).
     Applied = 2,
     /// `3 partition(2)` → promised epoch (8).
     Promised(PartitionId) = 3,
@@ -40,8 +40,9 @@ pub(crate) enum Key {
     Chain(PartitionId) = 7,
     /// `8 file(4)` → the extents of a sealed file, see [`crate::index`].
     Sealed(u32) = 8,
-    /// `6 partition(2) epoch(8) lsn(8) 0` → where the records up to this one are in a sealed file, see
-    /// [`crate::index`]. It is among the records, so that one scan finds both, and one trim deletes both.
+    /// `6 partition(2) epoch(8) lsn(8) 0` → the positions in a sealed file of a run of records that ends with `lsn`,
+    /// see [`crate::index`]. These keys sort among those of [`Key::Record`], so that one scan finds both kinds, and one
+    /// trim deletes both.
     Run(PartitionId, Epoch, Lsn),
 }
 

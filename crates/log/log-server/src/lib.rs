@@ -1,11 +1,10 @@
 //! Stores log replicas and fences former leaders.
 //!
-//! All logs of a node share one journal and one writer thread, which combines all waiting requests
-//! into one write and one disk sync. [`abide_log::ReplicaLog`] decides about each request, and this
-//! crate makes the decision durable before it replies. Recent records stay in memory for followers
-//! and slow replicas. Start at [`LogServer::open`]. [`LogService`] connects the server to the
-//! network. [`Platform`] contains the disk and the threads, which the simulation replaces.
-//! [`Scrubber`] finds damaged records and restores them from other replicas.
+//! All logs of a node share one write-ahead log and one writer thread, which combines all waiting requests into one
+//! write and one disk sync. [`abide_log::ReplicaLog`] decides about each request, and this crate makes the decision
+//! durable before it replies. Recent records stay in memory for followers and slow replicas. Start at
+//! [`LogServer::open`]. [`LogService`] connects the server to the network. [`Platform`] contains the disk and the
+//! threads, which the simulation replaces. [`Scrubber`] finds damaged records and restores them from other replicas.
 //!
 //! A failed write or sync ends the process, because the content of the disk is then unknown.
 

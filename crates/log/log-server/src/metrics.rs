@@ -55,7 +55,7 @@ impl Metrics {
         }
     }
 
-    /// Records one group commit, which is one durable write to the journal.
+    /// Records one group commit, which is one durable write to the write-ahead log.
     pub(crate) fn committed(&self, took: Duration, bytes: usize, records: usize) {
         self.commit.record(took);
         self.commits.increment(1);

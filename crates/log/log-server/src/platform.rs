@@ -15,7 +15,7 @@ use rocksdb::WriteBatch;
 /// The surroundings of a log server.
 #[derive(Clone)]
 pub struct Platform {
-    /// Stores the journal and the database.
+    /// Stores the write-ahead log and the database.
     pub disk: Arc<dyn Disk>,
     /// Runs the server's tasks.
     pub threads: Arc<dyn Threads>,
@@ -26,7 +26,7 @@ pub struct Platform {
 /// Why the database cannot be used.
 pub type DatabaseError = Box<dyn Error + Send + Sync>;
 
-/// The file operations of the journal, and the database.
+/// The file operations that the write-ahead log needs, and the way to open the database.
 pub trait Disk: Send + Sync + 'static {
     /// Creates a directory and its parents. Succeeds if it exists.
     fn create_directory(&self, directory: &Path) -> io::Result<()>;
@@ -89,8 +89,8 @@ pub trait DiskFile: Send + Sync {
     fn sync(&mut self) -> BoxFuture<'_, io::Result<()>>;
 }
 
-/// An ordered database without a log of its own: a crash loses everything that was written after
-/// some point since the last [`Self::flush`].
+/// An ordered database without a write-ahead log of its own. A crash keeps all writes before the last [`Self::flush`].
+/// Of the later writes, it loses all from some point on.
 pub trait Database: Send + Sync + 'static {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, DatabaseError>;
@@ -115,7 +115,7 @@ pub trait Database: Send + Sync + 'static {
         0
     }
 
-    /// Compacts all files into as few as possible. Blocks.
+    /// Compacts the database into as few files as possible. Blocks.
     fn compact(&self);
 }
 

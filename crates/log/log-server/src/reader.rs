@@ -1,4 +1,4 @@
-//! Reads the state and the records of logs from the database and the journal. Start at [`Reader::read`].
+//! Reads the state and the records of logs from the database and the write-ahead log. Start at [`Reader::read`].
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -13,10 +13,10 @@ use crate::keys::{Key, kind, read_chain, read_number, read_record};
 use crate::platform::{Database, DatabaseError};
 use crate::retained::Retained;
 
-/// The records of one reply, whatever size a request allows.
+/// The maximum number of records in one reply, whatever size the request allows.
 const RECORDS_MAX: usize = 16 << 10;
 
-/// The read side. Shared between threads.
+/// Reads the database and the files of the write-ahead log. Shared between threads.
 #[derive(Clone)]
 pub(crate) struct Reader {
     db: Arc<dyn Database>,
@@ -46,7 +46,7 @@ impl Reader {
         Self { db, retained }
     }
 
-    /// The approximate size of some records of a log in the journal.
+    /// The approximate size of the `records` of `log` that are in files of the write-ahead log.
     pub(crate) fn wal_bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
         self.retained.bytes(log, records)
     }
@@ -56,18 +56,19 @@ impl Reader {
         self.db.property(name)
     }
 
-    /// Compacts all files into as few as possible.
+    /// Compacts the database into as few files as possible. Blocks.
     pub(crate) fn compact(&self) {
         self.db.compact();
     }
 
-    /// The approximate size in files of the records of a log between two positions, including trimmed ones.
+    /// The approximate space that the `records` of `log` take in the files of the database. It includes trimmed records
+    /// that no compaction has removed yet.
     pub(crate) fn file_bytes(&self, log: PartitionId, records: Range<(Epoch, Lsn)>) -> u64 {
         let key = |(epoch, lsn)| Key::Record(log, epoch, lsn).encode();
         self.db.file_bytes(key(records.start).as_ref(), key(records.end).as_ref())
     }
 
-    /// The same for a range of records in each of the segments.
+    /// The approximate space that `records` take in the files of the database, summed over the `segments` of `log`.
     pub(crate) fn segment_bytes(&self, log: PartitionId, segments: &[Epoch], records: &Range<Lsn>) -> u64 {
         let bytes = |epoch: &Epoch| self.file_bytes(log, (*epoch, records.start)..(*epoch, records.end));
         segments.iter().map(bytes).sum()
@@ -132,7 +133,8 @@ impl Reader {
         let runs = unsealed.of_segment((partition, epoch));
         let in_memory = runs.map(|run| (run.end().previous(), run.committed)).max();
         drop(unsealed);
-        // The database has only earlier frames.
+        // Files that are not sealed have the latest frames, so the database matters only if they have no record of the
+        // segment.
         let last = match in_memory {
             Some(last) => Some(last),
             None => self.last_row((partition, epoch))?,
@@ -148,8 +150,9 @@ impl Reader {
         Ok(StoredSegment { base, tail, committed })
     }
 
-    /// The last record of a segment that the database knows, and its commit position. A damaged row still counts as
-    /// stored, because it was acknowledged.
+    /// Returns the LSN of the last record of a segment that the database stores or indexes, and the commit position
+    /// stored with it. Returns `None` if there is no such record. A damaged row still counts as stored, because its
+    /// record was acknowledged.
     fn last_row(&self, segment: SegmentId) -> Result<Option<(Lsn, Lsn)>, DatabaseError> {
         let end = Key::Record(segment.0, segment.1, Lsn(u64::MAX)).encode();
         let Some((key, value)) = self.db.last_until(end.as_ref())? else {
@@ -167,13 +170,14 @@ impl Reader {
         Ok(Some((lsn, committed.unwrap_or(Lsn::ZERO))))
     }
 
-    /// Reads the first of the `wanted` records of a segment: at least one, and no more after their size reaches
-    /// `bytes_max`. The intact records before a damaged one are returned first.
+    /// Reads records of a segment from the beginning of `wanted`, until their size reaches `bytes_max`. The result ends
+    /// before a damaged record. It is [`DiskRead::Corrupt`] only if the first record cannot be read.
     pub(crate) fn read(&self, segment: SegmentId, wanted: Range<Lsn>, bytes_max: usize) -> DiskRead {
         let from = wanted.start;
         let mut found = Selection::new(wanted.clone(), bytes_max);
         let _pinned = self.retained.pin();
-        // Memory is first, because a run leaves it after it has reached the database.
+        // Look in memory before the database. A run leaves memory only after it has reached the database, so this order
+        // cannot miss a run that is moving.
         let unsealed = self.retained.unsealed.lock();
         if let Some(run) = unsealed.of_segment(segment).find(|run| run.contains(from)) {
             found.add_run(run);
@@ -200,8 +204,8 @@ impl Reader {
         if records.is_empty() { DiskRead::Corrupt(from) } else { DiskRead::Records(records) }
     }
 
-    /// Looks up records by their keys. This finds restored ones whose file is not sealed, or next to which a scan
-    /// fails.
+    /// Looks up records in the database one at a time, by their keys. This finds restored records that [`Self::read`]
+    /// misses otherwise: their file is not sealed yet, or a scan fails on a nearby row.
     fn read_restored(&self, segment: SegmentId, mut found: Selection) -> Vec<Record> {
         while !found.is_full()
             && let Some(record) = self.retained.row(segment, found.wanted.start)
@@ -213,14 +217,14 @@ impl Reader {
     }
 }
 
-/// The consecutive records of one reply: first those from the database, then those to read from the journal.
+/// The consecutive records of one reply: first those from the database, then those to read from the write-ahead log.
 struct Selection {
-    /// Those that are still missing.
+    /// The requested records that are not selected yet.
     wanted: Range<Lsn>,
     bytes_left: u64,
     records: Vec<Record>,
     locations: Vec<Location>,
-    /// The rows that were passed in search of the index.
+    /// The number of rows of later records that the scan has skipped in search of the index row with the next record.
     skipped: usize,
 }
 
@@ -234,7 +238,8 @@ impl Selection {
         self.wanted.is_empty() || self.bytes_left == 0 || RECORDS_MAX <= count
     }
 
-    /// Returns `None` if the row is damaged or does not continue the selection.
+    /// Adds the records that a row of the database contains or indexes. Returns `None` if the scan must stop, because
+    /// the row is damaged or does not continue the selection.
     fn add_row(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         let next = self.wanted.start;
         match Key::decode(key)? {
@@ -243,7 +248,8 @@ impl Selection {
                 self.count(record.weight() as u64);
                 self.records.push(record);
             }
-            // A later record of the same file was restored. The index with the wanted one follows.
+            // This row is a later record of the same file, which a repair has restored. The index row with the wanted
+            // record follows it, because an index row has the key of its last record.
             Key::Record(..) if self.locations.is_empty() && self.skipped < ROW_RECORDS_MAX => {
                 self.skipped += 1;
             }

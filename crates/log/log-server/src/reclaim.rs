@@ -1,7 +1,8 @@
 //! Frees the disk space of trimmed records in the database.
 //!
-//! A trim only marks records as deleted. RocksDB removes them in a compaction, which it starts only after further
-//! writes. The [`Reclaimer`] starts one when half of the files are garbage, so it never writes more than it frees.
+//! A trim only marks records as deleted. RocksDB removes this *garbage* in a compaction, which it starts only after
+//! further writes. The [`Reclaimer`] starts one when more than half of the bytes in the database's files are garbage.
+//! The compaction then never writes more than it frees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -19,7 +20,7 @@ pub(crate) struct Reclaimer {
     pub views: Views,
     pub directory: PathBuf,
     pub free_space: FreeSpace,
-    /// Less garbage is not worth a compaction.
+    /// A compaction starts only if the garbage exceeds this size.
     pub garbage_bytes_min: u64,
 }
 
@@ -46,7 +47,7 @@ impl Reclaimer {
         }
     }
 
-    /// The size of the trimmed records of a log in the files.
+    /// The approximate size of the trimmed records of a log that are still in the files of the database.
     fn garbage_bytes(&self, log: PartitionId) -> u64 {
         let Some(view) = self.views.get(log) else {
             return 0;
@@ -61,7 +62,7 @@ impl Reclaimer {
     fn is_worthwhile(&self, garbage: u64) -> bool {
         let total = self.reader.property("rocksdb.live-sst-files-size");
         let live = total.unwrap_or(0).saturating_sub(garbage);
-        // The old files are deleted after the new ones are written.
+        // A compaction needs free space, because it deletes the old files only after it has written the new ones.
         let fits = || (self.free_space)(&self.directory).is_ok_and(|free| live < free / 2);
         self.garbage_bytes_min.max(live) < garbage && fits()
     }

@@ -1,4 +1,5 @@
-//! The sizes of the records of one log that were stored since the start, in little memory.
+//! Tracks the approximate sizes of the records that one log has stored since the log server started. To save memory,
+//! consecutive small records share one entry.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -6,10 +7,11 @@ use std::ops::Range;
 use abide_log::Record;
 use abide_types::Lsn;
 
-/// Smaller records are counted together.
+/// A group takes further records until it reaches this size.
 const GROUP_BYTES: u64 = 64 << 10;
 
-/// Groups of records in the order in which they were stored: the last position and the size of each.
+/// Groups of records in the order in which they were stored: for each group, the LSN of its last record and its total
+/// size.
 #[derive(Default)]
 pub(crate) struct RecordSizes(VecDeque<(Lsn, u64)>);
 

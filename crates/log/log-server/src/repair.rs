@@ -24,12 +24,12 @@ pub(crate) const READ_BYTES: usize = 1 << 20;
 /// The pause after each MiB that a repair reads, which limits it to 32 MiB a second.
 const PAUSE_PER_READ: Duration = Duration::from_millis(31);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// The damaged stretches that are remembered. A later check finds the others again.
+/// The maximum number of damaged stretches that are remembered. A later check finds the others again.
 const STRETCHES_MAX: usize = 4096;
 /// After this many records that no replica can return, the rest of a stretch waits for the next attempt.
 const LOST_RECORDS_MAX: usize = 64;
 
-/// The damaged records of a log server, and their sources.
+/// Remembers the damaged records of a log server, and fetches intact copies of them.
 pub(crate) struct Repair {
     server: Arc<LogServer>,
     client: Arc<LogClient>,
@@ -39,7 +39,7 @@ pub(crate) struct Repair {
     silent: BTreeSet<NodeId>,
 }
 
-/// What the replicas have at the beginning of a stretch.
+/// The result of asking the replicas for the first records of a damaged stretch.
 enum Fetched {
     /// Intact records, and the commit position of their segment.
     Records(Vec<Record>, Lsn),
@@ -66,7 +66,8 @@ impl Repair {
         self.damaged.iter().any(|it| it.segment == segment && it.records.contains(&lsn))
     }
 
-    /// Adds the `found` records that are needed and really cannot be read. Returns whether there are any.
+    /// Verifies the suspected damage in `found`, and remembers the records that are still needed and really cannot be
+    /// read. Returns true if there are any such records.
     pub(crate) async fn add(&mut self, mut found: Vec<Stretch>) -> bool {
         Stretch::merge(&mut found);
         let confirmed = self.confirm(found).await;
@@ -93,7 +94,8 @@ impl Repair {
         self.server.damage.set_damaged(&self.damaged);
     }
 
-    /// The part of a stretch that a reader can ask for. The chain excludes records that were never committed.
+    /// Returns the part of a stretch that a reader can still ask for; `None` if there is none. This excludes trimmed
+    /// records, and records outside the segment's range in the chain, which were never committed.
     pub(crate) fn needed(&self, stretch: &Stretch) -> Option<Stretch> {
         let (segment, records) = (self.segment(stretch.segment)?, &stretch.records);
         let (trimmed, _) = self.server.views.get(stretch.segment.0)?.lock().stored_from();
@@ -113,8 +115,8 @@ impl Repair {
         self.server.blocking(read).await
     }
 
-    /// Removes the records at the beginning of each stretch that can be read. They were moved to the database during
-    /// the check, or restored earlier, or their file has returned.
+    /// Reads each stretch again, and returns the needed part from its first unreadable record on. A record may have
+    /// become readable: it was moved to the database during the check, or restored earlier, or its file has returned.
     async fn confirm(&self, stretches: Vec<Stretch>) -> Vec<Stretch> {
         let mut confirmed = Vec::new();
         for mut stretch in stretches {
@@ -122,7 +124,7 @@ impl Repair {
                 && let Some((count, bytes)) = self.read_locally(&needed).await
             {
                 if count == 0 {
-                    // A trim during the read also makes it fail.
+                    // A trim during the read also makes the read fail, so check again that the records are needed.
                     confirmed.extend(self.needed(&needed));
                     break;
                 }
@@ -133,7 +135,8 @@ impl Repair {
         confirmed
     }
 
-    /// Returns whether any record was restored. Adds the others to the damaged ones.
+    /// Restores the records of `stretch` from intact copies, and adds those that it cannot restore to `damaged`.
+    /// Returns true if any record was restored.
     async fn restore_stretch(&mut self, mut stretch: Stretch) -> bool {
         let (segment, first) = (stretch.segment, stretch.records.start);
         let (mut restored, mut lost) = (0, 0);
@@ -169,7 +172,8 @@ impl Repair {
         0 < restored
     }
 
-    /// Asks the memory of this log server, which can still have recent records, and then the other replicas.
+    /// Looks for intact copies of the first records of `stretch`. Asks the memory of this log server first, which can
+    /// still have recent records, and then the other replicas.
     async fn fetch(&mut self, stretch: &Stretch) -> Fetched {
         let request = ReadRequest {
             partition: stretch.segment.0,
@@ -201,7 +205,8 @@ impl Repair {
         fetched
     }
 
-    /// Reads from another node, or without one from the memory of this node.
+    /// Reads from the log server of `node`, or from this log server's memory if `node` is `None`. Returns `None` if the
+    /// call fails, or if the records are not in memory.
     async fn ask(&mut self, node: Option<NodeId>, request: ReadRequest) -> Option<ReadOutcome> {
         let Some(node) = node else {
             return Some(self.server.read_cached(&request)?.outcome);
@@ -214,7 +219,7 @@ impl Repair {
         Some(reply.ok()?.outcome)
     }
 
-    /// Returns whether the records were written.
+    /// Writes restored records to the database. Returns true if the write succeeded.
     async fn store(&self, segment: SegmentId, records: Vec<Record>, committed: Lsn) -> bool {
         let bytes = weight(&records);
         let write = move |it: &LogServer| it.reader.retained.restore(segment, &records, committed);

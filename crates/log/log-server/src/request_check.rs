@@ -1,5 +1,5 @@
-//! Rejects requests that no leader can have sent, because their effect is permanent: after a promise
-//! of the highest epoch, no leader could write the log again. Start at [`RequestCheck`].
+//! Rejects requests that no correct leader can have sent, because their effect would be permanent. For example, after a
+//! promise of the highest possible epoch, no leader could write the log again. Start at [`RequestCheck`].
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -10,8 +10,8 @@ use abide_types::{Epoch, Lsn, PartitionId};
 /// Returns the latest epoch of a partition that this node knows from the metadata.
 pub type GrantedEpoch = Arc<dyn Fn(PartitionId) -> Epoch + Send + Sync>;
 
-/// How far an epoch may be ahead of the latest one that this node knows. This node may learn late
-/// about grants, also about those that skip many epochs.
+/// How far an epoch may be ahead of the latest one that this node knows. The margin is large, because this node may
+/// learn of a new epoch late, and a new epoch can skip many numbers.
 const EPOCHS_AHEAD_MAX: u64 = 1 << 50;
 /// No log reaches this position: a million records a second would take 36,000 years.
 const LSN_MAX: Lsn = Lsn(1 << 60);

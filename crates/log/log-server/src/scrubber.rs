@@ -19,13 +19,14 @@ use crate::server::LogServer;
 use crate::span::Span;
 use crate::wal::FrameCheck;
 
-/// The rate of a check. It reads 100 GiB in seven hours.
+/// The rate at which the scrubber reads. At this rate, a check of 100 GiB takes seven hours.
 const BYTES_PER_SECOND: u64 = 4 << 20;
-/// A smaller read counts as this much, so that a check makes at most 64 reads a second.
+/// For the rate limit, each read counts as at least this size. A check at the normal rate thus makes at most 64 reads a
+/// second.
 const READ_BYTES_MIN: u64 = 64 << 10;
 /// The pause between two checks of all records.
 const CHECK_PAUSE: Duration = Duration::from_secs(60);
-/// The time between two looks at the sizes of the files, and before the first check.
+/// The time between two calls of [`Scrubber::look`], and before the first check of all records.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks the records of one log server, and restores the damaged ones.
@@ -48,7 +49,7 @@ impl Scrubber {
         }
     }
 
-    /// Works until it is dropped.
+    /// Checks and repairs records until the future is dropped.
     pub async fn run(mut self) -> Infallible {
         let mut next_check = self.next_look;
         loop {
@@ -103,7 +104,8 @@ impl Scrubber {
         }
     }
 
-    /// The files whose size differs from the last look. A new file is compared with the usual size.
+    /// Returns the files whose size has changed since the last look, including those that have disappeared. A file that
+    /// is seen for the first time is compared with the configured file size.
     async fn resized_files(&mut self) -> BTreeSet<u32> {
         let mut files = self.sealed_files();
         files.extend(self.current_file());
@@ -152,7 +154,8 @@ impl Scrubber {
         }
     }
 
-    /// Whether a start could read the file that is being written. The check ends early when the writer leaves the file.
+    /// Checks the frames of the file that is being written. Returns false if one is damaged, so that a restart would
+    /// fail. Returns true without finishing if the writer leaves the file during the check.
     async fn has_intact_frames(&self, file: u32, speed: ReadSpeed) -> bool {
         let begin = move |server: &LogServer| {
             let retained = &server.reader.retained;
@@ -204,7 +207,7 @@ impl Scrubber {
         Some(self.server.reader.retained.unsealed.lock().last_frame?.0)
     }
 
-    /// The records in journal files, with the number of their file.
+    /// The records in files of the write-ahead log, with the number of their file.
     fn in_files(&self) -> Vec<(u32, Stretch)> {
         let retained = &self.server.reader.retained;
         let stretch = |segment: SegmentId, records| Stretch { segment, records };
@@ -219,7 +222,7 @@ impl Scrubber {
         found
     }
 
-    /// The records that are in no journal file.
+    /// The stored records that are in no file of the write-ahead log, and must therefore be in the database.
     fn in_database(&self) -> Vec<Stretch> {
         let mut stored = Vec::new();
         for log in self.server.partitions() {
@@ -240,7 +243,7 @@ impl Scrubber {
         stored.iter().flat_map(rest).collect()
     }
 
-    /// Waits as long as a read of `bytes` may take.
+    /// Counts a read of `bytes` in the metrics, and sleeps long enough to keep the scrubber at the rate of `speed`.
     async fn pay(&self, bytes: u64, speed: ReadSpeed) {
         self.server.metrics.checked_bytes.increment(bytes);
         let rate = match speed {

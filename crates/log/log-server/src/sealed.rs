@@ -1,8 +1,8 @@
-//! The sealed files: full journal files whose index is in the database.
+//! The sealed files: full files of the write-ahead log whose index is in the database.
 //!
-//! A start neither opens nor reads them, so damage in one affects only the readers of its records. They get another
-//! extension, because earlier versions reuse or delete the journal files that the database has applied. Start at
-//! [`SealedFiles::open`].
+//! Sealed files are neither opened nor read at startup, so damage in one affects only the readers of its records. They
+//! are renamed to `.sealed`, because earlier versions reuse or delete each `.journal` file that the database has
+//! applied. Start at [`SealedFiles::open`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -36,7 +36,8 @@ enum Health {
     Intact,
     /// Some records cannot be read, so the file stays until they are trimmed or restored.
     Damaged,
-    /// Damaged, but the database may have received all damaged records from other replicas.
+    /// The file is damaged, but a repair may have written intact copies of all its damaged records to the database.
+    /// Emptying the file is worth another try.
     Restored,
 }
 
@@ -45,12 +46,12 @@ pub(crate) struct OpenedFiles {
     pub sealed: SealedFiles,
     /// Files that were sealed and are no longer needed.
     pub spare: Vec<PathBuf>,
-    /// A number above those of all these files.
+    /// A file number above those of all sealed and spare files.
     pub file_next: u32,
 }
 
 impl SealedFiles {
-    /// Reads the extents of each sealed file.
+    /// Reads from the database which files are sealed, and the extents of each.
     pub(crate) fn stored(db: &dyn Database) -> Result<BTreeMap<u32, Vec<Extent>>, DatabaseError> {
         let mut found = Ok(BTreeMap::new());
         db.scan(&[kind::SEALED], &[kind::SEALED + 1], &mut |key, value| {
@@ -66,7 +67,8 @@ impl SealedFiles {
         found
     }
 
-    /// Compares the `stored` files with those in `directory`, and completes renames that a crash has interrupted.
+    /// Compares the sealed files that the database lists (`stored`) with the files in `directory`. Completes renames
+    /// that a crash has interrupted. A `.sealed` file that the database does not list becomes a spare file.
     pub(crate) fn open(
         disk: &dyn Disk,
         directory: &Path,
@@ -103,7 +105,7 @@ impl SealedFiles {
         self.insert(file, extents);
     }
 
-    /// Gives a file its extension. Call it when its index is durable.
+    /// Renames a file to the extension `.sealed`. Call it only when the file's index is durable.
     pub(crate) fn rename(&mut self, disk: &dyn Disk, file: u32) -> io::Result<()> {
         let path = self.path(file);
         if let Some(sealed) = self.files.get_mut(&file) {
@@ -120,7 +122,7 @@ impl SealedFiles {
         path
     }
 
-    /// The path of any file of the journal.
+    /// The current path of a file of the write-ahead log, whether it is sealed or not.
     pub(crate) fn path(&self, file: u32) -> PathBuf {
         let path = wal::path_of(&self.directory, file);
         if self.files.get(&file).is_some_and(|it| it.is_renamed) { path.with_extension(EXTENSION) } else { path }
@@ -139,7 +141,8 @@ impl SealedFiles {
         self.files.entry(file).and_modify(|it| it.health = Health::Damaged);
     }
 
-    /// Lets [`Self::sparse`] return the damaged files, because some records were restored.
+    /// Makes [`Self::sparse`] return the damaged files again. Call it after a repair, which may have restored all their
+    /// damaged records.
     pub(crate) fn retry_damaged(&mut self) {
         for file in self.files.values_mut().filter(|it| it.health == Health::Damaged) {
             file.health = Health::Restored;
@@ -155,8 +158,12 @@ impl SealedFiles {
         self.files.iter().map(|(file, sealed)| (*file, &sealed.extents[..]))
     }
 
-    /// The files with at most `bytes_max` of records that are not `trimmed`, and restored ones, as that size and the
-    /// file. The emptiest is first.
+    /// Returns the files that should be emptied, as pairs of live bytes and file number, the emptiest first. The *live
+    /// bytes* are the size of a file's records that are not trimmed. Also forgets the extents that are completely
+    /// trimmed.
+    ///
+    /// A file without live bytes is always returned, and an intact file if it has at most `bytes_max` of them. A
+    /// damaged file with live bytes is returned only after a repair, and only if `bytes_max` is not zero.
     pub(crate) fn sparse(&mut self, trimmed: &BTreeMap<PartitionId, Lsn>, bytes_max: u64) -> Vec<(u64, u32)> {
         let mut found = Vec::new();
         for (file, sealed) in &mut self.files {
@@ -179,7 +186,7 @@ impl SealedFiles {
         found
     }
 
-    /// The approximate size of some records of a log.
+    /// The approximate size of the `records` of `log` that are in sealed files.
     pub(crate) fn bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
         let of_log = |file: &SealedFile| -> u64 {
             let start = file.extents.partition_point(|it| it.segment.0 < log);

@@ -39,9 +39,10 @@ pub struct LogServerOptions {
     pub batch_bytes_max: usize,
     /// Maximum size of requests that wait for the disk. Further appends are rejected.
     pub queue_bytes_max: usize,
-    /// Minimum free disk space. Below it, only records that may use this reserve are stored.
+    /// The size of the *reserve* of free disk space. With less free space, only appends that may use the reserve are
+    /// stored.
     pub free_bytes_min: u64,
-    /// Size of a journal file.
+    /// Size of a file of the write-ahead log.
     pub wal_file_bytes: u64,
     /// Called once after a failed write or sync. It must end the process.
     pub fatal: Arc<dyn Fn(&StoreError) + Send + Sync>,
@@ -94,11 +95,11 @@ impl LogServerOptions {
 /// Overall state of a log server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogServerStatus {
-    /// Identity of its directory.
+    /// The storage ID of the log server's directory.
     pub storage: StorageId,
     /// Whether appends are rejected because the disk is nearly full.
     pub is_full: bool,
-    /// Number of logs with data on this server.
+    /// The number of logs that this server knows. See [`LogServer::partitions`].
     pub logs: usize,
 }
 
@@ -128,7 +129,8 @@ impl LogServer {
         block_on(Self::start(directory, options))
     }
 
-    /// As [`Self::open`]. Waits only where the disk of [`LogServerOptions::platform`] does.
+    /// The asynchronous form of [`Self::open`]. It yields only where the disk of [`LogServerOptions::platform`] does.
+    /// The disk of the operating system blocks instead.
     pub async fn start(directory: &Path, options: LogServerOptions) -> Result<Arc<Self>, StoreError> {
         let metrics = Arc::new(Metrics::new());
         let store_options = options.store();
@@ -191,13 +193,15 @@ impl LogServer {
         self.storage
     }
 
-    /// Writes the journal in the format of `Feature::SaltedWal` from now on.
+    /// Salts the checksums of the write-ahead log from now on, as `Feature::SaltedWal` allows. Earlier versions cannot
+    /// read salted files.
     pub fn salt_wal(&self) {
         self.wal.is_salted.store(true, Ordering::Relaxed);
     }
 
-    /// Keeps records in journal files from now on, as `Feature::SealedWal` allows. Until then, those of each full
-    /// file are copied to the database. Earlier versions reject the directory after the first file is sealed.
+    /// Seals full files of the write-ahead log from now on, as `Feature::SealedWalFiles` allows. Until then, the
+    /// records of each full file are copied to the database. Earlier versions reject the directory after the first file
+    /// is sealed.
     pub fn seal_wal(&self) {
         self.wal.allow_sealing();
     }
@@ -207,7 +211,7 @@ impl LogServer {
         LogServerStatus { storage: self.storage, is_full: self.is_full(), logs: self.views.partitions().len() }
     }
 
-    /// Whether only the reserve of the disk was free at the last check.
+    /// Whether the free disk space was below [`LogServerOptions::free_bytes_min`] at the last check.
     pub fn is_full(&self) -> bool {
         self.space.is_full()
     }
@@ -220,7 +224,8 @@ impl LogServer {
     /// Whether the followers on this node may apply records.
     ///
     /// A follower must apply deletions to free its disk, but the records before them can add data. It therefore stops
-    /// when half of the reserve is used. It continues below that while the leaders accept only deletions.
+    /// when half of the reserve of free space is used. While the leaders accept only deletions, it may continue until
+    /// only the part of the reserve is left that must always stay free.
     pub fn has_room_to_apply(&self) -> bool {
         self.space.has_room_to_apply()
     }
@@ -266,12 +271,14 @@ impl LogServer {
         self.reader.compact();
     }
 
-    /// The logs with data on this server.
+    /// The logs that this server knows: those with data here, and those that were written or subscribed to since the
+    /// start.
     pub fn partitions(&self) -> Vec<PartitionId> {
         self.views.partitions()
     }
 
-    /// Processes an append of another node. The reply is sent through [`Self::answer_peers`].
+    /// Processes an append from another node. The reply is sent through the function that [`Self::answer_peers`] has
+    /// set.
     pub(crate) fn append_of(&self, from: NodeId, request: AppendRequest) {
         self.submit(request, ReplyTo::Peer(from));
     }
@@ -333,7 +340,7 @@ impl LogServer {
         result.await.ok()
     }
 
-    /// Makes the writer continue in another journal file if it still writes to `file`.
+    /// Makes the writer continue in another file of the write-ahead log if it still writes to `file`.
     pub(crate) fn leave_file(&self, file: u32) {
         // If the writer has stopped, the process is about to end.
         let _ = self.queue.push(Job::LeaveFile(file));
@@ -373,7 +380,8 @@ impl LogServer {
         }
     }
 
-    /// Processes a commit notice without the writer thread if it does not change the disk.
+    /// Processes a commit notice without the writer thread, if the notice changes nothing on disk. Returns false if the
+    /// writer must process it instead.
     fn note_commit(&self, request: &AppendRequest) -> bool {
         let Some(view) = self.views.get(request.partition) else {
             return false;
@@ -387,6 +395,8 @@ impl LogServer {
         noted
     }
 
+    /// Answers a read from memory. If the records are only on disk, the error contains the end of the range to read,
+    /// the tail, and the commit position.
     fn outcome(&self, request: &ReadRequest) -> Result<ReadOutcome, (Lsn, Lsn, Lsn)> {
         let Some(view) = self.views.get(request.partition) else {
             return Ok(ReadOutcome::Unknown);
@@ -457,7 +467,8 @@ impl LocalLog for LogServer {
         let (first, segments) = state.stored_from();
         let counted = state.sizes.bytes(&records);
         drop(state);
-        // Only the files know the size of records from before the start.
+        // `sizes` covers only the records that were stored since the start. The size of older records must be estimated
+        // from the files.
         let records = first.max(records.start).min(records.end)..records.end;
         let in_database = self.reader.segment_bytes(partition, &segments, &records);
         counted.max(in_database + self.reader.wal_bytes(partition, &records))

@@ -1,5 +1,5 @@
-//! Network service of the log: passes appends and calls to the log server, and replies to the
-//! sequencers.
+//! The network service of the log. It passes incoming appends and calls to the log server, and incoming replies to the
+//! sequencers of this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,8 @@ impl LogService {
         Arc::new(Self { client, server, check })
     }
 
-    /// Rejects epochs from now on that the metadata cannot have granted.
+    /// From now on, rejects requests whose epoch is so far ahead of `granted` that the metadata plane cannot have
+    /// granted it.
     pub fn check_epochs(&self, granted: GrantedEpoch) {
         self.check.compare_with(granted);
     }
@@ -134,7 +135,7 @@ impl LogService {
     }
 }
 
-/// Reads records, and waits up to `wait` for the first one.
+/// Reads records, and waits up to `wait` for the first one. Returns `None` if the process is shutting down.
 async fn read(server: Arc<LogServer>, request: ReadRequest, wait: Duration) -> Option<ReadReply> {
     let mut commits = server.subscribe(request.partition);
     let until = abide_clock::now() + wait;
@@ -145,7 +146,8 @@ async fn read(server: Arc<LogServer>, request: ReadRequest, wait: Duration) -> O
             None => server.clone().read(request).await?,
         };
         let nothing = matches!(&reply.outcome, ReadOutcome::Records { records, .. } if records.is_empty());
-        // Records of other segments do not help. The caller must check the chain.
+        // If records from `from` on are committed here but the reply is empty, they belong to another segment. Waiting
+        // would not help: the caller must check the chain.
         let hopeless = request.from < seen;
         if !nothing || hopeless {
             return Some(reply);

@@ -1,9 +1,9 @@
 //! Decides what may be written when the disk is nearly full.
 //!
-//! The last `min-free-space` bytes are a *reserve*. Ordinary records are rejected before they reach it. Deleting data
-//! takes space too, for a record and for a compaction, so these may use the reserve. A *floor* at its end stays free
-//! for the metadata and for the next journal file. With the defaults, the reserve is 512 MiB and the floor 64 MiB.
-//! Start at [`Space::admits`].
+//! The last `min-free-space` bytes of the disk are a *reserve*, which ordinary records may not use. Deleting data takes
+//! space too, for a record and for a compaction, so deletions may use the reserve. The last part of the reserve, the
+//! *floor*, always stays free for the metadata and for the next file of the write-ahead log. With the defaults, the
+//! reserve is 512 MiB and the floor 64 MiB. Start at [`Space::admits`].
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,8 @@ pub(crate) fn free_space() -> FreeSpace {
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_BYTES: u64 = 64 << 20;
-/// For this time after a record has used the reserve, the replicas on this node may use it to apply that record.
+/// For this time after a record was stored in the reserve, the replicas on this node may use the reserve too, to apply
+/// that record.
 const APPLY_WITHIN: Duration = Duration::from_secs(60);
 
 /// The free space of one disk.
@@ -37,7 +38,7 @@ pub(crate) struct Space {
     reserve: u64,
     floor: u64,
     is_full: AtomicBool,
-    /// Not held while the disk is queried.
+    /// The result of the last check of the disk. The lock is not held while the disk is queried.
     last: Mutex<LastCheck>,
 }
 
@@ -55,7 +56,8 @@ impl Space {
             directory,
             free,
             reserve,
-            // A full journal file needs room for its successor, and for its copy in the database.
+            // A full file of the write-ahead log needs room for its successor, and for the copy of its records in the
+            // database.
             floor: (reserve / 8).max((2 * file_bytes).min(reserve / 2)),
             is_full: AtomicBool::new(false),
             last: Mutex::default(),
@@ -74,7 +76,7 @@ impl Space {
         fits
     }
 
-    /// Counts written bytes.
+    /// Counts written bytes, so that the disk is checked again after [`CHECK_BYTES`].
     pub(crate) fn wrote(&self, bytes: usize) {
         self.last.lock().written_since += bytes as u64;
     }
@@ -95,7 +97,7 @@ impl Space {
         self.is_full()
     }
 
-    /// The bytes above the floor, according to a new check.
+    /// Checks the disk, and returns the free bytes above the floor; `u64::MAX` if the free space is unknown.
     pub(crate) fn room(&self) -> u64 {
         self.check().map_or(u64::MAX, |free| free.saturating_sub(self.floor))
     }
@@ -110,7 +112,7 @@ impl Space {
         if is_deleting { self.floor < last.free } else { self.reserve / 2 < last.free }
     }
 
-    /// Returns the free space, if it is known.
+    /// Queries the disk and updates `is_full`. Returns the free space, or `None` if the query fails.
     fn check(&self) -> Option<u64> {
         let free = (self.free)(&self.directory);
         let mut last = self.last.lock();

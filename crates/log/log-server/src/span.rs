@@ -1,4 +1,4 @@
-//! Combines the reads of records that are close to each other in a journal file.
+//! Combines the reads of records that are close to each other in a file of the write-ahead log.
 //!
 //! The records of all logs are interleaved, so one read for each small record would be slow. Start at [`Span::split`].
 
@@ -8,8 +8,9 @@ use abide_log::Record;
 
 use crate::index::Location;
 
-/// The size of one read, and the bytes between two records that it includes.
+/// The maximum size of one read, unless a single record is larger.
 const SPAN_BYTES_MAX: u64 = 1 << 20;
+/// Two records are read together only if at most this many bytes lie between them.
 const GAP_BYTES_MAX: u64 = 64 << 10;
 
 /// Records that are read together. Invariant: there is at least one, and they are in ascending order in one file.
@@ -50,7 +51,7 @@ impl<'a> Span<'a> {
         self.0
     }
 
-    /// Its first and its second half; `None` if it has one record.
+    /// Splits the span into two halves; `None` if it has only one record.
     pub(crate) fn halves(self) -> Option<[Self; 2]> {
         let (first, second) = self.0.split_at(self.0.len() / 2);
         (!first.is_empty()).then_some([Self(first), Self(second)])

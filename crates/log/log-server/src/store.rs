@@ -1,8 +1,8 @@
-//! Durable storage of a log server: a journal and a RocksDB database.
+//! Durable storage of a log server: a write-ahead log and a RocksDB database.
 //!
-//! A batch is durable when it is in the journal. Its records stay there (see [`crate::retained`]), and
-//! its other changes go to the database at once. A start replays the files that the database does
-//! not know yet. Start at [`Store::open`].
+//! A batch is durable when it is in the write-ahead log. Its records stay there (see [`crate::retained`]), and its
+//! other changes go to the database at once. At startup, the files that the database does not know yet are replayed.
+//! Start at [`Store::open`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,8 @@ use crate::sealed::{OpenedFiles, SealedFiles};
 use crate::space::FreeSpace;
 use crate::wal::{FullFile, Start, Wal, WalError, WalFile, WalOptions};
 
-/// The advice of each error that can mean damage. A node that does not start cannot know whether other copies exist.
+/// The advice in each error that can mean damage. The files must be kept, because a node that fails to start cannot
+/// know whether other copies of its records exist.
 const KEEP_FILES: &str = "keep the log directory, because it can have the only copy of its records; check the disk and \
                           the permissions, then follow 'Rebuild a corrupt directory' in docs/recovery.md";
 
@@ -41,7 +42,7 @@ pub enum StoreError {
         /// The cause, which names the file.
         source: DatabaseError,
     },
-    /// The journal failed to open, read or write.
+    /// The write-ahead log could not be opened, read or written.
     #[error("cannot use the write-ahead log; {KEEP_FILES}")]
     Wal(#[from] WalError),
     /// The stored data is invalid.
@@ -57,7 +58,7 @@ pub enum StoreError {
     Format {
         /// The directory.
         directory: PathBuf,
-        /// Its format.
+        /// The version of the directory's disk format.
         found: u32,
     },
     /// A thread cannot be started.
@@ -81,26 +82,28 @@ pub(crate) struct Opened {
     pub chains: BTreeMap<PartitionId, PublishedChain>,
 }
 
-/// The write side. Owned by the writer's task.
+/// Collects changes in a batch, and commits it to the write-ahead log. Owned by the writer's task.
 pub(crate) struct Store {
     directory: PathBuf,
     wal: Wal,
     retained: Arc<Retained>,
-    /// The next frame.
+    /// The uncommitted changes, which become the next frame of the write-ahead log.
     batch: WriteBatch,
     value: Vec<u8>,
     free: Arc<Mutex<Vec<WalFile>>>,
     asked_for_file: bool,
     metrics: Arc<Metrics>,
-    /// Dropped before the task that receives from it, which ends the task.
+    /// Sends work to the task `log-files`. Dropping the sender ends that task, so this field must precede
+    /// `_file_manager_task`.
     file_manager: UnboundedSender<FileTask>,
     /// Dropping it waits for the task, so that the database closes with the last reader.
     _file_manager_task: Box<dyn Join>,
 }
 
-/// Larger buffers are released after their commit.
+/// After the commit of a batch above this size, its buffers are released instead of reused.
 const BATCH_KEPT_BYTES_MAX: usize = 4 << 20;
-/// The full files that can wait for the task. Their positions are in memory, and a start reads them.
+/// The maximum number of full files that wait for the task `log-files`. The positions of their records take memory, and
+/// a restart must replay them.
 const FULL_FILES_MAX: usize = 8;
 
 impl Store {
@@ -113,7 +116,7 @@ impl Store {
         let (disk, failed) = (&platform.disk, |source| database_error(directory, source));
         let db = disk.open_database(&directory.join("db"), options.memory_bytes);
         let db = db.map_err(failed)?;
-        // Before any file is changed.
+        // Reject an unknown disk format before any file is changed.
         let identity = read_identity(&*db, directory)?;
         if let Some((_, FORMAT_SEALED)) = identity {
             options.wal.allow_sealing();
@@ -261,18 +264,19 @@ impl Store {
         self.manage(FileTask::Review);
     }
 
-    /// A handle to the task for files that does not keep it running.
+    /// Returns a sender for the task `log-files` that does not keep the task running.
     pub(crate) fn file_task(&self) -> WeakUnboundedSender<FileTask> {
         self.file_manager.downgrade()
     }
 
-    /// Notes damage in a journal file, if frames are still written to it.
+    /// Marks `file` as damaged if it is still the current file of the write-ahead log.
     pub(crate) fn mark_damaged(&mut self, file: u32) {
         let current = self.wal.current();
         current.is_damaged |= current.number() == file;
     }
 
-    /// Continues in another file if the current one is damaged. A start then does not need its frames.
+    /// Continues in another file if the current one is damaged. Once the damaged file is sealed or copied, a restart no
+    /// longer needs its frames.
     pub(crate) async fn leave_damaged_file(&mut self) -> Result<(), StoreError> {
         if self.wal.current().is_damaged { self.rotate(0).await } else { Ok(()) }
     }
@@ -286,7 +290,8 @@ impl Store {
         self.retain(full)
     }
 
-    /// Passes a full file to the task. If that is far behind, the writer does its work, which slows down the appends.
+    /// Passes a full file to the task `log-files`. If more than [`FULL_FILES_MAX`] files wait for that task, the writer
+    /// seals or copies the oldest one itself, which slows down the appends.
     fn retain(&self, full: FullFile) -> Result<(), StoreError> {
         let mut unsealed = self.retained.unsealed.lock();
         unsealed.full.push_back(full);
@@ -309,17 +314,17 @@ impl Store {
     }
 }
 
-/// What the database knows about the journal.
+/// Determines from the database where the replay of the write-ahead log begins, and which of its files must exist.
 fn start_of(db: &dyn Database, identity: Option<(StorageId, u32)>, files: &OpenedFiles) -> Result<Start, Problem> {
     let applied = db.get(Key::Applied.encode().as_ref())?;
     let applied = applied.as_deref().and_then(read_number).unwrap_or(0);
     let first_min = match identity {
         // The database learns about the frames of a file only after the next file has begun.
         Some((_, FORMAT_SEALED)) => applied + 1,
-        // The identity was written to the journal first.
+        // The storage ID was written to the write-ahead log before the database, so at least one file must exist.
         Some(_) => 1,
         None if files.spare.is_empty() => 0,
-        // An empty database knows no file, so all of them would be deleted as unused.
+        // There are sealed files, but the database is empty. It lists none of them, so all would be deleted as unused.
         None => {
             let at = "the index of the sealed files, which is missing";
             return Err(Problem::Damaged(at.to_owned()));
@@ -343,7 +348,7 @@ fn found_in(directory: &Path, problem: Problem) -> StoreError {
     }
 }
 
-/// The identity and the format of the directory, if the database has them.
+/// Reads the storage ID and the disk format of the directory; `None` if the database does not have them yet.
 fn read_identity(db: &dyn Database, directory: &Path) -> Result<Option<(StorageId, u32)>, StoreError> {
     let stored = db.get(Key::Storage.encode().as_ref());
     let Some(stored) = stored.map_err(|source| database_error(directory, source))? else {

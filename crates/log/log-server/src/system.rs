@@ -27,9 +27,9 @@ use crate::platform::{Database, DatabaseError, Disk, DiskFile, Entry, Join, Plat
 
 /// How long an operation waits for free file descriptors. Then it fails, which ends the process.
 const DESCRIPTORS_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause between two checks for them.
+/// The pause between two checks for free file descriptors.
 const DESCRIPTORS_INTERVAL: Duration = Duration::from_millis(50);
-/// The file descriptors that must be free.
+/// The number of file descriptors that must be free before an operation proceeds.
 const DESCRIPTORS_MIN: usize = 4;
 
 impl Platform {
@@ -52,7 +52,7 @@ impl Default for Platform {
 }
 
 /// Waits while the process or the machine has no file descriptors left. Such a shortage usually passes, but after a
-/// failed write neither the journal nor RocksDB can continue.
+/// failed write neither the write-ahead log nor RocksDB can continue.
 fn wait_for_descriptors() {
     let is_shortage = |error: &io::Error| matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE));
     for _ in 0..DESCRIPTORS_TIMEOUT.as_millis() / DESCRIPTORS_INTERVAL.as_millis() {
@@ -192,7 +192,8 @@ impl Database for SystemDatabase {
         wait_for_descriptors();
         let flush = || {
             self.db.flush()?;
-            // Journal files are reused next, and RocksDB may have left its files in the cache of the drive.
+            // Files of the write-ahead log are reused after this flush, but RocksDB may have left its own files in the
+            // cache of the drive.
             if durable_file::WRITES_NEED_SYNC {
                 File::open(self.db.path())?.sync_all()?;
             }
@@ -237,7 +238,8 @@ impl Database for SystemDatabase {
 
 fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     let mut options = Options::default();
-    // Two journal files fit into one memtable. The database therefore flushes when one is freed.
+    // With the default sizes, a memtable holds the records of two files of the write-ahead log. The database therefore
+    // flushes when such a file is freed, before the memtable is full.
     options.set_write_buffer_size(memory_bytes.max(4 << 20) / 2);
     options.set_max_write_buffer_number(3);
     options.set_compression_type(DBCompressionType::Lz4);
@@ -251,7 +253,7 @@ fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     options.set_level_zero_file_num_compaction_trigger(8);
     options.set_max_background_jobs(2);
     options.set_max_open_files(i32::try_from(open_files_max).unwrap_or(i32::MAX));
-    // Each shard of the cache of open files rounds its share of the limit up.
+    // Use few shards, because each shard of the cache of open files rounds its share of the limit up.
     options.set_table_cache_num_shard_bits(2);
     options.set_allow_concurrent_memtable_write(false);
     options.set_keep_log_file_num(2);
@@ -294,7 +296,8 @@ impl SystemThreads {
 
 impl Drop for SystemThreads {
     fn drop(&mut self) {
-        // The last reference can be dropped by a task or by a reader, which must not wait.
+        // Do not wait for the readers. The last reference can be dropped by an asynchronous task or by a reader itself,
+        // and neither may block.
         if let Some(readers) = self.readers.take() {
             readers.shutdown_background();
         }
@@ -335,7 +338,7 @@ impl Join for Thread {}
 
 impl Drop for Thread {
     fn drop(&mut self) {
-        // The last reference may be dropped by the thread itself.
+        // The last reference may be dropped by the thread itself, which cannot wait for its own end.
         let foreign = |thread: &JoinHandle<()>| thread.thread().id() != std::thread::current().id();
         if let Some(thread) = self.thread.take().filter(foreign)
             && thread.join().is_err()

@@ -1,5 +1,6 @@
-//! The positions of the records in the files that a start would replay: the current file, and full ones that wait for
-//! the task for files. Start at [`Unsealed::add`].
+//! The in-memory index of the files of the write-ahead log that are not sealed yet. These are the current file, and the
+//! full files that wait for the task `log-files`. A restart rebuilds this index by replaying them. Start at
+//! [`Unsealed::add`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,19 +9,20 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use crate::index::{Location, Run, SegmentId};
 use crate::wal::FullFile;
 
-/// The records that the database does not know.
+/// The positions of the records that the database neither stores nor indexes yet.
 #[derive(Default)]
 pub(crate) struct Unsealed {
-    /// By segment and file. Invariant: none is empty.
+    /// The positions of the records, by segment and file number. Invariant: no run is empty.
     runs: BTreeMap<(SegmentId, u32), Run>,
-    /// The oldest first.
+    /// The full files that wait to be sealed or copied, the oldest first.
     pub full: VecDeque<FullFile>,
-    /// The file with the last frame, and the end of that frame. `None` if the database knows that file.
+    /// The number of the file with the last frame, and the byte position at which that frame ends. `None` once that
+    /// file has been sealed or copied.
     pub last_frame: Option<(u32, u64)>,
 }
 
 impl Unsealed {
-    /// Adds the last record of its segment, which was stored with the commit position `committed`.
+    /// Adds a record at the end of its segment. `committed` is the commit position that was stored with it.
     pub(crate) fn add(&mut self, record: Location, committed: Lsn) {
         let empty =
             || Run { segment: record.segment, file: record.file, first: record.lsn, committed, values: Vec::new() };
@@ -43,7 +45,7 @@ impl Unsealed {
         });
     }
 
-    /// Forgets the oldest full file.
+    /// Removes and returns the oldest full file, and forgets the positions of its records.
     pub(crate) fn pop(&mut self) -> Option<FullFile> {
         let full = self.full.pop_front()?;
         self.runs.retain(|_, run| run.file != full.file.number());

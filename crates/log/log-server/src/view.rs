@@ -1,4 +1,5 @@
-//! The shared state of each log: its rules, its durable position, and its recent records.
+//! The in-memory state of each log, which the writer and the readers share. It consists of the log's [`ReplicaLog`],
+//! the positions that are on disk, and a cache of recent records.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::record_sizes::RecordSizes;
 pub(crate) struct Views(Arc<RwLock<BTreeMap<PartitionId, Arc<LogView>>>>);
 
 impl Views {
-    /// The logs and their chains as stored on disk.
+    /// Creates the views from the logs and the chains that were found on disk.
     pub(crate) fn new(
         logs: impl IntoIterator<Item = (PartitionId, ReplicaLog)>,
         chains: impl IntoIterator<Item = (PartitionId, PublishedChain)>,
@@ -47,7 +48,8 @@ impl Views {
         self.0.read().keys().copied().collect()
     }
 
-    /// Checks each log between two batches, when the disk has everything that the rules have admitted.
+    /// Checks the invariants of each log. Call it between two batches, when the disk has everything that [`ReplicaLog`]
+    /// has admitted.
     pub(crate) fn check_invariants(&self) {
         for (partition, view) in &*self.0.read() {
             let state = view.lock();
@@ -78,15 +80,17 @@ impl Views {
     }
 }
 
-/// One log. The writer thread changes it. Connection tasks and readers use it and record commit
-/// positions.
+/// The shared state of one log. The writer thread changes it. Connection tasks and readers read it, and also record
+/// commit positions in it.
 pub(crate) struct LogView {
     state: Mutex<ViewState>,
     readable: watch::Sender<Lsn>,
 }
 
-/// Invariant: `durable` is never ahead of the disk. `replica` already includes the batch that the
-/// writer is working on.
+/// The state of one log, under the lock of its [`LogView`].
+///
+/// Invariant: `durable`, the tail of each segment, is never ahead of the disk. In contrast, `replica` already includes
+/// the batch that the writer is working on.
 #[derive(Default)]
 pub(crate) struct ViewState {
     pub replica: ReplicaLog,
@@ -101,7 +105,7 @@ pub(crate) struct ViewState {
 /// Where requested records are stored.
 pub(crate) enum Lookup {
     Answer(ReadOutcome),
-    /// The disk contains `[from, end)`.
+    /// The records are no longer in memory. Read them from the disk, up to `end`.
     Disk {
         end: Lsn,
         tail: Lsn,
@@ -146,7 +150,8 @@ impl LogView {
         });
     }
 
-    /// As [`Self::announce`], for a new segment. After a recovery, it can begin before the end of the previous one.
+    /// Notifies the subscribers after a new segment was created. Unlike [`Self::announce`], this can lower the
+    /// position: after a recovery, the new segment can begin before the end of the previous one.
     pub(crate) fn announce_segment(&self) {
         let state = self.lock();
         self.readable.send_replace(state.readable());
@@ -160,8 +165,8 @@ impl ViewState {
         readable.unwrap_or(Lsn::ZERO).max(self.trimmed)
     }
 
-    /// Fences the log, see [`ReplicaLog::fence`]. The newest segment may be one that only the stored
-    /// chain contains.
+    /// Fences the log, see [`ReplicaLog::fence`]. The reply names the last epoch of the stored chain as `newest` if
+    /// that is higher than the epochs of the stored segments.
     pub(crate) fn fence(&mut self, request: &FenceRequest) -> FenceOutcome {
         let mut outcome = self.replica.fence(request.epoch, request.segment);
         if let FenceOutcome::Promised { newest, .. } = &mut outcome
@@ -204,7 +209,7 @@ impl ViewState {
         }
     }
 
-    /// The trim point on disk, and the segments on disk.
+    /// Returns the durable trim point, and the epochs of the segments that are on disk.
     pub(crate) fn stored_from(&self) -> (Lsn, Vec<Epoch>) {
         (self.trimmed, self.durable.keys().copied().collect())
     }
@@ -240,7 +245,8 @@ impl ViewState {
         self.durable.contains_key(&epoch) && self.replica.note_commit(epoch, base, committed)
     }
 
-    /// The end of the records on disk.
+    /// The tail of the segment of `epoch` on disk; `None` if the segment is not on disk. Trimmed records count as
+    /// stored.
     pub(crate) fn durable_tail(&self, epoch: Epoch) -> Option<Lsn> {
         self.durable.get(&epoch).map(|tail| self.trimmed.max(*tail))
     }

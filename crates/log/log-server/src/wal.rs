@@ -1,21 +1,20 @@
-//! The write-ahead journal of a log server, and the only place where requests wait for a disk sync.
+//! The write-ahead log (WAL) of a log server, and the only place where requests wait for a disk sync.
 //!
-//! Journal files have a fixed size, and get direct, synchronous writes. A frame contains the writes
-//! of one group commit and has a number. Start at [`Wal::append`].
+//! WAL files have a fixed size, and get direct, synchronous writes. Each write is a *frame*, which contains the changes
+//! of one group commit. Frames are numbered consecutively across files. Start at [`Wal::append`].
 //!
-//! The first write to a block forces the file system to commit its own journal with the sync: on
-//! ext4, 1.6–4 ms and 5.6 kB per commit instead of 0.2 ms and the size of the data. RocksDB's own log
-//! is disabled for that reason, and files are reused. In a new file, small frames overwrite zeros that
-//! were written ahead of them. Large frames do not, because the zeros would double their bytes.
+//! The first write to a block makes the sync slow, because the file system must commit its own metadata too. On ext4,
+//! that costs 1.6–4 ms and 5.6 kB per commit, instead of 0.2 ms and the size of the data. For that reason, RocksDB's
+//! own log is disabled, and files are reused. In a new file, a small frame also writes zeros ahead of itself, which the
+//! next frames overwrite. Large frames do not, because the zeros would double the bytes written.
 //!
 //! A reused file still contains old bytes, and clients choose some of them. Each use of a file
 //! therefore has a random salt, which is part of the checksum of each frame. Without it, bytes of a
 //! client could pass as a frame.
 //!
-//! A crash can tear only the last frame, because frames are written one at a time. The journal is
-//! therefore damaged if a valid frame follows an invalid one, if a file has the wrong size, or if
-//! the journal ends before the last frame in the database. The log server then refuses to start and
-//! names the file.
+//! A crash can tear only the last frame, because frames are written one at a time. The WAL is therefore damaged if a
+//! valid frame follows an invalid one. It is also damaged if a file has the wrong size, or if it ends before the last
+//! frame that the database knows. The log server then refuses to start and names the file.
 //!
 //! Frames are aligned to the sectors of the disk. A file that was copied from a disk with smaller
 //! sectors can be read but not continued, so the next frame begins another file.
@@ -32,7 +31,7 @@ use parking_lot::Mutex;
 pub(crate) use self::frame_check::FrameCheck;
 use crate::platform::{Disk, DiskFile, Platform};
 
-/// Why the journal cannot be read or written.
+/// Why the write-ahead log cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum WalError {
     /// An I/O error.
@@ -55,7 +54,7 @@ pub enum WalError {
     },
 }
 
-/// Options of a journal.
+/// Options of a write-ahead log.
 #[derive(Debug, Clone)]
 pub(crate) struct WalOptions {
     /// Size of the first file. Small, so that a new node starts quickly.
@@ -66,48 +65,52 @@ pub(crate) struct WalOptions {
     pub is_salted: Arc<AtomicBool>,
     /// Whether full files can be sealed from now on. Earlier versions cannot read sealed files.
     pub is_sealing: Arc<AtomicBool>,
-    /// Files of `file_bytes` that were sealed and are no longer needed. They are used before new ones are created.
+    /// Formerly sealed files of `file_bytes` whose records are no longer needed. They are reused before new files are
+    /// created.
     pub spare: Arc<Mutex<Vec<PathBuf>>>,
 }
 
-/// The extension of the files that a start examines.
+/// The extension of the files that are not sealed. Only these files are read at startup.
 pub(crate) const EXTENSION: &str = "journal";
 /// Size of a file's header. Frames follow it.
 const HEAD: usize = 4096;
 const HEAD_MAGIC: &[u8; 8] = b"ABIDEJR1";
 const SALTED_MAGIC: &[u8; 8] = b"ABIDEJR2";
-/// Magic (8), size (8), block (4), first frame (8), salt (4, only if salted), checksum (4).
+/// The used bytes of a file's header: magic (8), file size (8), block size (4), first frame (8), salt (4, only if
+/// salted), checksum (4).
 const HEAD_USED: usize = 36;
 const FRAME_MAGIC: u32 = 0x4652_4241;
-/// Magic (4), checksum (4), length (4), zero (4), number (8). The checksum covers salt, length, number, payload.
+/// The size of a frame's header: magic (4), checksum (4), length (4), zero (4), number (8). The checksum covers the
+/// salt, the length, the number and the payload.
 const FRAME_HEAD: usize = 24;
-/// The zeros that a frame writes ahead.
+/// How many zeros a small frame writes after itself when it reaches blocks that were never written.
 const FILL_BYTES: u64 = 1 << 20;
-/// No zeros are written while the mean of about [`MEAN_FRAMES`] recent frames has this size.
+/// No zeros are written ahead while the moving average of about [`MEAN_FRAMES`] recent frames is at least this size.
 const LARGE_FRAME_BYTES: u64 = 16 << 10;
 const MEAN_FRAMES: u64 = 64;
-/// The sizes of the sectors of disks.
+/// The smaller of the two supported sector sizes. A direct write must be a multiple of the disk's sector size.
 const SECTOR_MIN: usize = 512;
 const SECTOR_MAX: usize = 4096;
 /// Buffers of direct writes must be aligned to this.
 const MEMORY_ALIGNMENT: usize = 4096;
 
-/// A journal file that is open for writing.
+/// A WAL file that is open for writing.
 pub(crate) struct WalFile {
     number: u32,
     path: PathBuf,
     file: Box<dyn DiskFile>,
     bytes: u64,
-    /// The end of the blocks that were written in any use of the file.
+    /// The end of the blocks that have been written before, in this or an earlier use of the file. Writes beyond it are
+    /// slow.
     written: u64,
     /// Frames are aligned to this size.
     block: usize,
     salt: Salt,
-    /// A damaged file is not written again.
+    /// Whether damage was found in the file. The writer then leaves the file, and it is never reused.
     pub is_damaged: bool,
 }
 
-/// A file that the journal has left.
+/// A file that gets no more frames, because the WAL continues in another file.
 pub(crate) struct FullFile {
     pub file: WalFile,
     /// The number of the last frame before the next file.
@@ -117,7 +120,7 @@ pub(crate) struct FullFile {
 /// The random bytes of one use of a file; `None` in the format of earlier versions.
 type Salt = Option<[u8; 4]>;
 
-/// The journal of a log server. Owned by its writer thread.
+/// The write-ahead log of a log server. Owned by its writer thread.
 pub(crate) struct Wal {
     platform: Platform,
     directory: PathBuf,
@@ -137,25 +140,25 @@ pub(crate) struct Wal {
 /// A durable frame.
 pub(crate) struct Frame<'a> {
     pub number: u64,
-    /// The number of its file, and the position of the payload there.
+    /// The number of the file that contains the frame.
     pub file: u32,
     pub position: u64,
     pub payload: &'a [u8],
 }
 
-/// What the database knows about the journal.
+/// What the database knows about the WAL at startup.
 #[derive(Clone, Copy)]
 pub(crate) struct Start {
-    /// The last frame that needs no replay.
+    /// The number of the last frame whose changes the database has. Replay begins after it.
     pub applied: u64,
-    /// Lower numbers can belong to sealed files.
+    /// The lowest number for a new file. Lower numbers can belong to sealed files.
     pub file_min: u32,
-    /// A file must begin with this frame or a later one; 0 if the journal may be new. Without such a file, the journal
-    /// would end early and the log server would forget records that it has acknowledged.
+    /// The newest file must begin with this frame or a later one; 0 if the WAL may be new. Otherwise a file is missing,
+    /// and the log server would forget records that it has acknowledged.
     pub first_min: u64,
 }
 
-/// A journal that was opened, and its other files.
+/// A WAL that was opened, and the files other than its current one.
 pub(crate) struct OpenedWal {
     pub wal: Wal,
     /// Files that can be reused.
@@ -165,7 +168,7 @@ pub(crate) struct OpenedWal {
 }
 
 impl Wal {
-    /// Opens the journal in `directory` and passes all frames after `applied` to `replay`.
+    /// Opens the WAL in `directory` and passes all frames after `start.applied` to `replay`.
     pub(crate) async fn open<E: From<WalError>>(
         platform: &Platform,
         directory: &Path,
@@ -220,7 +223,7 @@ impl Wal {
         Ok(OpenedWal { wal, free, replayed })
     }
 
-    /// Begins an empty journal in one of the files.
+    /// Begins an empty WAL in one of the unused `files`, or in a new file if there are none.
     async fn begin(
         platform: &Platform,
         directory: &Path,
@@ -273,7 +276,8 @@ impl Wal {
         self.current.bytes / 2 < self.position
     }
 
-    /// Continues in `file`, or in a new one. Returns the previous file.
+    /// Continues the WAL in `file`, and returns the previous file. Creates a new file instead if `file` is `None`, has
+    /// been deleted, or is too small for a frame with `payload` bytes.
     pub(crate) async fn rotate(&mut self, file: Option<WalFile>, payload: usize) -> Result<FullFile, WalError> {
         let needed = HEAD as u64 + self.frame_bytes(payload);
         // Frames that are written to a deleted file would be lost at the next start.
@@ -294,7 +298,7 @@ impl Wal {
         Ok(FullFile { file: std::mem::replace(&mut self.current, file), last: self.next - 1 })
     }
 
-    /// Creates a file. The future is independent of the journal and can run on another thread.
+    /// Creates a file. The future is independent of the `Wal` and can run on another thread.
     pub(crate) fn make_file(&mut self, bytes: u64) -> impl Future<Output = Result<WalFile, WalError>> + Send + use<> {
         self.file_next += 1;
         let (disk, directory) = (self.platform.disk.clone(), self.directory.clone());
@@ -306,8 +310,7 @@ impl Wal {
         &self.options
     }
 
-    /// Writes a frame durably. After an error, the content of the disk is unknown and the journal must
-    /// not be used again.
+    /// Writes a frame durably. After an error, the content of the disk is unknown and the WAL must not be used again.
     pub(crate) async fn append<'a>(&mut self, payload: &'a [u8]) -> Result<Frame<'a>, WalError> {
         assert!(!self.is_full(payload.len()), "the writer must rotate first");
         let bytes = self.frame_bytes(payload.len());
@@ -355,7 +358,7 @@ impl WalOptions {
         self.is_sealing.load(Ordering::Relaxed)
     }
 
-    /// The salt of the next use of a file.
+    /// Draws the salt for the next use of a file; `None` while files are not salted.
     fn salt(&self, platform: &Platform) -> Salt {
         let is_salted = self.is_salted.load(Ordering::Relaxed);
         is_salted.then(|| ((platform.random)() as u32).to_le_bytes())
@@ -381,7 +384,7 @@ pub(crate) fn path_of(directory: &Path, number: u32) -> PathBuf {
     directory.join(format!("{number:08}.{EXTENSION}"))
 }
 
-/// The number of a file, if it has this extension.
+/// Returns the number in the name of a file; `None` unless the name is a number with this `extension`.
 pub(crate) fn number_of(path: &Path, extension: &str) -> Option<u32> {
     let (number, found) = path.file_name()?.to_str()?.split_once('.')?;
     number.parse().ok().filter(|_| found == extension)
@@ -422,8 +425,8 @@ impl WalFile {
         Ok(file)
     }
 
-    /// Finds the size of the disk's sectors, because it rejects smaller direct writes. Overwrites unused zeros of the
-    /// header.
+    /// Finds the sector size of the disk by trying a direct write of the smaller size, which a disk with larger sectors
+    /// rejects. The write overwrites unused zeros in the file's header.
     async fn probe_sector(&mut self) -> usize {
         let mut buffer = AlignedBuffer::default();
         let zeros = buffer.take_zeroed(SECTOR_MIN);
@@ -433,8 +436,8 @@ impl WalFile {
         }
     }
 
-    /// Starts to reuse the file with frame `first`. Frames left from its previous use have lower
-    /// numbers.
+    /// Writes the header for a new use of the file, which begins with frame `first`. Frames left from its previous use
+    /// have lower numbers.
     async fn begin(&mut self, first: u64, salt: Salt) -> Result<(), WalError> {
         self.salt = salt;
         let mut head = [0; HEAD_USED];
@@ -487,11 +490,11 @@ struct Found {
     bytes: u64,
     block: usize,
     salt: Salt,
-    /// The number of its first frame, or 0 if the file was never used.
+    /// The number of the file's first frame, or 0 if the file is unused.
     first: u64,
 }
 
-/// The end of the journal.
+/// The end of the WAL, as found by the replay.
 struct End {
     /// The index of the last file with frames.
     file: usize,
@@ -501,7 +504,7 @@ struct End {
     next: u64,
 }
 
-/// Passes the frames after `applied` to `replay`. Returns `None` if no file has a frame.
+/// Passes the frames after `applied` to `replay`, and returns the end of the WAL. Returns `None` if no file is in use.
 fn replay_all<E: From<WalError>>(
     disk: &dyn Disk,
     files: &[Found],
@@ -535,7 +538,8 @@ fn replay_all<E: From<WalError>>(
 }
 
 impl Found {
-    /// All files in `directory` by their first frame, and the number of the next file.
+    /// Returns the files in `directory` that are not sealed, sorted by their first frame, and the number for the next
+    /// file. Deletes files whose creation was interrupted.
     fn all(disk: &dyn Disk, directory: &Path) -> Result<(Vec<Self>, u32), WalError> {
         let mut files = Vec::new();
         let mut file_next = 1;
@@ -550,7 +554,8 @@ impl Found {
             }
         }
         files.sort_by_key(|found| found.first);
-        // An empty file that was replaced begins with the same frame as its successor. The successor must be the last.
+        // If the writer left a file without writing a frame, the header of its successor names the same first frame.
+        // The successor has the frames, and must be sorted after the empty file.
         for index in 1..files.len() {
             let (found, next) = (&files[index - 1], &files[index]);
             if found.first == next.first && found.has_frames(disk)? {
@@ -597,7 +602,8 @@ impl Found {
         Ok(Self { number, first: number_at(20), path, bytes, block, salt })
     }
 
-    /// Returns the frames from `next` on, the end position, and the number after the last frame.
+    /// Passes the file's frames from number `next` on to `replay`. Returns the byte position and the frame number that
+    /// follow its last frame.
     fn replay<E: From<WalError>>(
         &self,
         disk: &dyn Disk,

@@ -224,7 +224,7 @@ proptest! {
     // Each case syncs files, so there are fewer than elsewhere.
     #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases.isqrt() * 3))]
 
-    /// Damage anywhere is an error or cuts the journal short. It never changes a frame.
+    /// Damage anywhere is an error or cuts the write-ahead log short. It never changes a frame.
     #[test]
     fn a_damaged_file_yields_no_wrong_frame(sizes in prop::collection::vec(1usize..300, 1..4), at in 0u64..16 << 10, damage in prop::collection::vec(any::<u8>(), 1..40), is_salted: bool) {
         let directory = tempfile::tempdir().unwrap();

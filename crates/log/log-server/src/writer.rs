@@ -1,6 +1,6 @@
 //! The writer's task, which combines the waiting requests of all logs into one batch.
 //!
-//! It is a future, so that a thread can run it in production and a task in the simulation. Start at
+//! The writer is a future, so that a thread can run it in production and a task in the simulation. Start at
 //! [`Writer::run`].
 
 use std::collections::{BTreeMap, VecDeque};
@@ -31,7 +31,7 @@ pub(crate) enum Job {
     Fence(FenceRequest, Answer<FenceReply>),
     Trim(PartitionId, Lsn, Answer<Lsn>),
     StoreChain(PartitionId, Box<PublishedChain>, Answer<StorageId>),
-    /// Stops writing to the journal file with this number, because it is damaged.
+    /// Stops writing to the WAL file with this number, because it is damaged.
     LeaveFile(u32),
 }
 
@@ -52,7 +52,8 @@ pub(crate) struct Queue {
 
 #[derive(Default)]
 struct QueueState {
-    /// Fences and chains. They overtake all other requests, because a takeover waits for them.
+    /// Requests to fence a log or to store a chain. They overtake all other requests, because a takeover waits for
+    /// them.
     urgent: VecDeque<Job>,
     jobs: VecDeque<Job>,
     /// The size of `jobs`.
@@ -67,7 +68,8 @@ impl Queue {
         Self { state: Mutex::default(), bytes_max }
     }
 
-    /// Returns the job if the queue is full (appends only) or the writer has stopped.
+    /// Adds a job, and wakes the writer. A rejected job is returned with `true` if the queue is full, which affects
+    /// only appends, or with `false` if the queue is closed.
     pub(crate) fn push(&self, job: Job) -> Result<(), (Job, bool)> {
         let weight = job.weight();
         let mut state = self.state.lock();
@@ -170,13 +172,14 @@ pub(crate) struct Writer {
     pub space: Arc<Space>,
     pub limits: WriterLimits,
     pub peers: Arc<std::sync::OnceLock<PeerReplies>>,
-    /// The records in memory, oldest first.
+    /// The appends whose records are cached in memory, oldest first. Each entry has the log, the epoch, the LSN after
+    /// the last record, and the size of the records.
     pub recent: VecDeque<(Arc<LogView>, Epoch, Lsn, usize)>,
     pub recent_bytes: usize,
     pub metrics: Arc<Metrics>,
-    /// Names the logs that were trimmed to the task that frees their space.
+    /// Tells the task `log-reclaim` which logs were trimmed, so that it can free their space.
     pub reclaimer: UnboundedSender<PartitionId>,
-    /// Dropping it waits for that task, which ends with the sender.
+    /// Dropping this handle waits for the task `log-reclaim`, which ends when `reclaimer` is dropped.
     pub _reclaimer_task: Box<dyn Join>,
 }
 
@@ -249,7 +252,8 @@ impl Writer {
                 }
                 after.chains.push(reply);
             }
-            // The next file may not fit on a full disk. The next check of the file repeats the request.
+            // Ignore the request, because another file may not fit on a full disk. The scrubber repeats the request at
+            // its next check of the file.
             Job::LeaveFile(_) if self.space.is_full() => {}
             Job::LeaveFile(file) => self.store.mark_damaged(file),
         }
@@ -262,7 +266,7 @@ impl Writer {
         let (storage, is_full) = (self.storage, self.space.refresh());
         let answer = |outcome| AppendReply { partition, epoch, storage, is_full, outcome };
         if let Some(recovery) = missed(&view, request.recovery) {
-            // Until then, another takeover can still keep all records.
+            // Do not rewind before the recovery is published. Until then, another takeover can still keep all records.
             if request.published_recovery().is_none() {
                 let refused = AppendOutcome::Refused(Refusal::BaseConflict);
                 after.appends.push((reply, answer(refused)));
@@ -270,7 +274,7 @@ impl Writer {
             }
             self.rewind(partition, &view, recovery, after);
         }
-        // Also on a full disk, because it frees space.
+        // Apply the trim point even if the disk is full, because a trim frees space.
         let promised = view.lock().replica.promised();
         if promised <= epoch && Lsn::ZERO < request.trimmed {
             self.trim(partition, &view, request.trimmed, after);
@@ -308,7 +312,7 @@ impl Writer {
 
     /// Whether the disk is too full for an append.
     fn refuses_for_space(&self, request: &AppendRequest) -> bool {
-        // Something else may have filled the disk since spare files were last counted.
+        // Have the spare files deleted. Something else may have filled the disk since they were last counted.
         self.store.review_files();
         let bytes = self.store.pending_bytes() + request.weight();
         let refuses = !self.space.admits(request.reserve, bytes);
@@ -375,7 +379,7 @@ impl Writer {
             let mut state = view.lock();
             state.trimmed(trimmed, &dead);
             view.announce(state);
-            // That task ends only after this sender is dropped.
+            // The send cannot fail, because the task `log-reclaim` ends only after this sender is dropped.
             let _ = self.reclaimer.send(partition);
         }
         opened.iter().for_each(|view| view.announce_segment());
@@ -416,7 +420,8 @@ impl Writer {
     }
 }
 
-/// The recovery, if the log must be rewound to it.
+/// Returns `recovery` if this replica has missed it and must lower its trim point. See
+/// [`abide_log::ReplicaLog::has_missed`].
 fn missed(view: &LogView, recovery: Option<Salvaged>) -> Option<Salvaged> {
     recovery.filter(|recovery| view.lock().replica.has_missed(*recovery))
 }

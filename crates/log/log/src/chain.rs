@@ -34,15 +34,15 @@ impl fmt::Debug for StorageId {
 pub struct Member {
     /// The node that stores the replica.
     pub node: NodeId,
-    /// Identity of its storage. `None` if the replica has never answered: it receives records but
+    /// The storage ID of the replica's log server. `None` if the replica has never answered: it receives records but
     /// does not vote.
     pub storage: Option<StorageId>,
 }
 
 /// A range of a log that one node wrote under one epoch to one replica set.
 ///
-/// Invariant: `1 <= write_quorum <= members`, members are distinct, and `base <= end`. A closed segment
-/// holds committed records only and never changes.
+/// Invariant: `1 <= write_quorum <= members`, members are distinct, and `base < end`. A closed segment holds committed
+/// records only and never changes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Segment {
     epoch: Epoch,
@@ -55,20 +55,24 @@ pub struct Segment {
 /// A chain that the metadata plane has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishedChain {
-    /// Its version in the metadata plane. A recovery of the metadata can reuse versions, but not epochs.
+    /// The version of the chain in the metadata plane. After a recovery of the metadata, versions can repeat, but
+    /// epochs cannot.
     pub version: u64,
     /// The chain.
     pub chain: LogChain,
 }
 
 impl PublishedChain {
-    /// Whether this chain replaces `other`.
+    /// Whether this chain replaces `other`: it has a higher epoch, or the same epoch and a higher version.
     pub fn is_newer_than(&self, other: &Self) -> bool {
         other.order() < self.order()
     }
 
-    /// Whether the metadata plane has lost this chain, if it contains `chain` at `version` now. A recovery of the log
-    /// by an operator replaces this chain.
+    /// Whether the metadata plane has lost this chain, given that it now contains `chain` at `version`.
+    ///
+    /// This chain is lost if `chain` ends with a lower epoch, or is an earlier version whose last segment has other
+    /// voters. In the second case, a [`Salvage`] order in `chain` takes precedence, because an operator has decided to
+    /// recover the log.
     pub fn is_lost(&self, version: u64, chain: &LogChain) -> bool {
         match chain.epoch().cmp(&self.chain.epoch()) {
             Ordering::Less => true,
@@ -127,27 +131,27 @@ impl Segment {
         Ok(())
     }
 
-    /// The epoch that owns it.
+    /// The epoch of the leader that writes the segment.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Its first LSN.
+    /// The first LSN of the segment.
     pub fn base(&self) -> Lsn {
         self.base
     }
 
-    /// The LSN after its last record; `None` while it is open.
+    /// The LSN after the last record of the segment; `None` while the segment is open.
     pub fn end(&self) -> Option<Lsn> {
         self.end
     }
 
-    /// Its replicas.
+    /// The replicas of the segment, including those without a vote.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// The nodes of its replicas.
+    /// The nodes that store the replicas of the segment.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.members.iter().map(|member| member.node)
     }
@@ -157,7 +161,7 @@ impl Segment {
         self.write_quorum
     }
 
-    /// The recorded storage of a replica.
+    /// The storage ID that the segment records for `node`; `None` if the node is not a voter of the segment.
     pub fn storage(&self, node: NodeId) -> Option<StorageId> {
         self.members.iter().find(|member| member.node == node)?.storage
     }
@@ -180,15 +184,16 @@ pub struct Salvage {
     /// Voters that the takeover does not wait for, identified by their storage. The same node with
     /// a new disk is an ordinary replica. If the old disk returns, its records do not count.
     pub lost: Vec<(NodeId, StorageId)>,
-    /// A reachable partition store has applied all records below this LSN. If no reachable replica
-    /// has as many, the log restarts here, and the other stores are restored from that one.
+    /// A reachable partition store has applied all records below this LSN. If the logs of all reachable replicas end
+    /// before it, the log restarts here, and the other stores are restored from that store.
     pub floor: Lsn,
-    /// No reachable replica has the record `floor` of a closed segment. No store could apply the
-    /// later ones, so the log restarts there as well.
+    /// Whether the record at `floor` belongs to a closed segment, and no reachable replica has it. No store could then
+    /// apply the later records, so the log restarts at `floor` in this case too.
     pub has_gap: bool,
 }
 
-/// A takeover without a fence quorum. Records from `at` on may have been replaced.
+/// The mark that a *recovery*, a takeover without a fence quorum, leaves in the chain. Records from `at` on may have
+/// been replaced.
 ///
 /// A partition store that applied such records without this mark must be rebuilt (see the crate
 /// `processor`).
@@ -212,17 +217,17 @@ pub struct LogChain {
 }
 
 impl LogChain {
-    /// Its segments.
+    /// The segments, oldest first.
     pub fn segments(&self) -> &[Segment] {
         &self.segments
     }
 
-    /// The open segment.
+    /// The last segment, which is open; `None` if the log has never had a leader.
     pub fn last(&self) -> Option<&Segment> {
         self.segments.last()
     }
 
-    /// The pending order to proceed without lost replicas.
+    /// The operator's order to take the last segment over without its lost replicas; `None` if there is no such order.
     pub fn salvage(&self) -> Option<&Salvage> {
         let salvage = self.salvage.as_ref()?;
         (self.last()?.epoch == salvage.segment).then_some(salvage)
@@ -233,7 +238,7 @@ impl LogChain {
         &self.salvaged
     }
 
-    /// The chain with an order for its last segment; `None` if the order refers to an older
+    /// Returns a copy of the chain with the operator's order `salvage`; `None` if the order does not refer to the last
     /// segment.
     #[must_use]
     pub fn with_salvage(&self, salvage: Salvage) -> Option<Self> {
@@ -259,7 +264,7 @@ impl LogChain {
         self.segments.get(behind.checked_sub(1)?)
     }
 
-    /// The storage that the newest segment with `node` recorded for it.
+    /// The storage ID of `node` in the newest segment that records one for it; `None` if no segment does.
     pub fn known_storage(&self, node: NodeId) -> Option<StorageId> {
         let mut newest_first = self.segments.iter().rev();
         newest_first.find_map(|segment| segment.storage(node))
@@ -305,8 +310,8 @@ impl LogChain {
         chain
     }
 
-    /// The chain with these storages recorded in the open segment; `None` if `epoch` does not own
-    /// that segment or a node is not one of its replicas.
+    /// Returns a copy of the chain whose open segment records the storage IDs of `voters`, which gives them a vote.
+    /// Returns `None` if `epoch` does not own that segment, or if a node is not one of its replicas.
     #[must_use]
     pub fn enrolled(&self, epoch: Epoch, voters: &[(NodeId, StorageId)]) -> Option<Self> {
         let mut chain = self.clone();
@@ -332,8 +337,8 @@ impl LogChain {
         }
     }
 
-    /// Whether a candidate that fenced the last segment of `self` may also publish on top of
-    /// `newer`, because the two differ only in trimmed segments.
+    /// Whether `self` and `newer` have the same last segment, with the same voters. A candidate that has fenced this
+    /// segment may then publish on top of `newer`, even if older segments were trimmed in the meantime.
     pub fn same_end(&self, newer: &Self) -> bool {
         self.last() == newer.last()
     }

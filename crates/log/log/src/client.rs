@@ -76,8 +76,8 @@ impl LogTransport for Fabric {
 
 /// The log server of this node, called without serialization.
 pub trait LocalLog: Send + Sync + 'static {
-    /// Stores the records durably, then replies. Does not block the caller. A commit notice is
-    /// answered only if the epoch was fenced.
+    /// Stores the records durably, then replies. Does not block the caller. A commit notice gets no reply if it only
+    /// raises the commit position of a stored segment that is not fenced.
     fn append(&self, request: AppendRequest, reply: Answer<AppendReply>);
 
     /// Durably promises to reject older epochs, then replies.
@@ -95,12 +95,12 @@ pub trait LocalLog: Send + Sync + 'static {
     /// The state of a log.
     fn tail(&self, partition: PartitionId) -> TailReply;
 
-    /// The approximate size of records that are stored here; 0 if it is unknown.
+    /// The approximate size of a range of records on this log server; 0 if it is unknown.
     fn stored_bytes(&self, _partition: PartitionId, _records: Range<Lsn>) -> u64 {
         0
     }
 
-    /// Whether its disk is so full that it rejects ordinary records.
+    /// Whether the log server's disk is so full that it stores only records that may use its reserve of free space.
     fn is_full(&self) -> bool {
         false
     }
@@ -159,7 +159,7 @@ impl Callbacks {
 }
 
 impl LogClient {
-    /// The client of `node`, with its own log server if it has one.
+    /// Creates the client of `node`. `local` is the node's own log server, if it has one.
     pub fn new(node: NodeId, conduit: Arc<dyn LogTransport>, local: Option<Arc<dyn LocalLog>>) -> Arc<Self> {
         Arc::new(Self { node, conduit, local, callbacks: Arc::default(), attempted: Mutex::default() })
     }
@@ -203,7 +203,7 @@ impl LogClient {
         self.send_except(&[], sequencer, out);
     }
 
-    /// Like [`Self::send`], but the records for `delayed` wait.
+    /// Like [`Self::send`], but skips the replicas in `delayed`. Their records wait for a later call.
     pub(crate) fn send_except(
         &self,
         delayed: &[NodeId],
@@ -341,7 +341,7 @@ impl LogClient {
         decode_tail_reply(bytes).map_err(|source| CallError::Decode { node, source })
     }
 
-    /// Stores a copy of a log's chain on `node`. Returns its storage.
+    /// Stores a copy of a log's chain on `node`. Returns the storage ID of its log server.
     pub(crate) async fn store_chain(
         &self,
         node: NodeId,
@@ -398,7 +398,7 @@ fn is_same(a: &AppendRequest, b: &AppendRequest) -> bool {
 #[derive(Default)]
 pub struct Mailbox {
     replies: Mutex<Vec<(NodeId, AppendReply)>>,
-    /// See [`Self::mute`].
+    /// The replica whose acknowledgements do not wake the leader. See [`Self::mute`].
     muted: Mutex<Option<NodeId>>,
     arrived: Notify,
 }
@@ -427,18 +427,21 @@ impl Mailbox {
             _ => return,
         }
         drop(replies);
-        // Read after the reply is added: a leader that changes it looks for replies next.
+        // Read `muted` only after the reply is added. A leader that changes `muted` looks for replies next, so it
+        // either finds this reply or is notified.
         if !is_stored || *self.muted.lock() != Some(from) {
             self.arrived.notify_one();
         }
     }
 
-    /// Acknowledgements of `node` no longer end a wait in [`Self::take`]. They are returned with the next other reply.
+    /// Stops acknowledgements of `node` from ending a wait in [`Self::take`]. They are still buffered, and are returned
+    /// with the next reply that ends the wait. With `None`, every reply ends the wait again.
     pub(crate) fn mute(&self, node: Option<NodeId>) {
         *self.muted.lock() = node;
     }
 
-    /// Far above what a slow leader accumulates; limits the memory that a faulty peer can use.
+    /// The maximum number of buffered replies. It limits the memory that a faulty peer can use, and is far above what a
+    /// slow leader accumulates.
     const REPLIES_MAX: usize = 4096;
 
     /// Waits for replies and moves them to `out`. Cancel-safe.
@@ -460,6 +463,8 @@ impl Mailbox {
     }
 }
 
+/// Whether `new` can replace `old`: both acknowledge records of one segment on one disk, and `new` covers at least as
+/// many.
 fn supersedes(old: &AppendReply, new: &AppendReply) -> bool {
     let stored = |outcome| match outcome {
         AppendOutcome::Stored { tail } => Some(tail),

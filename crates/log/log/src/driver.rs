@@ -100,8 +100,8 @@ pub struct Taken {
     pub suffix: Vec<Record>,
     /// All records below are committed. The leader must apply them before it acts.
     pub tail: Lsn,
-    /// Receives the replies for the sequencer. After registering another callback, drain it once
-    /// more.
+    /// Receives the replies for the sequencer. A caller that registers another callback must drain this mailbox once
+    /// more afterwards, so that it misses no reply.
     pub mailbox: Arc<Mailbox>,
 }
 
@@ -127,7 +127,7 @@ pub enum TakeOverError {
         partition: PartitionId,
         /// The epoch.
         epoch: Epoch,
-        /// The missing response.
+        /// What the takeover was waiting for, such as "a fence quorum".
         wanted: &'static str,
     },
 }
@@ -137,10 +137,10 @@ pub enum TakeOverError {
 const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(400));
 /// Interval of checks for lost appends.
 const TICK: Duration = Duration::from_millis(50);
-/// How long a new segment waits for replicas without a recorded storage, so that they start as
-/// voters.
+/// How long the publication of a new segment waits for connected replicas whose storage ID is still unknown. If they
+/// reply within this time, they start as voters.
 const UNRECORDED_REPLICAS_WAIT: Duration = Duration::from_millis(50);
-/// Timeout for the copy of a chain that records a new voter.
+/// The timeout for storing a chain with new voters on a log server.
 const STORE_CHAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of one read of the suffix.
 const READ_BYTES: usize = 4 << 20;
@@ -259,8 +259,8 @@ impl Drive<'_> {
         }
     }
 
-    /// Loads the chain, with the segments that the log server of this node knows. For a log without
-    /// segments, all connected replicas are asked.
+    /// Loads the chain at the beginning of the takeover. Restores it if this node's log server has a copy that the
+    /// metadata plane has lost. If the loaded chain is empty, all connected replicas are asked for their copies too.
     async fn load_first(&self) -> (u64, LogChain) {
         let loaded = self.load().await;
         let is_new = loaded.1.segments().is_empty();
@@ -277,7 +277,8 @@ impl Drive<'_> {
         self.restore(loaded, known.newest).await
     }
 
-    /// Loads the chain again, because log servers know a later segment.
+    /// Loads the chain again, because the replies to the fence name a later segment. If the metadata plane has lost
+    /// that segment, restores the chain from the copies on those log servers.
     async fn reload(&self, takeover: &mut Takeover) -> Result<(), Refused> {
         let loaded = self.load().await;
         let known = self.ask_for_chain(&takeover.ahead()).await;
@@ -295,7 +296,8 @@ impl Drive<'_> {
         published::newest(client, request.partition, nodes, request.call_timeout).await
     }
 
-    /// Asks all replicas for a later chain. If the metadata has lost it, too few of the known voters may be left.
+    /// Asks all replicas for a later chain, after a fence has timed out. If the metadata plane has lost the latest
+    /// chain, the takeover is fencing an old segment, and too few of its voters may be left.
     async fn find_lost_chain(&self, takeover: &mut Takeover) -> Result<(), Refused> {
         let loaded = self.load().await;
         let members = loaded.1.last().into_iter().flat_map(Segment::nodes);
@@ -306,7 +308,8 @@ impl Drive<'_> {
         takeover.on_restored(version, chain)
     }
 
-    /// Publishes a chain again that the metadata plane has lost.
+    /// Publishes `known`, the copy from the log servers, if the metadata plane has lost it. Returns the version and the
+    /// chain that the metadata plane has afterwards.
     async fn restore(
         &self,
         (mut version, mut chain): (u64, LogChain),
@@ -371,7 +374,7 @@ impl Drive<'_> {
         Ok(())
     }
 
-    /// Fences the remaining voters, in case their tails prove that a record was never committed.
+    /// Fences the voters that have not replied yet, in case their tails prove that a record was never committed.
     async fn fence_silent(&self, takeover: &mut Takeover, nodes: Vec<NodeId>) -> Result<(), Refused> {
         let fence = takeover.fence_request();
         let mut calls = JoinSet::new();
@@ -462,8 +465,8 @@ impl Drive<'_> {
             match self.store.publish(partition, expected, &chain).await {
                 Ok(version) => break version,
                 Err(error) => {
-                    // The conflict may be caused by an earlier attempt of this call whose reply was
-                    // lost.
+                    // An earlier iteration may have published the chain although its reply was lost, which causes a
+                    // conflict now.
                     tracing::debug!(%partition, %error, "cannot publish the log chain");
                     let (version, now) = self.load().await;
                     if takeover.on_conflict(version, now)? {
@@ -510,7 +513,7 @@ fn has_unrecorded_replicas(sequencer: &Sequencer) -> bool {
 /// The result of promoting replicas to voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Promotion {
-    /// The chain records their storages: call [`Sequencer::on_enrolled`].
+    /// The chain records the storage IDs of the new voters: call [`Sequencer::on_enrolled`].
     Enrolled,
     /// The segment is no longer the last of the chain: step down.
     Deposed,
@@ -518,11 +521,11 @@ pub enum Promotion {
     Later,
 }
 
-/// Records the storages of replicas that [`Sequencer::enrollable`] returned. From then on, they count
-/// toward write and fence quorums.
+/// Makes the replicas that [`Sequencer::enrollable`] returned voters, by recording their storage IDs in the chain. From
+/// then on, they count toward write and fence quorums.
 ///
-/// All of them are recorded at once: if several disks were replaced, no write quorum may be able to
-/// store a chain that contains only some of the new ones.
+/// All replicas are promoted in one change, because a write quorum of voters must store the new chain. If several disks
+/// were replaced, a chain with only some of the new IDs may have too few voters for that.
 pub async fn promote_voters(
     client: &Arc<LogClient>,
     store: &dyn ChainStore,

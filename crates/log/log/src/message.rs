@@ -7,7 +7,8 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use crate::chain::{PublishedChain, Salvaged, StorageId};
 use crate::record::Record;
 
-/// Records of one epoch for one replica. Without records, it is a commit notice or a probe.
+/// Records of one epoch for one replica. An append without records is either a *commit notice*, which only announces
+/// the commit position, or a *probe*, which asks for a reply.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct AppendRequest {
     /// The log.
@@ -27,7 +28,7 @@ pub struct AppendRequest {
     /// Whether a log server with a full disk may store the records in its reserve of free space. See
     /// [`crate::Sequencer::lacks_space`].
     pub reserve: bool,
-    /// The last recovery of the log, which may be the takeover of this segment.
+    /// The last recovery of the log: a takeover without a fence quorum. It may be the takeover that began this segment.
     pub recovery: Option<Salvaged>,
     /// Contiguous from `first`, all written under `epoch`. Shared between the replicas.
     pub records: Arc<[Record]>,
@@ -39,7 +40,10 @@ impl AppendRequest {
         64 + self.records.iter().map(Record::weight).sum::<usize>()
     }
 
-    /// The recovery, if the chain contains it. A segment commits nothing before it is published.
+    /// Returns `recovery` if the request proves that the chain contains it, and `None` otherwise.
+    ///
+    /// A recovery by an earlier epoch is in the chain. A recovery by this epoch is known to be there once the segment
+    /// has committed a record, because nothing is committed before publication.
     pub fn published_recovery(&self) -> Option<Salvaged> {
         self.recovery.filter(|recovery| recovery.epoch < self.epoch || self.base < self.committed)
     }
@@ -52,9 +56,9 @@ pub struct AppendReply {
     pub partition: PartitionId,
     /// The epoch of the append.
     pub epoch: Epoch,
-    /// The storage that replies.
+    /// The storage ID of the log server that replies.
     pub storage: StorageId,
-    /// Whether its disk is full, so that it stores only records that may use the reserve.
+    /// Whether the log server's disk is full, so that it stores only records that may use its reserve of free space.
     pub is_full: bool,
     /// The result.
     pub outcome: AppendOutcome,
@@ -89,8 +93,8 @@ pub enum Refusal {
     DiskFull,
     /// The write queue is full.
     Overloaded,
-    /// The segment does not fit: two takeovers used the same epoch, or the log server has trimmed
-    /// records that an unpublished recovery would replace.
+    /// The append conflicts with what the log server has stored. Either two takeovers used the same epoch, or the log
+    /// server has trimmed records that an unpublished recovery would replace.
     BaseConflict,
     /// A record was corrupted in transit.
     Corrupt,
@@ -105,14 +109,14 @@ pub struct FenceRequest {
     pub epoch: Epoch,
     /// The epoch of the chain's last segment, which is fenced.
     pub segment: Epoch,
-    /// The last recovery in the chain.
+    /// The last recovery (a takeover without a fence quorum) that the chain records.
     pub recovery: Option<Salvaged>,
 }
 
 /// A log server's reply to a fence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FenceReply {
-    /// The storage that replies.
+    /// The storage ID of the log server that replies.
     pub storage: StorageId,
     /// The result.
     pub outcome: FenceOutcome,
@@ -123,19 +127,20 @@ pub struct FenceReply {
 pub enum FenceOutcome {
     /// The log server has durably promised to reject appends below the new epoch.
     Promised {
-        /// Tail in the fenced segment; `None` if no record of it was ever stored here.
+        /// The log server's tail in the fenced segment; `None` if the log server does not know the segment.
         tail: Option<Lsn>,
         /// All records below are known to be committed; [`Lsn::ZERO`] if none are.
         committed: Lsn,
         /// All records below were committed and deleted.
         trimmed: Lsn,
-        /// The highest epoch below the new one with a segment stored here, published or not, or the
-        /// epoch of the stored chain if it is higher.
+        /// The epoch of the newest segment that the log server knows. This is the highest epoch below the new one for
+        /// which it stores a segment, published or not. If its copy of the chain has a higher epoch, it is that epoch
+        /// instead.
         newest: Epoch,
     },
     /// The log server has promised a higher epoch.
     Refused {
-        /// That epoch.
+        /// The epoch that the log server has promised.
         promised: Epoch,
     },
 }
@@ -153,14 +158,14 @@ pub struct ReadRequest {
     /// must have fenced the segment. `None`: the log server returns the records that it knows to
     /// be committed.
     pub end: Option<Lsn>,
-    /// Size after which the reply ends. It contains at least one record if one exists.
+    /// The reply ends when its records reach this size. It contains at least one record if one exists.
     pub bytes_max: usize,
 }
 
 /// A log server's reply to a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadReply {
-    /// The storage that replies.
+    /// The storage ID of the log server that replies.
     pub storage: StorageId,
     /// The result.
     pub outcome: ReadOutcome,
@@ -185,23 +190,23 @@ pub enum ReadOutcome {
     },
     /// The checksum of a record does not match.
     Corrupt {
-        /// Its position.
+        /// The LSN of the corrupt record.
         lsn: Lsn,
     },
-    /// No record of the segment was ever stored here.
+    /// The log server does not know the segment.
     Unknown,
 }
 
 /// The state of one log on a log server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TailReply {
-    /// The storage that replies.
+    /// The storage ID of the log server that replies.
     pub storage: StorageId,
     /// The promised epoch.
     pub promised: Epoch,
     /// The trim point.
     pub trimmed: Lsn,
-    /// Its segments by epoch. Some of them may never have been published.
+    /// The segments that the log server stores, ordered by epoch. Some of them may never have been published.
     pub segments: Vec<SegmentStatus>,
     /// The newest chain that a leader has stored here.
     pub chain: Option<PublishedChain>,
@@ -212,7 +217,7 @@ pub struct TailReply {
 pub struct SegmentStatus {
     /// The segment's epoch.
     pub epoch: Epoch,
-    /// Its first LSN.
+    /// The first LSN of the segment.
     pub base: Lsn,
     /// The local tail.
     pub tail: Lsn,

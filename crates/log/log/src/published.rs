@@ -1,9 +1,9 @@
 //! Copies of the log chains on the log servers.
 //!
-//! If an operator recovers the metadata from one server, the last segments of a chain can be missing.
-//! A takeover would then fence an old segment and lose all records after it. Therefore a leader serves
-//! only after a write quorum of its segment has stored the published chain ([`store`]). The next fence
-//! quorum knows the missing segments, and the takeover restores the chain ([`newest`]).
+//! If an operator recovers the metadata from one server, the last segments of a chain can be missing. A takeover would
+//! then fence an old segment and lose all records after it. Therefore a leader serves only after a write quorum of its
+//! segment has stored the published chain ([`store`]). The replies to the next fence then reveal that segments are
+//! missing, and the takeover restores the chain from these copies ([`newest`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +44,8 @@ pub(crate) async fn store(
         };
         let counts = match answer {
             Ok(storage) => last.storage(node) == Some(storage),
-            // Earlier versions do not store chains.
+            // A log server of an earlier version refuses the call, because it does not store chains. It counts anyway
+            // if it is a voter.
             Err(CallError::Call { source: abide_rpc::CallError::Refused(_), .. }) => last.storage(node).is_some(),
             Err(error) => {
                 tracing::debug!(%partition, %node, %error, "cannot store the log chain on a replica");
@@ -61,13 +62,14 @@ pub(crate) async fn store(
 
 /// What log servers know about a chain.
 pub(crate) struct Known {
-    /// The newest chain.
+    /// The newest chain in their replies; `None` if no reply contains a chain.
     pub newest: Option<PublishedChain>,
-    /// Those that have not answered.
+    /// The log servers that have not answered.
     pub silent: Vec<NodeId>,
 }
 
-/// The newest chain that these log servers have stored.
+/// Asks the log servers on `nodes` for their copies of the chain. Returns the newest copy, and the nodes that have not
+/// answered.
 pub(crate) async fn newest(
     client: &Arc<LogClient>,
     partition: PartitionId,

@@ -1,4 +1,4 @@
-//! Quorum sizes and positions.
+//! Computes the size of a fence quorum, and the position up to which a write quorum has stored a log.
 
 use abide_types::Lsn;
 

@@ -24,9 +24,10 @@ pub struct LogReader {
     partition: PartitionId,
     chains: watch::Receiver<Arc<LogChain>>,
     commits: Option<watch::Receiver<Lsn>>,
-    /// Whether a node was removed from the cluster. Its disk will not return.
+    /// Tells whether a node was removed from the cluster, which means that its disk will not return.
     is_removed: Box<dyn Fn(NodeId) -> bool + Send + Sync>,
-    /// A record that no replica has returned, and since when. It outlives a read, because callers cancel reads often.
+    /// The record that all replicas lack, and when they first replied so. This is kept across reads, because callers
+    /// often cancel a read before [`LOST_AFTER`] has passed.
     missing: Option<(Lsn, Instant)>,
     /// The replica of the open segment to ask first.
     preferred: Option<NodeId>,
@@ -43,15 +44,15 @@ pub enum ReadError {
         /// The first record that can be read.
         first: Lsn,
     },
-    /// The disks with all copies of a committed record are lost. Its effect is in the partition stores that have
-    /// applied it, and the reader can continue at `next`.
+    /// The disks with all copies of a committed record are lost. Its effect remains only in the partition stores that
+    /// have applied it, and the reader can continue at `next`.
     #[error("all copies of record {lsn} of log {partition} are lost")]
     Lost {
         /// The log.
         partition: PartitionId,
         /// The record.
         lsn: Lsn,
-        /// The end of its segment.
+        /// The end of the segment that contained the record.
         next: Lsn,
     },
     /// No reachable replica has an intact copy.
@@ -74,12 +75,13 @@ pub enum ReadError {
 const REMOTE_WAIT: Duration = Duration::from_secs(5);
 /// Additional time allowed for one read.
 const READ_DEADLINE: Duration = Duration::from_secs(5);
-/// After this time without news, the local log server may be disconnected from the leader, so
-/// another one is asked.
+/// How long a reader waits for the local log server to receive new commits. After that, the log server may be
+/// disconnected from the leader, so the reader asks the other replicas.
 const SILENCE: Duration = Duration::from_secs(10);
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// A record of a closed segment is lost if all replicas reply that they lack it, this long after they did so first.
+/// A record of a closed segment counts as lost if all replicas reply that they lack it, and still do so after this
+/// time.
 const LOST_AFTER: Duration = Duration::from_secs(1);
 
 /// Committed records in their order.
@@ -87,8 +89,8 @@ const LOST_AFTER: Duration = Duration::from_secs(1);
 pub struct Found {
     /// The records.
     pub records: Vec<Record>,
-    /// Whether this node's log server lacks them. If the other replicas are lost, only a partition
-    /// store still has their effects.
+    /// Whether the records came from another node although this node has a log server. This node may then have no copy
+    /// of them. If the other replicas are lost, only a partition store still has their effects.
     pub borrowed: bool,
 }
 
@@ -108,8 +110,8 @@ impl LogReader {
         Self { client, partition, chains, commits, is_removed: Box::new(|_| false), missing: None, preferred: None }
     }
 
-    /// Does not wait for nodes that were removed from the cluster. Otherwise, records that only they had would never
-    /// count as lost.
+    /// Makes the reader skip the replicas of closed segments on nodes that were removed from the cluster. Otherwise,
+    /// records that only they had would never count as lost.
     #[must_use]
     pub fn without_removed(self, is_removed: impl Fn(NodeId) -> bool + Send + Sync + 'static) -> Self {
         let is_removed = Box::new(is_removed);
@@ -168,7 +170,7 @@ impl LogReader {
                 }
                 Fetched::Nothing if is_open => {}
                 Fetched::Failed if follows && !silent => silent = true,
-                // A closed segment has no other records than committed ones.
+                // All records of a closed segment are committed, so a record that no replica has is lost.
                 Fetched::Nothing if LOST_AFTER <= self.missing_for(from) => {
                     return Err(ReadError::Lost {
                         partition: self.partition,
@@ -186,9 +188,11 @@ impl LogReader {
         }
     }
 
-    /// Whether the local log server receives the records of an open segment. With a full disk, it rejects those that
-    /// the others can commit without it. The reader needs them anyway, because they can be the deletions that free the
-    /// disk.
+    /// Whether the local log server receives the records of an open segment, so that the reader can wait for them
+    /// there.
+    ///
+    /// A log server with a full disk rejects the records that the other replicas can commit without it. The reader must
+    /// then fetch them from another node, because they can be the deletions that free the disk.
     fn arrives_locally(&self, segment: &Segment) -> bool {
         let is_member = segment.nodes().any(|node| node == self.client.node());
         let is_alone = segment.members().len() == 1;
@@ -206,9 +210,9 @@ impl LogReader {
         ReadError::Trimmed { partition: self.partition, first }
     }
 
-    /// Reads committed records of the closed segments of `chain`: at least one, about `bytes_max`
-    /// in total, and none from `end` on. A new leader catches up with it before its own segment
-    /// begins. It does not wait for nodes that were removed; see [`Self::without_removed`].
+    /// Reads committed records of the closed segments of `chain`: at least one, about `bytes_max` in total, and none
+    /// from `end` on. A new leader uses this function to catch up to the base of its own segment. Nodes that were
+    /// removed from the cluster are skipped; see [`Self::without_removed`].
     pub async fn read_chain(
         client: &Arc<LogClient>,
         partition: PartitionId,
@@ -401,7 +405,8 @@ impl LogReader {
     }
 }
 
-/// Sorts the replicas of a segment: the local one first, the others in rotation.
+/// Orders the replicas of a segment for a read. The local one is first, and the others are rotated by `from` to spread
+/// the reads.
 fn order(client: &LogClient, mut nodes: Vec<NodeId>, from: Lsn) -> Vec<NodeId> {
     if !nodes.is_empty() {
         let turn = usize::try_from(from.0).unwrap_or(0) % nodes.len();
@@ -412,7 +417,7 @@ fn order(client: &LogClient, mut nodes: Vec<NodeId>, from: Lsn) -> Vec<NodeId> {
     nodes
 }
 
-/// Keeps the records that match the request. A peer may send others.
+/// Keeps the leading records that have the requested epoch and LSNs. A faulty peer may send others.
 fn matching(request: &ReadRequest, mut records: Vec<Record>) -> Vec<Record> {
     let expected = |(index, record): &(usize, &Record)| {
         let lsn = request.from.advance(*index as u64);

@@ -24,7 +24,7 @@ pub struct CorruptRecord {
     pub partition: PartitionId,
     /// The epoch of the record.
     pub epoch: Epoch,
-    /// Its position.
+    /// The LSN of the record.
     pub lsn: Lsn,
 }
 
@@ -56,12 +56,12 @@ impl Record {
         Self::new(partition, epoch, self.lsn, self.payload.clone())
     }
 
-    /// The epoch under which it was written.
+    /// The epoch under which the record was written.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Its position.
+    /// The position of the record in its log.
     pub fn lsn(&self) -> Lsn {
         self.lsn
     }

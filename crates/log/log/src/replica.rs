@@ -26,7 +26,7 @@ pub struct ReplicaLog {
 /// The stored range of one segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct StoredSegment {
-    /// Its first LSN.
+    /// The first LSN of the segment.
     pub base: Lsn,
     /// The next LSN to be stored.
     pub tail: Lsn,
@@ -37,7 +37,7 @@ pub struct StoredSegment {
 /// The decision about an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
-    /// Reply immediately; nothing changes.
+    /// Reject the append with this outcome. Nothing changes.
     Answer(AppendOutcome),
     /// Make the records durable, then acknowledge all records below `tail`.
     Store {
@@ -128,10 +128,15 @@ impl ReplicaLog {
         }
     }
 
-    /// Whether this replica was away during `recovery`, and has trimmed records that it replaced. The
-    /// replacements would count as stored here, so [`Self::rewind`] must precede any other request.
+    /// Whether this replica has missed `recovery`, and has trimmed records that the recovery replaced. A recovery is a
+    /// takeover without a fence quorum.
+    ///
+    /// Trimmed records count as stored, so the replica would acknowledge their replacements without storing them. For
+    /// example, it has trimmed below LSN 100, and the recovery writes new records from LSN 80 on. [`Self::rewind`] must
+    /// therefore precede any other request.
     pub fn has_missed(&self, recovery: Salvaged) -> bool {
-        // The segment of the promised epoch is never deleted.
+        // A trim never deletes the segment of the promised epoch. A replica that has stored the recovery's segment
+        // therefore still has it, or has promised a higher epoch.
         let has_joined = recovery.epoch < self.promised || self.segments.contains_key(&recovery.epoch);
         !has_joined && recovery.at < self.trimmed
     }
@@ -159,8 +164,8 @@ impl ReplicaLog {
         }
     }
 
-    /// Deletes all records below `trimmed`. Returns whether the state changed, and the deleted
-    /// segments: those that are empty and can no longer grow.
+    /// Deletes all records below `trimmed`. Returns whether the trim point has moved, and the epochs of the deleted
+    /// segments. A segment is deleted when it is empty and fenced, so that it can no longer grow.
     pub fn trim(&mut self, trimmed: Lsn) -> (bool, Vec<Epoch>) {
         if trimmed <= self.trimmed {
             return (false, Vec::new());

@@ -5,9 +5,10 @@
 //! voters. The leader's loop calls [`SegmentWriter::receive`], appends records, calls
 //! [`SegmentWriter::send`], and waits for [`SegmentWriter::changed`].
 //!
-//! A commit needs only a write quorum. The replicas of the last one get each record at once, and the
-//! others in batches, or as soon as a commit is late. A replica that is faster with a batch takes the
-//! place of a slower one.
+//! A commit needs only a write quorum, and each append costs a replica a disk sync. Therefore only the replicas that
+//! formed the last write quorum get each record at once. The other remote replicas are *delayed*: they get their
+//! records in batches, or as soon as a commit is late. A delayed replica that acknowledges a batch before a member of
+//! the quorum replaces that member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,12 +25,14 @@ use crate::reader::{LogReader, ReadError};
 use crate::record::Record;
 use crate::sequencer::{CatchUp, Fenced, Sequencer};
 
-/// How long spare replicas wait for records, and all for the commit position if no record carries it. Each batch costs
-/// them a sync, so it should span several calls even if the partition has few.
+/// The interval between two batches for the delayed replicas. A commit position that no record carries is sent at this
+/// interval too, to all replicas. Each batch costs a replica a sync, so it should span several calls even if the
+/// partition has few.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
-/// Records that one check finds uncommitted are late at the next one, after this time.
+/// The time between two checks for late commits. If a record is uncommitted at both, the delayed replicas get their
+/// batch at once.
 const LATE_AFTER: Duration = Duration::from_millis(10);
-/// Larger batches are sent at once.
+/// A replica is no longer delayed when its unsent records reach this size.
 const BATCH_BYTES_MAX: u64 = 256 << 10;
 /// How often lost messages and broken connections are looked for while replicas lack records.
 const TICK: Duration = Duration::from_millis(200);
@@ -42,16 +45,16 @@ pub struct SegmentWriter {
     chains: Arc<dyn ChainStore>,
     sequencer: Sequencer,
     mailbox: Arc<Mailbox>,
-    /// Reads and promotions. They are cancelled when this is dropped.
+    /// The running reads for slow replicas, and the running promotion of voters. Dropping the writer cancels them.
     tasks: JoinSet<Outcome>,
     promoting: bool,
-    /// The replicas that had stored the last record when it was committed.
+    /// The last write quorum: the voters that had stored the last committed record at the moment of its commit.
     quorum: Vec<NodeId>,
-    /// The other remote replicas, while their records wait for `next_batch`.
+    /// The remote replicas outside `quorum` whose records wait for `next_batch`.
     delayed: Vec<NodeId>,
     next_batch: Instant,
-    /// When to check that the records below an LSN are committed. It outlasts their commit, because each new timer
-    /// costs a wake-up.
+    /// The time of the next check for late commits, and the LSN below which all records should be committed by then. An
+    /// earlier commit does not cancel the check, because each new timer costs a wake-up.
     next_check: Option<(Instant, Lsn)>,
     next_tick: Instant,
     replies: Vec<(NodeId, AppendReply)>,
@@ -166,7 +169,7 @@ impl SegmentWriter {
         }
     }
 
-    /// When [`Self::send`] has something to do although no reply arrives.
+    /// The time at which [`Self::send`] must be called even if no reply arrives; `None` if there is no such deadline.
     pub fn next_wake(&self) -> Option<Instant> {
         let batch = self.has_batch().then_some(self.next_batch);
         let is_cut_off = self.sequencer.replicas().any(|(_, connected, ..)| !connected);
@@ -175,14 +178,17 @@ impl SegmentWriter {
         [batch, check, tick].into_iter().flatten().min()
     }
 
-    /// Runs the check if it is due. Returns whether a commit is late.
+    /// Runs `next_check` if it is due. Returns true if it finds that a commit is late.
     fn check_commits(&mut self, now: Instant) -> bool {
         let due = self.next_check.take_if(|(at, _)| *at <= now);
         due.is_some_and(|(_, end)| self.sequencer.committed() < end)
     }
 
-    /// This node, if its acknowledgement can neither commit a record nor release one for sending. The first reply of
-    /// another replica then wakes the leader for both.
+    /// Returns this node if the acknowledgement of its own log server is not worth waking the leader, and `None`
+    /// otherwise.
+    ///
+    /// That is so if the acknowledgement can neither complete a write quorum nor release further records for sending.
+    /// The first reply of another replica then wakes the leader, which processes both replies together.
     fn insufficient_node(&self) -> Option<NodeId> {
         let (sequencer, own) = (&self.sequencer, self.client.node());
         let committed = sequencer.committed();
@@ -194,7 +200,8 @@ impl SegmentWriter {
         is_insufficient.then_some(own)
     }
 
-    /// Finds the replicas whose records can wait, because the last quorum is still there.
+    /// Fills `delayed` with the replicas whose records can wait for the next batch. No replica is delayed unless all
+    /// members of the last write quorum are connected and receive records normally.
     fn find_delayed(&mut self) {
         let (sequencer, quorum) = (&self.sequencer, &self.quorum);
         self.delayed.clear();
@@ -227,7 +234,7 @@ impl SegmentWriter {
         let mut wanted = Vec::new();
         self.sequencer.poll_reads(&mut wanted);
         for CatchUp { node, from, end } in wanted {
-            // All of them are committed. The others are in memory.
+            // The read may name its end, because all records that have left the sequencer's memory are committed.
             let request = ReadRequest {
                 partition,
                 epoch: self.sequencer.epoch(),
@@ -260,7 +267,7 @@ impl SegmentWriter {
         self.tasks.spawn(async move {
             let promotion = promote_voters(&client, &*chains, partition, epoch, &voters).await;
             if promotion != Promotion::Enrolled {
-                // The next attempt begins when this task ends.
+                // Pause here, because the next attempt begins as soon as this task ends.
                 sleep(TICK).await;
             }
             Outcome::Promoted(voters, promotion)

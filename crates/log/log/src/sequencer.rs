@@ -75,10 +75,11 @@ pub struct Sequencer {
     committed: Lsn,
     trimmed: Lsn,
     recovery: Option<Salvaged>,
+    /// The records in memory, in order: all uncommitted ones, and committed ones that a replica may still need.
     window: VecDeque<Held>,
-    /// LSN of the first record in the window, or the next one to be assigned.
+    /// The LSN of the first record in the window. If the window is empty, the LSN of the next record.
     window_first: Lsn,
-    /// Sum of the weights of all records before the window.
+    /// The sum of the weights of all records that have left the window.
     dropped_bytes: u64,
     replicas: Vec<Replica>,
     limits: SequencerLimits,
@@ -94,31 +95,36 @@ struct Held {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Replica {
     node: NodeId,
-    /// The storage whose acknowledgements count; `None` if it is unknown.
+    /// The storage ID under which the replica votes; `None` if it is unknown. Acknowledgements count only while `met`
+    /// equals it.
     voter: Option<StorageId>,
-    /// The storage that replied last.
+    /// The storage ID in the replica's last reply; `None` until it has replied.
     met: Option<StorageId>,
-    /// Whether `met` has changed, so that records which it had acknowledged can be lost.
+    /// Whether the replica has changed its storage ID between two replies. Records that it had acknowledged can then be
+    /// lost.
     has_lost_disk: bool,
-    /// Whether its last reply said that its disk is full.
+    /// Whether the replica's last reply said that its disk is full.
     is_full: bool,
     link: Link,
     /// The connection that carries the stream, as of the last [`Sequencer::follow_connections`].
     connection: Option<u64>,
-    /// All records below are on the disk of `met`.
+    /// The replica has acknowledged all records below this LSN. They are on the disk that `met` identifies.
     acked: Lsn,
     /// The next record to send.
     sent: Lsn,
-    /// The last commit position sent to it.
+    /// The last commit position that was sent to the replica.
     sent_commit: Lsn,
+    /// Whether to send a *probe* next: an append that the replica must answer even if it has no records.
     probe: bool,
     /// Whether the replica has replied since the stream began or restarted. Until then, its disk may
     /// be another one than before, and `acked` may be wrong.
     confirmed: bool,
-    /// Tail of the last gap reply. Further replies caused by the same loss are ignored.
+    /// The tail in the replica's last gap reply. One lost append causes a gap reply to each later append, but only the
+    /// first reply may rewind the stream.
     gap: Option<Lsn>,
     /// The value of `acked` at the last tick, to detect a stalled stream.
     acked_at_tick: Lsn,
+    /// Records that have left the window and were read from a log server for this replica. They are sent next.
     caught_up: Option<Arc<[Record]>>,
 }
 
@@ -130,7 +136,7 @@ enum Link {
     /// The append was refused or the queue was full: nothing is sent until the next
     /// [`Sequencer::tick`].
     Stalled,
-    /// Waiting for records from a log server.
+    /// The next records have left the window: nothing is sent until they have been read from a log server.
     Reading,
 }
 
@@ -183,7 +189,8 @@ impl Sequencer {
         sequencer
     }
 
-    /// Announces the last recovery of the log to the replicas; see [`crate::ReplicaLog::has_missed`].
+    /// Sets the last recovery of the log (a takeover without a fence quorum), which each append announces to the
+    /// replicas. See [`crate::ReplicaLog::has_missed`].
     #[must_use]
     pub fn after(self, recovery: Option<Salvaged>) -> Self {
         Self { recovery, ..self }
@@ -199,7 +206,7 @@ impl Sequencer {
         self.epoch
     }
 
-    /// The limits on records in memory and on their way.
+    /// The limits on buffered and unacknowledged records.
     pub fn limits(&self) -> SequencerLimits {
         self.limits
     }
@@ -249,13 +256,13 @@ impl Sequencer {
         self.window.iter().map(|held| &held.record)
     }
 
-    /// Adds the appends to send. If one cannot be sent, call [`Self::on_disconnected`] (no
+    /// Adds the appends that are ready for sending to `out`. If one cannot be sent, call [`Self::on_disconnected`] (no
     /// connection) or [`Self::on_stalled`] (queue full).
     pub fn poll_send(&mut self, out: &mut Vec<(NodeId, AppendRequest)>) {
         self.poll_send_except(&[], out);
     }
 
-    /// Like [`Self::poll_send`], but the records for `delayed` wait.
+    /// Like [`Self::poll_send`], but skips the replicas in `delayed`. Their records wait for a later call.
     pub fn poll_send_except(&mut self, delayed: &[NodeId], out: &mut Vec<(NodeId, AppendRequest)>) {
         let next = self.next();
         // Replicas at the same position share the records, so that the transport encodes them once.
@@ -271,7 +278,7 @@ impl Sequencer {
                 let acked = self.bytes_before(replica.acked);
                 let flight = self.bytes_before(replica.sent).saturating_sub(acked);
                 let full = self.limits.flight_bytes_max as u64 <= flight;
-                // The next [`Self::poll_reads`] requests the missing records.
+                // The records for this replica have left the window. The next [`Self::poll_reads`] requests them.
                 let below = replica.caught_up.is_none() && replica.sent < self.window_first;
                 let idle = replica.caught_up.is_none() && replica.sent == next;
                 let bare = full || below || idle;
@@ -304,7 +311,10 @@ impl Sequencer {
         }
     }
 
-    /// The size of the records that were not sent to a replica. `None` if it needs more than that.
+    /// Returns the size of the records that have not been sent to `node` yet.
+    ///
+    /// Returns `None` if `node` is not a replica, or if sending records from the window is not all that it needs. That
+    /// is the case while it is disconnected, stalled, behind the window, or due for a probe.
     pub fn unsent_bytes(&self, node: NodeId) -> Option<u64> {
         let replica = self.replicas.iter().find(|found| found.node == node)?;
         let follows = replica.link == Link::Up && self.window_first <= replica.sent;
@@ -340,7 +350,8 @@ impl Sequencer {
     pub fn poll_reads(&mut self, out: &mut Vec<CatchUp>) {
         for replica in &mut self.replicas {
             let behind = replica.caught_up.is_none() && replica.sent < self.window_first;
-            // One chunk at a time, so that the replica's acknowledgements set the pace.
+            // Read the next chunk only after the replica has acknowledged the previous one, so that reads cannot outrun
+            // it.
             if replica.link == Link::Up && behind && replica.sent <= replica.acked {
                 replica.link = Link::Reading;
                 out.push(CatchUp { node: replica.node, from: replica.sent, end: self.window_first });
@@ -348,7 +359,8 @@ impl Sequencer {
         }
     }
 
-    /// Adds records for a replica that fell behind, contiguous from [`CatchUp::from`].
+    /// Supplies the records that were read for a replica that fell behind. They must be contiguous from
+    /// [`CatchUp::from`]. Otherwise the read is repeated after the next tick.
     pub fn on_read(&mut self, node: NodeId, records: Vec<Record>) {
         let epoch = self.epoch;
         let Some(replica) = self.replica(node) else {
@@ -381,7 +393,8 @@ impl Sequencer {
     /// Reports that the records of a [`CatchUp`] were trimmed. The replica continues at the trim point.
     pub fn on_read_trimmed(&mut self, node: NodeId, trimmed: Lsn) {
         self.on_trimmed(trimmed);
-        // It has reached the trim point by itself during the read, and would wait for records forever.
+        // The replica may have reached the trim point by itself during the read. `on_trimmed` then leaves it in
+        // `Link::Reading`, where it would wait forever.
         self.on_read_failed(node);
     }
 
@@ -433,7 +446,7 @@ impl Sequencer {
             }
             // A correct log server rejects an append only if it has promised a higher epoch.
             AppendOutcome::Fenced { .. } => return Ok(false),
-            // Beyond the last record: this reply does not belong to this leader.
+            // A tail beyond the last record cannot be a reply to an append of this leader.
             AppendOutcome::Stored { tail } | AppendOutcome::Gap { tail } if next < tail => {
                 return Ok(false);
             }
@@ -482,8 +495,9 @@ impl Sequencer {
         }
     }
 
-    /// Compares the link of each replica with its actual connection. Call it first, and before each
-    /// [`Self::tick`]. A missed event can then exclude a replica only until the next call.
+    /// Brings the link of each replica into line with its actual connection. Call it once at the beginning, and before
+    /// each [`Self::tick`]. If the event of a new connection is missed, the replica is then left out only until the
+    /// next call.
     ///
     /// `connection` returns a number that identifies the connection, so that the stream also restarts
     /// if a connection was replaced between two calls: its last messages may be lost.
@@ -510,8 +524,8 @@ impl Sequencer {
         }
     }
 
-    /// Detects lost messages. Call it a few times per second until [`Self::is_settled`], then poll
-    /// again.
+    /// Detects lost messages, and resumes stalled streams. Call it a few times per second until [`Self::is_settled`],
+    /// and call [`Self::poll_send`] after each tick.
     pub fn tick(&mut self) {
         self.probe_full_disks();
         for replica in &mut self.replicas {
@@ -534,7 +548,8 @@ impl Sequencer {
         }
     }
 
-    /// Whether all connected replicas have all records, so that no tick is needed.
+    /// Whether no tick is needed: all connected replicas have acknowledged all records, and no full disk prevents
+    /// commits.
     pub fn is_settled(&self) -> bool {
         let next = self.next();
         let settled = |replica: &Replica| match replica.link {
@@ -545,8 +560,9 @@ impl Sequencer {
         self.replicas.iter().all(settled) && !self.lacks_space()
     }
 
-    /// The replicas that have all committed records but no recorded storage, so that they can become
-    /// voters. Call [`crate::promote_voters`], then [`Self::on_enrolled`].
+    /// Returns the replicas that can become voters, with their storage IDs. Such a replica has all committed records,
+    /// but the chain does not record its current storage ID. Call [`crate::promote_voters`], then
+    /// [`Self::on_enrolled`].
     pub fn enrollable(&self) -> Vec<(NodeId, StorageId)> {
         let ready =
             |replica: &&Replica| self.published && replica.met != replica.voter && self.committed <= replica.acked;
@@ -605,7 +621,8 @@ impl Sequencer {
         self.replicas.iter_mut().find(|found| found.node == node)
     }
 
-    /// Total size of the records below `lsn`. Records before the window count as a whole.
+    /// Returns the total weight of the segment's records below `lsn`. For an LSN below the window, returns the weight
+    /// of all records that have left the window, because their individual sizes are forgotten.
     fn bytes_before(&self, lsn: Lsn) -> u64 {
         let Some(last) = lsn.0.checked_sub(self.window_first.0 + 1) else {
             return self.dropped_bytes;
@@ -614,6 +631,7 @@ impl Sequencer {
         held.or(self.window.back()).map_or(self.dropped_bytes, |held| held.bytes)
     }
 
+    /// Returns the records of the next append to `replica`, taken from the window until they reach `append_bytes_max`.
     fn sendable(&self, replica: &Replica) -> Arc<[Record]> {
         let start = usize::try_from(self.window_first.until(replica.sent)).unwrap_or(usize::MAX);
         let mut bytes = 0;
@@ -648,6 +666,7 @@ impl Sequencer {
         quorum_tail(&mut tails, self.write_quorum)
     }
 
+    /// Advances the commit position to what a write quorum of voters has stored. Returns whether it has moved.
     fn advance(&mut self) -> bool {
         let before = self.committed;
         if self.published
@@ -660,7 +679,7 @@ impl Sequencer {
         before < self.committed
     }
 
-    /// Drops committed records that no connected replica needs, or that exceed the limit.
+    /// Drops committed records from the window if no connected replica needs them, or if the window exceeds its limit.
     fn shrink(&mut self) {
         let connected = self.replicas.iter().filter(|replica| replica.link != Link::Down);
         let slowest = connected.map(|replica| replica.acked).min();

@@ -62,14 +62,15 @@ enum Phase {
     Done,
 }
 
-/// Records lost in a takeover without a fence quorum.
+/// Which committed records a takeover may have lost. Only a takeover without a fence quorum can lose any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Loss {
     /// No committed records were lost.
     Nothing,
     /// Records from this LSN on may have been committed and are lost.
     From(Lsn),
-    /// As `From`, and the earlier records exist only in partition stores.
+    /// Records from this LSN on may have been committed and are lost. The log restarts here, so only partition stores
+    /// still have the effects of the earlier records.
     AllBefore(Lsn),
 }
 
@@ -143,7 +144,7 @@ pub enum Wants {
     Nothing,
 }
 
-/// Why an attempt ended.
+/// Why an attempt to take over a log cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
     /// A higher epoch owns the log: step down.
@@ -254,8 +255,8 @@ impl Takeover {
         }
     }
 
-    /// The log servers that know a newer segment than the chain. Either its candidate failed, or the
-    /// metadata plane has lost the segment.
+    /// Returns the log servers whose reply to the fence names a newer segment than the last one of the chain. Either
+    /// the candidate of that segment failed before publishing it, or the metadata plane has lost the segment.
     pub fn ahead(&self) -> Vec<NodeId> {
         let Phase::Fencing { answers, .. } = &self.phase else {
             return Vec::new();
@@ -324,10 +325,11 @@ impl Takeover {
         self.progress()
     }
 
-    /// Processes a chain that was loaded before a fence quorum has replied. If it has another end, that is fenced next.
+    /// Processes a chain that was loaded before a fence quorum has replied. If its last segment differs from the one
+    /// that is being fenced, the takeover fences that segment instead.
     pub fn on_restored(&mut self, version: u64, chain: LogChain) -> Result<(), Refused> {
         if self.chain.same_end(&chain) {
-            // It must be loaded again after a fence quorum has replied.
+            // This load does not confirm the chain. Only a load after the replies of a fence quorum does.
             Ok(())
         } else {
             self.on_reloaded(version, chain)
@@ -378,7 +380,7 @@ impl Takeover {
         self.progress()
     }
 
-    /// The writer of the new segment, if it exists.
+    /// The sequencer of the new segment. `None` until the suffix has been read, and after the segment is published.
     pub fn sequencer(&mut self) -> Option<&mut Sequencer> {
         match &mut self.phase {
             Phase::Writing { sequencer, .. } => Some(sequencer),
@@ -405,8 +407,8 @@ impl Takeover {
         self.is_publishing = true;
     }
 
-    /// Reports that the chain was published, which commits the suffix. Returns the chain and the
-    /// writer.
+    /// Reports that the chain was published, which commits the suffix. Returns the chain and the sequencer of the new
+    /// segment, or `None` if the takeover was not ready to publish.
     pub fn on_published(&mut self) -> Option<(LogChain, Sequencer)> {
         let Wants::Publish { chain, .. } = self.wants() else {
             return None;

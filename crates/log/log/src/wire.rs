@@ -170,8 +170,8 @@ fn partition(partition: u32) -> Result<PartitionId, DecodeError> {
     Ok(PartitionId(partition))
 }
 
-/// Smaller payloads are copied. The cache of recent records counts their length, but a slice would keep the read buffer
-/// of the connection with all its other messages.
+/// A received payload below this size is copied out of its message. The cache of recent records counts only the
+/// payload's length, but a slice would keep the connection's whole read buffer alive.
 const SLICE_BYTES_MIN: usize = 32 << 10;
 
 fn records(

@@ -1,7 +1,7 @@
-//! Verifies the frames of the journal file that is being written, a part at a time.
+//! Verifies the frames of the current file of the write-ahead log, a part at a time.
 //!
-//! Only a start reads these frames, and it fails if one is damaged. A running log server that finds the damage first
-//! can continue in another file. Start at [`FrameCheck::begin`].
+//! These frames are otherwise read only at startup, which fails if one is damaged. A running log server that finds the
+//! damage first can continue in another file, and then no longer needs them. Start at [`FrameCheck::begin`].
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::platform::Disk;
 /// The size of one read, unless a frame is larger.
 const READ_BYTES: u64 = 1 << 20;
 
-/// A position in the frames of one file.
+/// The progress of a check of the frames in one file.
 pub(crate) struct FrameCheck {
     found: Found,
     position: u64,
@@ -19,7 +19,7 @@ pub(crate) struct FrameCheck {
 }
 
 impl FrameCheck {
-    /// Checks the header of a file whose last frame ends at `end`. Returns `None` if it is damaged.
+    /// Begins to check a file whose last frame ends at byte `end`. Returns `None` if the file's header is damaged.
     pub(crate) fn begin(disk: &dyn Disk, number: u32, path: PathBuf, end: u64) -> Option<Self> {
         let found = Found::read(disk, number, path).ok()?;
         let position = HEAD as u64;

@@ -1,8 +1,8 @@
 //! How a [`Sequencer`] commits deletions when the disks of its log servers are full.
 //!
-//! A log server rejects records when little space is free, and keeps the rest as a reserve. Data is deleted by a record
-//! too, so the disks would stay full forever. If the log servers with space are too few for a write quorum, the
-//! sequencer therefore lets the others use their reserve. In return, its leader accepts only deletions. Start at
+//! A log server rejects records when little space is free, and keeps that space as a *reserve*. But deleting data also
+//! takes a record, so the disks would stay full forever. If too few log servers have space for a write quorum, the
+//! sequencer therefore lets the full ones use their reserve. In return, the leader accepts only deletions. Start at
 //! [`Sequencer::lacks_space`].
 
 use super::{Link, Replica, Sequencer};
@@ -15,13 +15,14 @@ impl Sequencer {
         voters().any(|it| it.is_full) && voters().filter(|it| !it.is_full).count() < self.write_quorum
     }
 
-    /// Whether the next append to `replica` may use its reserve. A replica that is far behind would use it up for old
-    /// records before it reaches the deletions.
+    /// Whether the next append to `replica` may use the reserve of its disk. A replica that is catching up from a log
+    /// server may not. It would spend the reserve on old records before it reaches the deletions.
     pub(super) fn may_use_reserve(&self, replica: &Replica) -> bool {
         replica.caught_up.is_none() && self.lacks_space()
     }
 
-    /// Asks the full log servers for a reply. A leader that appends nothing would not learn that they have space again.
+    /// Asks the log servers with full disks for a reply. Otherwise, a leader that appends nothing would never learn
+    /// that they have space again.
     pub(super) fn probe_full_disks(&mut self) {
         if self.lacks_space() {
             for replica in self.replicas.iter_mut().filter(|it| it.is_full) {

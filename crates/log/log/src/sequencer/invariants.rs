@@ -1,4 +1,4 @@
-//! What holds for a [`Sequencer`] after each of its steps.
+//! The invariants that hold for a [`Sequencer`] after each of its steps.
 
 use super::{Replica, Sequencer};
 
@@ -13,7 +13,7 @@ impl Sequencer {
         assert!([base, self.window_first, committed, next].is_sorted(), "uncommitted records are in memory: {self:?}");
         assert!(self.trimmed <= committed, "only committed records are trimmed: {self:?}");
         assert!(self.published || committed == base, "nothing is committed before the segment is published: {self:?}");
-        // An acknowledgement is forgotten with its disk, but the record stays committed.
+        // When a replica loses its disk, the sequencer forgets its acknowledgements, but the records stay committed.
         let has_stored = |replica: &&Replica| replica.has_lost_disk || replica.votes() && committed <= replica.acked;
         assert!(
             committed == base || self.write_quorum <= self.replicas.iter().filter(has_stored).count(),
