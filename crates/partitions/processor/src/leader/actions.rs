@@ -108,7 +108,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
     }
 }
 
-/// The part of the leader that can have work after an action.
+/// Returns the part of the leader to which an action can give work, or `None` if no deadline has to be touched.
 fn touched_by(action: &Action) -> Option<Deadline> {
     match action {
         Action::Start { .. }
@@ -139,9 +139,11 @@ fn is_cancellation(entry: &RawEntry) -> bool {
         && Notification::decode(entry).is_ok_and(|notification| notification.id == NotificationId::CANCEL)
 }
 
-/// Lets a cancelled invocation react now. One that has not started ends: otherwise it would react only when its turn
-/// comes, and its caller, which is cancelled as well, would wait for it. Others start their next attempt, because their
-/// handlers may have to undo what they did.
+/// Makes a cancelled invocation react without delay.
+///
+/// An invocation that still waits for its first attempt under a rule is ended without an attempt. Otherwise it would
+/// react only when its turn comes, and its caller, which is cancelled as well, would wait for it. Other invocations get
+/// their next attempt, because their handlers may have to undo what they did.
 fn cancel(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationId) {
     let row = read_invocation(partition.store, id).ok().flatten();
     let has_started = row.is_none_or(|row| row.pinned.is_some());
@@ -158,8 +160,11 @@ fn cancel(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &Invocatio
     }
 }
 
-/// Stops the attempts of an invocation. If its cancellation was committed just before the pause after a failure, it
-/// resumes: the same happens if they are committed in the other order.
+/// Stops the attempts of an invocation, and removes it from the leader's memory.
+///
+/// A cancellation can be committed just before the pause that follows a failure, so that the handler has not seen it.
+/// The leader then proposes to resume the invocation. That gives the same result as if the pause had been committed
+/// first.
 fn stop(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationId) {
     let running = attempts.get(id);
     if running.is_some_and(|running| running.is_pausing && running.missed_cancellation) {

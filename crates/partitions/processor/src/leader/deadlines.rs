@@ -1,8 +1,10 @@
-//! When each part of the leader has work: one table, whose minimum is the next wake-up.
+//! The times at which the parts of the leader have work. The earliest one is the next wake-up of the leader.
 //!
-//! Code that gives a part work, or an earlier deadline, calls [`Deadlines::touch`]. The loop then runs the part, asks
-//! it for its next deadline, and leaves it alone until then. To add a timer, add a variant; the compiler names the two
-//! places in `event_loop` that need it. `invariants` notices a missing `touch`.
+//! Code that gives a part work, or an earlier deadline, must call [`Deadlines::touch`]. The loop then runs the part,
+//! asks it for its next deadline, and leaves it alone until then. The checks in `invariants` detect a missing `touch`.
+//!
+//! To add a deadline, add a variant to [`Deadline`] and to [`Deadline::ALL`]. The compiler then names the two places in
+//! `event_loop` that must handle it.
 
 use abide_clock::Instant;
 
@@ -19,23 +21,23 @@ pub(crate) enum Deadline {
     Keeper,
     /// Messages to other partitions are new, or count as lost.
     Outbox,
-    /// Messages of other partitions are stored.
+    /// Messages from other partitions are stored and have to be acknowledged.
     Acknowledgements,
     /// A node has waited long enough for changes of instances.
     InstanceFollowers,
     /// A node has waited long enough for an append to a stream.
     StreamReaders,
-    /// Instances may be silent.
+    /// The leases of service instances have to be checked for missing heartbeats.
     Leases,
-    /// The count of invocations continues.
+    /// The next step of counting the stored invocations is due.
     StatusIndex,
-    /// The search for expired invocations continues.
+    /// The leader has to check for expired invocations.
     Retention,
-    /// The search for expired state continues.
+    /// The next step of the search for expired state is due.
     StateExpiry,
     /// The hold of a backup takes effect or expires.
     Backup,
-    /// Snapshots and trimming are considered.
+    /// The leader has to check whether to take a snapshot or trim the log.
     Archive,
     /// Lazy commands have waited long enough, or log servers lack records or the commit position.
     Log,
@@ -62,11 +64,11 @@ impl Deadline {
     ];
 }
 
-/// The next deadline of each part. It can be too early, but never too late.
+/// The next deadline of each part. A deadline may be earlier than necessary, but never later.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
     at: [Option<Instant>; Deadline::ALL.len()],
-    /// A time that has passed. It saves reading the clock.
+    /// A time in the past, which lets `touch` make a part due without reading the clock.
     past: Instant,
 }
 

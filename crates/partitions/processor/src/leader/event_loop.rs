@@ -40,7 +40,8 @@ use crate::store_writes;
 
 /// The pause between two passes of the loop if there is no deadline.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// The pause between two counts of the waiting invocations. A count visits each lane.
+/// The pause between two counts of the waiting invocations. Counting is not done in each pass, because it visits every
+/// lane.
 const RECOUNT_AFTER: Duration = Duration::from_secs(1);
 
 /// Why a leader stopped leading.
@@ -56,7 +57,7 @@ pub(crate) enum StepDown {
 pub(crate) struct Leadership {
     pub(crate) epoch: Epoch,
     pub(crate) log: SegmentWriter,
-    /// The first record of the log.
+    /// The LSN of the first record that the log's chain still covers.
     pub(crate) first: Lsn,
     /// When the takeover began.
     pub(crate) begun: Instant,
@@ -71,17 +72,19 @@ pub(crate) struct Leader<'a> {
     maintenance: Maintenance<'a>,
     rewind: Rewind,
     jumps: Jumps,
-    /// Set when the announcement of this leader is applied. Before, the leader takes in nothing and does not act.
+    /// Whether the announcement of this leader is applied. Until then, the leader accepts no events or effects and
+    /// performs no actions.
     active: bool,
     begun: Instant,
     incoming: &'a mut Incoming,
     effects: mpsc::Receiver<Effects>,
     effects_sender: mpsc::Sender<Effects>,
-    /// Whether events come before effects, because an effect was taken last.
+    /// Whether an event has the next turn, because the last input came from an attempt. The two kinds of input
+    /// alternate.
     events_next: bool,
     /// Whether timers come before events and effects when the full queue of commands has room again.
     timers_next: bool,
-    /// When to count the waiting invocations by their reason again, and the last counts.
+    /// When to count the waiting invocations again, and the last count for each reason to wait.
     blocked: (Instant, [u64; Blocked::ALL.len()]),
     log: SegmentWriter,
     invariants: Option<Box<Invariants>>,
@@ -118,12 +121,12 @@ impl<'a> Leader<'a> {
         }
     }
 
-    /// Leads until another leader takes over.
+    /// Leads the partition until this leader is deposed or reassigned, and returns which of the two happened.
     pub(crate) async fn run(mut self) -> Result<StepDown, PartitionError> {
         announce(&self.partition.context.view(), &mut self.partition, &mut self.parts.attempts.scheduler);
         let end = self.lead().await;
         if matches!(end, Ok(StepDown::Reassigned)) && self.partition.proposals.lazy_until().is_some() {
-            // The successor finds them, unless it has fenced the log already.
+            // Append the lazy commands, so that the successor finds them unless it has already fenced the log.
             self.partition.proposals.flush();
             self.append();
         }
@@ -137,7 +140,7 @@ impl<'a> Leader<'a> {
         let mut peers = self.partition.context.fabric.peers();
         views.mark_changed();
         loop {
-            // Borrowing takes a lock that all leaders share.
+            // Borrow the view only after a change, because borrowing takes a lock that all leaders share.
             if views.has_changed().unwrap_or(true)
                 && let Some(entry) =
                     self.metadata.update(&views.borrow_and_update(), &mut self.partition, &mut self.parts)?
@@ -174,7 +177,7 @@ impl<'a> Leader<'a> {
                 Ok(()) = peers.changed() => self.log.follow_connections(),
                 Some((request, responder)) = self.incoming.snapshot_requests.recv(), if self.active => {
                     self.maintenance.on_request(request, responder, &mut self.partition, self.log.sequencer_mut());
-                    // It can be the hold of a backup.
+                    // The request may have asked to hold the partition for a backup.
                     self.partition.deadlines.touch(Deadline::Backup);
                 }
                 () = poll_fn(|cx| self.parts.slots.poll(cx)) => {
@@ -200,8 +203,8 @@ impl<'a> Leader<'a> {
         }
     }
 
-    /// Takes in what waits while there is room for its commands: from attempts and from all others in turns, so that a
-    /// busy partition still accepts calls.
+    /// Handles waiting events and effects while the queue of commands has room. The two alternate, so that a partition
+    /// with busy attempts still accepts calls.
     fn take_in(&mut self) -> Result<(), PartitionError> {
         while self.partition.proposals.has_room() {
             if !self.is_turn_of_events()
@@ -250,7 +253,7 @@ impl<'a> Leader<'a> {
         Ok(())
     }
 
-    /// Handles a notice and those that wait behind it now.
+    /// Handles the notice `first` and the notices that are already queued behind it.
     fn on_notices(&mut self, first: Notice) {
         let Parts { grants, attempts, waiters, .. } = &mut self.parts;
         let notices = &mut self.incoming.notices;
@@ -316,7 +319,8 @@ impl<'a> Leader<'a> {
         Ok(())
     }
 
-    /// Continues what the former leader left. The first record was appended at `appended`.
+    /// Begins to act as the leader, and loads the work that the former leader left. `appended` is the time at which
+    /// this leader appended its announcement.
     fn activate(&mut self, appended: Instant) -> Result<(), PartitionError> {
         self.active = true;
         let (partition, parts) = (&mut self.partition, &mut self.parts);
@@ -349,7 +353,7 @@ impl<'a> Leader<'a> {
     /// Runs the parts that are due, and appends their commands to the log.
     fn work(&mut self) -> Result<(), PartitionError> {
         let now = abide_clock::now();
-        // The time of day can have jumped.
+        // If the time of day has jumped, the scheduler has to convert its dates to instants again.
         let (partition, parts) = (&mut self.partition, &mut self.parts);
         let time = partition.context.now();
         if self.jumps.has_jumped(now, time) {
@@ -360,7 +364,7 @@ impl<'a> Leader<'a> {
             self.rewind.run(partition.context, partition.store, &mut partition.proposals, time)?;
         }
         self.schedule(Deadline::Timers, now);
-        // Nearly each pass has records or replies for the log.
+        // Nearly every pass has records to send or replies of log servers to process, so this part always runs.
         self.partition.deadlines.touch(Deadline::Log);
         for part in Deadline::ALL {
             if self.partition.deadlines.is_due(part, now) {
@@ -395,7 +399,7 @@ impl<'a> Leader<'a> {
             }
             Deadline::Keeper => {
                 parts.grants.ask(partition, &mut parts.attempts.scheduler);
-                // The request has a deadline for its answer.
+                // The scheduler has a new deadline: the time at which the request counts as lost.
                 self.schedule(Deadline::Attempts, now);
             }
             Deadline::Outbox => {
@@ -436,8 +440,8 @@ impl<'a> Leader<'a> {
         Ok(())
     }
 
-    /// Gives the room in a queue that was full to the timers and to all others in turns. Otherwise an overloaded
-    /// partition would fill it with requests each time, and no timer would fire.
+    /// Gives due timers every other turn when a full queue of commands has room again. Otherwise an overloaded
+    /// partition would refill the queue with requests each time, and no timer would fire.
     fn share_room(&mut self, now: Instant) -> Result<(), PartitionError> {
         self.schedule(Deadline::Timers, now);
         if self.timers_next && self.partition.deadlines.is_due(Deadline::Timers, now) {
@@ -451,7 +455,7 @@ impl<'a> Leader<'a> {
         Ok(())
     }
 
-    /// When a part has work next, even if nothing arrives.
+    /// Returns when a part next has work if no input arrives, or `None` if only input can give it work.
     fn next_work(&self, part: Deadline, now: Instant) -> Option<Instant> {
         let (partition, parts) = (&self.partition, &self.parts);
         match part {
@@ -459,7 +463,8 @@ impl<'a> Leader<'a> {
             Deadline::Timers | Deadline::Leases if parts.attempts.scheduler.is_paused => None,
             // Timers do not fire until appending the waiting commands makes room.
             Deadline::Timers if !partition.proposals.has_room() => None,
-            // One that is due may have to wait until others are applied.
+            // Only a limited number of timers can fire at once. Beyond that, a due timer waits until earlier firings
+            // are applied, and needs no wake-up of its own.
             Deadline::Timers => {
                 parts.timers.deadline(partition.context, now).filter(|at| now < *at || 0 < partition.timers_allowed())
             }
@@ -492,12 +497,14 @@ impl<'a> Leader<'a> {
     fn append(&mut self) {
         self.report();
         if self.maintenance.holds() {
-            // Otherwise their deadline would stay in the past until the backup releases the partition.
+            // A backup holds the partition, so nothing is appended. Clear the deadline of the lazy commands, which
+            // would otherwise stay in the past until the hold ends.
             self.partition.proposals.flush();
         } else {
             let (context, scheduler) = (self.partition.context, &self.parts.attempts.scheduler);
             let clock = || context.times(scheduler.is_paused);
-            // Not the proposed version: an older program must be able to read the announcement that stops it.
+            // Encode for the applied version, not the proposed one. An older program must be able to read the
+            // announcement of the newer version, because that announcement stops it.
             let version = self.machine.version();
             self.partition.proposals.append(self.log.sequencer_mut(), version, clock);
         }

@@ -1,9 +1,11 @@
-//! What a leader accepts while the disks of its log are full.
+//! Decides what a leader accepts while the disks of its log are full.
 //!
-//! Its records then go to the reserve of these disks (see [`abide_log::Sequencer::lacks_space`]), which must last until
-//! enough data is deleted. The leader therefore fires no timers, leaves the effects of attempts waiting, and rejects
-//! requests that add data. Expiry continues. The commands that were queued before are committed first, because a
-//! deletion must not overtake a command that refers to the deleted value.
+//! The leader's records then use the reserve of these disks (see [`abide_log::Sequencer::lacks_space`]), which must
+//! last until enough data is deleted. The leader therefore fires no timers, leaves the effects of attempts waiting, and
+//! rejects requests that add data. It continues to delete what has expired.
+//!
+//! Commands that were already queued are committed first, because a deletion must not overtake a command that refers to
+//! the deleted value.
 
 use abide_partition_client::protocol::Request;
 use abide_state_machine::proto::{Operation, StreamOperation, command::Kind};
@@ -28,7 +30,7 @@ fn request_adds_data(request: &Request) -> bool {
         | Request::ReadStream(_)
         | Request::Summarize(_)
         | Request::ConcurrencyState => false,
-        // Without their heartbeats, instances would be removed.
+        // Heartbeats must be accepted, or the leader would remove their instances.
         Request::ChangeInstance(_) => false,
         _ => true,
     }
@@ -36,7 +38,7 @@ fn request_adds_data(request: &Request) -> bool {
 
 fn deletes(command: &Kind) -> bool {
     match command {
-        // An invocation can be purged only after it has ended.
+        // A kill is accepted too, because an invocation can be purged only after it has ended.
         Kind::Operate(operate) => {
             matches!(operate.operation(), Operation::Kill | Operation::Purge | Operation::PurgeJournal)
         }

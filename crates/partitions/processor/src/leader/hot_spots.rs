@@ -1,8 +1,11 @@
 //! Measures the throughput of a leader, and finds the key or scope that causes most of it.
 //!
-//! Each window elects a partition key by a majority vote of its completed invocations (Boyer and Moore, "MJRTY"). The
-//! next window counts that candidate exactly and learns its name, so a burst within one window finds nothing. Calls
-//! without a key or scope have no name. Start at [`HotSpots::completed`].
+//! Time is divided into windows. In each window, a majority vote among the completed invocations elects one partition
+//! key as the candidate (Boyer and Moore, "MJRTY"). The next window counts the invocations of that candidate exactly
+//! and learns its name. The candidate is reported as a hot spot if it has more than half of the completions.
+//!
+//! A burst within one window is therefore not reported. Nor are calls without a key or scope, which have no name. Start
+//! at [`HotSpots::completed`].
 
 use std::time::Duration;
 
@@ -12,7 +15,7 @@ use abide_types::{HandlerKind, InvocationTarget, PartitionKey};
 
 use crate::reporting::status::{HotSpot, Throughput};
 
-/// The shortest time between two results.
+/// The minimum length of a window.
 const WINDOW: Duration = Duration::from_secs(3);
 
 /// The counts of the current window.
@@ -31,7 +34,7 @@ impl HotSpots {
         Self { since: now, completed: 0, committing: Duration::ZERO, vote: Vote::new(PartitionKey(0)), candidate: None }
     }
 
-    /// An invocation has completed, `took` after it was due.
+    /// Counts a completed invocation with the partition key `of`. `took` is the time since the invocation was due.
     pub(crate) fn completed(&mut self, of: PartitionKey, target: &InvocationTarget, took: Duration) {
         self.completed += 1;
         self.vote.cast(&of);
@@ -45,19 +48,20 @@ impl HotSpots {
         candidate.completed += 1;
         candidate.service.cast(&target.service);
         if target.handler_kind == HandlerKind::Exclusive {
-            // The rest was spent in earlier windows.
+            // Count at most one window. The rest of the time was spent in earlier windows.
             candidate.queued += took.min(WINDOW);
         }
     }
 
-    /// An invocation of a scope needs an attempt. A completion does not name its scope.
+    /// Notes the scope of an invocation that is ready for an attempt, if its partition key is the candidate. The name
+    /// has to be learned here, because a completion does not include it.
     pub(crate) fn started_in(&mut self, of: PartitionKey, scope: &str) {
         if let Some(candidate) = self.candidate.as_mut().filter(|it| it.partition_key == of) {
             candidate.scope.get_or_insert_with(|| excerpt(scope));
         }
     }
 
-    /// A record is committed, `took` after it was appended.
+    /// Adds the time that a record took from its append to its commit.
     pub(crate) fn committed(&mut self, took: Duration) {
         self.committing += took;
     }
@@ -84,7 +88,7 @@ struct Candidate {
     partition_key: PartitionKey,
     scope: Option<String>,
     key: Option<String>,
-    /// Equal keys of different services have the same partition key.
+    /// Elects the busiest service, because equal keys of different services have the same partition key.
     service: Vote<String>,
     completed: u64,
     /// The sum of the times that invocations held their key or waited for it.
@@ -112,13 +116,14 @@ impl Candidate {
             service,
             name,
             per_second: per_second(self.completed, length),
-            // Little's law.
+            // By Little's law, the mean length of a queue is the total time spent in it, divided by the elapsed time.
             queue_length: queued.div_duration_f64(length) as u64,
         })
     }
 }
 
-/// If more than half of the votes are for one value, it is the winner.
+/// A majority vote in constant memory. A value with more than half of the votes is always the winner. If there is no
+/// such value, the winner means nothing.
 struct Vote<T> {
     winner: T,
     lead: u64,

@@ -1,4 +1,4 @@
-//! What holds after each pass of the leader's loop. Start at [`Invariants::check`].
+//! Checks the invariants that hold after each pass of the leader's loop. Start at [`Invariants::check`].
 //!
 //! The checks read the store, so they run only in tests and in the simulation.
 
@@ -22,10 +22,12 @@ use super::partition::Partition;
 use super::parts::Parts;
 use super::rows::{invoked_ids, read_invocation};
 
-/// The simulation checks all rows after each record if there are no more than these. It checks more rows less often, so
-/// that a record costs the same however large the store is. A broken row usually stays broken until then.
+/// The average number of rows that the simulation checks for each record. For example, a store with 640 rows is checked
+/// after every tenth record. A record thus costs the same however large the store is, and a broken row usually stays
+/// broken until the next check.
 const ROWS_A_RECORD: u64 = 64;
-/// Stored times are whole milliseconds, and a wake-up is slightly later.
+/// The tolerance for the deadline of timers. Stored times are whole milliseconds, and the leader wakes up slightly
+/// after them.
 const ROUNDING: Duration = Duration::from_millis(2);
 
 /// The rows that the leader's memory has to agree with, as of one record.
@@ -40,12 +42,12 @@ pub(crate) struct Invariants {
     outbox: BTreeSet<(PartitionId, OutboxPosition)>,
     inbound: BTreeMap<PartitionId, OutboxPosition>,
     invoked: BTreeMap<InvocationId, Start>,
-    /// The lanes and keys of those in the backlog.
+    /// The lane and the row key of each invocation in the backlog.
     deferred: BTreeMap<InvocationId, (LaneId, Bytes)>,
 }
 
 impl Invariants {
-    /// `None` in a server.
+    /// Returns a checker in tests and in the simulation, and `None` in a real server.
     pub(crate) fn if_checked() -> Option<Box<Self>> {
         (cfg!(test) || abide_clock::simulated::is_active()).then(Box::default)
     }
@@ -60,8 +62,8 @@ impl Invariants {
     ///   the backlog.
     /// - Clients wait only for unfinished invocations.
     /// - The effects of trimmed records are stored elsewhere.
-    /// - No deadline is later than its part says, or than the stored timers and messages and the waiting clients
-    ///   require.
+    /// - No deadline is later than its part asks for, or than the stored timers, the stored messages and the waiting
+    ///   clients require.
     ///
     /// # Panics
     /// If an invariant does not hold.
@@ -101,7 +103,8 @@ impl Invariants {
         Ok(())
     }
 
-    /// Derives the latest deadlines without asking the parts, which could be wrong in the same way twice.
+    /// Checks the deadlines against limits that are derived from the stored rows and the waiting clients. Comparing
+    /// them only with what the parts ask for would miss an error in a part.
     fn check_wake_up(&self, partition: &Partition<'_>, parts: &Parts<'_>) {
         let (time, now) = (partition.context.now(), abide_clock::now());
         let require = |part: Deadline, latest: Instant| {
@@ -114,15 +117,15 @@ impl Invariants {
         if parts.waiters.awaited().next().is_some() {
             require(Deadline::Waiters, now + WAIT_MAX);
         }
-        // A commit wakes the leader, and can delete the rows.
+        // While commands are on their way, their commit wakes the leader. They may also delete the rows checked below.
         if partition.proposals.commands().next().is_some() {
             return;
         }
         if !self.outbox.is_empty() {
             require(Deadline::Outbox, now + partition.context.options.outbox_resend_after);
         }
-        // Timers wait while the disks are full or the cluster is paused. A log server's reply or new metadata ends
-        // that.
+        // Timers wait while the disks are full or the cluster is paused. The end of either condition wakes the leader,
+        // through a log server's reply or new metadata.
         if partition.proposals.lacks_space || parts.attempts.scheduler.is_paused {
             return;
         }
@@ -166,7 +169,7 @@ impl Invariants {
         self.inbound.clear();
         self.invoked.clear();
         self.deferred.clear();
-        // These three tables are adjacent.
+        // One scan covers the tables of timers, outgoing messages and inbound positions, because they are adjacent.
         let (from, to) = (keys::table_start(Table::Timer), keys::table_end(Table::Inbound));
         partition.store.scan(&from, &to, &mut |key, value| {
             if let Some(message) = keys::parse_outbox(key) {

@@ -21,12 +21,13 @@ pub(crate) struct AppliedMetadata {
     view_version: u64,
     table_version: u64,
     rules_version: u64,
-    /// The leaders of the partitions to which this one sends messages.
+    /// The last known leader of each partition to which this partition sends messages.
     leaders: BTreeMap<PartitionId, Option<NodeId>>,
 }
 
 impl AppliedMetadata {
-    /// Applies what has changed. Returns the partition's own entry if the partition table has changed.
+    /// Applies the changes in `view`. Returns this partition's entry if the partition table has changed, and `None`
+    /// otherwise.
     pub(crate) fn update<'v>(
         &mut self,
         view: &'v View,
@@ -94,8 +95,10 @@ impl AppliedMetadata {
     }
 }
 
-/// Announces the leader and the version of the state machine that applies from this command on. That is the latest
-/// version that all nodes support, because older followers have to compute the same state.
+/// Proposes the announcement of this leader, unless it has already announced the version that is in force.
+///
+/// The announcement sets the version of the state machine for all later commands. This is the latest version that all
+/// nodes support, because older followers have to compute the same state.
 pub(crate) fn announce(view: &View, partition: &mut Partition<'_>, scheduler: &mut Scheduler) {
     let in_force = view.state_machine_in_force();
     let in_force = in_force.min(VERSION);

@@ -1,7 +1,7 @@
 //! The leader of a partition: one loop that proposes commands, applies committed records and acts on them.
 //!
-//! One task owns everything here. Nothing is answered, started or sent before the record that says so is committed and
-//! applied. Start at [`Leader::run`] in `event_loop`.
+//! One task owns everything here. Nothing is answered, started or sent before the record that causes it is committed
+//! and applied. Start at [`Leader::run`] in `event_loop`.
 //!
 //! | module | responsibility |
 //! | --- | --- |

@@ -1,4 +1,4 @@
-//! What each part of the leader borrows: the rows of the partition, the way into its log, and the deadlines.
+//! What each part of the leader borrows: the store of the partition, its queue of commands, and the deadlines.
 
 use std::sync::Arc;
 
@@ -17,9 +17,10 @@ pub(crate) struct Partition<'a> {
     pub(crate) id: PartitionId,
     pub(crate) epoch: Epoch,
     pub(crate) store: &'a mut PartitionStore,
-    /// The version of the state machine that this leader has announced; 0 before. Commands must not use later features.
+    /// The version of the state machine that this leader has announced, or 0 before its first announcement. Commands
+    /// must not use features of later versions.
     pub(crate) version: u32,
-    /// The partition keys of plain services that it has announced.
+    /// The set of partition keys for plain services that this leader has announced.
     pub(crate) service_keys: ServiceKeys,
     pub(crate) deadlines: Deadlines,
     pub(crate) proposals: Proposals<'a>,
@@ -39,7 +40,8 @@ impl<'a> Partition<'a> {
         }
     }
 
-    /// Proposes the announcement of this leader and its version. It can repeat that to store other leases.
+    /// Proposes the announcement of this leader and its version. The keeper repeats the announcement to store new
+    /// lengths of its leases in the log.
     pub(crate) fn announce(&mut self, keeper_leases: Option<KeeperLeases>) {
         let announcement = AnnounceLeader {
             epoch: self.epoch.0,
@@ -52,14 +54,14 @@ impl<'a> Partition<'a> {
         self.proposals.propose(Kind::AnnounceLeader(announcement), Callback::None);
     }
 
-    /// The number of timers that may fire now.
+    /// Returns how many more timers may fire now. Firings that are proposed but not yet applied count toward the limit.
     pub(crate) fn timers_allowed(&self) -> usize {
         let firing = self.proposals.commands().filter(|it| matches!(it, Kind::FireTimer(_)));
         self.context.options.timers_fired_max.saturating_sub(firing.count())
     }
 
-    /// The place of an invocation in the backlog. A damaged row has none: it stops the partition when a command uses
-    /// it.
+    /// Returns the position of an invocation in the backlog, or `None` if it is not there. An unreadable row also gives
+    /// `None`; the damage stops the partition when a command uses the row.
     pub(crate) fn deferred(&self, id: &InvocationId) -> Option<Box<Deferred>> {
         read_invocation(self.store, id).ok()??.deferred
     }

@@ -1,4 +1,4 @@
-//! The parts of a leader. Only the code that passes events on to them borrows them all.
+//! Holds the parts of a leader. Only the code that dispatches events and actions borrows all of them at once.
 
 use super::attempts::grants::Grants;
 use super::attempts::invoked::Attempts;
@@ -15,7 +15,7 @@ use super::streams::{Readers, Writers};
 use super::time::timers::Timers;
 use crate::error::PartitionError;
 
-/// What a leader has in memory. It is loaded from the store when the leader begins.
+/// The state that a leader keeps in memory. [`Self::load`] fills it from the store when the leader begins.
 pub(crate) struct Parts<'a> {
     pub(crate) attempts: Attempts,
     pub(crate) slots: Slots,

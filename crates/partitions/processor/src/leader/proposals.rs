@@ -39,13 +39,14 @@ pub(crate) enum Callback {
     Invoke {
         id: InvocationId,
         target: Box<InvocationTarget>,
-        /// Whether to answer with the result.
+        /// Whether the client waits for the result, and not only for the acceptance.
         wait: bool,
-        /// Set if it is a call that counts toward an overload.
+        /// The scheduler's admission, if the request is a call that counts toward an overload.
         call: Option<Admitted>,
         responder: Responder,
     },
-    /// Count a message of a producer. The last message of a request answers for all of them.
+    /// Count one message of a producer's request. Only the last message has the responder, and answers for the whole
+    /// request.
     Ingest {
         /// How many messages of the request created no invocation.
         known: Arc<AtomicU32>,
@@ -55,11 +56,12 @@ pub(crate) enum Callback {
     Reply(Responder),
     /// Answer a query again, now that this leader is confirmed.
     Read(Box<Request>, Responder),
-    /// Return the reply to the change of a stream.
+    /// Answer a command that changes a stream, and return its permit to the stream's limit on waiting commands.
     ChangeStream(StreamId, OwnedSemaphorePermit, Responder),
     /// Read a stream, now that this leader is confirmed.
     ReadStream(Box<state::ReadStream>, Responder),
-    /// The journal of this invocation contains the effects of an attempt of this start.
+    /// Release the scheduler's hold on the invocation, if it is still in this start. The hold keeps the next attempt
+    /// from starting before the command is applied.
     Effects(
         InvocationId,
         Start,
@@ -92,7 +94,7 @@ impl Callback {
 pub(crate) struct Record {
     pub(crate) lsn: Lsn,
     pub(crate) batch: state::Batch,
-    /// One for each command.
+    /// The callback of each command in `batch`, in the same order.
     pub(crate) callbacks: Vec<Callback>,
     pub(crate) appended_at: Instant,
     pub(crate) appended: Appended,
@@ -101,7 +103,7 @@ pub(crate) struct Record {
 /// A command that waits for a record.
 struct Proposal {
     command: state::Command,
-    /// Its encoded size.
+    /// The encoded size of the command.
     bytes: usize,
     callback: Callback,
 }
@@ -111,7 +113,7 @@ pub(crate) struct Proposals<'a> {
     options: &'a ProcessorOptions,
     waiting: VecDeque<Proposal>,
     waiting_bytes: usize,
-    /// Set while only lazy commands wait: when they get a record of their own.
+    /// The time at which the waiting commands get a record of their own. Set only while all of them are lazy.
     lazy_until: Option<Instant>,
     in_flight: VecDeque<Record>,
     /// Whether the disks of the log are full; see [`super::full_disk`].
@@ -131,8 +133,10 @@ impl<'a> Proposals<'a> {
         }
     }
 
-    /// Queues a command for the next record. One that is too large for the log is rejected: the
-    /// limits for payloads are lower, so that only a client that ignores them can send it.
+    /// Queues a command for the next record.
+    ///
+    /// A command that is too large for the log is dropped, and its client gets an error. The limits for payloads are
+    /// lower, so only a client that ignores them can cause this.
     pub(crate) fn propose(&mut self, kind: Kind, callback: Callback) {
         self.flush();
         let command = state::Command { kind: Some(kind) };
@@ -151,15 +155,17 @@ impl<'a> Proposals<'a> {
         }
     }
 
-    /// Queues a command that nothing waits for, and whose loss equals a slightly earlier crash. It keeps its place in
-    /// the order, but gets a record only with another command, when it fills one, or after [`LAZY_WAIT_MAX`].
+    /// Queues a lazy command. Nothing may wait for it, and losing it must be equivalent to a slightly earlier crash.
+    ///
+    /// The command keeps its position in the order. It is appended with the next command that is not lazy, when the
+    /// queue or a record is full, or after [`LAZY_WAIT_MAX`].
     pub(crate) fn propose_lazily(&mut self, kind: Kind, callback: Callback) {
         let until = if self.waiting.is_empty() { Some(abide_clock::now() + LAZY_WAIT_MAX) } else { self.lazy_until };
         self.propose(kind, callback);
         self.lazy_until = until.filter(|_| self.can_wait());
     }
 
-    /// Whether the queued commands leave room for another one, in the queue and in their record.
+    /// Whether lazy commands may keep waiting: some are queued, and both the queue and their record have room for more.
     fn can_wait(&self) -> bool {
         self.has_room_to_delete()
             && (1..self.options.record_commands_max).contains(&self.waiting.len())
@@ -176,7 +182,7 @@ impl<'a> Proposals<'a> {
         self.lazy_until
     }
 
-    /// Whether more commands may be queued.
+    /// Whether more commands may be queued. False if the queue is full or the disks of the log are full.
     pub(crate) fn has_room(&self) -> bool {
         !self.lacks_space && self.has_room_to_delete()
     }
@@ -186,13 +192,15 @@ impl<'a> Proposals<'a> {
         if self.has_room() { self.options.proposals_max - self.waiting.len() } else { 0 }
     }
 
-    /// Like [`Self::has_room`], for commands that delete, which are also accepted while the disks are full.
+    /// Whether the queue has room, regardless of the disks. Commands that delete data are accepted even while the disks
+    /// are full.
     pub(crate) fn has_room_to_delete(&self) -> bool {
         self.waiting.len() < self.options.proposals_max && self.waiting_bytes < self.options.proposals_bytes_max
     }
 
-    /// Appends the queued commands to the log, in as few records as possible. Replicas know this `version` of the state
-    /// machine.
+    /// Appends the queued commands to the log in as few records as possible, up to the limit on records in flight. Does
+    /// nothing while only lazy commands wait and their time has not come. The records are encoded for `version` of the
+    /// state machine, which the replicas know.
     pub(crate) fn append(&mut self, sequencer: &mut Sequencer, version: u32, clock: impl Fn() -> Times) {
         self.lazy_until.take_if(|at| *at <= abide_clock::now());
         if self.lazy_until.is_some() {
@@ -256,7 +264,7 @@ impl<'a> Proposals<'a> {
         self.in_flight.front().map(|record| record.appended_at)
     }
 
-    /// Queued commands, their size in bytes, and appended records.
+    /// Returns the number of queued commands, their size in bytes, and the number of records in flight.
     pub(crate) fn counts(&self) -> (usize, usize, usize) {
         (self.waiting.len(), self.waiting_bytes, self.in_flight.len())
     }
@@ -268,7 +276,8 @@ impl<'a> Proposals<'a> {
         appended.chain(waiting).filter_map(|command| command.kind.as_ref())
     }
 
-    /// Checks that the records in flight are the log's after `applied`, and that commands wait only for a reason.
+    /// Checks that the records in flight are exactly those of the log after `applied`, and that no command waits
+    /// without a reason. `is_held` tells whether a backup holds the partition.
     pub(crate) fn check_invariants(&self, applied: Lsn, sequencer: &Sequencer, is_held: bool) {
         assert_eq!(applied.next(), sequencer.committed(), "exactly the committed records are applied");
         let mut next = applied.next();
@@ -290,7 +299,7 @@ impl<'a> Proposals<'a> {
         );
     }
 
-    /// Sends all clients to the next leader. Their commands may still be committed.
+    /// Tells the clients of all unapplied commands to ask the next leader. Their commands may still be committed.
     pub(crate) fn dismiss(&mut self) {
         let appended = self.in_flight.drain(..).flat_map(|record| record.callbacks);
         let waiting = self.waiting.drain(..).map(|next| next.callback);

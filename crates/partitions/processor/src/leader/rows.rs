@@ -19,7 +19,8 @@ pub(crate) fn read_invocation(
     value.map(|value| decode_invocation(id, value)).transpose()
 }
 
-/// As [`read_invocation`], for one that is about to start.
+/// Like [`read_invocation`], for an invocation that is about to start. The store keeps a small row in memory, because
+/// it will soon be read again and changed.
 pub(crate) fn preload_invocation(
     store: &PartitionStore,
     id: &InvocationId,
@@ -28,7 +29,7 @@ pub(crate) fn preload_invocation(
     value.map(|value| decode_invocation(id, value)).transpose()
 }
 
-/// The invoked invocations that are not in the backlog.
+/// Returns the IDs of the invocations that have the status `Invoked` and are not in the backlog.
 pub(crate) fn invoked_ids(store: &PartitionStore) -> Result<Vec<InvocationId>, StoreError> {
     let mut ids = Vec::new();
     let (from, to) = (keys::table_start(Table::Invoked), keys::table_end(Table::Invoked));

@@ -1,4 +1,4 @@
-//! What the leader knows about one invoked invocation.
+//! What the leader keeps in memory about an active invocation: its phase, its failures and its last attempt.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use abide_state_machine::proto as state;
 use abide_types::{DeploymentId, Timestamp};
 use bytes::Bytes;
 
-/// A handler that has waited for so long in an attempt has recovered from its last failure.
+/// A handler counts as recovered from its last failure if it waits in an attempt that has lasted this long.
 const RECOVERED_AFTER: Duration = Duration::from_secs(5);
 
-/// Identifies the start of an invocation. Each time it is resumed, it has another one.
+/// Identifies one start of an invocation. `incarnation` distinguishes successive invocations with the same ID, and
+/// `number` increases each time the invocation is started or resumed. One start can have many attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Start {
     pub(crate) incarnation: u64,
@@ -27,26 +28,28 @@ impl Start {
     }
 }
 
-/// An invoked invocation.
+/// An invocation that has the status `Invoked` and is in the leader's memory. It runs an attempt or waits for one.
 pub(crate) struct ActiveInvocation {
     pub(crate) start: Start,
     pub(super) handler: HandlerId,
     pub(super) phase: Phase,
-    /// Failed attempts that were retried as the policy says, since the invocation was last started or resumed.
+    /// The failed attempts that were subject to the retry policy, since the invocation was last started or resumed.
     pub(super) failures: u32,
-    /// Those of them in which the handler has not run. They do not count toward the maximum.
+    /// The number of `failures` in which the handler did not run. These do not count toward the policy's maximum.
     pub(super) not_started: u32,
-    /// Failed attempts since an entry was stored.
+    /// The failed attempts since a journal entry was last stored, as reported to the SDK. Some kinds of failure do not
+    /// increase this count.
     pub(super) retry_count: u32,
-    /// Like `retry_count`, including the attempts in which the handler has not run.
+    /// All failed attempts since a journal entry was last stored, including those in which the handler did not run.
     pub(super) streak: u32,
-    /// Set if the last attempt has not reached its deployment.
+    /// Set if the last attempt could not reach its deployment. While the leader keeps it, the outage shows that work
+    /// waits for the deployment.
     pub(super) outage_waiter: Option<OutageWaiter>,
-    /// Whether it was cancelled after the last attempt had started, so that its handler may not know.
+    /// Whether the invocation was cancelled after its last attempt had started, so that the handler may not know.
     pub(crate) missed_cancellation: bool,
-    /// Whether the leader has proposed to pause it after a failure.
+    /// Whether the leader has proposed to pause the invocation after a failure.
     pub(crate) is_pausing: bool,
-    /// When an entry was last stored, or else when the invocation was started.
+    /// When a journal entry was last stored, or else when the invocation was started.
     pub(super) last_entry: Instant,
     pub(super) last_failure: Option<Box<state::AttemptFailure>>,
     /// Number of started attempts.
@@ -54,33 +57,33 @@ pub(crate) struct ActiveInvocation {
     /// When the last attempt started, and its deployment if known.
     pub(super) last_start_at: Option<Timestamp>,
     pub(super) deployment: Option<DeploymentId>,
-    /// When it was accepted, known after a failed attempt.
+    /// When the invocation was accepted. May be zero until an attempt has failed.
     pub(super) created_at: Timestamp,
-    /// Whether a ramp has chosen its deployment.
+    /// Whether a ramp has chosen the invocation's deployment.
     pub(super) is_in_ramp: bool,
-    /// The last tree that an attempt has awaited, until the handler continues.
+    /// The encoded tree of the futures that the handler awaits. Cleared when the handler continues or is cancelled.
     pub(super) awaiting: Bytes,
-    /// The highest index of an awaited awakeable that is stored or proposed.
+    /// The highest index of an awakeable for which the handler's wait is stored or proposed.
     pub(super) last_awakeable: u32,
     /// The length of the journal when the last attempt started.
     pub(super) replayed: u32,
-    /// What is not yet in the figures of the node.
+    /// The usage of the attempts that is not yet reported to the figures of the node.
     pub(super) usage: Usage,
-    /// The span of the running attempt; 0 if it has none.
+    /// The ID of the running attempt's trace span, or 0 if it has none.
     pub(super) span: u64,
-    /// The limits for the state of its object, as of the last attempt.
+    /// The limits for the state of the invocation's object, as of the last attempt.
     pub(super) state_limits: Option<state::StateLimits>,
-    /// Whether its handler has to react to a cancellation.
+    /// Whether the handler has to react to a cancellation.
     pub(super) is_cancelled: bool,
 }
 
-/// The phase of an invoked invocation.
+/// The phase of an active invocation.
 pub(super) enum Phase {
-    /// The scheduler knows for what.
+    /// The invocation waits for its next attempt. The scheduler knows the reason.
     Waiting,
     /// An attempt runs.
     Running { attempt: AttemptId, handle: AttemptHandle },
-    /// Its end, suspension or pause is proposed and not applied.
+    /// The attempt has ended. The completion, suspension or pause of the invocation is proposed but not yet applied.
     Ending,
 }
 
@@ -90,8 +93,10 @@ impl ActiveInvocation {
         0 < self.streak
     }
 
-    /// Whether it is retried and belongs to an incident. A handler that has returned to its wait after a broken
-    /// connection stores no entry, and needs no repair.
+    /// Whether the invocation is being retried and belongs to an incident.
+    ///
+    /// After a broken connection, a handler can return to its wait without storing an entry. It needs no repair, so it
+    /// stops counting as stuck after [`RECOVERED_AFTER`].
     pub(super) fn is_stuck(&self, time: Timestamp) -> bool {
         let waits = matches!(self.phase, Phase::Running { .. }) && !self.awaiting.is_empty();
         let has_lasted = self.last_start_at.is_some_and(|at| RECOVERED_AFTER <= time.since(at));
@@ -128,7 +133,8 @@ impl ActiveInvocation {
         }
     }
 
-    /// The stored form of its attempts, if it has had any. `now` and `time` are the same moment.
+    /// Returns the counters and the last failure in their stored form, or `None` if no attempt has started. `now` and
+    /// `time` are the same moment on the monotonic clock and as the time of day.
     pub(super) fn past(&self, now: Instant, time: Timestamp) -> Option<state::PastAttempts> {
         let since_entry = now.saturating_duration_since(self.last_entry);
         (self.started > 0).then(|| state::PastAttempts {
@@ -144,7 +150,7 @@ impl ActiveInvocation {
         })
     }
 
-    /// The opposite of [`Self::past`].
+    /// Restores the counters and the last failure from the stored form that [`Self::past`] returns.
     pub(super) fn restore(&mut self, past: state::PastAttempts, now: Instant, time: Timestamp) {
         self.deployment = DeploymentId::from_bytes(&past.deployment);
         self.started = past.started;

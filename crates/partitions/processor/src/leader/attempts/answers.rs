@@ -8,7 +8,7 @@ use abide_invoker::api::Guard;
 use abide_scheduler::{HandlerId, Scheduler};
 use parking_lot::Mutex;
 
-/// The delays that the scheduler does not know yet.
+/// The measured delays that are not yet reported to the scheduler. Attempts add them from their own tasks.
 #[derive(Clone, Default)]
 pub(super) struct Answers(Arc<Mutex<Vec<(HandlerId, Duration)>>>);
 

@@ -1,7 +1,7 @@
 //! Reports attempts and completions to the figures of the node.
 //!
-//! A ramp compares only the invocations that it has distributed. Each counts as attempted at its first start, and as
-//! failing at most once between two suspensions.
+//! A ramp compares two deployments only by the invocations that it has distributed between them. Each such invocation
+//! counts as attempted at its first start, and as failing at most once between two suspensions.
 
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use abide_types::{DeploymentId, InvocationTarget, Timestamp};
 use super::active::{ActiveInvocation, Phase};
 use crate::node::context::Context;
 
-/// Before the attempt is noted in `active`.
+/// Counts the first attempt of an invocation for the ramp of its deployment, if there is one. Also notes whether the
+/// invocation belongs to the ramp. Must be called before the attempt is recorded in `active`.
 pub(super) fn attempt_started(
     context: &Context,
     active: &mut ActiveInvocation,
@@ -35,7 +36,8 @@ pub(super) fn attempt_started(
     active.is_in_ramp |= is_first || ramp.started_at.0 <= row.running_at;
 }
 
-/// Before the failure is noted in `active`.
+/// Counts a failed attempt in the figures of the node. The first failure also counts for the invocation's ramp. Must be
+/// called before the failure is recorded in `active`.
 pub(super) fn attempt_failed(context: &Context, active: &mut ActiveInvocation, target: &state::Target) {
     let subject = Subject { service: &target.service, handler: &target.handler, deployment: active.deployment };
     let usage = std::mem::take(&mut active.usage);
@@ -72,8 +74,8 @@ pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, co
     };
     let due = Timestamp(now.0.saturating_sub(millis(completion.took)));
     let mut tally = Tally::default();
-    // The code of a failure proves nothing, because a handler can return 409 like a kill. A kill does not await the
-    // attempt.
+    // The phase tells whether the handler itself ended the invocation, because a kill does not wait for the attempt to
+    // end. The failure's code cannot tell, because a handler can return 409, as a kill does.
     match attempted.filter(|it| matches!(it.phase, Phase::Ending) && !it.is_cancelled) {
         Some(active) if has_failed => (tally.failed, tally.failing) = (1, active.last_failure.is_none().into()),
         Some(_) => (tally.succeeded, tally.succeeded_ms) = (1, millis(completion.took)),

@@ -1,6 +1,6 @@
-//! The state that goes with the start of an attempt.
+//! Reads the eager state, which is the state of an object that is sent with the start of an attempt.
 //!
-//! A handler reads it without a round trip, and asks for the rest. Start at [`read`].
+//! The handler reads this state without a round trip, and asks the leader for the rest. Start at [`read`].
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -19,7 +19,7 @@ pub(crate) struct Preloaded {
 }
 
 impl Preloaded {
-    /// No state, though there may be some.
+    /// Returns an empty, partial state, so that the handler asks for each value.
     pub(crate) fn nothing() -> Self {
         Self { entries: Vec::new(), is_partial: true }
     }
@@ -55,7 +55,8 @@ fn read_all(store: &impl Store, prefix: &[u8], bytes_max: usize) -> Result<Prelo
     Ok(preloaded)
 }
 
-/// A listed name without a value is left out: the handler asks for it like for any other that is not there.
+/// Reads the state entries with the given names, as far as they fit into `bytes_max`. A name without a value is left
+/// out. The result is always partial, so the handler asks for any name that it lacks.
 fn read_only(
     store: &impl Store,
     prefix: &[u8],

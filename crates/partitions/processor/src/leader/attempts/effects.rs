@@ -30,15 +30,17 @@ use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
 use crate::leader::streams;
 
-/// Retries in a row that may start without a delay. The minimum delay of further ones doubles from a millisecond up to
-/// [`DELAY_MIN`], so that no endpoint or policy causes a busy loop.
+/// The number of consecutive retries that may start without a delay. For further retries, the minimum delay doubles
+/// from a millisecond up to [`DELAY_MIN`], so that no endpoint or policy can cause a busy loop.
 const IMMEDIATE_RETRIES: u32 = 3;
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// Refused streams in a row that are sent again silently. Further ones are recorded and wait as the policy says.
+/// How many consecutive failures of only the stream, such as a refusal, are retried without being recorded. Further
+/// ones are recorded, and wait for the intervals of the retry policy.
 const RESENDS_MAX: u32 = 12;
 
-/// Handles what an attempt did. Effects of attempts that no longer run are ignored.
+/// Proposes the effects of an attempt, answers its reads of state, and handles its end or failure. Ignores the effects
+/// of an attempt that is no longer the invocation's running one.
 pub(crate) fn on_effects(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
@@ -79,7 +81,7 @@ pub(crate) fn on_effects(
         }
     }
     if stored {
-        // A failure after the entry counts from one.
+        // The invocation has made progress, so the next failure counts as the first.
         active.retry_count = 0;
         active.streak = 0;
         active.last_entry = abide_clock::now();
@@ -105,7 +107,7 @@ pub(crate) fn on_effects(
     }
     if ended {
         attempts.ended(&id);
-        // The next attempt waits for all entries of this one.
+        // The next attempt cannot start until all entries of this one are applied, so lazy commands must not wait.
         partition.proposals.flush();
     }
     if let Some(failure) = failure {
@@ -114,7 +116,8 @@ pub(crate) fn on_effects(
     Ok(())
 }
 
-/// Proposes effects without the large values that the partition has, and lazily if nothing waits for them.
+/// Proposes the effects of an attempt, lazily if nothing waits for them. The pieces of large values that the partition
+/// already has are left out.
 fn propose(
     partition: &mut Partition<'_>,
     id: &InvocationId,
@@ -134,9 +137,10 @@ fn propose(
     Ok(())
 }
 
-/// Remembers what a handler awaits. Returns an effect for a new awakeable, of which the journal has no trace.
+/// Remembers what a handler awaits. If that includes a new awakeable, returns an effect that stores this fact, because
+/// the journal has no entry for it.
 fn note_wait(active: &mut ActiveInvocation, tree: Await, version: u32) -> Option<state::AttemptEffect> {
-    // A copy, which does not keep the buffer of the connection.
+    // Copy the bytes, because a slice would keep the connection's whole buffer alive.
     active.awaiting = Bytes::copy_from_slice(tree.bytes());
     let last = tree.last_awakeable();
     if last <= active.last_awakeable || !Feature::StoredAwaits.is_in(version) {
@@ -199,7 +203,8 @@ fn on_failure(
             } else {
                 attempts.retry(&id, delay, abide_clock::now())
             }
-            // Otherwise the attempt does not count, and the next leader may be able to reach the deployment at once.
+            // Store the back-off only if the handler has run. Otherwise the attempt does not count, and the next leader
+            // may be able to reach the deployment at once.
             let has_run = !matches!(failure.retry, Retry::NotStarted | Retry::Resend);
             let delay = (has_run && Feature::StoredRetries.is_in(partition.version)).then_some(delay);
             return record_retry(partition, attempts, id, (!is_repeated).then_some(stored), delay);
@@ -221,8 +226,11 @@ fn on_failure(
     partition.proposals.propose(command, Callback::None);
 }
 
-/// Stores a failure that is new to the journal, and a back-off with the counts of the attempts. The next attempt waits
-/// for the counts, so that a failover loses at most one attempt.
+/// Proposes to store what is known about a retry, so that it survives a change of the leader.
+///
+/// `failure` is set if it differs from the last failure, and becomes an event beside the journal. `delay` is set if the
+/// back-off and the counters of the attempts are to be stored. The next attempt then waits until they are applied, so
+/// that a failover loses the count of at most one attempt.
 fn record_retry(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
@@ -230,7 +238,7 @@ fn record_retry(
     failure: Option<state::AttemptFailure>,
     delay: Option<Duration>,
 ) {
-    // A deferral has both.
+    // If the invocation is moving to the backlog, that command already stores the back-off and the counters.
     let delay = delay.filter(|_| !attempts.scheduler.is_deferring(&id));
     if delay.is_some() {
         attempts.scheduler.hold(&id);
@@ -263,12 +271,13 @@ fn record_retry(
     partition.proposals.propose(Kind::RecordEvent(record), callback);
 }
 
-/// Decides what follows a failure, and counts it if the policy applies.
+/// Decides whether to retry, pause or fail an invocation after a failed attempt. Counts the failure if the retry policy
+/// applies to it.
 fn decide(active: &mut ActiveInvocation, retry: Retry, policy: &RetryPolicy) -> Next {
     let missed_cancellation = std::mem::take(&mut active.missed_cancellation);
     let delay = match retry {
         Retry::Fail => return Next::Fail,
-        // The handler may have to undo what it did.
+        // The handler has not seen the cancellation, and needs another attempt to undo what it did.
         _ if missed_cancellation => return Next::RetryAfter(Duration::ZERO),
         Retry::Pause => return Next::Pause,
         Retry::After(delay) => delay,
@@ -298,13 +307,14 @@ fn decide(active: &mut ActiveInvocation, retry: Retry, policy: &RetryPolicy) -> 
     Next::RetryAfter(delay.clamp(delay_min, DELAY_MAX))
 }
 
-/// The delay of a policy after `attempts` that do not count toward its maximum.
+/// Returns the policy's delay after a number of `attempts`, ignoring its maximum number of attempts.
 fn uncounted_delay(policy: &RetryPolicy, attempts: u32) -> Duration {
     let unlimited = RetryPolicy { max_attempts: None, ..*policy };
     with_jitter(unlimited.delay(attempts).unwrap_or(policy.max_interval))
 }
 
-/// The retry policy of a handler at the deployment that failed, or at its latest one.
+/// Returns the retry policy of a handler at the deployment that failed, or at its latest deployment if that is unknown.
+/// Falls back to the default policy if the handler is not found.
 fn retry_policy(schema: &Schema, deployment: Option<DeploymentId>, target: &state::Target) -> RetryPolicy {
     let handler = match deployment {
         Some(deployment) => schema.resolve_at(deployment, &target.service, &target.handler),
@@ -313,7 +323,7 @@ fn retry_policy(schema: &Schema, deployment: Option<DeploymentId>, target: &stat
     handler.map_or_else(|_| schema.defaults().retry, |handler| handler.settings.retry)
 }
 
-/// Adds up to a third, so that invocations that failed together are not retried together.
+/// Adds up to a third to a delay at random, so that invocations that failed together are not retried together.
 fn with_jitter(delay: Duration) -> Duration {
     abide_pacing::jittered(delay.min(DELAY_MAX), 1.0..4.0 / 3.0)
 }
@@ -326,7 +336,7 @@ enum NotStored {
     Awaiting(Await),
 }
 
-/// The stored form of an effect, if it has one.
+/// Converts an effect to its stored form. Returns `Err` for an effect that the leader handles without storing it.
 fn into_stored(effect: Effect, schema: &watch::Receiver<Arc<Schema>>) -> Result<state::AttemptEffect, NotStored> {
     use attempt_effect::Kind;
     let mut stored = state::AttemptEffect::default();

@@ -1,5 +1,5 @@
-//! Passes stored entries to attempts. The leader reads none of their large values: an attempt does that while it sends
-//! them.
+//! Passes stored journal entries to attempts. The leader does not read their large values. The attempt reads them piece
+//! by piece while it sends them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use abide_service_protocol::RawEntry;
 use abide_state_machine::{StoredEntry, ValueReader};
 use abide_types::error_chain;
 
-/// An entry in the form that the invoker takes. The journal keeps the value until the invocation has ended.
+/// Converts a stored entry for the invoker. If the entry has a large value, returns the bytes before the value and a
+/// reader for the rest. Reading later is safe, because the journal keeps the value until the invocation has ended.
 pub(crate) fn for_attempt(
     store: &PartitionStore,
     StoredEntry { mut rest, shared }: StoredEntry,
@@ -27,7 +28,7 @@ pub(crate) fn for_attempt(
     (rest, large_value)
 }
 
-/// A journal in that form, and its large values by the indexes of their entries.
+/// Converts a whole journal as [`for_attempt`] does. Returns the entries, and their large values by entry index.
 pub(super) fn for_replay(
     store: &PartitionStore,
     journal: Vec<StoredEntry>,

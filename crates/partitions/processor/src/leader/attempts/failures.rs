@@ -9,7 +9,8 @@ use bytes::Bytes;
 const STORED_MESSAGE_BYTES_MAX: usize = 8 << 10;
 const STORED_STACKTRACE_BYTES_MAX: usize = 16 << 10;
 
-/// Truncates the texts of a failure that is not the result of its invocation.
+/// Truncates the message, the stack trace and the command name of a failure before it is stored. Must not be applied to
+/// the copy that becomes the invocation's result.
 pub(super) fn shorten_failure(failure: &mut AttemptFailure) {
     shorten(&mut failure.failure.message, STORED_MESSAGE_BYTES_MAX);
     if let Some(stacktrace) = &mut failure.failure.stacktrace {

@@ -1,4 +1,7 @@
-//! Starts of attempts that the keeper grants: requests of the leaders that need them, and the answers.
+//! The messages with which leaders ask the keeper for starts of attempts, and the keeper's answers.
+//!
+//! The keeper counts the limits that span partitions. Under a limit on concurrency, it must know all running attempts.
+//! Each leader therefore sends a complete *report* when it begins, and when the keeper or the rules change.
 //!
 //! A lost message does no harm. Leaders repeat their requests, and granted starts that are not used expire. Start at
 //! [`Grants::ask`].
@@ -21,12 +24,12 @@ use crate::leader::proposals::Callback;
 
 /// The partition whose leader is the keeper.
 pub(crate) const KEEPER: PartitionId = PartitionId(0);
-/// When to report again to a keeper that has not received the new rules or epoch yet.
+/// The delay before a leader reports again to a keeper that has not yet received the new rules or the new epoch.
 const METADATA_WITHIN: Duration = Duration::from_millis(20);
-/// When a request counts as lost, in addition to two round trips.
+/// A request counts as lost if it has no answer after this time plus two round trips.
 const LOST_AFTER: Duration = Duration::from_millis(200);
 
-/// Both sides of the messages between leaders and the keeper.
+/// The leader's state as a client of the keeper and, in partition 0, as the keeper itself.
 pub(crate) struct Grants {
     /// Set if this leader is the keeper.
     pub(crate) keeper: Option<(Keeper, LeaseControl)>,
@@ -34,23 +37,24 @@ pub(crate) struct Grants {
     requests: Requests,
 }
 
-/// The last result of [`Keeper::reported`], which looks at all partitions, with the version of the metadata for which
-/// it holds.
+/// Caches the result of [`Keeper::reported`], which looks at all partitions. Holds the version of the metadata for
+/// which the result is valid, and then the result.
 #[derive(Default)]
 struct Reported(Option<(u64, Option<u64>)>);
 
 /// The requests of a leader to the keeper.
 #[derive(Debug)]
 struct Requests {
-    /// The number of the last one. Higher than those of former leaders.
+    /// The number of the last request. Its upper half is the epoch, so it exceeds the numbers of former leaders.
     last: u64,
-    /// The number of the last one that reported all running attempts.
+    /// The number of the last request that reported all running attempts.
     report: u64,
-    /// When the next report is due, if there is something to report.
+    /// When the next complete report is due, or `None` if the keeper has accepted the last one.
     report_at: Option<Instant>,
     /// The epoch of the keeper, according to the metadata.
     keeper: Epoch,
-    /// The last `GrantStarts.keeper`.
+    /// The last epoch that a keeper has sent in `GrantStarts.keeper`. Requests repeat it, to prove that they were sent
+    /// after the starts of former keepers had expired.
     heard: u64,
 }
 
@@ -66,7 +70,7 @@ impl Grants {
         Self { keeper: None, reported: Reported::default(), requests }
     }
 
-    /// When [`Self::ask`] has something to send.
+    /// Returns when [`Self::ask`] next has something to send, or `None` if nothing is pending.
     pub(crate) fn next_request(&self, scheduler: &Scheduler, now: Instant) -> Option<Instant> {
         if scheduler.wants_to_ask() {
             return Some(now);
@@ -74,14 +78,15 @@ impl Grants {
         self.next_report(scheduler)
     }
 
-    /// When this leader has to report all running attempts, if there are limits on the concurrency of services.
-    /// Otherwise a report is not due.
+    /// Returns when this leader has to report all running attempts. `None` if no report is pending, or if no limit on
+    /// concurrency spans partitions.
     fn next_report(&self, scheduler: &Scheduler) -> Option<Instant> {
         let is_needed = scheduler.has_shared_concurrency();
         self.requests.report_at.filter(|_| is_needed)
     }
 
-    /// Reports all running attempts to a new keeper.
+    /// Notes the keeper's epoch from the partition table. If the keeper is new, schedules a report of all running
+    /// attempts.
     pub(crate) fn on_keeper(&mut self, epoch: Epoch, deadlines: &mut Deadlines) {
         if self.requests.keeper < epoch {
             self.requests.keeper = epoch;
@@ -89,7 +94,7 @@ impl Grants {
         }
     }
 
-    /// Reports all running attempts, as new rules require.
+    /// Schedules an immediate report of all running attempts, which a new keeper or new rules require.
     pub(crate) fn report_all(&mut self, deadlines: &mut Deadlines) {
         deadlines.touch(Deadline::Keeper);
         self.requests.report_at = Some(abide_clock::now());
@@ -131,8 +136,8 @@ impl Grants {
         partition.context.post(KEEPER, wire::post::Kind::AskForStarts(ask));
     }
 
-    /// Makes this leader the keeper. Its first record was appended at `appended`, and former keepers have `stored`
-    /// their leases.
+    /// Makes this leader the keeper. `stored` has the lengths of the leases that former keepers wrote to the log.
+    /// `appended` is the time at which this leader appended its first record.
     pub(crate) fn become_keeper(&mut self, stored: Leases, appended: Instant) {
         let now = abide_clock::now();
         let keeper = Keeper::new(stored, appended, now);
@@ -140,9 +145,11 @@ impl Grants {
         self.reported = Reported::default();
     }
 
-    /// Fits the leases of the keeper to the network and the disks.
+    /// Adapts the lengths of the keeper's leases to the current round trips and commit times. Proposes to store new
+    /// lengths in the log, so that a successor waits long enough.
     fn adapt_leases(&mut self, partition: &mut Partition<'_>, now: Instant) {
-        // An older successor would not wait for longer leases.
+        // A successor of an older version would not wait for longer leases, so they stay unchanged until all nodes
+        // support them.
         let can_store = Feature::KeeperLeases.is_in(partition.version);
         let Some((keeper, leases)) = self.keeper.as_mut().filter(|_| can_store) else {
             return;
@@ -154,7 +161,8 @@ impl Grants {
         }
     }
 
-    /// Answers a leader that asks this one for starts.
+    /// Answers another leader's request for starts. Ignores the request if it is outdated or this leader is not the
+    /// keeper.
     pub(crate) fn answer(&mut self, partition: &mut Partition<'_>, book: &RuleBook, ask: wire::AskForStarts) {
         let now = abide_clock::now();
         self.adapt_leases(partition, now);
@@ -169,7 +177,8 @@ impl Grants {
             return;
         }
         if ask.complete {
-            // What it reports under rules that this node does not know yet is ignored.
+            // The keeper ignores attempts under rules that it does not know yet. The report therefore counts only for
+            // the older of the two versions.
             let rules = ask.rules.min(book.version());
             keeper.hear_all(from, rules, ask.keeper == epoch);
             self.reported = Reported::default();
@@ -180,7 +189,8 @@ impl Grants {
             let Some((_, rule)) = book.rule(&asked.subject) else {
                 continue;
             };
-            // The leader would apply a standing grant under limits that it was not made for.
+            // Give no standing grant if the two sides have different rules. The asking leader would use it under limits
+            // for which it was not made.
             let standing = asked.standing.filter(|_| ask.rules == book.version());
             let need = Need {
                 from,
@@ -200,8 +210,9 @@ impl Grants {
         let report_again = if ask.keeper == epoch {
             (book.version() < ask.rules).then_some(METADATA_WITHIN)
         } else {
-            // The first report that is sent after this answer counts. Rounded up: the last fraction of a millisecond
-            // would otherwise pass with reports and answers.
+            // Only a report that is sent after the starts of former keepers have expired counts, so ask for another one
+            // then. Round the wait up, or reports and answers would alternate throughout its last fraction of a
+            // millisecond.
             Some(wait + Duration::from_nanos(999_999))
         };
         let answer = wire::GrantStarts {
@@ -213,14 +224,16 @@ impl Grants {
             lease_ms: Some(millis(leases.used().start)),
         };
         context.post(from, wire::post::Kind::GrantStarts(answer));
-        // If the queue is full, records follow anyway.
+        // The keeper may grant only shortly after a commit, so it proposes a no-op when it needs one. If the queue of
+        // commands is full, records follow anyway.
         if partition.proposals.has_room() && keeper.needs_record(now) {
             let command = Kind::no_op();
             partition.proposals.propose(command, Callback::None);
         }
     }
 
-    /// Uses the starts that the keeper has granted.
+    /// Passes the keeper's answer to the scheduler. A message with the number 0 answers no request, but tells this
+    /// leader to ask for its subjects at once.
     pub(crate) fn accept(&mut self, scheduler: &mut Scheduler, answer: &wire::GrantStarts) {
         let now = abide_clock::now();
         if answer.number == 0 {
@@ -243,8 +256,8 @@ impl Grants {
             requests.heard = answer.keeper;
         }
         if answer.number == requests.report {
-            // A keeper that does not know of its successor yet has received the report, and the successor would wait
-            // for it forever.
+            // The report may have reached a former keeper that does not know of its successor yet. Send it again in
+            // that case, or the successor would wait for it forever.
             let is_former = answer.keeper < requests.keeper.0;
             let again = answer.report_again_ms.map(Duration::from_millis);
             let again = again.or(is_former.then_some(METADATA_WITHIN));

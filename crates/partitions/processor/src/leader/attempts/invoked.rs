@@ -1,7 +1,8 @@
-//! The invoked invocations of a partition that are in memory, with their attempts.
+//! Tracks the active invocations of a partition and their attempts.
 //!
-//! This only keeps track, and tells the [`Scheduler`] what happens. `start` starts what that chooses, and `effects`
-//! reports how an attempt ended. [`backlog`] moves invocations to the disk and back.
+//! This module only keeps the state and informs the [`Scheduler`] of changes. The module `start` starts the attempts
+//! that the scheduler chooses, and `effects` reports how they end. [`backlog`] moves waiting invocations to the disk
+//! and back.
 
 mod backlog;
 mod describe;
@@ -33,24 +34,25 @@ use crate::limits::ProcessorOptions;
 pub(crate) struct Started<'a> {
     pub(crate) id: InvocationId,
     pub(crate) start: Start,
-    /// As `service/handler`.
+    /// The name of the handler, as `service/handler`.
     pub(crate) handler: &'a str,
     pub(crate) queue: Option<Queue>,
-    /// Whether it has to react to a cancellation.
+    /// Whether the handler has to react to a cancellation.
     pub(crate) is_cancelled: bool,
-    /// Whether a client waits for its result.
+    /// Whether a client waits for the invocation's result.
     pub(crate) is_awaited: bool,
 }
 
-/// The invoked invocations of a partition.
+/// The invocations of a partition that have the status `Invoked`, and the scheduler that orders their attempts.
 pub(crate) struct Attempts {
-    /// Invariant: the scheduler has the same ones in memory.
+    /// The invocations in memory. Invariant: the scheduler has exactly the same invocations in memory.
     pub(super) active: HashMap<InvocationId, ActiveInvocation>,
     pub(crate) scheduler: Scheduler,
     pub(super) answers: Answers,
-    /// Keeps an unreachable deployment in the status while its invocations are only in this lane on disk.
+    /// An outage waiter for each lane whose invocations moved to the backlog after they could not reach their
+    /// deployment. It keeps the deployment's outage in the status while these invocations are only on disk.
     outage_waiters: HashMap<LaneId, OutageWaiter>,
-    /// Those for which clients have begun or stopped to wait since the last pass.
+    /// The invocations for which a client has begun or stopped waiting since the last pass.
     awaited_changes: Vec<InvocationId>,
     next_attempt: u64,
 }
@@ -86,14 +88,15 @@ impl Attempts {
         Ok(())
     }
 
-    /// Continues the attempts and the back-off of the former leader. `now` and `time` are the same moment.
+    /// Takes over an invocation from the former leader, with its stored counters and the rest of its back-off. `now`
+    /// and `time` are the same moment on the two clocks.
     fn inherit(&mut self, id: InvocationId, mut row: state::Invocation, now: Instant, time: Timestamp) {
         let retry = row.retry.take().map(|retry| *retry).unwrap_or_default();
         let active = self.insert_row(id, &row, true, now);
         if let Some(past) = retry.attempts {
             active.restore(past, now, time);
         }
-        // A wrong clock cannot make it longer than the whole delay.
+        // Even with a wrong clock, the remaining back-off is never longer than the whole delay.
         let rest = Duration::from_millis(retry.delay_ms).saturating_sub(time.since(Timestamp(retry.at)));
         if rest.is_zero() { self.scheduler.enqueue(&id) } else { self.scheduler.resume_retry(&id, now + rest) }
     }
@@ -106,7 +109,7 @@ impl Attempts {
         self.active.get_mut(id)
     }
 
-    /// Lets an invocation react to its cancellation: its back-off ends, and pauses no longer apply to it.
+    /// Lets an invocation react to its cancellation. Its back-off ends, and a paused queue no longer holds it back.
     pub(crate) fn cancel(&mut self, id: &InvocationId) {
         if let Some(active) = self.active.get_mut(id) {
             active.is_cancelled = true;
@@ -121,8 +124,9 @@ impl Attempts {
         let (id, start) = (started.id, started.start);
         let mut holds = 0;
         if let Some(former) = self.active.get(&id) {
-            // Before version 3 of the state machine, starts have no numbers. Since then, the effects of former starts
-            // change nothing, and only the backlog repeats a start.
+            // Since version 3 of the state machine, starts have numbers, and the effects of former starts change
+            // nothing. Only the backlog then causes the same start twice, and the repetition is ignored. Before version
+            // 3, all starts have the number 0, so the new start must wait for the unapplied effects of the former one.
             if former.start == start && start.number != 0 {
                 return;
             } else if former.start == start {
@@ -191,33 +195,35 @@ impl Attempts {
         self.scheduler.remove(id);
     }
 
-    /// Removes an invocation. If its handler is running a step, that can finish.
+    /// Removes an invocation from memory without aborting its attempt, so that a running step can finish.
     pub(crate) fn pause(&mut self, id: &InvocationId) {
         self.ended(id);
         self.remove(id);
     }
 
-    /// The invocation, if `attempt` is its running attempt.
+    /// Returns the invocation if `attempt` is its running attempt, and `None` otherwise.
     pub(crate) fn of_attempt(&mut self, id: &InvocationId, attempt: AttemptId) -> Option<&mut ActiveInvocation> {
         self.active
             .get_mut(id)
             .filter(|active| matches!(&active.phase, Phase::Running { attempt: current, .. } if *current == attempt))
     }
 
-    /// An attempt that the scheduler has chosen has started.
+    /// Records that an attempt has started.
     pub(crate) fn began(&mut self, id: &InvocationId, attempt: AttemptId, handle: AttemptHandle) {
         self.set_phase(id, Phase::Running { attempt, handle });
         self.offer_place(id);
     }
 
-    /// Asks an attempt to give up its place under a rule whenever it only waits for others.
+    /// Asks an attempt under a limit on concurrency to suspend whenever it only waits for other invocations or signals.
+    /// What it waits for may be blocked by the same limit.
     pub(crate) fn offer_place(&mut self, id: &InvocationId) {
         if self.scheduler.has_limited_place(id) {
             self.notify(id, ToAttempt::YieldPlace);
         }
     }
 
-    /// The attempt closes its stream itself: it has sent its last effect, or no more effects count.
+    /// Records that an attempt has sent its last effect, or that its further effects do not count. The attempt is not
+    /// aborted, and closes its stream itself.
     pub(crate) fn ended(&mut self, id: &InvocationId) {
         if let Some(Phase::Running { handle, .. }) = self.set_phase(id, Phase::Ending) {
             handle.guard.disarm();
@@ -225,19 +231,21 @@ impl Attempts {
         self.scheduler.ended(id);
     }
 
-    /// The next attempt starts after `delay`.
+    /// Schedules the next attempt after `delay`.
     pub(crate) fn back_off(&mut self, id: &InvocationId, delay: Duration, now: Instant) {
         self.set_phase(id, Phase::Waiting);
         self.scheduler.delay(id, now + delay);
     }
 
-    /// Like [`Self::back_off`] after a failure. The next attempt counts toward the handler's budget of retries.
+    /// Schedules the next attempt after `delay`, following a failure. Unlike with [`Self::back_off`], the attempt
+    /// always counts toward the handler's budget of retries.
     pub(crate) fn retry(&mut self, id: &InvocationId, delay: Duration, now: Instant) {
         self.set_phase(id, Phase::Waiting);
         self.scheduler.retry(id, now + delay);
     }
 
-    /// Ends a back-off early, with the full number of retries.
+    /// Ends the back-off of an invocation early, and resets its count of failures. Does nothing if it does not wait for
+    /// a retry.
     pub(crate) fn retry_now(&mut self, id: &InvocationId) {
         if let (Some(active), Some(_)) = (self.active.get_mut(id), self.scheduler.retry_at(id)) {
             (active.failures, active.not_started) = (0, 0);
@@ -245,13 +253,17 @@ impl Attempts {
         }
     }
 
-    /// Returns the former phase: dropping the handle of a running attempt aborts it.
+    /// Sets the phase of an invocation and returns the former one. Dropping a returned `Phase::Running` aborts its
+    /// attempt.
     fn set_phase(&mut self, id: &InvocationId, phase: Phase) -> Option<Phase> {
         Some(std::mem::replace(&mut self.active.get_mut(id)?.phase, phase))
     }
 
-    /// Passes a message to the running attempt. Without one, the next attempt finds it in the journal. An attempt that
-    /// does not keep up is asked to suspend: aborting it would repeat its step.
+    /// Passes a message to the running attempt. If no attempt runs, the message is dropped, and the next attempt finds
+    /// any notification in the journal.
+    ///
+    /// If the attempt's queue is about to fill up, its last free position gets `ToAttempt::Overflow`, which asks it to
+    /// suspend. Aborting the attempt instead would repeat its step.
     pub(crate) fn notify(&mut self, id: &InvocationId, mut message: ToAttempt) {
         let Some(active) = self.active.get_mut(id) else {
             return;
@@ -265,12 +277,12 @@ impl Attempts {
                 probe::reached(Probe::NotificationQueueFull);
                 message = ToAttempt::Overflow;
             }
-            // Fails if the attempt has ended, or if the queue ends with an overflow.
+            // Sending fails if the attempt has ended, or if an overflow has already filled its queue.
             let _ = handle.sender.try_send(message);
         }
     }
 
-    /// An id that no other attempt of this term has.
+    /// Returns an ID that no other attempt of this term has.
     pub(crate) fn next_attempt(&mut self) -> AttemptId {
         self.next_attempt += 1;
         AttemptId(self.next_attempt)

@@ -3,7 +3,8 @@
 use abide_service_protocol::MessageType;
 use abide_state_machine::proto::{AttemptEffect, attempt_effect::Kind};
 
-/// The commands that only add an entry to the journal. An output takes effect with the end that follows it.
+/// The commands of a handler that only add an entry to the journal. An output is among them, because it takes effect
+/// only with the end that follows it.
 ///
 /// Changes of state are not among them: a handler that sets its status before a step expects other handlers to see it.
 const LAZY_COMMANDS: [MessageType; 4] =

@@ -1,8 +1,8 @@
 //! Runs the attempts of invocations. The crate `scheduler` decides when.
 //!
-//! [`invoked`] has the attempts of each invocation, and tells the scheduler about them; start there. [`start`] passes
-//! what the scheduler chooses to the invoker. [`effects`] proposes what attempts do, and decides about retries.
-//! [`grants`] carries the messages between the scheduler and the keeper.
+//! Start at [`invoked`], which tracks the attempts of each invocation and tells the scheduler about them. [`start`]
+//! passes the invocations that the scheduler chooses to the invoker. [`effects`] proposes what attempts do, and decides
+//! about retries. [`grants`] carries the messages between the scheduler and the keeper.
 
 pub(super) mod active;
 mod answers;

@@ -1,4 +1,4 @@
-//! Keeps the large values that the partition has already out of its log.
+//! Avoids writing the pieces of a large value to the log if the partition already has them.
 
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::proto::{AttemptEffect, command::Kind};
@@ -9,7 +9,9 @@ use super::active::Start;
 use crate::leader::partition::Partition;
 use crate::leader::rows::read_invocation;
 
-/// Replaces the large values in the effects of an attempt, which must be proposed before the next record is applied.
+/// Splits the large values in an attempt's effects into pieces, and leaves out those that are stored or already
+/// proposed. The caller must propose the effects before the next record is applied, because they refer to the store as
+/// it is now.
 pub(super) fn share(
     partition: &Partition<'_>,
     id: &InvocationId,

@@ -1,8 +1,8 @@
 //! Takes the slots of the node for the attempts of one leader.
 //!
-//! While slots are free, a leader just takes one. Otherwise it joins the [`SlotQueue`], and only the first in the line
-//! waits for the invoker. A leader stays in the line until it has used its slot, so that its priority also counts for
-//! the next one. Start at [`Slots::take`].
+//! While slots are free, a leader simply takes one. Otherwise it joins the [`SlotQueue`], and only the first leader in
+//! that queue waits for the invoker. A leader stays in the queue until it has used its slot, so that its priority also
+//! counts for the next slot. Start at [`Slots::take`].
 
 use std::sync::Arc;
 use std::task::{self, Poll};
@@ -23,9 +23,9 @@ pub(crate) struct Slots {
     line: Arc<SlotQueue>,
     invoker: Arc<dyn RunAttempts>,
     is_in_line: bool,
-    /// Set while it is the first.
+    /// The pending request for a slot. Set only while this leader is the first in the queue.
     awaited: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
-    /// The slot that it has received, until an attempt starts in the same pass.
+    /// A slot that [`Self::poll`] has received. It is kept only until an attempt starts in the same pass.
     received: Option<OwnedSemaphorePermit>,
 }
 
@@ -34,8 +34,8 @@ impl Slots {
         Self { partition, line, invoker, is_in_line: false, awaited: None, received: None }
     }
 
-    /// A slot for the party of `claim`, if one is free and no other leader comes first. Otherwise this leader waits in
-    /// the line.
+    /// Takes a slot if one is free and no other leader comes first. Otherwise returns `None`, and this leader waits in
+    /// the queue. `claim` describes the party that needs the slot, which determines the leader's position.
     pub(crate) fn take(&mut self, claim: impl FnOnce(Instant) -> Claim) -> Option<OwnedSemaphorePermit> {
         if self.line.is_empty()
             && let Some(slot) = self.invoker.try_slot()
@@ -51,7 +51,7 @@ impl Slots {
         Some(slot)
     }
 
-    /// This leader needs no slot now.
+    /// Leaves the queue and returns any unused slot, because this leader needs none now.
     pub(crate) fn leave(&mut self) {
         if std::mem::take(&mut self.is_in_line) {
             (self.awaited, self.received) = (None, None);
@@ -59,7 +59,7 @@ impl Slots {
         }
     }
 
-    /// Ready when [`Self::take`] has a slot for this leader, which waits in the line.
+    /// Polls for a slot while this leader waits in the queue. After `Ready`, [`Self::take`] returns the slot.
     pub(crate) fn poll(&mut self, cx: &mut task::Context<'_>) -> Poll<()> {
         if !self.is_in_line {
             return Poll::Pending;

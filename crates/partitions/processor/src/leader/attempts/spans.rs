@@ -67,7 +67,7 @@ pub(crate) fn ended(
     });
 }
 
-/// The trace of an invocation, if it is recorded.
+/// Returns the trace context of an invocation, or `None` if tracing is off or the trace is not sampled.
 fn recorded(tracer: &Tracer, trace: &state::TraceContext) -> Option<TraceContext> {
     if !tracer.is_on() {
         return None;

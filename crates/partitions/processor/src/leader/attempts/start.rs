@@ -25,7 +25,8 @@ use crate::leader::rows::read_invocation;
 /// The pause before the damaged rows of an invocation are read again.
 const READ_DAMAGED_AFTER: Duration = Duration::from_secs(60);
 
-/// Makes the invocations ready whose time has come, starts as many as possible, and defers those that have no room.
+/// Wakes the invocations whose wait has ended, and starts as many attempts as possible. Then proposes to move the
+/// invocations that do not fit in memory to the backlog.
 pub(crate) fn run(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
@@ -37,7 +38,7 @@ pub(crate) fn run(
     let time = partition.context.now();
     attempts.scheduler.wake(partition.proposals.is_idle(), now);
     attempts.update_awaited(|id| waiters.is_awaited(id), partition.store, now, time)?;
-    // Those in memory come first: they are older than the backlog.
+    // Start the invocations in memory first, because they are older than those in the backlog.
     loop {
         start_ready(partition, attempts, slots, effects)?;
         if !attempts.read_backlog(partition.store, now, time)? {
@@ -75,14 +76,15 @@ fn start_ready(
         };
         match scheduler.next(abide_clock::now()) {
             Some(id) => start(partition, attempts, effects, slot, id)?,
-            // None of those that wait may use a reserved slot.
+            // The slot is a reserved one, and none of the waiting invocations may use it.
             None if scheduler.wants_slot() => return Ok(()),
             None => {}
         }
     }
 }
 
-/// Starts an attempt, unless its row shows that it has to wait for something else.
+/// Starts an attempt of the invocation that the scheduler has chosen. The invocation waits instead if its state must
+/// expire first, other rules now apply to it, or its rows are damaged.
 fn start(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
@@ -157,10 +159,11 @@ fn start(
     Ok(())
 }
 
-/// The journal and the state that an attempt starts with. `None` if their files are damaged.
+/// Reads the journal and the eager state for an attempt. Returns `None` if their files are damaged.
 ///
-/// That delays only this invocation, because the store may be the last copy of many intact ones. The store has noted
-/// the damage, so its replica hands the leadership over if another copy exists.
+/// The damage delays only this invocation and does not stop the partition, because the store may be the last copy of
+/// many intact invocations. The store has noted the damage, so its replica hands the leadership over if another copy
+/// exists.
 fn read_inputs(
     partition: &Partition<'_>,
     id: &InvocationId,
@@ -181,8 +184,8 @@ fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {
     Some(PinnedDeployment { deployment: deployment_of(pinned)?, protocol: u16::try_from(pinned.protocol).ok()? })
 }
 
-/// Proposes to delete the state of the invocation's object if it has expired, and returns whether it has. The attempt
-/// then waits until that is applied.
+/// Proposes to delete the state of the invocation's object if that state has expired. Returns `true` if it did so; the
+/// attempt must then wait until the deletion is applied.
 fn expire_state_first(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
@@ -195,7 +198,8 @@ fn expire_state_first(
     }
     let expiry =
         partition.context.schema.borrow().service(&target.service).ok().and_then(|service| service.state_limits.expiry);
-    // State does not expire while its invocation waits for a slot or a retry.
+    // Judge the expiry by the time at which the invocation began to run. State must not expire while its invocation
+    // waits for a slot or a retry.
     let at = || Timestamp(row.running_at).min(partition.context.expiry());
     let Some(used_before) = expiry.and_then(|expiry| expiry.used_before(at())) else {
         return Ok(false);
@@ -248,8 +252,8 @@ pub(crate) fn count_running(partition: &Partition<'_>, attempts: &mut Attempts) 
     Ok(())
 }
 
-/// What an invocation belongs to besides its scope, as far as there are rules for it. `client` is empty if it is
-/// unknown.
+/// Returns the subjects with a rule that an invocation belongs to, among its service, handler, key, deployment and
+/// client. The scope is not included. `client` is empty if it is unknown.
 fn subjects(book: &RuleBook, target: &InvocationTarget, deployment: Option<DeploymentId>, client: &str) -> Vec<String> {
     let InvocationTarget { service, handler, .. } = target;
     let subjects = [
@@ -263,7 +267,8 @@ fn subjects(book: &RuleBook, target: &InvocationTarget, deployment: Option<Deplo
     subjects.filter(|subject| book.rule(subject).is_some()).collect()
 }
 
-/// The state to send with the start of an attempt: what the handler wants of its key's state, up to the limit.
+/// Reads the state to send with the start of an attempt. This is the part of the key's state that the handler's
+/// settings ask for, up to the size limit.
 fn preload(
     partition: &Partition<'_>,
     row: &state::Invocation,

@@ -1,6 +1,7 @@
 //! Answers handlers that read state without a journal entry.
 //!
-//! They get the value that is committed and applied now. Another attempt can get another one.
+//! The handler gets the value that is committed and applied at that moment. The read is not replayed, so a later
+//! attempt can get a different value.
 
 use abide_invoker::api::ToAttempt;
 use abide_partition_store::PartitionStore;
@@ -20,7 +21,7 @@ pub(crate) struct StateRead {
     pub(crate) name: Bytes,
 }
 
-/// Answers the running attempt of an invocation.
+/// Sends the requested state values to the running attempt of an invocation.
 pub(crate) fn answer(
     attempts: &mut Attempts,
     store: &PartitionStore,

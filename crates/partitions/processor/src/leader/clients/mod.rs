@@ -1,8 +1,9 @@
 //! Handles the requests of clients and operators.
 //!
-//! Start at [`requests`]: it turns a request into a command, and [`replies`] answers when that is applied. `queries`
-//! and [`status_index`] answer from what the leader knows; `troubles` is a part of that index. [`waiters`] holds the
-//! clients that wait for a result.
+//! Start at [`requests`], which turns a request into a command. [`replies`] answers the client when that command is
+//! applied. `queries` and [`status_index`] answer from what the leader knows, and `troubles` is a part of that index.
+//! [`waiters`] holds the clients that wait for a result, and [`results`] sends it. `redeploy` resumes and restarts
+//! invocations.
 
 mod queries;
 mod redeploy;

@@ -28,7 +28,8 @@ pub(crate) enum Leadership {
     Confirmed,
 }
 
-/// Answers a query, or proposes an empty command and answers when that is committed.
+/// Answers a query. If the answer needs a confirmed leader, proposes a no-op instead, and runs again when that is
+/// applied.
 pub(crate) fn answer(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
@@ -43,7 +44,8 @@ pub(crate) fn answer(
         Request::Attach(id) | Request::Output(id) => {
             let wait = matches!(request, Request::Attach(_));
             match read_invocation(partition.store, id)? {
-                // A client that waits may have sent its request before the result expired.
+                // An expired result is hidden only from clients that do not wait. A waiting client may have sent its
+                // request before the result expired.
                 Some(row) if !wait && is_forgotten(&row, expiry) => Some(Response::NotFound),
                 Some(row) if row.status() == Status::Completed => {
                     waiters.results.answer(partition, retained(row, wait), responder);

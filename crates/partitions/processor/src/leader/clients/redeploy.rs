@@ -67,7 +67,7 @@ pub(crate) fn resume(
     Ok(())
 }
 
-/// Whether the last attempt has failed, and none has stored an entry since.
+/// Whether an invocation with the status `Invoked` waits for a retry, or has stored no entry since an attempt failed.
 fn keeps_failing(partition: &Partition<'_>, attempts: &Attempts, id: &InvocationId, row: &state::Invocation) -> bool {
     let attempt = attempts.describe(id, row.deferred.as_deref(), partition.context.now());
     let is_retried = attempts.get(id).is_some_and(ActiveInvocation::is_retried);
@@ -105,8 +105,9 @@ pub(crate) fn restart(
     Ok(())
 }
 
-/// The deployment and protocol version for the next attempt; `None` leaves the choice to the attempt. An invocation
-/// keeps its protocol version, because its journal is written in it.
+/// Returns the deployment and protocol version for the next attempt, or `None` to leave the choice to the attempt.
+/// Fails if the chosen deployment lacks the handler or the protocol version. An invocation keeps its protocol version,
+/// because its journal is written in it.
 fn pin(
     context: &Context,
     row: &state::Invocation,
@@ -148,8 +149,8 @@ fn check_protocol(deployment: &Deployment, protocol: u32) -> Result<u32, Unsuita
     })
 }
 
-/// Whether the deployment matters. If the invocation cannot be restarted for another reason, the state machine reports
-/// it.
+/// Whether an invocation can be restarted, so that its deployment has to be checked. Otherwise the command is proposed
+/// without a deployment, and the state machine reports why the restart is impossible.
 fn can_restart(row: &state::Invocation) -> bool {
     let is_workflow = row.target.as_ref().is_some_and(|target| target.service_kind() == state::ServiceKind::Workflow);
     row.status() == Status::Completed && row.journal_length > 0 && !is_workflow

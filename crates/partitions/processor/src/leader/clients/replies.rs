@@ -29,7 +29,8 @@ pub(crate) fn on_applied(
         (callback, Reply::Repeat(command)) => partition.proposals.propose(*command, callback),
         (Callback::Invoke { id, target, wait, call, responder }, Reply::Invoked(invoked)) => {
             match call.filter(|_| invoked.is_created) {
-                // Its departure has arrived too early, so it counts as a send.
+                // The client left before the command was applied, so the notice of its departure came too early to have
+                // an effect. The invocation therefore counts as a send.
                 _ if responder.is_known_to_be_gone() => return Ok(()),
                 Some(call) => attempts.scheduler.accept(id, call),
                 None if wait => attempts.note_awaited(id, &mut partition.deadlines),
@@ -102,7 +103,8 @@ fn answer_caller(
     } else if let Some(finished) = invoked.finished {
         let answer = Answer {
             outcome: finished.outcome,
-            // If the client repeated its request after a change of leader, this is its first answer.
+            // A client that repeats its request after a change of leader still counts as the creator. This is its first
+            // answer, so it has no time of expiry.
             expires_at: (!invoked.new).then_some(finished.expires_at),
             target,
             is_awaited: true,

@@ -67,7 +67,7 @@ pub(crate) fn on_request(
             let (time, now) = (partition.context.expiry(), abide_clock::now());
             let (attempts, store) = (&parts.attempts, &*partition.store);
             parts.index.ask(filter, responder, Known { attempts, store }, time, now);
-            // It can count earlier now, or have begun to count again.
+            // The request may have moved the next step of the count forward, or started a new count.
             partition.deadlines.touch(Deadline::StatusIndex);
         }
         query @ (Request::Attach(_) | Request::Output(_) | Request::Get(_)) => {
@@ -121,7 +121,8 @@ fn on_invoke(
     Ok(())
 }
 
-/// Asks the scheduler about a call. `None` if the request cannot be refused.
+/// Asks the scheduler whether to admit a call. Returns `None` if the request cannot be refused: it is a send, it is
+/// delayed, or the cluster's version is too old.
 fn admit(
     version: u32,
     scheduler: &mut Scheduler,
@@ -144,7 +145,8 @@ fn admit(
     Some(scheduler.admit(call, abide_clock::now()))
 }
 
-/// Adds what only the leader knows to the command of a client. Returns false if clients must not propose it.
+/// Completes a client's command with facts that only the leader knows. Returns `false` if clients must not propose the
+/// command, or if the cluster's version does not support it.
 fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -> bool {
     match command {
         Kind::Operate(operate) => {
@@ -152,7 +154,7 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
             if operate.operation() == state::Operation::Pause
                 && let Some(attempt) = id.and_then(|id| attempts_of(partition, attempts, &id))
             {
-                // Only of an invocation that backs off.
+                // Keep the last failure only if the invocation is waiting for a retry.
                 operate.last_failure = attempt.next_retry_at.and(attempt.failure).map(Box::new);
                 operate.awaiting = attempt.awaiting;
             }
@@ -191,7 +193,8 @@ fn attempts_of(partition: &Partition<'_>, attempts: &Attempts, id: &InvocationId
     attempts.describe(id, deferred.as_deref(), partition.context.now())
 }
 
-/// Proposes the messages of a producer in their order, so that the last one can answer for all of them.
+/// Proposes the messages of a producer in their order. The client is answered when the last message is applied, which
+/// implies that all others are.
 fn ingest(proposals: &mut Proposals<'_>, invokes: Vec<state::Invoke>, responder: Responder) {
     let known = Arc::new(AtomicU32::new(0));
     let last = invokes.len().saturating_sub(1);

@@ -1,6 +1,6 @@
 //! Answers clients with the results of invocations. Start at [`Results::answer`].
 //!
-//! A large result is read beside the leader's task, when the node has [memory](crate::node::value_memory) for it.
+//! A large result is read in a separate task, as soon as the node has [memory](crate::node::value_memory) for it.
 
 use abide_partition_client::Responder;
 use abide_partition_client::api::{Finished, HeldMemory, Outcome};
@@ -32,12 +32,14 @@ impl Answer {
     }
 }
 
-/// The answers that wait for memory. They end with the leader, and their clients ask the next one.
+/// The tasks that wait for memory and then send large results. They are cancelled when the leader stops, and their
+/// clients ask the next leader.
 #[derive(Default)]
 pub(crate) struct Results(JoinSet<()>);
 
 impl Results {
-    /// Answers now, or when there is memory.
+    /// Sends a small result at once, and a large one when memory is available. If none is available within
+    /// [`WAIT_MAX`], tells the client to ask again.
     pub(crate) fn answer(&mut self, partition: &Partition<'_>, answer: Answer, responder: Responder) {
         let size = answer.outcome.shared_size();
         if size <= FREE_BYTES {
@@ -81,8 +83,8 @@ fn send(mut finished: Finished, reservation: HeldMemory, responder: Responder) {
     }
 }
 
-/// The store has noted damage to its files, so another replica leads soon if one is intact. The client repeats its
-/// request.
+/// Returns the response for a result that cannot be read, after which the client repeats its request. The store has
+/// noted the damage to its files, so another replica soon leads if one is intact.
 #[expect(clippy::needless_pass_by_value, reason = "for `map_or_else`")]
 fn unreadable(error: StoreError) -> Response {
     Response::Stopped(error_chain(&error))

@@ -1,7 +1,7 @@
 //! Counts the invocations of the partition by service and status, and remembers the latest and the oldest of each.
 //!
-//! Every change of a status updates the counts. A new leader gets them from a [`Walk`], some rows at a time. Start at
-//! [`StatusIndex::change`] and [`StatusIndex::ask`].
+//! The index is only in memory, and every change of a status updates it. A new leader builds it with a [`Walk`], which
+//! reads the store in small steps. Start at [`StatusIndex::change`] and [`StatusIndex::ask`].
 
 mod lists;
 mod walk;
@@ -22,27 +22,28 @@ use self::walk::{Source, Walk};
 use super::troubles::Troubles;
 use crate::leader::attempts::invoked::Attempts;
 
-/// Pause between two steps.
+/// The pause between two steps of a walk.
 const STEP_AFTER: Duration = Duration::from_millis(20);
-/// A new leader has more urgent work at first.
+/// The delay before the first walk, because a new leader has more urgent work.
 const FIRST_STEP_AFTER: Duration = Duration::from_secs(1);
 /// How long a request waits for the first walk. Shorter than the time after which the client leaves the partition out.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// Requests that wait for the first walk. Any more get an incomplete summary at once.
+/// The most requests that may wait for the first walk. Further requests get an incomplete summary at once.
 const WAITING_MAX: usize = 256;
-/// A walk that only refreshes the lists starts no earlier after the last such one.
+/// The minimum pause between two walks that only refill the lists of remembered invocations.
 const WALK_AFTER: Duration = Duration::from_secs(60);
 
 /// The invocations of the partition by service and status.
 pub(crate) struct StatusIndex {
-    /// `None` until the first walk ends.
+    /// The counts and lists of all services. `None` until the first walk ends.
     counted: Option<Services>,
-    /// Empty until then.
+    /// The counts of stuck and failed invocations. Empty until the first walk ends.
     troubles: Troubles,
     walk: Option<Walk>,
     /// When the walk continues, or when the next one may start.
     next_step: Instant,
-    /// Invariant: empty unless the first walk is in progress, whose steps answer them.
+    /// The requests that wait for the counts. Invariant: empty unless the first walk is in progress, because only its
+    /// steps answer them.
     waiting: Vec<Waiting>,
 }
 
@@ -73,8 +74,8 @@ impl StatusIndex {
         }
     }
 
-    /// Moves an invocation from one status to another. `None` means that it is not listed. A completed one counts
-    /// only `until` the end of its retention.
+    /// Moves an invocation from one status to another. A status of `None` means that the invocation is not listed. A
+    /// completed invocation is counted only up to `until`, the end of its retention.
     pub(crate) fn change(
         &mut self,
         service: String,
@@ -83,7 +84,7 @@ impl StatusIndex {
         from: Option<Status>,
         to: Option<Status>,
     ) {
-        // The walk will see the new status of the invocations that it has not reached.
+        // Update a running walk only for rows that it has passed. It will read the new status of the others itself.
         if let Some(walk) = &mut self.walk {
             let is_counted =
                 |status: &Status| walk.has_passed(&listed.id, (*status == Status::Completed).then_some(until));
@@ -95,7 +96,7 @@ impl StatusIndex {
         }
     }
 
-    /// Moves an invocation from one trouble to another.
+    /// Updates the counts of stuck and failed invocations when the trouble of one changes. `None` means no trouble.
     pub(crate) fn change_trouble(&mut self, id: &InvocationId, from: Option<&Trouble>, to: Option<&Trouble>) {
         if let Some(walk) = &mut self.walk {
             let is_counted = |it: &&Trouble| walk.has_passed(id, (it.kind == TroubleKind::Failed).then_some(it.until));
@@ -107,7 +108,7 @@ impl StatusIndex {
         }
     }
 
-    /// When [`Self::step`] has something to do.
+    /// Returns when the next [`Self::step`] is due, or `None` if no walk is in progress.
     pub(crate) fn next_step(&self) -> Option<Instant> {
         self.walk.as_ref().map(|_| self.next_step)
     }
@@ -129,7 +130,7 @@ impl StatusIndex {
     }
 
     /// Answers with a summary when all invocations are counted, or with an incomplete one after [`WAIT_MAX`].
-    /// Retentions up to `time` have ended.
+    /// Invocations whose retention has ended by `time` are not counted.
     pub(crate) fn ask(
         &mut self,
         filter: SummaryFilter,
@@ -185,11 +186,13 @@ impl StatusIndex {
             complete: self.counted.is_some(),
             ..counted.summarize(filter, &failing, time)
         };
-        // Many remembered invocations have left the status, and older ones were forgotten before.
+        // The list can be too short: many remembered invocations have left the status, and the others were only
+        // counted. A new walk then refills the lists.
         let is_short = summary.latest.len() < filter.limit && summary.forgotten.is_some();
         if is_short && filter.before.is_none() {
             if self.walk.is_none() && self.next_step <= now + STEP_AFTER {
-                // The index has only the last completed ones.
+                // The state machine's index yields only the latest completed invocations, so a list that can include
+                // others needs all rows.
                 self.walk = Some(Walk::new(match filter.status {
                     None | Some(InvocationStatus::Completed) => Source::Rows,
                     Some(_) => Source::Undecided,

@@ -1,7 +1,8 @@
 //! Counts the invocations of the partition that are stuck or have failed, by handler and cause.
 //!
-//! The counts follow the rows. Invocations that retry in memory are added for each request. Start at
-//! [`Troubles::report`].
+//! Invocations with the same handler, cause, kind of trouble and deployment are counted together, as one [`Part`] of an
+//! incident. The counts reflect the stored rows. A row does not show that its invocation is being retried in memory, so
+//! each report adds those invocations. Start at [`Troubles::report`].
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,14 +15,15 @@ use prost::Message as _;
 
 use crate::leader::attempts::invoked::Retried;
 
-/// The parts of stuck invocations, and those of failed ones. Further causes share a part for each handler.
+/// The most parts for stuck invocations, and separately for failed ones. Beyond this limit, the further causes of each
+/// handler are counted together.
 const PARTS_MAX: usize = 256;
-/// The same for one handler, so that its messages cannot displace those of the others.
+/// The most parts of one handler, so that its many different messages cannot displace those of other handlers.
 const HANDLER_PARTS_MAX: usize = CAUSES_MAX;
-/// The most rows that a request reads. The windows of the backlog keep the number of retries in memory far lower.
+/// The most rows that one report reads. The backlog keeps the number of retries in memory far below this limit.
 const RETRIED_MAX: usize = 5000;
 
-/// The troubles that the rows show.
+/// The counts of the stuck and failed invocations, according to their stored rows.
 #[derive(Default)]
 pub(super) struct Troubles(BTreeMap<Part, Counted>);
 
@@ -29,7 +31,7 @@ pub(super) struct Troubles(BTreeMap<Part, Counted>);
 struct Counted {
     /// See [`Tally::message`].
     message: Option<String>,
-    /// By [`Trouble::until`], without their messages. Invariant: not empty.
+    /// The counts by [`Trouble::until`], without their messages. Invariant: not empty.
     tallies: BTreeMap<Timestamp, Tally>,
 }
 
@@ -48,7 +50,8 @@ impl Troubles {
                 complete = false;
                 continue;
             };
-            // Its row can still be in the backlog, with an earlier failure.
+            // The row may still show the invocation in the backlog with an earlier failure, which the current one
+            // replaces.
             let trouble = Trouble::retrying(&row, retried.failure, retried.deployment);
             all.change(Trouble::of(&row).as_ref(), Some(&trouble));
         }
@@ -61,7 +64,8 @@ impl Troubles {
 
     /// Moves an invocation from one trouble to another.
     pub(super) fn change(&mut self, from: Option<&Trouble>, to: Option<&Trouble>) {
-        // In this order, a part with one invocation keeps its beginning.
+        // Add before removing. Otherwise a part with one invocation would be deleted, and lose the time since which it
+        // exists.
         if let Some(trouble) = to {
             self.add(Part::of(trouble), trouble.until, Tally::of(trouble));
         }
@@ -123,7 +127,7 @@ impl Troubles {
         alike.clone().count() < PARTS_MAX && alike.filter(is_of_handler).count() < HANDLER_PARTS_MAX
     }
 
-    /// Returns whether the part had such an invocation.
+    /// Subtracts one invocation from a part. Returns `false` if the part has no invocation that counts until `until`.
     fn remove(&mut self, part: Part, until: Timestamp) -> bool {
         let Entry::Occupied(mut counted) = self.0.entry(part) else {
             return false;
@@ -142,7 +146,7 @@ impl Troubles {
     }
 }
 
-/// The part for the causes of a handler that have no room.
+/// Returns the part without a cause, which counts all causes of a handler that have no room for a part of their own.
 fn shared(part: Part) -> Part {
     Part {
         signature: Signature { cause: None, documented_code: String::new(), ..part.signature },

@@ -14,11 +14,12 @@ use crate::leader::deadlines::{Deadline, Deadlines};
 /// The waiting clients, by invocation. They are not durable: clients repeat their requests to the next leader.
 pub(crate) struct Waiters {
     waiting: HashMap<InvocationId, Vec<(u64, Responder)>>,
-    /// When each client began to wait, the oldest first.
+    /// When each client began to wait and for which invocation, by the number of the client. Numbers increase, so the
+    /// oldest client is first.
     by_age: BTreeMap<u64, (Instant, InvocationId)>,
     next: u64,
     waiters_max: usize,
-    /// The clients whose results exist, but are large.
+    /// The clients whose results exist but are large, and wait for memory.
     pub(crate) results: Results,
 }
 
@@ -27,7 +28,7 @@ impl Waiters {
         Self { waiting: HashMap::default(), by_age: BTreeMap::new(), next: 0, waiters_max, results: Results::default() }
     }
 
-    /// Answers the client when the invocation ends or [`WAIT_MAX`] has passed.
+    /// Holds a client until the invocation ends or [`WAIT_MAX`] has passed. Refuses the client if too many are waiting.
     pub(crate) fn wait(&mut self, id: InvocationId, responder: Responder, deadlines: &mut Deadlines) {
         deadlines.touch(Deadline::Waiters);
         if self.by_age.len() >= self.waiters_max {
@@ -49,10 +50,11 @@ impl Waiters {
         taken.into_iter().map(|(_, responder)| responder)
     }
 
-    /// A client of an invocation has left. Returns whether it was the last one.
+    /// Handles the notice that a client of an invocation has left. Returns `true` if that removed the last waiting
+    /// client.
     ///
-    /// The message does not name the client. If only one waits, it is therefore told to ask again in case it is another
-    /// one.
+    /// The notice does not identify the client. If only one client waits, it is removed and told to ask again, in case
+    /// the notice was about another client. Of several clients, only those that are known to be gone are removed.
     pub(crate) fn depart(&mut self, id: &InvocationId) -> bool {
         let Some(waiting) = self.waiting.get_mut(id) else {
             return false;
@@ -66,14 +68,14 @@ impl Waiters {
         waiting.is_empty() && self.waiting.remove(id).is_some()
     }
 
-    /// When the oldest client has waited for [`WAIT_MAX`].
+    /// Returns when the oldest client will have waited for [`WAIT_MAX`], or `None` if no client waits.
     pub(crate) fn next_expiry(&self) -> Option<Instant> {
         let (_, (since, _)) = self.by_age.first_key_value()?;
         Some(*since + WAIT_MAX)
     }
 
-    /// Tells clients that have waited for [`WAIT_MAX`] to repeat their request. Returns the invocations that have lost
-    /// their last one.
+    /// Tells clients that have waited for [`WAIT_MAX`] to repeat their request. Returns the invocations for which no
+    /// client waits any longer.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<InvocationId> {
         let mut abandoned = Vec::new();
         while self.next_expiry().is_some_and(|expiry| expiry <= now)

@@ -7,13 +7,14 @@ use crate::snapshots::SnapshotError;
 
 /// The outcome of an operation.
 pub(crate) enum Outcome {
-    /// The log's chain is shortened as far as possible.
+    /// The attempt to remove trimmed segments from the log's chain has ended, successfully or not.
     ChainTrimmed,
-    /// The retained snapshots of the partition.
+    /// The list of the partition's retained snapshots was read from the repository.
     SnapshotsRead(Result<Option<Pointer>, SnapshotError>),
-    /// The snapshot of this ticket is stored.
+    /// The upload of the snapshot with this ticket has ended.
     SnapshotStored(u64, Result<Saved, SnapshotError>),
-    /// The part of a backup with this ticket is stored; with the number of uploaded bytes.
+    /// The upload of the partition's part of a backup, with this ticket, has ended. A success includes the number of
+    /// uploaded bytes.
     BackupStored(u64, Result<(SnapshotRef, u64), SnapshotError>),
 }
 
@@ -29,7 +30,7 @@ impl BackgroundTasks {
 
     /// Waits for the next outcome; `None` if nothing runs.
     pub(super) async fn next_outcome(&mut self) -> Option<Outcome> {
-        // The outcome of a task that panicked is lost. The next check starts the operation again.
+        // The outcome of a task that panicked is lost.
         self.0.join_next().await.and_then(Result::ok)
     }
 }

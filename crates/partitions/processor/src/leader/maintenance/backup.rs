@@ -1,10 +1,12 @@
 //! The leader's part in a backup of the whole cluster.
 //!
-//! A backup first holds every partition: the leader appends no more records, and reports when all appended records are
-//! applied. When all partitions have reported, each one fixes its state, the *cut*. All holds overlap, so the cuts show
-//! the same moment: a message between partitions is in the outbox of its sender, or applied at its receiver, or both,
-//! and everything that a client was told before is included. A hold ends when its lease expires, when the leader
-//! changes, or when all partitions have their cuts. A cut needs no flush, because the files are written afterwards.
+//! A backup must show all partitions at the same moment, so it first *holds* every partition. A held leader appends no
+//! more records, and reports when all appended records are applied. When all partitions have reported, each one
+//! captures its state, which is called the *cut*. A cut needs no flush, because its files are written afterwards.
+//!
+//! All holds overlap, so the cuts are consistent. A message between partitions is in the outbox of its sender, or
+//! applied at its receiver, or both. Everything that a client was told before is included. A hold ends when its lease
+//! expires, when the leader changes, or when all partitions have their cuts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,7 +96,7 @@ impl Backup {
         }
     }
 
-    /// Ends the hold of the backup `id`.
+    /// Ends the hold if it belongs to the backup `id`.
     pub(super) fn release(&mut self, id: u64) {
         if self.0.as_ref().is_some_and(|hold| hold.id == id) {
             self.end("it was released");
@@ -108,7 +110,8 @@ impl Backup {
         }
     }
 
-    /// Fixes the state of the partition and starts to upload it to `url`.
+    /// Captures the state of the partition and starts to upload it to `url`. Refuses unless the partition is held for
+    /// the backup `id`. A repeated request returns the ticket of the first one.
     pub(super) fn cut(
         &mut self,
         id: u64,

@@ -28,7 +28,7 @@ use crate::limits::ProcessorOptions;
 use crate::node::context::Context;
 use crate::reporting::status::SnapshotHealth;
 
-/// At most one of this many queued commands deletes.
+/// At most one in this many unapplied commands may be an `ExpireState`. A single one is always allowed.
 const COMMANDS_A_DELETION: usize = 64;
 
 /// The leader's periodic and requested maintenance.
@@ -60,7 +60,7 @@ impl<'a> Maintenance<'a> {
         }
     }
 
-    /// When [`Self::clean_up`] continues.
+    /// Returns when [`Self::clean_up`] is due.
     pub(crate) fn next_purge(&self) -> Instant {
         self.retention.next_step
     }
@@ -80,12 +80,12 @@ impl<'a> Maintenance<'a> {
         self.retention.lag
     }
 
-    /// When [`Self::expire_state`] continues.
+    /// Returns when [`Self::expire_state`] is due.
     pub(crate) fn next_state_expiry(&self) -> Instant {
         self.state_expiry.next_step()
     }
 
-    /// Proposes to delete the next state that has expired.
+    /// Runs the next step of the search for expired state, and proposes to delete what it finds.
     pub(crate) fn expire_state(&mut self, now: Instant, partition: &mut Partition<'_>) -> Result<(), StoreError> {
         let schema = partition.context.schema.borrow().clone();
         if !self.state_expiry.is_due(now, state_expiry::pause_max(&schema)) {
@@ -233,9 +233,11 @@ impl<'a> Maintenance<'a> {
     }
 }
 
-/// Whether few commands of earlier steps are not applied. Together they cover as many rows as the queued commands can
-/// create, so that deleting keeps up in an overloaded partition. On a slow log, requests would wait behind more of
-/// them.
+/// Whether another `ExpireState` command may be proposed while earlier ones are not yet applied.
+///
+/// The limit grows with the number of unapplied commands. The deletions then cover as many rows as those commands can
+/// create, so that they keep up in an overloaded partition. With a higher limit, requests would wait behind the
+/// deletions on a slow log. One such command is always allowed.
 fn has_room_to_delete(proposals: &Proposals<'_>, options: &ProcessorOptions) -> bool {
     let deleting = proposals.commands().filter(|command| matches!(command, Kind::ExpireState(_)));
     let queued = proposals.commands().count().min(options.proposals_max);

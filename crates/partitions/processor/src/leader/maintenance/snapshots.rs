@@ -20,26 +20,27 @@ use crate::node::context::Context;
 use crate::reporting::status::SnapshotHealth;
 use crate::snapshots::{SnapshotAuthor, SnapshotError, read_pointer};
 
-/// A snapshot that is scheduled by records may be due for this time before that is a problem: it leaves room for a
-/// second attempt.
+/// An overdue snapshot never counts as a problem before this time. That leaves time for a second attempt, even if
+/// snapshots are scheduled only by records.
 const OVERDUE_MIN: Duration = Duration::from_secs(60);
 
 /// What the leader knows of its snapshots.
 pub(super) struct SnapshotSchedule {
     /// The retained snapshots, the oldest first; `None` until the repository was read.
     retained: Option<Vec<SnapshotRef>>,
-    /// The oldest snapshot in the repository after the last upload. A former leader can have added it since the read.
+    /// The LSN of the oldest snapshot in the repository after the last upload. `retained` can lack that snapshot,
+    /// because a former leader may have added it after the repository was read.
     oldest: Option<Lsn>,
     /// Whether the repository is being read.
     reading: bool,
     /// The ticket of the snapshot that is being taken.
     taking: Option<u64>,
-    /// Whether the log is to be trimmed after that snapshot.
+    /// Whether to trim the log when the running snapshot is stored.
     trim_after: bool,
-    /// The repository is not used before this time.
+    /// After a failure, scheduled work does not use the repository before this time.
     not_before: Instant,
     led_since: Instant,
-    /// Since when a snapshot is due, or the repository cannot be read.
+    /// Since when a snapshot has been due. An unreadable repository also counts as a due snapshot.
     due_since: Option<Instant>,
     problem: Option<String>,
 }
@@ -61,7 +62,7 @@ impl SnapshotSchedule {
 
     /// The last record that all retained snapshots contain.
     pub(super) fn snapshot_lsn(&self) -> Option<Lsn> {
-        // After a recovery of the log, an older snapshot can have a higher position.
+        // Take the minimum, not the first: after a recovery of the log, an older snapshot can have a higher LSN.
         let known = self.retained.as_ref()?.iter().map(|it| Lsn(it.lsn));
         known.chain(self.oldest).min()
     }
@@ -133,8 +134,8 @@ impl SnapshotSchedule {
             && by_records.unwrap_or(true)
     }
 
-    /// Starts a snapshot. Returns its ticket and the last record that it contains, or `None` if too many other
-    /// partitions are taking one.
+    /// Starts a snapshot, and returns its ticket and the last record that it contains. Returns `None` if there is no
+    /// repository, too many other partitions are taking a snapshot, or the export cannot start.
     fn take(
         &mut self,
         partition: &mut Partition<'_>,
@@ -147,7 +148,8 @@ impl SnapshotSchedule {
         let ticket = context.snapshots.ticket();
         let (lsn, exporting) = match context.snapshots.begin_export(partition.store, ticket) {
             Ok(begun) => begun,
-            // The store's own maintenance decides whether this stops the partition: a full disk can get room again.
+            // Do not stop the partition here, because a full disk can get room again. The store's own maintenance
+            // decides whether the error is fatal.
             Err(error) => {
                 self.on_failure(partition, &SnapshotError::Store(error), "cannot start a snapshot");
                 return None;
@@ -168,8 +170,8 @@ impl SnapshotSchedule {
         Some((ticket, lsn))
     }
 
-    /// Takes a snapshot, unless there is one with the requested records. Returns `None` if the client should repeat its
-    /// request. The second value tells whether to trim the log now.
+    /// Takes a snapshot on request, unless the newest one already contains the requested records. Returns the answer,
+    /// and whether to trim the log now. The answer is `None` if the client should repeat its request.
     pub(super) fn take_on_request(
         &mut self,
         request: &TakeSnapshot,
@@ -194,7 +196,7 @@ impl SnapshotSchedule {
             tickets.set(ticket, Ticket::Done(newest.clone()));
             return (Some(Answer::Begun(Begun { ticket, lsn, epoch })), request.trim);
         }
-        // A running snapshot may lack the client's last changes.
+        // A snapshot that is already running may lack the client's last changes, so the client has to ask again later.
         let begun = match self.taking {
             Some(_) => None,
             None => self.take(partition, tasks, tickets),
@@ -217,7 +219,7 @@ impl SnapshotSchedule {
                 let before = retained.len();
                 // The log can lack records of a snapshot if its data was lost and it began again.
                 retained.retain(|snapshot| snapshot.lsn <= applied);
-                // A recovery can also have replaced them, and then no replica restores the snapshot.
+                // A recovery can also have replaced the records of a snapshot. No replica restores such a snapshot.
                 retained.retain(|it| superseded(&chain, epoch, Lsn(it.lsn)).is_none());
                 if retained.len() < before {
                     tracing::error!(partition = %partition.id, applied, "ignoring snapshots with records that this log does not have");
@@ -225,7 +227,8 @@ impl SnapshotSchedule {
                 self.retained = Some(retained);
                 self.problem = None;
             }
-            // The next snapshot replaces the pointer.
+            // The pointer, which lists the snapshots, is damaged. Continue without it, because the next snapshot
+            // replaces it.
             Err(SnapshotError::Repository(error @ RepositoryError::Damaged { .. })) => {
                 self.retained.get_or_insert_default();
                 self.problem = Some(error_chain(&error));
@@ -255,7 +258,8 @@ impl SnapshotSchedule {
                 let retained = self.retained.get_or_insert_default();
                 retained.retain(|older| saved.snapshot_lsn.0 <= older.lsn);
                 retained.push(saved.snapshot.clone());
-                // Deleted snapshots can have the same position as retained ones, if there were no new records.
+                // Limit the number as well. If there were no new records, a deleted snapshot can have the same LSN as a
+                // retained one.
                 let surplus = retained.len().saturating_sub(retained_max);
                 retained.drain(..surplus);
                 self.oldest = Some(saved.snapshot_lsn);
@@ -306,7 +310,8 @@ impl SnapshotSchedule {
     }
 }
 
-/// The age of a snapshot. One from the future was taken with a wrong clock, and can have any age.
+/// Returns the age of a snapshot. A snapshot from the future was taken with a wrong clock and can have any age, so it
+/// counts as infinitely old.
 fn assumed_age(created_at: Timestamp, now: Timestamp) -> Duration {
     if created_at.since(now) <= CLOCK_SKEW_MAX { now.since(created_at) } else { Duration::MAX }
 }

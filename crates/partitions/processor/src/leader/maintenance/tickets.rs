@@ -1,11 +1,12 @@
-//! Remembers the outcome of requested snapshots, because they take longer than a request may.
+//! Remembers the outcomes of snapshots and backups. They take longer than a request may, so the client gets a *ticket*,
+//! a number with which it asks for the outcome later.
 
 use std::collections::BTreeMap;
 
 use abide_rpc::proto::partition::{Empty, archive_reply::Kind as Answer};
 use abide_snapshots::SnapshotRef;
 
-/// Tickets that are remembered.
+/// The most tickets that are remembered. The oldest ones are dropped first.
 const TICKETS_MAX: usize = 64;
 
 /// What became of a snapshot.

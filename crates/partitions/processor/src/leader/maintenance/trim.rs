@@ -1,7 +1,7 @@
 //! Trims the log: periodically, after a snapshot, or when an operator requests it.
 //!
-//! The rules are in [`crate::log_trim`]. This collects what they need: how much each replica has on disk. Start at
-//! [`Trimming::run`].
+//! The rules are in [`crate::log_trim`]. This module collects their input, which is how many records each replica has
+//! on disk. Start at [`Trimming::run`].
 
 use std::collections::BTreeMap;
 
@@ -89,15 +89,17 @@ impl Trimming {
             && everywhere.is_some_and(|point| end <= point.next())
             && end <= sequencer.committed()
         {
-            // Trim at least up to `end`, whatever snapshots exist, because the removal of a node waits for it. As long
-            // as the chain has the segment this is repeated, in case the chain could not be shortened.
+            // A closed segment that ends at `end` has a replica on a node that has left the partition. The removal of
+            // that node waits for the segment, so trim at least up to `end`, whatever snapshots exist. This is repeated
+            // while the chain has the segment, in case shortening the chain has failed.
             let first = point.map_or(end, |point| end.max(point.next()));
             self.first = first.min(sequencer.committed()).max(self.first);
             self.trim(partition, sequencer, tasks);
         } else if let Some(point) = point {
             let is_large = options.trim_bytes_min <= self.bytes_until(point, partition);
             let records_min = if is_large { 1 } else { options.trim_records_min };
-            // The next record of a quiet partition can be far away.
+            // Log servers learn the trim point with the next record, which can take long in a quiet partition. A large
+            // trim is worth a no-op.
             if self.trim_to(point, records_min, partition, sequencer, tasks) && is_large {
                 tell_log_servers(partition);
             }
@@ -160,7 +162,8 @@ impl Trimming {
         }
     }
 
-    /// Trims the log as an operator requests it, if that is allowed, and describes the log in any case.
+    /// Trims the log as an operator requests, if that is allowed and the request is not a dry run. Returns the state of
+    /// the log whether or not it was trimmed, unless flushing the store fails.
     pub(super) fn trim_on_request(
         &mut self,
         request: &TrimLog,
@@ -183,7 +186,7 @@ impl Trimming {
         if let Some(last) = last
             && !request.dry_run
         {
-            // Without the records, at least this disk must have their effects.
+            // Before the records are deleted, their effects must be durable at least on this node's disk.
             if partition.store.durable_applied() < last
                 && let Err(error) = store_writes::flush(partition.store)
             {
@@ -234,7 +237,7 @@ impl Trimming {
         disks.map(|(_, follower)| follower).collect()
     }
 
-    /// The state of every other replica.
+    /// Returns the progress and the reachability of every other replica.
     fn disks(&self, now: Instant, partition: &Partition<'_>) -> Vec<(NodeId, Follower)> {
         let own = partition.context.node.node;
         let peers = partition.context.fabric.peers();
@@ -243,7 +246,8 @@ impl Trimming {
         let patience = partition.context.options.progress_interval * MISSED_REPORTS_MAX;
         let others = self.replicas.iter().filter(|node| **node != own);
         let disks = others.map(|node| {
-            // A new replica reports within moments. Until then it counts as reachable.
+            // A new replica reports within moments. Until its first report is overdue, it counts as reachable if its
+            // node is connected.
             let (report, at) = self.reports.get(node).copied().unwrap_or((Progress::default(), self.since));
             let follower = Follower {
                 applied: Lsn(report.applied),
@@ -273,7 +277,8 @@ impl Trimming {
         true
     }
 
-    /// Trims everything before `self.first`. The sequencer tells the log servers; the chain is shortened beside.
+    /// Trims all records before `self.first`. The sequencer tells the log servers, and a background task shortens the
+    /// chain.
     fn trim(&self, partition: &Partition<'_>, sequencer: &mut Sequencer, tasks: &mut BackgroundTasks) {
         let (context, partition, epoch) = (partition.context.clone(), partition.id, partition.epoch);
         let first = self.first;
@@ -295,7 +300,7 @@ impl Trimming {
     }
 }
 
-/// Log servers learn the trim point with the next record, so an empty one is proposed.
+/// Proposes a no-op, because log servers learn the trim point only with the next record.
 fn tell_log_servers(partition: &mut Partition<'_>) {
     partition.proposals.propose(Kind::no_op(), Callback::None);
 }

@@ -1,7 +1,8 @@
-//! Messages from other partitions, and their acknowledgements.
+//! Receives messages from other partitions, and acknowledges them.
 //!
-//! A sender repeats its messages until they are acknowledged. A message is proposed once and in order; applying it
-//! stores its position, which makes repetitions harmless for later leaders as well. [`super::outbox`] is the other end.
+//! A sender repeats its messages until they are acknowledged. The leader proposes each message once, in the sender's
+//! order. Applying a message stores its position, so that later leaders also recognize a repetition. [`super::outbox`]
+//! is the sending side.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use crate::node::context::Context;
 /// What the leader knows of the messages of other partitions.
 #[derive(Default)]
 pub(crate) struct Inbound {
-    /// The last message of each sender that is proposed.
+    /// For each sender, the position of the last message that is proposed or stored.
     proposed: BTreeMap<PartitionId, OutboxPosition>,
     /// Acknowledgements that are not sent yet.
     acknowledgements: BTreeMap<PartitionId, Acknowledgements>,
@@ -37,11 +38,11 @@ struct Acknowledgements {
 /// What to do with a message of another partition.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
-    /// Propose it: it is the next one.
+    /// Propose the message, because it is the next one from its sender.
     Next,
-    /// Ignore it: it is proposed or stored already. It is acknowledged when it is stored.
+    /// Ignore the message, because it is already proposed or stored. It is acknowledged once it is stored.
     Known,
-    /// Ignore it: an earlier one is missing.
+    /// Ignore the message, because an earlier one is missing. The sender is asked to repeat its messages.
     Gap,
 }
 
@@ -93,7 +94,8 @@ impl Inbound {
         Ok(())
     }
 
-    /// Compares a message with the last proposed one, or with `stored` if none was proposed in this term.
+    /// Decides what to do with a message by comparing its position with the last proposed one. `stored` supplies that
+    /// position if none was proposed in this term. After `Arrival::Next`, the message counts as proposed.
     pub(crate) fn arrive(
         &mut self,
         from: PartitionId,
@@ -114,8 +116,8 @@ impl Inbound {
         }
     }
 
-    /// Asks all other partitions to repeat their messages, because this one has had no leader that accepts them.
-    /// Without the question, they would notice that only after some time.
+    /// Asks all other partitions to repeat their messages, which were lost while this partition had no leader. Without
+    /// this request, the senders would repeat them only after a timeout.
     pub(crate) fn ask_for_messages(&mut self, partitions: u16, own: PartitionId) {
         for from in (0..partitions).map(PartitionId) {
             if from != own {
@@ -124,7 +126,7 @@ impl Inbound {
         }
     }
 
-    /// Acknowledges a message that is stored.
+    /// Queues the acknowledgement of a message that is stored.
     pub(crate) fn acknowledge(&mut self, from: PartitionId, position: OutboxPosition) {
         let acknowledgements = self.acknowledgements.entry(from).or_default();
         acknowledgements.positions.push(position);

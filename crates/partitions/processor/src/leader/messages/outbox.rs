@@ -1,10 +1,12 @@
 //! Messages to other partitions, which are delivered exactly once.
 //!
-//! The outbox table holds every message until the leader of the receiving partition acknowledges it. The first ones to
-//! each partition are also in memory, in a window that moves with the acknowledgements. Messages are sent in order.
-//! Each names its predecessor if that is not acknowledged, because the receiver remembers only the last position: if it
-//! accepted a message whose predecessor was lost, it would reject the predecessor later. [`super::inbound`] is the
-//! other end.
+//! The outbox table holds every message until the leader of the receiving partition acknowledges it. The first messages
+//! to each partition are also in memory, in a window that moves with the acknowledgements. [`super::inbound`] is the
+//! receiving side.
+//!
+//! The receiver remembers only the last position that it has accepted. If it accepted message 6 while message 5 was
+//! lost, it would later reject 5 as a repetition. Messages are therefore sent in order, and each names its predecessor
+//! unless that is already acknowledged.
 //!
 //! The row of a large message only refers to its value. The leader reads the value when it sends the message and the
 //! node has [memory](crate::node::value_memory) for it.
@@ -28,7 +30,7 @@ use crate::leader::proposals::{Callback, Proposals};
 use crate::limits::ProcessorOptions;
 use crate::node::value_memory::Pool;
 
-/// The pause after a message has found no memory for its value.
+/// The pause before the leader tries again to send a message for whose large value no memory was available.
 const MEMORY_WAIT: Duration = Duration::from_millis(10);
 
 struct Waiting {
@@ -36,7 +38,7 @@ struct Waiting {
     row: Bytes,
     /// The size of the value that the row refers to, if it refers to one.
     value_bytes: Option<usize>,
-    /// The message with that value, while it is on its way.
+    /// The complete message including its large value. Kept until the message is acknowledged or counts as lost.
     whole: Option<Bytes>,
 }
 
@@ -45,7 +47,8 @@ impl Waiting {
         self.row.len() + self.value_bytes.unwrap_or(0)
     }
 
-    /// The message to send. `None` if the memory for its value is in use.
+    /// Returns the encoded message, reading its large value if it has one. `None` if no memory is available for the
+    /// value.
     fn message(&mut self, store: &dyn Store, memory: &Pool) -> Result<Option<Bytes>, StoreError> {
         let Some(value_bytes) = self.value_bytes else {
             return Ok(Some(self.row.clone()));
@@ -77,12 +80,14 @@ impl Destination {
         options.outbox_window_max <= self.window.len() || options.outbox_window_bytes_max <= self.window_bytes
     }
 
-    /// Whether to read more messages from the table. Not for each acknowledgement, because each read is a search.
+    /// Whether the window has room for a refill. Each refill costs a seek in the store, so it is not done for every
+    /// acknowledgement.
     fn is_half_empty(&self, options: &ProcessorOptions) -> bool {
         self.window.len() <= options.outbox_window_max / 2 && self.window_bytes <= options.outbox_window_bytes_max / 2
     }
 
-    /// Adds a message that follows all others, if it fits.
+    /// Adds a message at the end of the window. If the window is full or earlier messages are only in the table, this
+    /// message also stays only in the table.
     fn push(&mut self, position: OutboxPosition, row: Bytes, options: &ProcessorOptions) {
         if self.has_more || self.is_full(options) {
             probe::reached(Probe::OutboxWindowFull);
@@ -119,7 +124,7 @@ impl Destination {
 pub(crate) struct Outbox<'a> {
     options: &'a ProcessorOptions,
     destinations: BTreeMap<PartitionId, Destination>,
-    /// When to try again to send the messages that have found no memory.
+    /// When to try again to send the messages for whose values no memory was available.
     memory_retry_at: Option<Instant>,
 }
 
@@ -154,7 +159,7 @@ impl<'a> Outbox<'a> {
         destination.push(position, message, self.options);
     }
 
-    /// Loads further messages where many have been acknowledged.
+    /// Reads further messages from the table into each window that is at least half empty.
     pub(crate) fn refill(&mut self, store: &dyn Store) -> Result<(), StoreError> {
         let needs_more = |(_, destination): &(&PartitionId, &mut Destination)| {
             destination.has_more && destination.is_half_empty(self.options)
@@ -225,7 +230,7 @@ impl<'a> Outbox<'a> {
         }
     }
 
-    /// Returns the messages that can be deleted.
+    /// Removes the acknowledged messages from their window and returns them, so that their rows can be deleted.
     fn on_acks(&mut self, acks: &wire::DeliveryAcks, now: Instant) -> Vec<Waiting> {
         let Ok(to) = u16::try_from(acks.to) else {
             return Vec::new();
@@ -254,7 +259,7 @@ impl<'a> Outbox<'a> {
         forgotten
     }
 
-    /// Sends all messages to `to` again, because its leader changed.
+    /// Marks all messages to the partition `to` as not sent, because its leader has changed.
     pub(crate) fn resend(&mut self, to: PartitionId) {
         if let Some(destination) = self.destinations.get_mut(&to) {
             destination.sent = 0;
@@ -274,7 +279,7 @@ impl<'a> Outbox<'a> {
         self.destinations.keys().copied()
     }
 
-    /// When the next messages count as lost, or may find memory.
+    /// Returns when the next messages count as lost, or when to try again to get memory for a large one.
     pub(crate) fn next_resend(&self) -> Option<Instant> {
         let progress = self.destinations.values().filter_map(|it| it.last_progress);
         let lost_at = progress.map(|at| at + self.options.outbox_resend_after);
@@ -286,7 +291,8 @@ impl<'a> Outbox<'a> {
         for destination in self.destinations.values_mut() {
             if destination.last_progress.is_some_and(|progress| progress + self.options.outbox_resend_after <= now) {
                 probe::reached(Probe::OutboxResent);
-                // A partition that is down must not keep the memory from all others.
+                // Release the large values, so that a partition that is down does not keep their memory from all
+                // others.
                 destination.window.iter_mut().for_each(|it| it.whole = None);
                 destination.sent = 0;
                 destination.last_progress = None;
@@ -296,8 +302,8 @@ impl<'a> Outbox<'a> {
 }
 
 impl Outbox<'_> {
-    /// Checks that each window has the first unacknowledged rows of `stored`, and that all its messages are sent and
-    /// will be sent again.
+    /// Checks that each window has the first unacknowledged rows of `stored`. Its messages must either wait for memory,
+    /// or be sent and have a deadline for their acknowledgement.
     pub(crate) fn check_invariants(&self, stored: &BTreeSet<(PartitionId, OutboxPosition)>, proposals: &Proposals<'_>) {
         let mut acknowledged = BTreeSet::new();
         for command in proposals.commands() {

@@ -1,7 +1,7 @@
-//! The recent changes of instances, for the nodes that follow a service.
+//! Tells other nodes about changes to the instances of a service, by long polling.
 //!
-//! A node asks for the changes after those that it knows, and gets an answer as soon as there are any. Start at
-//! [`InstanceChanges::follow`].
+//! A node *follows* a service by asking for the changes after the last one that it knows. It gets an answer as soon as
+//! there are any. Such a follower is unrelated to the followers of a partition. Start at [`InstanceChanges::follow`].
 
 use std::collections::VecDeque;
 
@@ -15,26 +15,26 @@ use abide_types::Epoch;
 use bytes::Bytes;
 use prost::Message as _;
 
-/// Changes that a leader remembers. A node that has missed more reads all instances again.
+/// The number of changes that a leader remembers. A node that has missed more must read all instances again.
 const CHANGES_MAX: usize = 4096;
-/// Requests that may wait in one partition: one per node and service.
+/// The most requests that may wait in one partition. Each node has one request for each service that it follows.
 const FOLLOWERS_MAX: usize = 10_000;
 
-/// The recent changes, and the nodes that wait for the next ones. Their requests fail with the leader, and they repeat
-/// them.
+/// The recent changes, and the nodes that wait for the next ones. When the leader stops, the waiting requests fail and
+/// the nodes repeat them.
 pub(crate) struct InstanceChanges {
-    /// The leader's epoch, because the next leader counts from the beginning.
+    /// The leader's epoch. It is part of each position, because every leader numbers its changes from the beginning.
     epoch: u64,
     /// The number of the last change.
     last: u64,
-    /// Without gaps, up to the last one.
+    /// The latest changes with their services, without gaps and ending with the change `last`.
     recent: VecDeque<(String, InstanceChange)>,
     followers: HashMap<String, Vec<Follower>>,
     count: usize,
     next_expiry: Option<Instant>,
 }
 
-/// A node that knows all changes of a service.
+/// The request of a node that knows all changes of a service and waits for the next one.
 struct Follower {
     expires: Instant,
     responder: Responder,
@@ -52,7 +52,8 @@ impl InstanceChanges {
         }
     }
 
-    /// Answers when there are changes of a service after `known`, or when [`WAIT_MAX`] has passed.
+    /// Answers when there are changes of a service after `known`, or when [`WAIT_MAX`] has passed. If `known` is from
+    /// another leader or too old, answers at once that the changes are incomplete.
     pub(crate) fn follow(&mut self, service: String, known: &InstancesPosition, responder: Responder, now: Instant) {
         let remembered = self.last - self.recent.len() as u64;
         let is_known = known.epoch == self.epoch && (remembered..=self.last).contains(&known.change);
@@ -92,7 +93,7 @@ impl InstanceChanges {
         }
     }
 
-    /// When the next follower has waited for [`WAIT_MAX`].
+    /// Returns when to check next for followers that have waited for [`WAIT_MAX`].
     pub(crate) fn next_expiry(&self) -> Option<Instant> {
         self.next_expiry
     }

@@ -26,7 +26,8 @@ impl Registry {
         Self { leases: Leases::default(), changes: InstanceChanges::new(epoch) }
     }
 
-    /// Registers or removes an instance, records its heartbeat, which is not in the log, or returns changes.
+    /// Handles a request to register, renew or remove an instance, or to follow the changes of a service. Registrations
+    /// and removals go through the log, but heartbeats are kept only in memory.
     pub(crate) fn on_request(
         &mut self,
         partition: &mut Partition<'_>,

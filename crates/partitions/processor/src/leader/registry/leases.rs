@@ -16,15 +16,20 @@ use prost::Message as _;
 
 /// The pause between two searches for silent instances.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// If most instances of a service are silent, the network is a likelier cause than the instances. They stay listed for
-/// this time after the end of their leases.
+/// If most instances of a service are silent, the network is a likelier cause than the instances. They then stay listed
+/// for this time after the end of their leases.
 const PRESERVED: Duration = Duration::from_secs(600);
-/// An instance counts as silent after this time, in which it has missed a heartbeat. Instances that fall silent
-/// together reach the ends of their leases one by one, because their last heartbeats were up to ten seconds apart.
+/// An instance counts as silent after this time, in which it has missed a heartbeat.
+///
+/// The time is shorter than a lease, so that a common outage is recognized before the first lease ends. Instances that
+/// fall silent together reach the ends of their leases one by one, because their last heartbeats were up to ten seconds
+/// apart.
 const SILENT_AFTER: Duration = Duration::from_secs(15);
-/// They also return one by one. The last ones have this time after most have returned.
+/// After a common outage, instances also return one by one. The remaining ones stay listed for this time after most
+/// have returned.
 const RETURN_TIME: Duration = Duration::from_secs(12);
-/// Services with fewer instances lose silent ones at once: two instances can fail together.
+/// The minimum number of instances for which a service keeps its silent ones listed. A smaller service loses them when
+/// their leases end, because two instances can well fail together.
 const PRESERVED_MIN: usize = 3;
 
 /// The leases of all instances, by service and id.
@@ -42,7 +47,7 @@ struct Service {
 }
 
 struct Lease {
-    /// Identifies the registration.
+    /// Identifies the registration, so that a removal does not affect a later registration with the same ID.
     position: u64,
     heartbeat: Instant,
 }
@@ -104,7 +109,7 @@ impl Leases {
         self.next_check
     }
 
-    /// The commands that remove silent instances.
+    /// Returns the commands that remove the instances whose leases have ended, if a check is due.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<ChangeInstances> {
         if self.next_check.is_none_or(|next| now < next) {
             return Vec::new();

@@ -1,7 +1,7 @@
-//! Checks a handler's call of the built-in object for streams, before it is proposed.
+//! Checks a handler's call to the built-in object for streams, before the call is proposed.
 //!
-//! The state machine knows neither the settings of services nor JSON. The verdict is therefore part of the command, and
-//! all replicas follow it. Start at [`check_call`].
+//! The state machine does not know the settings of services, and does not parse JSON. The leader therefore checks the
+//! call and puts the verdict into the command, which all replicas follow. Start at [`check_call`].
 
 use abide_partition_client::streams::{APPEND_BYTES_MAX, limits_of, not_enabled};
 use abide_schema::Schema;

@@ -1,8 +1,8 @@
 //! Answers the reads of streams, and holds those that wait for an append. Start at [`Readers::read`].
 //!
-//! A deposed leader does not know what its successor has accepted. It must not say that a stream ends here or does not
-//! exist, so such an answer waits for the commit of another record. Waiting readers need none for an append, which has
-//! just been committed.
+//! A deposed leader does not know what its successor has accepted. It must not claim that a stream has no more data or
+//! does not exist. Such an answer therefore waits until another record is committed, which confirms the leadership. A
+//! reader that an append wakes needs no confirmation, because the append has just been committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,10 +21,11 @@ use crate::leader::proposals::Callback;
 /// The shortest wait, so that a stream that is about to expire causes no busy loop.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 
-/// The reads that wait: one for each stream and node. They end with the leader, and their nodes ask the next one.
+/// The reads that wait for an append, one for each stream and node. They fail when the leader stops, and their nodes
+/// ask the next leader.
 #[derive(Default)]
 pub(crate) struct Readers {
-    /// By their stream and their number.
+    /// The waiting reads, by their stream and a serial number.
     waiting: BTreeMap<(StreamId, u64), Waiting>,
     ends: BTreeSet<(Instant, (StreamId, u64))>,
     next: u64,
@@ -55,7 +56,8 @@ impl Readers {
         if partition.context.options.waiters_max <= self.waiting.len() {
             return responder.answer(Response::Overloaded);
         }
-        // The next read then renews the stream in time, or notices its expiry.
+        // Wait for at most half of the stream's remaining lifetime. The next read then renews the stream in time, or
+        // notices its expiry.
         let left = Timestamp(stream.map_or(0, |it| it.expires_at)).since(now);
         let until = abide_clock::now() + (left / 2).clamp(WAIT_MIN, STREAM_WAIT_MAX);
         self.next += 1;
@@ -64,7 +66,8 @@ impl Readers {
         partition.deadlines.touch(Deadline::StreamReaders);
     }
 
-    /// Answers a read after a commit.
+    /// Answers a read with the stream's current content. Must be called only after a commit has confirmed the
+    /// leadership.
     pub(crate) fn answer(partition: &Partition<'_>, request: &ReadStream, responder: Responder) {
         responder.answer(match read(partition, request) {
             Ok((_, read)) => Response::StreamPage(Box::new(read.page)),
@@ -72,7 +75,7 @@ impl Readers {
         });
     }
 
-    /// Answers the reads that wait for a stream.
+    /// Answers all reads that wait for the stream `id`, which has just changed.
     pub(crate) fn on_change(&mut self, partition: &Partition<'_>, id: StreamId) {
         for (key, it) in self.waiting.extract_if((id, 0)..=(id, u64::MAX), |_, _| true) {
             self.ends.remove(&(it.until, key));
@@ -85,7 +88,7 @@ impl Readers {
         self.ends.first().map(|(until, _)| *until)
     }
 
-    /// Lets the reads that have waited long enough learn that nothing has changed.
+    /// Ends the waits whose time is up. Each of these reads is answered after a commit has confirmed the leadership.
     pub(crate) fn expire(&mut self, partition: &mut Partition<'_>, now: Instant) {
         while self.next_expiry().is_some_and(|until| until <= now)
             && let Some(it) = self.ends.pop_first().and_then(|(_, key)| self.waiting.remove(&key))
@@ -104,7 +107,8 @@ fn read(partition: &Partition<'_>, request: &ReadStream) -> Result<(StreamId, Re
     Ok((id, read.map_err(|error| error_chain(&error))?))
 }
 
-/// Answers a read when another record is committed, which `renews` the stream or does nothing.
+/// Proposes a command, and answers the read when the command is applied. The command renews the stream if `renews` is
+/// set, and is a no-op otherwise.
 fn confirm(partition: &mut Partition<'_>, request: Box<ReadStream>, responder: Responder, renews: bool) {
     let command = if renews {
         Kind::ChangeStream(Box::new(ChangeStream {

@@ -1,7 +1,7 @@
 //! Proposes the commands that clients send to streams.
 //!
-//! Appends start no attempts, so the scheduler never sees them. They share the queue of commands with calls, though.
-//! Each stream can therefore have only 64 commands or 8 MiB on their way into the log. Start at [`Writers::propose`].
+//! Appends start no attempts, so the scheduler cannot limit them, but they share the queue of commands with calls. Each
+//! stream can therefore have only 64 commands or 8 MiB on their way into the log. Start at [`Writers::propose`].
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 
 const PLACES: usize = 64;
-/// A command takes one place for each multiple of this size.
+/// A command takes one of its stream's permits for each multiple of this size, rounded up, and at least one.
 const BYTES_A_PLACE: usize = 128 << 10;
 
-/// The free places of the streams that have commands on their way.
+/// A semaphore with the free permits of each stream that has commands on their way into the log.
 #[derive(Default)]
 pub(crate) struct Writers(HashMap<StreamId, Arc<Semaphore>>);
 
@@ -42,13 +42,13 @@ impl Writers {
         let Ok(permit) = Arc::clone(free).try_acquire_many_owned(places as u32) else {
             return responder.answer(Response::Refused(Refusal::Key));
         };
-        // Only handlers have these.
+        // Only the commands of handlers may have a sink or an owner, so clear whatever the client has sent.
         (change.sink, change.owner) = (None, None);
         let callback = Callback::ChangeStream(id, permit, responder);
         partition.proposals.propose(Kind::ChangeStream(change), callback);
     }
 
-    /// A command is applied.
+    /// Returns the permits of an applied command, and forgets the stream if it has no other commands on their way.
     pub(crate) fn release(&mut self, id: StreamId, permit: OwnedSemaphorePermit) {
         if permit.semaphore().available_permits() + permit.num_permits() == PLACES {
             self.0.remove(&id);

@@ -1,7 +1,11 @@
-//! Timers that are due and cannot all fire at once. Their parties take turns, so that a flood delays only its own.
+//! Orders the timers that are due but cannot all fire at once.
 //!
-//! A party is a scope, a service with keys, or a handler without keys. Its timers keep their order, and so do those of
-//! each key. Only the first timers of a party stay in memory, and the others are read again. Start at [`Overdue::add`].
+//! In the order of their times, a flood of timers would delay all timers behind it. The due timers are therefore
+//! grouped by party, and the parties take turns. A party is a scope, a service with keys, or a handler without keys.
+//! The timers of a party keep their order, and therefore so do those of each key.
+//!
+//! Only the first timers of a party stay in memory, and the others are read from the store again. Start at
+//! [`Overdue::add`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -14,18 +18,18 @@ use abide_state_machine::{Store, StoreError};
 use bytes::Bytes;
 use prost::Message as _;
 
-/// The rows that are examined in one pass of the leader, which does nothing else meanwhile.
+/// The most timers that are assigned to their parties in one go. The leader does nothing else meanwhile.
 pub(super) const EXAMINED_MAX: usize = 512;
-/// A party has this part of the memory for timers.
+/// One party may use the memory for overdue timers divided by this number.
 const PARTIES_WITH_MEMORY: usize = 16;
-/// The party of timers whose invocation cannot be read, and that of schedules.
+/// `UNKNOWN` is the party of timers whose invocation cannot be read, and `SCHEDULES` is the party of all schedules.
 const UNKNOWN: u64 = 0;
 const SCHEDULES: u64 = 1;
 
 /// The due timers of a partition, by party.
 #[derive(Default)]
 pub(super) struct Overdue {
-    /// None is empty.
+    /// The queue of each party, by the party's hash. Invariant: no queue is empty.
     parties: BTreeMap<u64, Queue>,
     /// The party that has had the last turn.
     served: u64,
@@ -36,7 +40,8 @@ pub(super) struct Overdue {
 #[derive(Default)]
 struct Queue {
     head: BTreeSet<Bytes>,
-    /// Contains the further timers of the party, between those of others.
+    /// The range of keys with the party's further timers, which are only in the store. It also contains timers of other
+    /// parties.
     rest: Option<RangeInclusive<Bytes>>,
 }
 
@@ -73,8 +78,11 @@ impl Overdue {
         }
     }
 
-    /// Takes the first timer of the next party. Those with more timers than fit into memory have a turn only
-    /// `with_floods`. `None` can also mean that the next timer is not found yet.
+    /// Takes the first timer of the party whose turn is next. Parties with more timers than fit in memory are skipped
+    /// unless `with_floods` is set.
+    ///
+    /// `None` does not imply that no timers remain. It can also mean that the rows read so far belonged to other
+    /// parties.
     pub(super) fn pop(&mut self, with_floods: bool, store: &dyn Store) -> Result<Option<Bytes>, StoreError> {
         let later = self.parties.range((Excluded(self.served), Unbounded));
         let mut order = later.chain(self.parties.range(..=self.served));
@@ -118,14 +126,16 @@ impl Queue {
             found.push(key);
             ControlFlow::Continue(())
         })?;
-        // A timer can lose its invocation while it waits.
+        // The invocation of a waiting timer may have been deleted, so that its party is now unknown. Take such timers
+        // too.
         let is_own = |key: &Bytes| [party, UNKNOWN].contains(&party_of(key, store));
         self.head.extend(found.into_iter().filter(is_own));
         Ok(())
     }
 }
 
-/// A damaged row stops the partition only when its timer is applied.
+/// Returns the party of a timer. A missing or damaged invocation gives [`UNKNOWN`]; the damage stops the partition only
+/// when the timer is applied.
 fn party_of(key: &[u8], store: &dyn Store) -> u64 {
     let Some(timer) = keys::parse_timer(key).filter(|it| it.kind != TimerKind::Schedule) else {
         return SCHEDULES;

@@ -1,7 +1,8 @@
-//! Wakes the schedules that a wrong clock has moved into the future. Their next step rewinds them.
+//! Wakes the schedules that a wrong clock has moved into the future.
 //!
-//! Their timers are in the future as well, so the leader searches for them: when it begins, and when the time goes
-//! back. Start at [`Rewind::run`].
+//! A schedule that ran while the clock was ahead has a stored position in the future. Its next step would rewind it,
+//! but the timer for that step is in the future too. The leader therefore searches for such schedules when it begins,
+//! and whenever the time goes back. Start at [`Rewind::run`].
 
 use std::ops::ControlFlow;
 
@@ -17,23 +18,24 @@ use crate::node::context::Context;
 
 /// Notices that the time has gone back.
 pub(crate) struct Rewind {
-    /// The latest time that schedules can have received since the last search.
+    /// The latest time of day that can have been written to a schedule since the last search.
     latest: u64,
 }
 
 impl Rewind {
-    /// A former leader can have had any time.
+    /// Creates a state that causes a search at once, because the clock of a former leader can have shown any time.
     pub(crate) fn new() -> Self {
         Self { latest: u64::MAX }
     }
 
-    /// Notes the times of a record that is applied now. The clock can have been corrected since they were read.
+    /// Notes the times in a record that is being applied. They can be in the future, if the clock was corrected after
+    /// they were read.
     pub(crate) fn on_record(&mut self, batch: &Batch) {
         let steps = batch.commands.iter().filter_map(|command| match &command.kind {
             Some(Kind::StepSchedule(step)) => Some(step),
             _ => None,
         });
-        // Steps without a nominal time only repeat the stored one.
+        // A step without a nominal time only repeats the schedule's stored time, and says nothing about the clock.
         let read = steps.filter(|step| step.nominal > 0).map(|step| step.done_until);
         self.latest = read.fold(self.latest.max(batch.at), u64::max);
     }

@@ -1,7 +1,8 @@
-//! The clock of the partition's schedules: computes what follows when the timer of a schedule is due.
+//! Computes the next step of a schedule when its timer is due.
 //!
-//! The result is a command that applies only if the schedule is still as it was read. A deposed leader can therefore
-//! not start a run a second time. Start at [`step`].
+//! The result is a command that takes effect only if the schedule is still as it was read. A deposed leader therefore
+//! cannot start a run a second time. The *nominal* time of a run is the time that the schedule's calendar gives for it.
+//! Start at [`step`].
 
 use abide_calendar::{Calendar, text_of};
 use abide_partition_client::millis;
@@ -19,7 +20,8 @@ use crate::node::context::{CLOCK_SKEW_MAX, Context};
 /// The pause before a run that cannot start is tried again.
 const RETRY_AFTER_MS: u64 = 5_000;
 
-/// Computes the next step of a schedule whose timer is due. `None` if it does not exist.
+/// Computes the command for the next step of a schedule. Returns `None` if the schedule does not exist, or if this node
+/// cannot interpret its times.
 pub(crate) fn step(context: &Context, store: &dyn Store, id: &InvocationId) -> Result<Option<Kind>, StoreError> {
     let Some(row) = store.get(&keys::schedule(id))? else {
         return Ok(None);
@@ -69,7 +71,8 @@ fn resolve(
     Ok(())
 }
 
-/// What to do at `now`. A run has no invocation yet.
+/// Decides what a schedule does at `now`: start a run, skip missed times, rewind, or continue a backfill. The runs in
+/// the result are placeholders, which [`resolve`] fills in.
 fn plan(
     schedule: &Schedule,
     definition: &state::ScheduleDefinition,
@@ -96,7 +99,7 @@ fn plan(
         step.nominal = next.0;
         if calendar.due(next) < earliest {
             probe::reached(Probe::ScheduleMissedTimes);
-            // One step for all times that an outage has made too late.
+            // Skip all times that are too late to catch up in one step, however long the outage was.
             step.done_until = next.0.max(earliest.0.saturating_sub(1));
         } else {
             step.done_until = next.0;
@@ -117,13 +120,14 @@ fn plan(
 
 /// Whether a wrong clock has left times in a schedule that keep it from running.
 pub(super) fn is_ahead(schedule: &Schedule, now: Timestamp) -> bool {
-    // After a change or a problem, the timer is not for the next nominal time, but for the moment.
+    // After a change or a problem, the timer is set for now or shortly after, and not for the next nominal time. Such a
+    // timer should never be far in the future.
     let is_due_soon = schedule.next == 0 || !schedule.problem.is_empty() || schedule.due < schedule.next;
     let waits = is_due_soon && is_in_future(schedule.due, now);
     !schedule.paused && (waits || is_in_future(schedule.done_until, now))
 }
 
-/// Whether a time that should have passed comes from a wrong clock.
+/// Whether a time that should have passed is further in the future than clock skew can explain.
 pub(super) fn is_in_future(at: u64, now: Timestamp) -> bool {
     CLOCK_SKEW_MAX < Timestamp(at).since(now)
 }
@@ -148,7 +152,7 @@ fn run(
     })
 }
 
-/// Leaves the time due and tries again later, because the service may be registered soon.
+/// Returns a step that leaves the nominal time due and tries again later, because the service may be registered soon.
 fn postpone(schedule: &Schedule, nominal: u64, now: Timestamp, problem: String) -> StepSchedule {
     StepSchedule {
         id: Bytes::from(abide_state_machine::schedule_id(&schedule.name)),

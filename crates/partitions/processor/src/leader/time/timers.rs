@@ -1,7 +1,7 @@
-//! The timers that are due next, in memory.
+//! Keeps the timers that are due next in memory, and fires them.
 //!
-//! These are the first rows of the timer table. Later rows stay in the store until these have fired: see
-//! [`Timers::pop_due`]. If more are due than can fire, they wait as [`Overdue`] ones.
+//! The timers in memory are the first rows of the timer table. Later rows stay in the store until the earlier ones have
+//! fired; see [`Timers::pop_due`]. If more timers are due than can fire at once, they wait in [`Overdue`].
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -29,7 +29,8 @@ pub(crate) struct Timers {
     /// How many timers are loaded at a time.
     in_memory_max: usize,
     overdue: Overdue,
-    /// The time of day at which the overdue timers were due.
+    /// The time of day at which the last timer was added to `overdue`. An earlier time shows that the clock was set
+    /// back.
     overdue_at: Timestamp,
 }
 
@@ -75,8 +76,8 @@ impl Timers {
         self.near.remove(key);
     }
 
-    /// When the next timer is due on the monotonic clock, or when to load more of them. The time of day can jump, so
-    /// the result is valid only for the moment.
+    /// Returns when the next timer is due on the monotonic clock, or when to load more timers. `None` if there are no
+    /// timers. The time of day can jump, so the result must be computed again in each pass.
     pub(crate) fn deadline(&self, context: &Context, now: Instant) -> Option<Instant> {
         if !self.overdue.is_empty() {
             return Some(now);
@@ -85,7 +86,7 @@ impl Timers {
         if wait.is_zero() {
             return Some(now);
         }
-        // After a wake-up that is slightly early, nothing would be due.
+        // Add a margin, because nothing would be due after a wake-up that is slightly early.
         Some(now + wait + Duration::from_micros(500))
     }
 
@@ -114,11 +115,11 @@ impl Timers {
         Ok(())
     }
 
-    /// Removes up to `count` timers that are due at `now`: by their times if no others are left, and otherwise by
-    /// party.
+    /// Removes up to `count` timers that are due at `now`. Timers are taken in the order of their times while none are
+    /// overdue. Due timers beyond `count` become overdue, and their parties take turns.
     fn take_due(&mut self, count: usize, now: Timestamp, store: &dyn Store) -> Result<Vec<Bytes>, StoreError> {
         if now < self.overdue_at && !self.overdue.is_empty() {
-            // The clock was set back, so some of them are no longer due.
+            // The clock was set back, so some overdue timers may no longer be due.
             *self = Self::load(store, self.in_memory_max)?;
         }
         let mut taken = Vec::new();
@@ -136,7 +137,8 @@ impl Timers {
             self.overdue.add(key, store);
             (self.overdue_at, examined) = (now, examined + 1);
         }
-        // A flood waits while the timers behind it are sorted, so that it does not pass them meanwhile.
+        // While further due timers remain to be assigned to parties, parties with a flood of timers get no turn. They
+        // would otherwise take the turns of parties that are not found yet.
         let is_sorted = examined < EXAMINED_MAX;
         while taken.len() < count
             && let Some(key) = self.overdue.pop(is_sorted, store)?
@@ -148,7 +150,7 @@ impl Timers {
 
     /// Removes a timer that is due at `now`. Its row stays in the store until its firing is applied.
     fn pop_due(&mut self, now: Timestamp, store: &dyn Store) -> Result<Option<Bytes>, StoreError> {
-        // Load from the horizon on. Earlier rows belong to timers that were taken, which would fire again.
+        // Load from the horizon on. Earlier rows belong to timers that were already taken, and would fire twice.
         if self.near.is_empty()
             && let Some(horizon) = self.horizon.take()
         {
@@ -180,7 +182,8 @@ impl Timers {
             let steps = timer.is_some_and(|timer| stepping.contains(&timer.invocation.to_bytes()[..]));
             assert!(firing.contains(key) || steps || self.overdue.has(key), "{timer:?} is in memory or fires");
         }
-        // If the horizon moves back over a timer that fires, that is loaded again. The second firing has no effect.
+        // If the horizon moves back over a timer that is firing, that timer is loaded again. Its second firing has no
+        // effect.
         for key in self.near.difference(stored) {
             assert!(has_been_due(key), "{:?} is stored", keys::parse_timer(key));
         }

@@ -22,7 +22,8 @@ use crate::leader::rows::{preload_invocation, read_invocation};
 use crate::node::context::CLOCK_SKEW_MAX;
 
 impl Attempts {
-    /// Proposes the commands that move invocations to the backlog. `now` and `time` are the same moment.
+    /// Proposes a command for each invocation that the scheduler wants to move to the backlog. `now` and `time` are the
+    /// same moment on the two clocks.
     pub(crate) fn propose_deferrals(&mut self, proposals: &mut Proposals<'_>, now: Instant, time: Timestamp) {
         // Rounded up, so that no retry is early.
         let wait = |due: Instant| due.saturating_duration_since(now) + Duration::from_millis(1);
@@ -41,7 +42,8 @@ impl Attempts {
         }
     }
 
-    /// An invocation has entered the backlog under the key `from`.
+    /// Handles an invocation that has entered the backlog, where its row has the key `from`. Drops the invocation from
+    /// memory if the scheduler does so.
     pub(crate) fn on_deferred(&mut self, id: &InvocationId, from: Bytes, stored: state::StoredLane, time: Timestamp) {
         probe::reached(Probe::InvocationDeferred);
         let is_retry = stored.lane.as_ref().is_some_and(|lane| lane.retries);
@@ -56,7 +58,7 @@ impl Attempts {
         }
     }
 
-    /// An invocation has left the backlog.
+    /// Tells the scheduler that an invocation has left the backlog. Drops the lane's outage waiter with its last row.
     pub(crate) fn on_undeferred(&mut self, id: &InvocationId, lane: LaneId) {
         self.scheduler.on_undeferred(id, lane);
         if !self.scheduler.has_rows(lane) {
@@ -73,14 +75,18 @@ impl Attempts {
         Ok(())
     }
 
-    /// A client has begun or stopped to wait for an invocation that it has not just created.
+    /// Notes that a client has begun or stopped waiting for an invocation that the client has not just created.
+    /// [`Self::update_awaited`] processes the change.
     pub(crate) fn note_awaited(&mut self, id: InvocationId, deadlines: &mut Deadlines) {
         deadlines.touch(Deadline::Attempts);
         self.awaited_changes.push(id);
     }
 
-    /// Tells the scheduler for which invocations clients wait now, and reads those that are on disk. This is not done
-    /// at once, because the store can be ahead of the memory while a record is applied.
+    /// Tells the scheduler which of the noted invocations have waiting clients now. Reads such an invocation from the
+    /// backlog, unless its lane must keep its order.
+    ///
+    /// This is separate from [`Self::note_awaited`], because the store can be ahead of the leader's memory while a
+    /// record is applied.
     pub(crate) fn update_awaited(
         &mut self,
         is_awaited: impl Fn(&InvocationId) -> bool,
@@ -102,8 +108,8 @@ impl Attempts {
         Ok(())
     }
 
-    /// Reads the rows that have room in memory, and returns whether there were any. `now` and `time` are the same
-    /// moment.
+    /// Reads invocations from the backlog for the lanes that have room in memory. Returns whether it has read any.
+    /// `now` and `time` are the same moment on the two clocks.
     pub(crate) fn read_backlog(
         &mut self,
         store: &PartitionStore,
@@ -123,7 +129,8 @@ impl Attempts {
         Ok(before < self.active.len())
     }
 
-    /// The next invocations of a lane that are due, and the rest of the lane.
+    /// Finds up to `read.count` invocations of a lane that are due and not in memory. Also returns where and when the
+    /// next read continues, or `None` at the end of the lane.
     fn scan(
         &self,
         read: &Read,
@@ -131,7 +138,8 @@ impl Attempts {
         now: Instant,
         time: Timestamp,
     ) -> Result<(Vec<InvocationId>, Option<Unread>), StoreError> {
-        // After a wrong clock, retries that seem to be far away are due.
+        // In a lane of retries, the keys are due times. If a row seems to have been added in the future, a wrong clock
+        // chose these times, and all retries count as due.
         let has_times = read.retries_deferred_at.is_some_and(|at| at.since(time) <= CLOCK_SKEW_MAX);
         let (mut found, mut unread) = (Vec::new(), None);
         let end = keys::prefix_end(&keys::lane(Table::Backlog, read.lane));
@@ -163,7 +171,8 @@ impl Attempts {
         if let Some(past) = deferred.attempts {
             active.restore(past, now, time);
         }
-        // The rest of the delay of a retry, unless a wrong clock has chosen it.
+        // A retry waits for the rest of its delay. If it seems to have been deferred in the future, the clock was
+        // wrong, and it is due now.
         let is_wrong = CLOCK_SKEW_MAX < Timestamp(deferred.at).since(time);
         let due = if is_wrong { time } else { Timestamp(deferred.order) };
         self.scheduler.recall(&id, lane, due.since(time));

@@ -16,7 +16,7 @@ use crate::leader::partition::Partition;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Waits {
     InScope,
-    /// Under another rule.
+    /// In the queue of a rule, without a scope.
     ForRule,
 }
 
@@ -28,14 +28,15 @@ pub(crate) struct Retried<'a> {
 }
 
 impl Attempts {
-    /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since
-    /// `Feature::Waits`.
+    /// Whether an invocation waits for its first attempt in its concurrency scope. Always false before
+    /// `Feature::Waits`, because older commands cannot carry this fact.
     pub(crate) fn waits_in_scope(&self, partition: &Partition<'_>, id: &InvocationId) -> bool {
         Feature::Waits.is_in(partition.version)
             && self.waits(id, partition.deferred(id).as_deref()) == Some(Waits::InScope)
     }
 
-    /// Whether an invocation waits for its first attempt under any rule. Commands say so since `Feature::Rules`.
+    /// Whether an invocation waits for its first attempt in its scope or under any rule. Before `Feature::Rules`,
+    /// commands can carry only a wait in a scope, so only that counts.
     pub(crate) fn waits_to_start(&self, partition: &Partition<'_>, id: &InvocationId) -> bool {
         if Feature::Rules.is_in(partition.version) {
             self.waits(id, partition.deferred(id).as_deref()).is_some()
@@ -44,7 +45,8 @@ impl Attempts {
         }
     }
 
-    /// Describes the attempts of an invocation. `deferred` is from its row, and `time` is the time of day.
+    /// Describes the attempts of an invocation, or returns `None` if it is neither in memory nor in the backlog.
+    /// `deferred` is from its row, and `time` is the time of day.
     pub(crate) fn describe(
         &self,
         id: &InvocationId,
@@ -88,8 +90,10 @@ impl Attempts {
         })
     }
 
-    /// Where an invocation waits that has had no attempt. An invocation that a former leader attempted can look the
-    /// same until its journal has an entry. `deferred` is from its row.
+    /// Returns where an invocation waits for its first attempt. `None` if it has had an attempt, or waits neither in a
+    /// scope nor under a rule. `deferred` is from its row.
+    ///
+    /// An invocation that a former leader attempted can look as if it had no attempt, until its journal has an entry.
     fn waits(&self, id: &InvocationId, deferred: Option<&state::Deferred>) -> Option<Waits> {
         let waiting = match self.active.get(id) {
             Some(active) => self.scheduler.why(id).filter(|_| active.started == 0),
@@ -115,7 +119,7 @@ impl Attempts {
         })
     }
 
-    /// The invocations in memory whose last attempts have failed.
+    /// Returns the invocations in memory that are stuck in retries, with their last failures.
     pub(crate) fn retried(&self, time: Timestamp) -> impl Iterator<Item = Retried<'_>> {
         self.active.iter().filter_map(move |(id, active)| {
             Some(Retried {
@@ -126,7 +130,8 @@ impl Attempts {
         })
     }
 
-    /// What the attempts of an invocation have used that is not yet in the figures of the node.
+    /// Returns the usage of an invocation's attempts that is not yet in the figures of the node, or `None` if there is
+    /// none.
     pub(crate) fn usage(&self, id: &InvocationId) -> Option<(Subject<'_>, Usage)> {
         let active = self.active.get(id)?;
         let (service, handler) = self.scheduler.names(active.handler);
@@ -134,13 +139,13 @@ impl Attempts {
         (active.usage != Usage::default()).then_some((subject, active.usage))
     }
 
-    /// Number of invoked invocations.
+    /// The number of invocations with the status `Invoked`, in memory and in the backlog.
     pub(crate) fn len(&self) -> usize {
         self.active.len() + self.scheduler.on_disk() as usize
     }
 }
 
-/// The fields that have the scheduler's reason.
+/// Returns a description in which only the scheduler's reason for the wait is filled in.
 fn reason(waiting: Waiting<'_>) -> AttemptInfo {
     AttemptInfo {
         blocked: Some(waiting.blocked),

@@ -1,4 +1,4 @@
-//! What holds for [`Attempts`] after each pass of the leader's loop.
+//! Checks the invariants of [`Attempts`] after each pass of the leader's loop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,11 @@ use super::Attempts;
 use crate::leader::attempts::active::{Phase, Start};
 
 impl Attempts {
-    /// Checks that each of the `stored` invoked invocations is in memory or will be read, and that it runs or waits for
-    /// something that will come. `deferred` has the lanes and keys of those in the backlog. `commands` are not applied.
+    /// Checks that each invocation in `stored` is in memory or will be read from the backlog. Each must also run, or
+    /// wait for something that will happen.
+    ///
+    /// `stored` has the invocations with the status `Invoked`, and `deferred` has the lane and row key of those in the
+    /// backlog. `commands` are the commands that are proposed but not yet applied.
     pub(crate) fn check_invariants<'a>(
         &self,
         stored: &BTreeMap<InvocationId, Start>,
@@ -47,12 +50,12 @@ impl Attempts {
     }
 }
 
-/// What the current starts have proposed.
+/// The unapplied commands that belong to the current start of each invocation.
 #[derive(Default)]
 struct Unapplied {
-    /// The number of commands with effects, back-offs or deferrals.
+    /// For each invocation, the number of commands that store effects or a back-off, or move it to the backlog.
     effects: BTreeMap<InvocationId, u32>,
-    /// The invocations that fail or pause.
+    /// The invocations for which a failure or a pause is proposed.
     endings: BTreeSet<InvocationId>,
 }
 

@@ -1,5 +1,7 @@
-//! The counts of the invocations of each service and status, and the latest and the oldest of them. Start at
-//! [`Services`].
+//! The number of invocations of each service and status, with lists of the latest and the oldest ones.
+//!
+//! Memory cannot hold all invocations, so those between the two lists are only counted. For example, of 5,000 suspended
+//! invocations, the latest 1,000 and the oldest 200 are listed. Start at [`Services`].
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,11 +16,11 @@ use abide_types::{InvocationId, PartitionKey, Timestamp};
 
 use crate::leader::attempts::invoked::Attempts;
 
-/// The latest invocations of one service and status that are remembered.
+/// How many of the latest invocations are remembered for each service and status.
 pub(super) const LATEST_MAX: usize = 1000;
-/// The oldest ones that are remembered besides. Those in between are only counted.
+/// How many of the oldest invocations are remembered in addition. Those between the two lists are only counted.
 pub(super) const OLDEST_MAX: usize = 200;
-/// Invocations in memory that are counted as backing off. Any more are counted as running.
+/// The most invocations in memory that a summary counts as backing off. Any further ones are counted as running.
 const FAILING_MAX: usize = 5000;
 /// The most invoked invocations that a summary lists.
 pub(super) const INVOKED_MAX: u64 = 1024;
@@ -31,12 +33,14 @@ pub(super) struct Services(HashMap<String, [Invocations; STATUSES.len()]>);
 #[derive(Default)]
 struct Invocations {
     count: u64,
-    /// The number of completed ones whose retention ends at each time. Their rows are deleted later.
+    /// The number of completed invocations whose retention ends at each time. A summary subtracts the expired ones,
+    /// because their rows are deleted only later.
     expiring: BTreeMap<Timestamp, u64>,
-    /// All that are later than `behind`.
+    /// All invocations that are later than `behind`, or all invocations if `behind` is `None`.
     latest: BTreeSet<Listed>,
     behind: Option<Listed>,
-    /// All up to `behind` that are earlier than `ahead`.
+    /// The invocations up to `behind` that are earlier than `ahead`. Those from `ahead` to `behind` are only counted,
+    /// and `ahead` is `None` if there is no such gap.
     oldest: BTreeSet<Listed>,
     ahead: Option<Listed>,
 }
@@ -71,19 +75,20 @@ impl Services {
         }
     }
 
-    /// Counts completed invocations without knowing them.
+    /// Adds `count` completed invocations whose retention ends at `until` to the counts, without listing them.
     pub(super) fn count_completed(&mut self, service: &str, until: Timestamp, count: u64) {
         let completed = self.completed(service);
         completed.count += count;
         *completed.expiring.entry(until).or_default() += count;
     }
 
-    /// Lists one of them.
+    /// Lists a completed invocation that [`Self::count_completed`] has already counted.
     pub(super) fn remember_completed(&mut self, service: &str, listed: Listed) {
         self.completed(service).remember(listed);
     }
 
-    /// Takes note that those which are not listed were created `until` a time.
+    /// Records that the completed invocations which are counted but not listed were created no later than `until`. The
+    /// lists have gaps up to that time, so they keep only later invocations. Does nothing if all are listed.
     pub(super) fn forget_completed(&mut self, service: &str, until: Timestamp) {
         let completed = self.completed(service);
         if completed.count == (completed.latest.len() + completed.oldest.len()) as u64 {
@@ -101,7 +106,8 @@ impl Services {
         &mut self.0.entry(service.to_owned()).or_default()[Status::Completed as usize]
     }
 
-    /// All invoked invocations, unless they are many or some are only counted.
+    /// Returns the IDs of all invocations with the status `Invoked`. `None` if there are more than [`INVOKED_MAX`], or
+    /// if some are counted but not listed.
     pub(super) fn invoked(&self) -> Option<Vec<InvocationId>> {
         let services = self.0.values().map(|it| &it[Status::Invoked as usize]);
         let count: u64 = services.clone().map(|invoked| invoked.count).sum();
@@ -182,7 +188,7 @@ impl Invocations {
         if !self.latest.remove(listed) {
             self.oldest.remove(listed);
         }
-        // Those in between have left the status as well.
+        // If all remaining invocations are listed, the gap between the two lists has closed.
         if self.count == (self.latest.len() + self.oldest.len()) as u64 {
             self.ahead = None;
             if self.oldest.is_empty() {
@@ -191,7 +197,8 @@ impl Invocations {
         }
     }
 
-    /// The first one in the order of `filter` that may be missing in [`Self::remembered`].
+    /// Returns the first position, in the order of `filter`, at which [`Self::remembered`] may lack invocations. `None`
+    /// if it lacks none.
     fn forgotten(&self, filter: &SummaryFilter) -> Option<Listed> {
         match (self.ahead, filter.oldest_first) {
             // Nothing is missing in between.
@@ -209,10 +216,11 @@ impl Invocations {
     }
 }
 
-/// The invocations that back off, by service. The store says that they are invoked.
+/// The invocations that wait for a retry, by service. Their stored status is `Invoked`, so only the leader can tell
+/// them from running ones.
 pub(super) struct Failing<'a> {
     counts: BTreeMap<&'a str, u64>,
-    /// Those in memory.
+    /// The invocations that are in memory. Those in the backlog appear only in `counts`.
     listed: BTreeMap<&'a str, BTreeSet<Listed>>,
 }
 

@@ -1,7 +1,8 @@
-//! Counts and lists the stored invocations of a partition, some rows at a time, while commands change them.
+//! Counts and lists the stored invocations of a partition in small steps, while commands continue to change them.
 //!
-//! With the index of the state machine, a walk reads the tallies, the unfinished invocations, and the last completed
-//! ones of each service, however many others there are. Start at [`Walk::step`].
+//! If the state machine's index is complete, a walk reads the tallies, the unfinished invocations, and the latest
+//! completed ones of each service. The number of other completed invocations then does not matter. Without the index, a
+//! walk reads the rows of all invocations. Start at [`Walk::step`].
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -27,7 +28,7 @@ pub(super) const BYTES_A_STEP: usize = 1 << 20;
 /// What a walk reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The index, if it has all invocations when the walk begins.
+    /// The first step decides: it uses the index if that covers all invocations, and the rows otherwise.
     Undecided,
     Index,
     /// The rows of all invocations.
@@ -39,23 +40,24 @@ pub(super) struct Walk {
     pub(super) counted: Services,
     pub(super) troubles: Troubles,
     source: Source,
-    /// The time of the first tallies that it has not read. `None` after the last one.
+    /// The expiry time of the first tallies that are not read yet. `None` if no tallies remain to be read.
     next_tallies: Option<Timestamp>,
-    /// The same for invocations.
+    /// The ID at which the reading of invocations continues. `None` after the last invocation.
     next: Option<InvocationId>,
-    /// By service.
+    /// The pages that remain to be read, by service.
     pages: BTreeMap<String, Pages>,
 }
 
-/// The pages with the completed invocations of a service.
+/// The progress of a walk through the pages that list the completed invocations of one service.
 #[derive(Default)]
 struct Pages {
-    /// The last page of each tally that is not read, by [`PageLink::created_until`], and the invocations of the tally
-    /// that are not found yet.
+    /// For each tally, its latest unread page and the number of its invocations that are not found yet. Ordered by
+    /// [`PageLink::created_until`], so that the page with the latest invocations is read first.
     unread: BTreeMap<(u64, TallyId), (PageLink, u64)>,
-    /// The same time for the pages that have expired. The pages before them cannot be found.
+    /// The highest [`PageLink::created_until`] of a page that had already been deleted. Each page links to the one
+    /// before it, so the earlier pages of its tally cannot be found.
     lost_until: u64,
-    /// The invocations on those that are read.
+    /// The number of invocations on the pages that were read.
     examined: usize,
 }
 
@@ -89,7 +91,8 @@ impl Walk {
         }
     }
 
-    /// Whether it has counted an invocation, or would have. A completed one is counted `until` a time.
+    /// Whether the walk has passed the position at which it counts an invocation. For a completed invocation, `until`
+    /// is the end of its retention, which is the position of its tally.
     pub(super) fn has_passed(&self, id: &InvocationId, until: Option<Timestamp>) -> bool {
         match until.filter(|_| self.source == Source::Index) {
             Some(until) => self.next_tallies.is_none_or(|next| until < next),
@@ -106,7 +109,7 @@ impl Walk {
         if self.source == Source::Undecided {
             self.source = Source::Rows;
             if is_indexed(store)? {
-                // The tallies before have the invocations without a retention.
+                // Skip the tallies at time 0, which count the invocations without a retention.
                 (self.source, self.next_tallies) = (Source::Index, Some(Timestamp(1)));
             }
         }
@@ -121,7 +124,8 @@ impl Walk {
         Ok(cost.rows)
     }
 
-    /// Stops only between two times, so that [`Self::has_passed`] needs no more than that.
+    /// Counts the tallies from the time `from` on. Never stops between two tallies with the same time, so that
+    /// [`Self::has_passed`] needs to compare only times.
     fn read_tallies(&mut self, store: &dyn Store, from: Timestamp, cost: &mut Cost) -> Result<(), StoreError> {
         let (mut rows, mut last) = (Vec::new(), None);
         self.next_tallies = None;
@@ -183,7 +187,8 @@ impl Walk {
         self.counted.change(service.unwrap_or_default(), listed, until, None, status);
     }
 
-    /// Lists the invocations on the page of a service that can have the latest ones.
+    /// Reads the unread page that can have the latest invocations of one service, and lists them. Finishes the service
+    /// when it has no more pages, or [`LATEST_MAX`] invocations were examined.
     fn read_next_page(&mut self, store: &dyn Store, cost: &mut Cost) -> Result<(), StoreError> {
         let Some((service, mut pages)) = self.pages.pop_first() else {
             return Ok(());
@@ -200,7 +205,7 @@ impl Walk {
             Some(page) => {
                 pages.examined += page.ids.len();
                 for id in page.ids.iter().filter_map(|id| InvocationId::from_bytes(id)) {
-                    // An operator can have deleted it, and another invocation can have its id.
+                    // An operator may have purged the invocation, and a new invocation may have the same ID.
                     let is_listed = |row: &state::Invocation| {
                         listed_status(row) == Some(Status::Completed)
                             && row.target.as_ref().is_some_and(|it| it.service == service)
@@ -211,8 +216,8 @@ impl Walk {
                         missing = missing.saturating_sub(1);
                     }
                 }
-                // If journals expire first, the earlier pages of a tally are gone, and their invocations are on later
-                // ones.
+                // Follow the link only while invocations are missing. If journals expire before results, the earlier
+                // pages of a tally are gone, and their invocations are on later pages.
                 if let Some(link) = page.previous.filter(|_| 0 < missing) {
                     pages.unread.insert((link.created_until, tally), (link, missing));
                 }

@@ -40,7 +40,7 @@ pub(super) fn search(
         if rows < rows_max {
             ControlFlow::Continue(())
         } else {
-            // Part of this invocation may remain, so the next step begins with it.
+            // The command may delete only a part of this invocation, so the next step begins with it again.
             ControlFlow::Break(())
         }
     })?;

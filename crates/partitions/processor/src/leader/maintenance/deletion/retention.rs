@@ -1,7 +1,7 @@
-//! Orders the deletion of what has expired, as far as the records of the partition do not keep up with it, and measures
-//! the lag.
+//! Proposes `Cleanup` commands for expired data that ordinary records have not deleted, and measures how far deletion
+//! lags behind.
 //!
-//! Each record deletes more than it writes, so this matters when a partition has become idle. Start at
+//! Each record deletes more than it writes, so these commands matter mainly when a partition has become idle. Start at
 //! [`Retention::step`].
 
 use std::time::Duration;
@@ -19,7 +19,8 @@ use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::limits::ProcessorOptions;
 
-/// How often a leader looks for work. A partition with few calls pays a record for each time.
+/// How often a leader checks for expired data. In a partition with few calls, each check that finds some costs a
+/// record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The deletion of expired invocations.
@@ -27,7 +28,8 @@ pub(crate) struct Retention<'a> {
     pub(crate) next_step: Instant,
     /// For how long the oldest expired invocation has waited for its deletion.
     pub(crate) lag: Duration,
-    /// Used while a node of the cluster is too old for the index.
+    /// The search for expired invocations, used only while a node of the cluster is too old for the index by expiry
+    /// time.
     unindexed: Sweep<'a>,
 }
 
@@ -40,7 +42,7 @@ impl<'a> Retention<'a> {
         }
     }
 
-    /// Proposes a `Cleanup` if there is work and the last one is applied.
+    /// Updates the lag, and proposes a `Cleanup` if there is work and the previous `Cleanup` is applied.
     pub(crate) fn step(
         &mut self,
         partition: &mut Partition<'_>,

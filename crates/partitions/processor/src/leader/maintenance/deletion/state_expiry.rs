@@ -1,7 +1,7 @@
-//! Finds objects whose state has expired, some rows at a time.
+//! Searches in small steps for objects whose state has expired.
 //!
-//! The settings of a service apply to state that is stored already, so no index has the time of its expiry. The
-//! position of the search is stored, so that it reaches the last row although leaders change.
+//! A changed setting of a service also applies to state that is already stored, so no index can hold the times of
+//! expiry. The position of the search is stored, so that the search reaches the last row even if leaders change often.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -16,11 +16,11 @@ use abide_types::{Feature, Timestamp};
 
 use crate::leader::maintenance::deletion::sweep::Sweep;
 
-/// The position is stored after this many steps, also if they have found nothing.
+/// The position of the search is stored after this many steps, even if they have found nothing.
 const STEPS_A_POSITION: u64 = 32;
 
-/// The longest pause between two searches: half of the shortest retention. Operators can read expired state
-/// until it is deleted.
+/// Returns the longest allowed pause between two searches, or `None` if the state of no service expires. The pause is
+/// half of the shortest retention, because operators can read expired state until it is deleted.
 pub(crate) fn pause_max(schema: &Schema) -> Option<Duration> {
     let expiries = schema.services().filter_map(|service| service.state_limits.expiry);
     expiries.map(|expiry| expiry.after / 2).min()
@@ -80,7 +80,7 @@ fn expired(
 ) -> Result<Vec<UnusedObject>, StoreError> {
     let mut found: Vec<UnusedObject> = Vec::new();
     sweep.step(store, now, |key, _| {
-        // The first row of each object that can have expired.
+        // An object has a row for each state entry. Collect it once, if the state of its service can expire.
         if let Some(object) = keys::parse_object(key)
             && let Some(limit) = limits.get(keys::scope_and_service(object.service).1)
             && found

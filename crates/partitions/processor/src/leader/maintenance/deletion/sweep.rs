@@ -1,4 +1,7 @@
-//! Walks over a table again and again, some rows at a time.
+//! Reads a table repeatedly in small steps, so that a search does not block the partition.
+//!
+//! A *walk* is one pass over the whole table. It consists of *steps*, each of which reads a limited number of rows. A
+//! longer pause separates two walks.
 
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
@@ -10,14 +13,14 @@ use bytes::Bytes;
 
 use crate::limits::ProcessorOptions;
 
-/// A step ends early after this many bytes: rows contain results and state.
+/// A step ends early after this many bytes, because rows with results or state can be large.
 pub(crate) const BYTES_A_STEP: usize = 1 << 20;
-/// When a new leader begins its first walk at the latest. Not after a whole interval, because leaders can change more
-/// often.
+/// The longest delay before a new leader's first walk. Waiting for the whole interval could prevent all walks, because
+/// leaders can change more often than that.
 const FIRST_WALK_AFTER: Duration = Duration::from_secs(30);
-/// The shortest pause between two walks that a retention can demand.
+/// The minimum pause between two walks, however short a retention is.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// How soon a sweep notices that its walks have to be more frequent.
+/// During a pause, the sweep wakes up at least this often, to notice settings that require more frequent walks.
 const SETTINGS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The position and the schedule of the walks over one table.
@@ -29,7 +32,7 @@ pub(crate) struct Sweep<'a> {
     pause: Range<Instant>,
     /// Where the next step begins; `None` between two walks.
     at: Option<Bytes>,
-    /// The steps of all walks.
+    /// The total number of steps in all walks so far.
     steps: u64,
 }
 
@@ -51,8 +54,8 @@ impl<'a> Sweep<'a> {
         self.next_step
     }
 
-    /// Whether a walk continues or begins, if the pause between two walks is at most `pause_max`. Otherwise the next
-    /// step is due later.
+    /// Returns `true` if a walk is in progress or the next one should begin. `pause_max` shortens the regular pause
+    /// between two walks. If the result is `false`, the time of the next check is set.
     pub(crate) fn is_due(&mut self, now: Instant, pause_max: Option<Duration>) -> bool {
         let regular = self.pause.end - self.pause.start;
         let begins = self.pause.start + pause_max.map_or(regular, |max| max.max(PAUSE_MIN).min(regular));
@@ -68,7 +71,7 @@ impl<'a> Sweep<'a> {
         self.options.cleanup_deleted_rows_max
     }
 
-    /// Passes the next rows to `visit`. If that breaks, the next step begins with the same row.
+    /// Passes the next rows to `visit`. If `visit` returns `Break` for a row, the next step begins with that row.
     pub(crate) fn step(
         &mut self,
         store: &dyn Store,
@@ -96,7 +99,7 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
-    /// Lets a walk that has not begun continue that of a former leader.
+    /// Continues at the position `at` that a former leader has stored, unless a walk is already in progress.
     pub(crate) fn resume(&mut self, at: Option<Bytes>) {
         self.at = self.at.take().or(at);
     }
@@ -106,17 +109,17 @@ impl<'a> Sweep<'a> {
         self.at.as_ref()
     }
 
-    /// The steps of all walks.
+    /// The total number of steps in all walks so far.
     pub(crate) fn steps(&self) -> u64 {
         self.steps
     }
 
-    /// Leaves out one step.
+    /// Delays the next step by one interval, without reading anything.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.next_step = now + self.options.cleanup_step_interval;
     }
 
-    /// Skips the remaining rows.
+    /// Ends the current walk, skipping any remaining rows, and begins the pause.
     pub(crate) fn end_walk(&mut self, now: Instant) {
         self.at = None;
         self.pause = now..now + self.options.cleanup_interval;
