@@ -1,5 +1,7 @@
-//! The state of the cluster as input of the planner. The driver creates it from documents and the
-//! health of the nodes.
+//! The state of the cluster, as the planner sees it.
+//!
+//! [`crate::observed`] builds a [`Cluster`] from the metadata, the health of the nodes and their reports. The driver
+//! adds what it has tracked over time, such as overdue takeovers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,38 +26,42 @@ pub struct Cluster {
     pub nodes: BTreeMap<NodeId, Member>,
     /// The partition table. Partitions without an entry have not been placed yet.
     pub table: BTreeMap<PartitionId, Placement>,
-    /// Replicas that have not caught up. They lead only if no other replica can.
+    /// The replicas that have reported that they have not caught up. Such a replica leads only if no other replica can.
     pub behind: BTreeSet<(PartitionId, NodeId)>,
-    /// Replicas that have reported that they have all records. A replica in neither set has not
-    /// reported yet: it may lead if necessary, but no other replica is removed because of it.
+    /// The replicas that have reported that they have all records.
+    ///
+    /// A replica that is neither here nor in `behind` has not reported yet. It may lead if necessary, but no other
+    /// replica is removed because of it.
     pub caught_up: BTreeSet<(PartitionId, NodeId)>,
-    /// Leaders that did not take over the log in time. They lead only if no other replica can.
+    /// The nodes that recently failed to take over the log of a partition in time. Such a node leads that partition
+    /// only if no other replica can.
     pub overdue: BTreeSet<(PartitionId, NodeIncarnation)>,
     /// Partitions whose leader has not taken over the log yet.
     pub taking_over: BTreeSet<PartitionId>,
-    /// Nodes that run, and should not lead.
+    /// The nodes that are running but should not lead, because of their clock or their links.
     pub unfit: BTreeMap<NodeId, Unfit>,
-    /// When the leader of each partition last moved to another node, as far as this is known.
-    /// Balancing prefers other partitions.
+    /// When the leader of each partition last moved to another node, as far as this is known. Balancing first moves the
+    /// partitions that have stayed in place for the longest time.
     pub moved_at: BTreeMap<PartitionId, Instant>,
-    /// The rules of operators.
+    /// The pins and freezes that operators have set.
     pub rules: BTreeMap<PartitionId, Rule>,
-    /// The moves that one node may take part in at a time.
+    /// The limits on the number of moves that one node takes part in at a time.
     pub limits: MoveLimits,
     /// Whether the plan may contain moves that only improve the balance.
     pub balances: bool,
-    /// Whether the programs of all nodes know learners, so that a new replica can copy a partition without a vote.
+    /// Whether all nodes support learners, so that a new replica can copy a partition before it gets a vote.
     pub has_learners: bool,
 }
 
-/// Why a node that runs should not lead. Later variants are worse.
+/// Why a running node should not lead. The variants are ordered from the least to the most serious.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unfit {
-    /// Its time depends on other nodes.
+    /// The node's clock differs from that of the majority, so the node depends on others for its time.
     WrongClock,
-    /// A node that could serve clients otherwise cannot reach it.
+    /// A node that is cut off cannot reach this node, but does reach a majority. That node could still serve clients if
+    /// the leaders were elsewhere.
     PartlyReachable,
-    /// Other leaders cannot reach it.
+    /// The node has broken links, and must give up its partitions so that the remaining leaders all reach each other.
     CutOff,
 }
 
@@ -82,30 +88,32 @@ pub struct Rule {
 /// One node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its current generation. Partitions led by earlier generations have no leader.
+    /// The node's current generation. A partition whose leader is an earlier generation of the node needs a new leader.
     pub generation: Generation,
     /// `region.zone`, or empty.
     pub location: String,
-    /// Whether it may have replicas: it has the required roles and is neither draining nor removed.
+    /// Whether the node may have replicas. It must be a worker and a log server, and be neither draining nor removed.
     pub eligible: bool,
-    /// Whether it has announced that it is stopping.
+    /// Whether the node has announced that it is stopping.
     pub leaving: bool,
-    /// Its health.
+    /// The node's health, according to the failure detector.
     pub health: Health,
 }
 
-/// The health of a node.
+/// The health of a node. The variants are ordered from the best to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Health {
-    /// Reachable for long enough to receive more partitions.
+    /// The node has been reachable for long enough to receive partitions for balance.
     Stable,
-    /// Reachable only recently.
+    /// The node is reachable, but not yet for long. It receives replicas and leaders that need a node, but none for
+    /// balance.
     Alive,
-    /// Silent for a short time: keeps its partitions, but receives no new ones.
+    /// This node cannot reach the node, but does not consider it dead. It keeps its partitions, but receives no new
+    /// ones.
     Suspect,
-    /// Failed: leads no partitions, but keeps its replicas.
+    /// The node has failed. Its partitions get new leaders, but it keeps its replicas.
     Dead,
-    /// Failed for so long that its replicas are replaced.
+    /// The node has been dead for so long that its replicas are replaced.
     Lost,
 }
 
@@ -119,12 +127,12 @@ impl Health {
         }
     }
 
-    /// Whether the process responds.
+    /// Whether the node's process responds.
     pub const fn answers(self) -> bool {
         matches!(self, Self::Stable | Self::Alive)
     }
 
-    /// Whether its partitions need a new leader.
+    /// Whether the node has failed, so that its partitions need new leaders.
     pub const fn is_dead(self) -> bool {
         matches!(self, Self::Dead | Self::Lost)
     }
@@ -146,7 +154,8 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// The replicas after the current change.
+    /// Returns the voters that the partition will have after the move in progress, or the current voters without a
+    /// move.
     pub fn goal(&self) -> &[NodeId] {
         if self.next.is_empty() { &self.replicas } else { &self.next }
     }
@@ -162,12 +171,14 @@ impl Placement {
     }
 }
 
-/// The moves that one node may take part in at a time. The cluster has no limit of its own, so a larger one moves more.
+/// Limits on the moves that one node takes part in at a time. There is no limit for the whole cluster, so a larger
+/// cluster moves more partitions at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MoveLimits {
-    /// Copies of partitions that a node receives, and as many that it sends.
+    /// The maximum number of copies of partitions that a node receives at a time. The same limit applies to the copies
+    /// that it sends.
     pub copies: usize,
-    /// Partitions that a node takes over. Only moves for balance wait for this.
+    /// The maximum number of partitions that a node takes over at a time. Only moves for balance wait for this limit.
     pub takeovers: usize,
 }
 
@@ -183,7 +194,7 @@ impl Cluster {
         self.nodes.get(&node).map_or(Health::Lost, |member| member.health)
     }
 
-    /// The node that leads `partition` in the table, even if it should not.
+    /// Returns the node that the table names as the leader of `partition`, even if that node can no longer lead.
     pub fn leader_node(&self, partition: PartitionId) -> Option<NodeId> {
         Some(self.table.get(&partition)?.leader?.node)
     }
@@ -228,7 +239,8 @@ impl Cluster {
         })
     }
 
-    /// Whether `node` is a voter or a learner of `partition` in the table and has caught up.
+    /// Whether `node` has an up-to-date replica of `partition`. The node must be a voter or a learner in the table,
+    /// must respond, and must have reported that it has caught up.
     pub fn is_settled(&self, partition: PartitionId, node: NodeId) -> bool {
         let placed = self.table.get(&partition).is_some_and(|placement| placement.holds(node));
         placed
@@ -259,7 +271,7 @@ impl Cluster {
         }
     }
 
-    /// The number of voters that the next takeover needs after `placement`.
+    /// Returns the fence quorum of `placement`: the number of its voters that must reply to the next takeover.
     pub(crate) fn fence_quorum_in(&self, placement: &Placement) -> usize {
         fence_quorum(placement.replicas.len(), self.quorum_in(placement))
     }
@@ -269,7 +281,8 @@ impl Cluster {
         self.replicas.unwrap_or(DEFAULT_REPLICAS)
     }
 
-    /// The number of replicas that each partition should have now.
+    /// Returns the number of replicas that each partition should have now. This is the configured number, limited to
+    /// the number of nodes that can keep replicas.
     pub fn replicas_wanted(&self) -> usize {
         let homes = self.nodes.keys().filter(|node| self.keeps_replicas(**node)).count();
         self.replicas_configured().min(homes)

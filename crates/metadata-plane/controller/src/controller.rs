@@ -27,7 +27,8 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Starts monitoring. Makes changes while the local metadata server is the leader.
+    /// Starts to monitor the other nodes. The controller changes the metadata only while the local metadata server is
+    /// the leader.
     pub fn start(parts: ControllerParts, options: ControllerOptions) -> Self {
         let (reports, heard) = watch::channel(Reports::default());
         let monitor = Monitor::new(Arc::clone(&parts.peers), options.liveness);
@@ -39,7 +40,7 @@ impl Controller {
         Self { own, reports, health, connectivity, stop, task: Mutex::new(Some(task)) }
     }
 
-    /// Reports that a node is about to stop, so that its leaders are moved.
+    /// Records that `node` is about to stop, so that the planner moves its leaders away.
     pub fn leaving(&self, node: NodeIncarnation) {
         self.reports.send_if_modified(|reports| {
             reports.forget_others(node);
@@ -47,7 +48,7 @@ impl Controller {
         });
     }
 
-    /// Reports the state of a node's replicas.
+    /// Records which replicas of `node` have caught up, according to its latest report.
     pub fn replicas(&self, node: NodeIncarnation, report: ReplicaReport) {
         self.reports.send_if_modified(|reports| {
             reports.forget_others(node);
@@ -58,7 +59,7 @@ impl Controller {
         });
     }
 
-    /// Reports the state of another node's connections and clock.
+    /// Records the latest report of the node `witness` about its connections and its clock.
     pub fn heard(&self, witness: NodeIncarnation, report: Heard) {
         let now = abide_clock::now();
         self.reports.send_if_modified(|reports| {
@@ -84,7 +85,7 @@ impl Controller {
         self.health.clone()
     }
 
-    /// The broken links of the cluster, and whether this node can serve in spite of them.
+    /// Returns the broken links of the cluster, and the reason why this node cannot serve clients, if there is one.
     pub fn connectivity(&self) -> Connectivity {
         self.connectivity.borrow().clone()
     }

@@ -1,6 +1,8 @@
-//! Counts the copies of partitions that each node sends and receives, so that none has more than its limit.
+//! Counts the copies of partitions that each node sends and receives, so that the planner keeps all nodes within their
+//! limit.
 //!
-//! A new replica asks the leader for the state, so the leader counts as its sender. Start at [`Copies::of`].
+//! A new replica asks the leader for the state of the partition, so the leader counts as the sender. Start at
+//! [`Copies::of`].
 
 use std::collections::BTreeMap;
 
@@ -8,7 +10,7 @@ use abide_types::{NodeId, PartitionId};
 
 use crate::cluster::Cluster;
 
-/// The copies that are under way, and those that a plan has started.
+/// The number of copies per node, including both those in progress and those that the current plan starts.
 pub(crate) struct Copies<'a> {
     cluster: &'a Cluster,
     sent: BTreeMap<NodeId, usize>,
@@ -16,7 +18,8 @@ pub(crate) struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    /// The replicas that changes wait for. Those on dead and drained nodes do not hold up other changes.
+    /// Counts the copies in progress: the replicas in [`crate::Placement::next`] that have not caught up and do not
+    /// lead. Replicas on dead or drained nodes are left out, so that they do not hold up other moves.
     pub(crate) fn of(cluster: &'a Cluster) -> Self {
         let mut copies = Self { cluster, sent: BTreeMap::new(), received: BTreeMap::new() };
         for (partition, placement) in &cluster.table {
@@ -33,8 +36,8 @@ impl<'a> Copies<'a> {
         copies
     }
 
-    /// Whether the leader of `partition` can send `count` more copies. An idle one can send any number, because a
-    /// change could never start otherwise.
+    /// Whether the leader of `partition` can send `count` more copies. A leader that sends nothing can start any
+    /// number, because a move that needs more copies than the limit could otherwise never start.
     pub(crate) fn can_send(&self, partition: PartitionId, count: usize) -> bool {
         let sent = self.cluster.leader_node(partition).and_then(|node| self.sent.get(&node));
         count == 0 || sent.is_none_or(|sent| sent + count <= self.cluster.limits.copies)

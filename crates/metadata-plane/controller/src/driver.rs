@@ -1,9 +1,11 @@
-//! Runs the planner: watches documents, connections and reports, and starts the changes.
+//! The event loop of the controller. It watches the metadata, the connections and the reports of other nodes, runs the
+//! planner, and commits the resulting changes.
 //!
-//! Each node runs a driver to monitor the other nodes. Only the one on the leader of the metadata
-//! plane makes changes. It needs no election and no persistent state, because a new one plans from
-//! what it observes. It sleeps until an event or a timeout, and changes are committed beside the event
-//! loop ([`Job`]), so that it notices further failures meanwhile. Start at [`Driver::run`].
+//! Each node runs a driver to monitor the other nodes, but only the driver on the metadata leader makes changes. The
+//! controller needs no election and no persistent state, because a successor plans from what it observes.
+//!
+//! The loop sleeps until an event or a timeout. A change is committed concurrently with the loop ([`Job`]), so that the
+//! driver notices further failures in the meantime. Start at [`Driver::run`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,10 +31,10 @@ use crate::takeovers::{LogEpochs, Takeovers};
 
 /// Delay after a change that failed.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// The round trips between nodes that a takeover needs at most.
+/// The maximum number of round trips between nodes that a takeover needs. Their time is added to the takeover timeout.
 const TAKEOVER_ROUND_TRIPS: u32 = 10;
-/// Copies start this long after the last node began to drain. Nodes are drained one after the other, and the replicas
-/// of the first must not move to the next.
+/// How long new copies wait after a node has begun to drain. When several nodes are drained one after the other, the
+/// replicas of the first must not move to the second.
 const DRAIN_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Driver {
@@ -50,11 +52,12 @@ pub(crate) struct Driver {
     leader_state: Option<LeaderState>,
 }
 
-/// The state of a leader.
+/// The state that a driver keeps only while its node is the leader of the metadata plane.
 struct LeaderState {
-    /// When it began, or when the last node of a new cluster joined or connected.
+    /// When this node became the leader. In a new cluster, the time is reset whenever another node joins or connects.
     since: Instant,
-    /// The number of such events.
+    /// The highest value so far of the number of members plus the number of members that can take replicas. An increase
+    /// shows that a node of a new cluster has joined or connected.
     arrived: usize,
     /// The change that is being committed.
     job: Option<Job>,
@@ -62,8 +65,9 @@ struct LeaderState {
     /// When to retry after a failed change.
     retry_at: Option<Instant>,
     takeovers: Takeovers,
-    /// The nodes that may have no replicas, and when the last one was added.
+    /// The nodes that may not have replicas, for example because they are draining.
     drained: BTreeSet<NodeId>,
+    /// When a node was last added to `drained`.
     drained_at: Option<Instant>,
 }
 
@@ -124,14 +128,15 @@ impl Driver {
         }
     }
 
-    /// Starts the next change. Returns when to decide again without an event.
+    /// Plans the next change of the metadata, and starts to commit it. Necessary changes come before those for balance.
+    /// Returns when to decide again if no event occurs.
     fn decide(&mut self, now: Instant, view: &View, reports: &Reports) -> Option<Instant> {
         let leader_state = self.leader_state.get_or_insert_with(|| LeaderState::new(now));
         if let Some(at) = leader_state.retry_at.take_if(|at| *at > now) {
             leader_state.retry_at = Some(at);
             return Some(at);
         }
-        // The next leader of the metadata plane reaches more nodes, so it can plan better.
+        // This node is handing over the metadata plane. Its successor reaches more nodes, so it can plan better.
         if let Some(until) = self.elections.hands_over_until(now) {
             return Some(until);
         }
@@ -171,10 +176,11 @@ impl Driver {
         earliest(due, self.balance(now, view, cluster))
     }
 
-    /// Moves replicas and leaders to reliable nodes that have too few. Returns when to try again.
+    /// Moves replicas and leaders to reliable nodes that have too few. If the balance interval has not passed yet,
+    /// returns when to try again.
     ///
-    /// It does not wait for the other nodes: in a large or overloaded cluster, there is always one that has just
-    /// failed.
+    /// Balancing does not wait until all nodes are reliable. A large or overloaded cluster always has a node that has
+    /// just failed.
     fn balance(&mut self, now: Instant, view: &View, mut cluster: Cluster) -> Option<Instant> {
         let leader_state = self.leader_state.as_mut()?;
         if leader_state.job.is_some() || has_leaving_node(&cluster) {
@@ -198,9 +204,10 @@ impl Driver {
         None
     }
 
-    /// Commits a change beside the event loop. It replaces another change that has not finished, for
-    /// example because a further node has failed. At most one of them takes effect, because both
-    /// expect the same version.
+    /// Starts to commit `change`, concurrently with the event loop.
+    ///
+    /// If a different change is still being committed, it is abandoned. This happens, for example, when a further node
+    /// has failed. At most one of the two changes takes effect, because both expect the same version.
     fn begin(&mut self, change: Change, view: &View) {
         let (Some(leader_state), Some(server)) = (&mut self.leader_state, &self.server) else {
             return;
@@ -222,9 +229,11 @@ impl Driver {
         }
     }
 
-    /// Waits for the expected nodes of a new cluster. Otherwise all partitions would be placed on
-    /// the first node and moved a moment later. Returns `None` when the wait is over, else the time
-    /// of the next check, if any.
+    /// Delays the first placement until the expected nodes of a new cluster have arrived. Otherwise all partitions
+    /// would be placed on the first node and moved a moment later.
+    ///
+    /// Returns `None` if the wait is over, and `Some(Some(time))` to wait until that time. `Some(None)` means to wait
+    /// without a deadline, because there are too few nodes for a write quorum.
     fn waits_for_nodes(&mut self, now: Instant, cluster: &Cluster, view: &View) -> Option<Option<Instant>> {
         // A recovery of the metadata leaves entries without replicas.
         let placed = cluster.table.values().filter(|placement| !placement.replicas.is_empty());
@@ -233,7 +242,7 @@ impl Driver {
         }
         let there = cluster.nodes.keys().filter(|node| cluster.takes_replicas(**node)).count();
         let leader_state = self.leader_state.as_mut()?;
-        // On a busy machine, nodes arrive one after the other.
+        // On a busy machine, nodes arrive one after the other, so each arrival restarts the wait.
         let arrived = cluster.nodes.len() + there;
         if leader_state.arrived < arrived {
             (leader_state.arrived, leader_state.since) = (arrived, now);
@@ -254,9 +263,11 @@ impl Driver {
         (there < self.options.nodes_expected && now < until).then_some(Some(until))
     }
 
-    /// Waits for connections after this process has started. Otherwise, after a restart of the
-    /// whole cluster, the first node would receive all leaders and lose most of them a moment
-    /// later.
+    /// Delays changes shortly after this process has started, while some nodes are still suspect. Returns the end of
+    /// the delay, or `None` if there is none.
+    ///
+    /// Without the delay, the first node to start after a restart of the whole cluster would receive all leaders. It
+    /// would lose most of them a moment later.
     fn waits_for_connections(&self, now: Instant, health: &BTreeMap<NodeId, Health>) -> Option<Instant> {
         let until = self.born + self.options.liveness.boot_grace;
         let unsure = health.values().any(|health| *health == Health::Suspect);
@@ -278,7 +289,8 @@ impl LeaderState {
         }
     }
 
-    /// Until when no copies start, because further nodes may be about to drain.
+    /// Returns the time before which no new copies may start, because further nodes may be about to drain. Returns
+    /// `None` if no node has begun to drain within [`DRAIN_DELAY`].
     fn waits_for_drains(&mut self, now: Instant, cluster: &Cluster) -> Option<Instant> {
         let drained = cluster.nodes.iter().filter(|(_, member)| !member.eligible);
         let drained: BTreeSet<NodeId> = drained.map(|(node, _)| *node).collect();

@@ -1,7 +1,10 @@
-//! Changes the leader of the metadata plane sooner than raft would, or where raft sees no reason.
+//! Replaces the leader of the metadata plane sooner than Raft would, and in cases that Raft does not notice.
 //!
-//! Raft's timeouts are long enough for round trips between continents. The failure detector knows earlier that a leader
-//! is dead, and also that other nodes cannot connect to it. Start at [`Elections::update`].
+//! Raft's timeouts are long enough for round trips between continents, so the failure detector knows earlier that a
+//! leader is dead. The voters that still respond then start elections one after the other, until one succeeds.
+//!
+//! The detector also knows when other nodes cannot connect to the leader. The leader then hands over to a voter with
+//! fewer broken links. Start at [`Elections::update`].
 
 use std::time::Duration;
 
@@ -11,25 +14,28 @@ use abide_types::NodeId;
 
 use crate::monitor::Monitor;
 
-/// The time for an election, apart from two round trips. After it, the next voter tries: its log may be longer.
+/// The time that one voter has to win an election, in addition to two round trips. The next voter then starts its own
+/// election, because its Raft log may be longer.
 const ELECTION_TIME: Duration = Duration::from_millis(200);
-/// How long a leader that hands over plans nothing.
+/// How long the controller plans nothing after its node has begun to hand over the leadership.
 const HAND_OVER_TIME: Duration = Duration::from_millis(500);
 /// The pause between two attempts to hand over.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What this node has done about the leader.
+/// The progress of this node in replacing the leader of the metadata plane.
 #[derive(Debug, Default)]
 pub(crate) struct Elections {
     /// The leader that has failed, and when this node noticed it.
     failed: Option<(NodeId, Instant)>,
-    /// The leader that this node has tried to replace. It tries again after that has answered.
+    /// The leader against which this node has started an election. The node starts no further election against it until
+    /// that leader has responded again.
     deposed: Option<NodeId>,
     handed_over_at: Option<Instant>,
 }
 
 impl Elections {
-    /// Returns when to call it again without an event.
+    /// Starts an election if the metadata `leader` has failed and this node is next in line. If this node is the
+    /// leader, hands over when another voter is better connected. Returns when to call again if no event occurs.
     pub(crate) fn update(
         &mut self,
         now: Instant,
@@ -52,7 +58,8 @@ impl Elections {
         }
         let voters = server.status().voters;
         let answering: Vec<NodeId> = voters.iter().copied().filter(answers).collect();
-        // An election that cannot succeed would only depose the leader when this node returns.
+        // This node reaches no majority, so it cannot win. Its election would only depose the leader once this node is
+        // connected again.
         if 2 * answering.len() <= voters.len() {
             return None;
         }
@@ -73,15 +80,17 @@ impl Elections {
         None
     }
 
-    /// Until when this node waits for its successor.
+    /// Returns the time until which this node waits for its successor, or `None` if it has not just begun to hand over.
     pub(crate) fn hands_over_until(&self, now: Instant) -> Option<Instant> {
         let until = self.handed_over_at? + HAND_OVER_TIME;
         (now < until).then_some(until)
     }
 
-    /// Makes a voter with fewer broken links the leader. Takeovers need a connection to it.
+    /// Transfers the leadership to the responding voter with the fewest broken links, if that voter has fewer than this
+    /// node. This matters because a node needs a connection to the metadata leader for each takeover.
     fn hand_over(&mut self, now: Instant, server: &MetadataServer, monitor: &Monitor) {
-        // The connections of overloaded nodes time out again and again. Those of the successor would, too.
+        // The connections of overloaded nodes time out again and again, and those of a successor would too. So a link
+        // counts only after it has been broken for as long as this server is patient.
         let patience = server.patience();
         let own = monitor.broken_links_of(monitor.own(), patience, now);
         if own == 0 || self.handed_over_at.is_some_and(|at| now < at + HAND_OVER_INTERVAL) {

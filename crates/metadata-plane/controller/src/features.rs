@@ -1,8 +1,8 @@
-//! Enables versions and features when the programs of all members support them.
+//! Enables state machine versions and features as soon as all members support them.
 //!
-//! They are never disabled, because logs and stores contain data that depends on them. A program
-//! that does not support them can therefore not join. A member that has not reported its features
-//! counts as the oldest version. Start at [`due`].
+//! A version or feature is never disabled, because logs and stores contain data that depends on it. A program that does
+//! not support it can therefore no longer join. A member that has not reported its features counts as the oldest
+//! version. Start at [`due`].
 
 use abide_metadata::{ClusterDocument, Nodes};
 

@@ -1,4 +1,4 @@
-//! A change of the metadata that is committed beside the event loop. Start at [`Job::start`].
+//! Commits one change of the metadata, concurrently with the event loop of the driver. Start at [`Job::start`].
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -14,8 +14,8 @@ use crate::observed;
 /// What a job does.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Enables the features that all members support. Fails if a node without them joins at the same
-    /// time.
+    /// Enables the features that all members support. The change fails if the list of nodes has changed in the
+    /// meantime, because a new node may lack these features.
     Features(ClusterDocument),
     /// Changes the partition table.
     Placements(BTreeMap<PartitionId, Placement>),
@@ -28,10 +28,11 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Prepares a change of the documents in `view`. It runs while [`finished`] is awaited.
+    /// Prepares to commit `change`, on the condition that the documents still have their versions in `view`. The job
+    /// makes progress only while [`finished`] is awaited, and fails after the time `within`.
     ///
-    /// Only this server can commit it, as leader. A node that stalled would otherwise carry out its
-    /// outdated decisions through the leader that was elected in the meantime.
+    /// The change is never forwarded: `server` commits it only if it is the leader. Otherwise a node that stalled would
+    /// carry out its outdated decisions through the leader that was elected in the meantime.
     pub(crate) fn start(
         change: Change,
         view: &View,
@@ -46,7 +47,7 @@ impl Job {
         let (server, metadata, description) = (server.clone(), metadata.clone(), change.clone());
         let run = async move {
             let done = async {
-                // Planning with the old view would only cause a conflict.
+                // Wait until the view has caught up. A plan from the old view would only cause a conflict.
                 match commit(&server, txn, &description).await {
                     Some(version) => metadata.view_at_least(version, within).await.is_ok(),
                     None => false,
@@ -62,7 +63,8 @@ impl Job {
     }
 }
 
-/// Runs the job and returns whether it succeeded. Never returns without a job.
+/// Runs the job. Returns `true` if it was committed or met a conflict, and the view has caught up. Returns `false`
+/// after an error or a timeout. Never returns if `job` is `None`.
 pub(crate) async fn finished(job: Option<&mut Job>) -> bool {
     match job {
         Some(job) => job.run.as_mut().await,
@@ -70,7 +72,8 @@ pub(crate) async fn finished(job: Option<&mut Job>) -> bool {
     }
 }
 
-/// Returns the version that the view must reach before the next decision.
+/// Commits `txn`, and returns the version that the view must reach before the next decision. After a conflict, that is
+/// the version of the conflicting document. Returns `None` after any other error.
 async fn commit(server: &MetadataServer, txn: Txn, change: &Change) -> Option<u64> {
     let began = abide_clock::now();
     match server.commit_as_leader(txn).await {

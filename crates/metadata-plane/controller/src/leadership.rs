@@ -1,5 +1,8 @@
-//! Selects the leader of each partition. Current leaders stay, partitions without one go to the
-//! least loaded replica, and some leaders may move for balance. Start at [`Leadership::settle`].
+//! Selects the leader of each partition.
+//!
+//! A node that an operator has pinned leads if it is ready. Otherwise the current leader stays if it can. A partition
+//! without a leader goes to the replica that can lead soonest, and among equals to the least loaded one. Finally, some
+//! leaders may move for balance. Start at [`Leadership::settle`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +14,12 @@ use crate::step::Step;
 /// The leaders selected so far.
 pub(crate) struct Leadership<'a> {
     cluster: &'a Cluster,
-    /// The replicas after the plan. Only voters can lead.
+    /// The replicas that each partition will have after this plan. Only voters can lead.
     steps: &'a BTreeMap<PartitionId, Step>,
     leaders: BTreeMap<PartitionId, NodeIncarnation>,
     /// The number of partitions led by each node.
     load: BTreeMap<NodeId, usize>,
-    /// The number of them that each node has yet to take over.
+    /// The number of partitions that each node is selected to lead, but has not taken over yet.
     takeovers: BTreeMap<NodeId, usize>,
 }
 
@@ -53,7 +56,8 @@ impl<'a> Leadership<'a> {
         self.leaders
     }
 
-    /// The preferred leader, if it can take over without delay.
+    /// Returns the node to which an operator has pinned `partition`, if that node already leads or can take over
+    /// without delay.
     fn pinned(&self, partition: PartitionId) -> Option<NodeIncarnation> {
         let node = self.cluster.rule(partition).pinned?;
         let leader = self.incarnation(node)?;
@@ -63,6 +67,7 @@ impl<'a> Leadership<'a> {
         (leads || takes_over).then_some(leader)
     }
 
+    /// Returns the current leader of `partition` if it should remain the leader.
     fn current_leader(&self, partition: PartitionId) -> Option<NodeIncarnation> {
         let leader = self.cluster.table.get(&partition)?.leader?;
         let stays = self.cluster.leads(leader)
@@ -72,7 +77,8 @@ impl<'a> Leadership<'a> {
         stays.then_some(leader)
     }
 
-    /// Whether another replica should lead because of the links or the clock of `leader`.
+    /// Whether `leader` is unfit because of its links or its clock, and a less unfit replica can replace it. The
+    /// replacement must have caught up, unless `leader` is cut off.
     fn has_fitter_replica(&self, partition: PartitionId, leader: NodeId) -> bool {
         let Some(unfit) = self.unfit(leader) else {
             return false;
@@ -90,27 +96,29 @@ impl<'a> Leadership<'a> {
         self.cluster.unfit.get(&node).copied()
     }
 
-    /// Whether `node` did not take over the log in time.
+    /// Whether `node` recently failed to take over the log of `partition` in time.
     fn is_overdue(&self, partition: PartitionId, node: NodeId) -> bool {
         let node = self.incarnation(node);
         node.is_some_and(|node| self.cluster.overdue.contains(&(partition, node)))
     }
 
-    /// Whether `node` recently did not take over the log of some partition in time. The next one would
-    /// probably be unavailable for as long.
+    /// Whether `node` recently failed to take over the log of any partition in time. Another partition would probably
+    /// be unavailable for as long if it moved to this node.
     fn has_failed_to_lead(&self, node: NodeId) -> bool {
         let node = self.incarnation(node);
         let overdue = &self.cluster.overdue;
         node.is_some_and(|node| overdue.iter().any(|(_, overdue)| *overdue == node))
     }
 
-    /// The replica that can lead soonest, and the least loaded of several.
+    /// Selects a leader for a partition that needs one: the replica that can lead soonest, and among equals the least
+    /// loaded one. Returns `None` if no replica can lead.
     fn elect(&self, partition: PartitionId) -> Option<NodeIncarnation> {
         let set = &self.steps[&partition].replicas;
         let pinned = self.cluster.rule(partition).pinned;
         let current = self.cluster.table.get(&partition);
         let current = current.and_then(|placement| placement.leader);
-        // If no replica has taken over in time, another change does not help.
+        // Overdue replicas rank behind the others. If all are overdue, the current leader stays, because another change
+        // would not help.
         let overdue =
             |node| self.is_overdue(partition, node).then_some(current.map(|leader| leader.node) != Some(node));
         let best = set.iter().copied().filter(|node| self.cluster.takes_replicas(*node)).min_by_key(|node| {
@@ -134,8 +142,8 @@ impl<'a> Leadership<'a> {
         best.or_else(|| self.fallback(partition)).and_then(|node| self.incarnation(node))
     }
 
-    /// The leader on a node that is being drained and does not stop by itself. It leads until
-    /// another replica has caught up.
+    /// Returns the current leader of `partition` if its node is being drained, but is neither stopping nor dead. Such a
+    /// node continues to lead until another replica has caught up.
     fn drained_leader(&self, partition: PartitionId) -> Option<NodeIncarnation> {
         let leader = self.cluster.table.get(&partition)?.leader?;
         let member = self.cluster.nodes.get(&leader.node)?;
@@ -147,8 +155,8 @@ impl<'a> Leadership<'a> {
         stays.then_some(leader)
     }
 
-    /// The fallback if no suitable replica is available. Nodes that are stopping or draining can
-    /// still lead until then. Prefers the current leader, because nothing changes for it.
+    /// Selects any responding voter as the leader, for a partition that has no suitable replica. Even a node that is
+    /// stopping or draining can lead for now. The current leader is preferred, because it needs no takeover.
     fn fallback(&self, partition: PartitionId) -> Option<NodeId> {
         let leader = self.cluster.table.get(&partition).and_then(|placement| placement.leader);
         let serves = |node: &NodeId| self.cluster.nodes.get(node).is_some_and(|member| member.health.answers());
@@ -160,8 +168,11 @@ impl<'a> Leadership<'a> {
             .or_else(|| set.iter().copied().find(serves))
     }
 
-    /// Moves leaders from the most loaded to the least loaded nodes, if necessary through other
-    /// nodes.
+    /// Moves leaders from the most loaded to the least loaded nodes.
+    ///
+    /// Leadership can move only to a replica, so two nodes without a common partition need a chain of moves. For
+    /// example, N1 gives a partition to N2, and N2 gives another one to N3. Each partition moves at most once in a
+    /// plan.
     fn balance(&mut self) {
         let mut touched = BTreeSet::new();
         while let Some(path) = self.improvement(&touched) {
@@ -176,11 +187,12 @@ impl<'a> Leadership<'a> {
         }
     }
 
-    /// The shortest chain of moves that takes a partition from a node that leads at least two more
-    /// than another.
+    /// Finds a chain of moves that relieves a node which leads at least two partitions more than another node. The
+    /// busiest nodes are tried first. Returns each partition with its new leader, or `None` if no such chain exists.
     fn improvement(&self, touched: &BTreeSet<PartitionId>) -> Option<Vec<(PartitionId, NodeId)>> {
         let loads = self.load.iter().map(|(node, load)| (*load, *node));
-        // Nodes that are not ready yet count, so that their share does not go to others first.
+        // The fair share also counts nodes that are not stable yet. Otherwise their partitions would first go to other
+        // nodes.
         let expected = self
             .cluster
             .nodes
@@ -194,7 +206,8 @@ impl<'a> Leadership<'a> {
         busiest.into_iter().find_map(|(load, node)| self.relief(node, share.min(load - 1), touched))
     }
 
-    /// The shortest chain from `from` to a node that leads fewer than `load_max` partitions.
+    /// Finds the shortest chain of moves from `from` to a node that leads fewer than `load_max` partitions, by
+    /// breadth-first search. The partitions in `touched` do not move.
     fn relief(
         &self,
         from: NodeId,
@@ -225,8 +238,10 @@ impl<'a> Leadership<'a> {
         None
     }
 
-    /// The nodes that could relieve `node` of partitions. Partitions that have not moved come first, so
-    /// that the leaders of a failed node do not move a second time when it returns.
+    /// Returns the possible moves away from `node`, each as the new leader and the partition.
+    ///
+    /// Partitions that have not moved recently come first. Otherwise the partitions that left a failed node would move
+    /// a second time when that node returns.
     fn moves(&self, node: NodeId, touched: &BTreeSet<PartitionId>) -> Vec<(NodeId, PartitionId)> {
         let led = self
             .leaders
@@ -276,13 +291,14 @@ impl<'a> Leadership<'a> {
             && !self.is_departing(partition, node)
     }
 
-    /// Whether `node` keeps its replica only until others have caught up.
+    /// Whether a move in progress takes the replica of `partition` away from `node`.
     fn is_departing(&self, partition: PartitionId, node: NodeId) -> bool {
         let placement = self.cluster.table.get(&partition);
         placement.is_some_and(|placement| !placement.goal().contains(&node))
     }
 
-    /// Whether `node` is receiving its replica and must still replay the whole log.
+    /// Whether `node` is not yet a voter of `partition` in the table and has not caught up. Such a replica may still
+    /// have to replay the whole log.
     fn is_fresh(&self, partition: PartitionId, node: NodeId) -> bool {
         let placement = self.cluster.table.get(&partition);
         placement.is_none_or(|placement| !placement.replicas.contains(&node))

@@ -1,7 +1,10 @@
-//! Finds broken links between nodes that run, and decides which nodes must not lead because of them.
+//! Finds broken links between running nodes, and decides which nodes must not lead because of them.
 //!
-//! Leaders have to reach each other, because they exchange messages. The nodes that remain after [`unfit`] has removed
-//! those with the most broken links can do that. Start at [`Links::assess`].
+//! A link is *down* while one of its two nodes reports that a connection is missing. It is *broken* when it has been
+//! down for longer than the nodes need to reconnect.
+//!
+//! All leaders must reach each other, because partitions exchange messages. [`unfit`] therefore excludes the nodes with
+//! the most broken links until the remaining nodes are fully connected. Start at [`Links::assess`].
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,19 +15,21 @@ use abide_types::{NodeId, NodeIncarnation};
 
 use crate::cluster::Unfit;
 
-/// Both connections between two nodes. The lower ID is first.
+/// The connections between two nodes, in both directions. The lower ID comes first.
 pub type Link = (NodeId, NodeId);
 
-/// Since when each link is broken.
+/// The broken links, each with the time since which it has counted as broken.
 pub(crate) type BrokenLinks = BTreeMap<Link, Instant>;
 
-/// The time that a node has to connect again after a connection has ended, apart from round trips.
+/// The time that a node has to reconnect before its link counts as broken, in addition to the round trips.
 const RECONNECT_TIME: Duration = Duration::from_millis(500);
-/// The same for a node that starts or returns. Others may still wait for the timeout of an earlier attempt.
+/// The time that a node has to connect after it has started or returned. It is longer than [`RECONNECT_TIME`], because
+/// other nodes may still be waiting for the timeout of an earlier attempt.
 const CONNECT_TIME: Duration = Duration::from_millis(2500);
-/// The round trips of TCP, TLS and the handshake.
+/// The number of round trips that TCP, TLS and the handshake need to open a connection.
 const CONNECT_ROUND_TRIPS: u32 = 4;
-/// A link that fails again within this time has not recovered. One that loses only large packets looks like that.
+/// How long a link must stay up before its outage is over. A link that loses only large packets connects and fails
+/// again and again, which must count as one outage.
 const RECOVERY_TIME: Duration = Duration::from_millis(1500);
 
 /// The link between two nodes.
@@ -41,13 +46,14 @@ pub(crate) struct Links {
 
 #[derive(Debug, Clone, Copy)]
 struct Outage {
-    /// If the link is down at this time or later, it is broken.
+    /// The end of the time for reconnecting. The link is broken if it is down at this time or later.
     broken_at: Instant,
     last_down: Instant,
 }
 
 impl Links {
-    /// Returns the broken links among the `living` nodes, and when to check again without an event.
+    /// Updates the outages from the links that are `down` now. Returns the broken links among the `living` nodes, and
+    /// when to check again if no event occurs.
     pub(crate) fn assess(
         &mut self,
         now: Instant,
@@ -84,8 +90,8 @@ impl Links {
         (broken.collect(), next)
     }
 
-    /// The `broken` links, and those of the same nodes that are down and may follow. One fault breaks several links at
-    /// slightly different times, and leaders should move once.
+    /// Returns the `broken` links, and all other links of their nodes that have an outage but are not broken yet. One
+    /// fault breaks several links at slightly different times, and the leaders should move only once.
     pub(crate) fn with_neighbours(&self, broken: &BrokenLinks) -> BrokenLinks {
         let is_affected = |node| unlinked(broken, node).next().is_some();
         let outages = self.outages.iter();
@@ -103,9 +109,10 @@ pub(crate) fn unlinked(broken: &BrokenLinks, node: NodeId) -> impl Iterator<Item
     })
 }
 
-/// What decides besides the links which nodes are cut off.
+/// The facts, other than the links, that decide which nodes are cut off.
 pub(crate) struct Candidates<'a> {
-    /// The node that plans. It only gives leaders to nodes that it reaches.
+    /// The node that runs the planner. It is cut off last among equals, because it gives leaders only to nodes that it
+    /// reaches.
     pub(crate) own: NodeId,
     /// The number of partitions that each living node leads.
     pub(crate) led: &'a BTreeMap<NodeId, usize>,
@@ -113,14 +120,22 @@ pub(crate) struct Candidates<'a> {
     pub(crate) members: usize,
 }
 
-/// The nodes that should not lead because of broken links.
+/// Returns the nodes that should not lead because of broken links.
+///
+/// The node with the most broken links is [`Unfit::CutOff`]. This repeats until no broken link is left among the other
+/// nodes. A node that is cut off but reaches a majority can still serve clients. The nodes that it does not reach are
+/// therefore [`Unfit::PartlyReachable`], which moves leaders away from them if possible.
+///
+/// For example, if only the link between N1 and N2 is broken, one of them is cut off and the other is partly reachable.
+/// The leaders go to N3.
 pub(crate) fn unfit(broken: &BrokenLinks, nodes: &Candidates<'_>) -> BTreeMap<NodeId, Unfit> {
     let mut cut_off = BTreeSet::new();
     loop {
         let remaining = nodes.led.iter().filter(|(node, _)| !cut_off.contains(*node));
         let ranked = remaining.map(|(node, led)| {
             let lacks = unlinked(broken, *node).filter(|other| !cut_off.contains(other));
-            // A node that has lost its leaders is selected again, so that the decision lasts.
+            // Among equals, cut off the node with the fewest leaders. A node that has already lost its leaders is then
+            // selected again, so that the decision is stable.
             (lacks.count(), *node != nodes.own, Reverse(*led), *node)
         });
         match ranked.max() {

@@ -1,9 +1,12 @@
-//! Failure detection. A function of the connections' state and of the time, which the caller passes
-//! in. Start at [`Detector::assess`].
+//! Detects failed nodes from the state of their connections. The caller passes in that state and the time. Start at
+//! [`Detector::assess`].
 //!
-//! A process that was suspended or starved of CPU finds that it has not heard from anybody, although
-//! the others were fine. Therefore silence alone does not count: the detector must also have looked
-//! several times and found nothing new. Each look counts for a limited time, however late it is.
+//! A process that was suspended or starved of CPU finds that all other nodes have been silent, although they were fine.
+//! Elapsed time alone therefore does not make a node dead. The detector must also have checked several times without
+//! finding new data. Each check, called a *look*, counts for a limited time, however late it is.
+//!
+//! For example, with a failure timeout of 1 second, the looks begin after 500 ms of silence. Each look counts for at
+//! most 100 ms, and the node is silent when they add up to another 500 ms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,13 +19,14 @@ use crate::cluster::Health;
 /// Timeouts of failure detection.
 #[derive(Debug, Clone, Copy)]
 pub struct LivenessOptions {
-    /// Silence after which a connected node counts as dead. Lower: detects stalled nodes earlier,
-    /// but may treat slow nodes as dead.
+    /// How long a node may be silent before it counts as dead. A lower value detects stalled nodes earlier, but may
+    /// treat slow nodes as dead.
     pub failure_timeout: Duration,
     /// How long a node must be reachable before it receives additional partitions. Longer for nodes
     /// that have failed repeatedly.
     pub stable_after: Duration,
-    /// How long after the start of this process a node without a connection counts as starting.
+    /// How long after the start of this process other nodes are assumed to be starting as well. During this time, a
+    /// node that has never connected is not dead merely because its port refuses connections.
     pub boot_grace: Duration,
     /// How long a dead node may return before its replicas are replaced. A node without failures for
     /// this time is no longer treated as unreliable.
@@ -36,11 +40,11 @@ pub struct Contact {
     pub generation: Generation,
     /// Whether there is a connection.
     pub connected: bool,
-    /// Whether its port refuses connections, which means that the process has ended.
+    /// Whether the node's port refuses connections, which usually means that its process has ended.
     pub refused: bool,
     /// When the node last sent any data.
     pub last_heard: Option<Instant>,
-    /// The nodes that have recently reported that they receive data from it.
+    /// The nodes that have recently reported that they receive data from the node. They are its *witnesses*.
     pub heard_by: BTreeSet<NodeId>,
 }
 
@@ -55,33 +59,35 @@ pub struct Detector {
 #[derive(Debug, Clone, Copy)]
 struct Track {
     generation: Generation,
+    /// Whether the node has responded in its current generation.
     met: bool,
     last_heard: Instant,
-    /// When the detector last looked for a sign of life.
+    /// When the detector last checked whether the node had sent data.
     looked_at: Instant,
-    /// How long the detector has looked in vain.
+    /// The time for which the looks since the node's last data count. `None` until the first of these looks.
     unheard: Option<Duration>,
     answers_since: Option<Instant>,
     refused_since: Option<Instant>,
-    /// When it failed, and in which generation. That is `None` if it had not answered yet, like a node that is slow to
-    /// start.
+    /// When the node failed, and in which generation; `None` while it is not dead. The generation is `None` if the node
+    /// had not responded yet, for example because it was slow to start.
     dead: Option<(Instant, Option<Generation>)>,
     /// The number of failures since the node was last reliable.
     failures: u32,
-    /// Whether one of them ended without a restart, as after a stall or a network failure.
+    /// Whether the node returned from one of these failures without a restart, as after a stall or a network failure.
     stalled: bool,
 }
 
-/// The part of the failure timeout after which the detector begins to look for a sign of life.
+/// The looks begin when a node has been silent for the failure timeout divided by this number.
 const LOOK_AFTER: u32 = 2;
 /// The number of looks per failure timeout.
 const LOOKS: u32 = 10;
-/// A node that stalled must be reachable for this many times longer than one that was restarted.
+/// The factor by which the probation of a node that stalled is longer than that of a node that was restarted.
 const STALL_PENALTY: u32 = 10;
-/// The waiting time doubles with each failure, but no more often than this.
+/// The maximum number of times that repeated failures double the probation of a node.
 const DOUBLINGS_MAX: u32 = 8;
 
-/// What this node knows about another one without asking others.
+/// What the detector concludes about a node from the latest look. Only `HeardByOthers` depends on the reports of other
+/// nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Answers,
@@ -135,8 +141,10 @@ impl Detector {
         (health, next)
     }
 
-    /// The number of failures that most nodes have had. These have a common cause, such as overloaded cores, and are no
-    /// reason to prefer one node. This node never fails in its own eyes, so it would get all leaders.
+    /// Returns the median number of failures of all nodes.
+    ///
+    /// Failures that most nodes share have a common cause, such as overloaded cores, and do not justify preferring one
+    /// node. A detector never sees its own node fail, so that node would otherwise receive all leaders.
     fn common_failures(&self) -> u32 {
         let mut failures: Vec<u32> = self.nodes.values().map(|track| track.failures).collect();
         failures.sort_unstable();
@@ -144,13 +152,14 @@ impl Detector {
         failures.get(median).copied().unwrap_or_default()
     }
 
-    /// Whether the witnesses would have reported by now that a process has ended. A firewall refuses connections, too.
+    /// Whether `node` has refused connections for two failure timeouts. If its process had ended, its witnesses would
+    /// have reported that by now. If they still hear from it, the cause is something else, such as a firewall.
     fn has_long_refused(&self, node: NodeId, now: Instant) -> bool {
         let since = self.nodes.get(&node).and_then(|track| track.refused_since);
         since.is_some_and(|since| since + self.options.failure_timeout * 2 <= now)
     }
 
-    /// Checks whether a node has sent anything since the last look.
+    /// Checks whether `node` has sent data since the last look. Returns the verdict, and when to look again.
     fn look(&mut self, now: Instant, node: NodeId, contact: &Contact) -> (Verdict, Option<Instant>) {
         let timeout = self.options.failure_timeout;
         let last_heard = contact.last_heard.unwrap_or(self.born);
@@ -195,14 +204,15 @@ impl Detector {
         }
         let soon = now + timeout / LOOKS;
         match (silent, contact.connected) {
-            // No event signals that a stalled node responds again.
+            // No event signals that a stalled node responds again, so keep looking while it is connected.
             (true, connected) => (Verdict::Silent, connected.then_some(soon)),
             (false, true) => (Verdict::Answers, Some(look_at.max(soon))),
             (false, false) => (Verdict::Unsure, Some(look_at.max(soon))),
         }
     }
 
-    /// Derives the health from the verdict and from how long it has held.
+    /// Derives the health of `node` from the verdict and from how long the verdict has held. Also returns when the
+    /// health will change if the verdict stays the same.
     fn judge(
         &mut self,
         now: Instant,
@@ -249,10 +259,14 @@ impl Detector {
 }
 
 impl Track {
-    /// How long the node must be reachable before it receives additional partitions. Without this,
-    /// a node that fails again and again would receive leaders each time and lose them again.
+    /// Returns how long the node must be reachable before it is stable and receives partitions for balance. Otherwise a
+    /// node that fails again and again would receive leaders each time and lose them again.
+    ///
+    /// By default, the probation is 3 seconds after a restart and 30 seconds after a stall. It doubles with each
+    /// further failure, up to `replace_after`.
     fn probation(&self, options: &LivenessOptions, common_failures: u32) -> Duration {
-        // In an overloaded cluster, one node stalls twice as often as another by chance.
+        // In an overloaded cluster, one node can stall twice as often as another by chance. So failures count only as
+        // far as they exceed twice the median.
         let failures = self.failures.saturating_sub(2 * common_failures);
         let first =
             if self.stalled && 0 < failures { options.stable_after * STALL_PENALTY } else { options.stable_after };

@@ -22,11 +22,13 @@ use crate::links::{self, BrokenLinks, Candidates, Link, Links, link};
 use crate::liveness::{Contact, Detector, LivenessOptions};
 use crate::observed::{self, Reports};
 
-/// Leaders leave a node if its clock has been wrong for this time. If all clocks jump, each node first sees its own.
+/// How long a node's clock must be wrong before the node reports it and loses its leaders. If all clocks jump together,
+/// each node notices its own jump first and briefly considers itself wrong.
 const WRONG_CLOCK_AFTER: Duration = Duration::from_secs(2);
-/// The time that leaders have to move away from a broken link before the node at its other end is not ready.
+/// How long the link to a leader must be broken before this node reports that it cannot serve. This gives the
+/// controller time to move the leader.
 const UNREADY_AFTER: Duration = Duration::from_secs(1);
-/// Leaders return to a node when all its links have worked for this time.
+/// How long all links of a node must have worked before balancing gives it partitions again.
 const CALM_AFTER: Duration = Duration::from_secs(10);
 
 /// The health of all members.
@@ -37,7 +39,7 @@ pub(crate) type Healths = Arc<BTreeMap<NodeId, Health>>;
 pub struct Connectivity {
     /// The links that do not work although both nodes run.
     pub broken: Vec<Link>,
-    /// Why clients should use another node.
+    /// Why clients should use another node; `None` if this node can serve them.
     pub isolation: Option<String>,
 }
 
@@ -81,13 +83,14 @@ impl Monitor {
         (self.health.subscribe(), self.connectivity.subscribe())
     }
 
-    /// Looks at the connections and the reports. Returns when to look again without an event.
+    /// Updates the health of the nodes, their clocks and the broken links from the connections and the `reports`. Sends
+    /// this node's own report if it is due. Returns when to update again if no event occurs.
     pub(crate) fn update(&mut self, now: Instant, view: &View, reports: &Reports) -> Option<Instant> {
         self.contacts = observed::contacts(&self.peers, now, view, reports, self.failure_timeout);
         let health_due = self.update_health(now);
         self.compare_clocks(now);
         let own = self.own_report(now);
-        // A report is repeated after one failure timeout.
+        // Each node repeats its report after one failure timeout, so a report that is much older is outdated.
         let others = reports.heard_within(self.failure_timeout * 3 / 2, now);
         let reports: Vec<(NodeId, &Heard)> = others.chain([(self.own(), &own)]).collect();
         let wrong = reports.iter().filter(|(_, report)| report.has_wrong_clock);
@@ -123,12 +126,12 @@ impl Monitor {
         links::unlinked(&self.broken, node).filter(is_old).count()
     }
 
-    /// Whether a link of `node` was broken so recently that it may break again.
+    /// Whether a link of `node` was broken within [`CALM_AFTER`], so that it may well break again.
     pub(crate) fn had_broken_link(&self, node: NodeId, now: Instant) -> bool {
         self.last_broken.get(&node).is_some_and(|at| now < *at + CALM_AFTER)
     }
 
-    /// The nodes that run, and should not lead.
+    /// Returns the running nodes that should not lead, because their clock is wrong or their links are broken.
     pub(crate) fn unfit(&self, view: &View) -> BTreeMap<NodeId, Unfit> {
         let mut led: BTreeMap<NodeId, usize> = self.living().map(|it| (it.node, 0)).collect();
         let entries = view.partition_table.partitions.values();
@@ -199,7 +202,10 @@ impl Monitor {
         due
     }
 
-    /// Why this node cannot serve although others may. A partition that no node serves is not a reason.
+    /// Returns why this node cannot serve clients although other nodes may, or `None` if there is no such reason.
+    ///
+    /// A reason exists if the node cannot serve some partition, and either reaches too few nodes or has a broken link
+    /// that explains it. A partition that no node serves is not a reason in itself.
     fn isolation(&self, now: Instant, view: &View) -> Option<String> {
         let (own, health) = (self.own(), self.health());
         let reaches = |node: &NodeId| health.get(node).is_some_and(|health| health.answers());
@@ -236,7 +242,8 @@ impl Monitor {
         })
     }
 
-    /// Sends the report of this node if it has changed or is due. Returns when the next one is.
+    /// Sends `report` to all other nodes if it has changed, or if the last one is a failure timeout old. Returns when
+    /// the next report is due, or `None` if there are no other nodes.
     fn send(&mut self, now: Instant, report: Heard) -> Option<Instant> {
         self.others().next()?;
         if let Some((at, reported)) = &self.reported
@@ -249,7 +256,7 @@ impl Monitor {
             Notice { generation: self.peers.identity().generation.0, body: Some(notice::Body::Heard(report.clone())) };
         let notice = Bytes::from(notice.encode_to_vec());
         for node in self.others() {
-            // Notices are repeated.
+            // A lost report does no harm, because reports are repeated.
             let _ = self.peers.send(node, Service::Cluster, notice.clone());
         }
         self.reported = Some((now, report));

@@ -10,14 +10,14 @@ use abide_types::{NodeId, PartitionId};
 /// The leaders of all partitions and when they last moved to another node.
 #[derive(Debug, Default)]
 pub(crate) struct Moves {
-    /// The version of the partition table.
+    /// The version of the partition table that was last observed.
     version: u64,
     leaders: BTreeMap<PartitionId, NodeId>,
     latest: BTreeMap<PartitionId, Instant>,
 }
 
 impl Moves {
-    /// Compares the partition table with the last one.
+    /// Records `now` for each partition whose leader is on another node than in the previously observed table.
     pub(crate) fn observe(&mut self, now: Instant, table: &PartitionTable) {
         if table.version == self.version {
             return;

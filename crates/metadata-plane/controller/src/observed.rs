@@ -1,5 +1,5 @@
-//! Converts documents, connections and reports to the [`Cluster`] for the planner, and its plan to
-//! a new partition table. Start at [`cluster`].
+//! Converts the metadata, the connections and the reports of nodes to the [`Cluster`] that the planner reads. Also
+//! converts the resulting plan to a new partition table. Start at [`cluster`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::liveness::Contact;
 pub(crate) struct Reports {
     /// Nodes that are about to stop.
     pub(crate) leaving: BTreeSet<NodeIncarnation>,
-    /// The state of their replicas.
+    /// The latest report of each node about its replicas.
     pub(crate) replicas: BTreeMap<NodeIncarnation, ReplicaReport>,
-    /// The state of their connections and clocks, and when they reported it.
+    /// The latest report of each node about its connections and its clock, with the time of its arrival.
     pub(crate) heard: BTreeMap<NodeIncarnation, (Instant, Heard)>,
 }
 
@@ -35,7 +35,7 @@ pub struct ReplicaReport {
 }
 
 impl Reports {
-    /// Removes the reports of other generations of the node.
+    /// Removes the reports that came from other generations of the node `of`.
     pub(crate) fn forget_others(&mut self, of: NodeIncarnation) {
         self.leaving.retain(|other| other.node != of.node || *other == of);
         self.replicas.retain(|other, _| other.node != of.node || *other == of);
@@ -57,7 +57,8 @@ impl Reports {
     }
 }
 
-/// A report about connections is valid for this many failure timeouts.
+/// For this many failure timeouts, a report that one node hears from another counts as evidence that the other is
+/// alive.
 const WITNESS_VALIDITY: u32 = 3;
 
 /// The state of the connections to all members.
@@ -145,7 +146,8 @@ fn rule(wanted: &PartitionRule) -> Rule {
     }
 }
 
-/// Returns `table` with the `changes` applied. Keeps the version that was read.
+/// Returns `table` with the `changes` applied. The result keeps the version of `table`, which the compare-and-set
+/// expects.
 pub(crate) fn changed(table: &PartitionTable, changes: &BTreeMap<PartitionId, Placement>) -> PartitionTable {
     let mut table = table.clone();
     for (partition, placement) in changes {

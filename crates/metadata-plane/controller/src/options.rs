@@ -14,18 +14,19 @@ use crate::liveness::LivenessOptions;
 pub struct ControllerOptions {
     /// Options of failure detection.
     pub liveness: LivenessOptions,
-    /// Interval of changes that only improve the balance.
+    /// The minimum time between two plans that only improve the balance.
     pub balance_interval: Duration,
-    /// The moves that one node may take part in at a time.
+    /// The limits on the number of moves that one node takes part in at a time.
     pub move_limits: MoveLimits,
     /// The number of nodes to wait for before the partitions of a new cluster are placed.
     pub nodes_expected: usize,
-    /// How long to wait for the next of them.
+    /// How long to wait for another expected node before the partitions are placed without it. Each node that arrives
+    /// restarts the wait.
     pub first_placement_wait: Duration,
     /// Timeout of a change to the partition table, after which the controller plans again.
     pub commit_timeout: Duration,
-    /// How long a new leader may take to take over its log before another replica is selected.
-    /// Lower: shorter outage if a node does not act, but more moves if log servers are slow.
+    /// How long a new leader may take to take over its log before another replica is selected. A lower value shortens
+    /// the outage if a node hangs, but causes more moves if log servers are slow.
     pub takeover_timeout: Duration,
 }
 

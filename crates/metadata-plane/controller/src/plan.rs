@@ -1,5 +1,8 @@
-//! Determines the changes to the partition table. A pure function of the cluster's state. Start at
-//! [`plan`].
+//! The planner: a pure function from the state of the cluster to the changes of the partition table.
+//!
+//! A plan has three phases. [`Replicas`] selects the nodes that should finally store each partition. [`Steps`]
+//! determines the next safe step toward that goal. [`Leadership`] then selects a leader among the voters of that step.
+//! Start at [`plan`].
 
 use std::collections::BTreeMap;
 
@@ -50,8 +53,10 @@ pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
     changes
 }
 
-/// Whether a new epoch would stop a partition that serves. A takeover can need more replicas than a write: with two
-/// replicas and a write quorum of one, the leader commits while the other replica is down, but no takeover succeeds.
+/// Whether a new epoch would stop a partition whose leader still commits.
+///
+/// A takeover can need more replicas than a write. For example, with two replicas and a write quorum of one, the leader
+/// commits while the other replica is down. But no takeover can succeed until that replica returns.
 fn would_stop(cluster: &Cluster, partition: PartitionId, current: &Placement) -> bool {
     let runs = |leader: NodeIncarnation| {
         cluster
@@ -66,7 +71,8 @@ fn would_stop(cluster: &Cluster, partition: PartitionId, current: &Placement) ->
 }
 
 impl Placement {
-    /// Whether both placements have the same leader, voters and write quorum.
+    /// Whether `other` can follow this placement within the same epoch: both have the same leader, voters and write
+    /// quorum. A write quorum of 0, which earlier versions wrote, matches any other.
     fn shares_segment_with(&self, other: &Self) -> bool {
         let quorum = self.write_quorum == 0 || self.write_quorum == other.write_quorum;
         quorum && self.leader == other.leader && self.replicas == other.replicas

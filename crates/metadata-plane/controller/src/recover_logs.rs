@@ -1,7 +1,7 @@
-//! Recovers logs that lost their quorum.
+//! Lets an operator recover a log that has permanently lost too many voters for a takeover.
 //!
-//! [`survey`] shows what the reachable log servers still store. [`order`] lets the next leader continue from there,
-//! which loses records that only unreachable servers have.
+//! [`survey`] shows what the reachable log servers and partition stores still have. After the operator has confirmed
+//! the result, [`order`] lets the next leader continue from there. Records that only unreachable servers have are lost.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,8 @@ pub enum RecoverLogError {
     /// A leader can take over without losing anything.
     #[error("log {0} has a quorum and needs no recovery")]
     NotStuck(u32),
-    /// The operator has confirmed another loss.
+    /// The log has changed since the survey that the operator confirmed, so the recovery could lose other records than
+    /// expected.
     #[error(
         "log {partition} has changed: it is at version {version} now and would keep records below {kept}; check it \
          again"
@@ -51,7 +52,8 @@ pub enum RecoverLogError {
     Commit(#[source] CommitError),
 }
 
-/// The state of one log. `None` if it never had a leader.
+/// Describes what remains of the log of `partition`, whether it needs a recovery, and which records a recovery would
+/// keep. Returns `None` if the partition never had a leader, or if its chain cannot be parsed.
 pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> Option<LogSurvey> {
     let stored = view.raw(&keys::log(partition))?;
     let chain = LogChain::from_json(&stored.value).ok()?;
@@ -116,10 +118,14 @@ fn voter(partition: PartitionId, last: &Segment, member: &LogMember, statuses: &
     Some(voter)
 }
 
-/// The first record of a closed segment that the best store needs and that no reachable log server has. This happens if
-/// the remaining replica has missed a change of the leader.
+/// Returns the first record of a closed segment that the most advanced store still needs, but that no reachable log
+/// server has. `floor` is the first record that this store has not applied.
+///
+/// Such a gap exists if the remaining replica has missed a change of the leader. A recovery keeps only the records
+/// below it.
 fn gap(partition: PartitionId, chain: &LogChain, floor: u64, statuses: &NodeStatuses) -> Option<u64> {
-    // Such a store is empty, or is about to be restored from a snapshot. It is not worth the later records.
+    // The store is empty, or is about to be restored from a snapshot. Giving up the later records for its sake is not
+    // worthwhile.
     if floor <= Lsn::FIRST.0 || floor < chain.first_lsn().0 {
         return None;
     }
@@ -157,18 +163,20 @@ fn stores(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> Vec<P
         .collect()
 }
 
-/// Whether the store is complete. A replica that is rebuilding or has stopped is not.
+/// Whether a store can serve as the basis of a recovery. The store of a replica that is rebuilding or has stopped
+/// cannot.
 fn is_complete(store: &PartitionStore) -> bool {
     !matches!(store.state.as_str(), "rebuilding" | "stopped")
 }
 
-/// The first record that no reachable store has applied.
+/// Returns the first record that no reachable, complete store has applied, or 0 if there is no such store.
 fn floor(stores: &[PartitionStore]) -> u64 {
     let complete = stores.iter().filter(|store| is_complete(store));
     complete.map(|store| store.applied + 1).max().unwrap_or(0)
 }
 
-/// Why a recovery would fail. The new leader has to write to a quorum of the partition's current replicas.
+/// Returns why a recovery would fail, or `None` if nothing prevents it. The new leader needs a complete store, and must
+/// write to a quorum of the partition's current replicas.
 fn obstacle(view: &View, partition: PartitionId, stores: &[PartitionStore], statuses: &NodeStatuses) -> Option<String> {
     let entry = view.partition_table.partitions.get(&partition)?;
     let cluster = view.cluster.as_ref()?;
@@ -191,10 +199,13 @@ fn obstacle(view: &View, partition: PartitionId, stores: &[PartitionStore], stat
     stores.iter().all(|store| !is_complete(store)).then(|| "no reachable replica can become the leader".to_owned())
 }
 
-/// Lets the log continue without its unreachable voters, and makes the replica that has applied most the leader.
+/// Orders the log to continue without its lost voters, and makes the replica that has applied the most records the
+/// leader. Returns the new epoch and the leader.
 ///
 /// # Errors
-/// The log has a quorum, or differs from what the operator has confirmed.
+///
+/// Fails if the log has a quorum, or if it differs from what the operator has confirmed. Also fails if too few replicas
+/// run, or if the order cannot be committed.
 pub async fn order(
     metadata: &Metadata,
     request: &RecoverLog,

@@ -1,5 +1,5 @@
-//! Selects the nodes that should finally store each partition. Existing replicas stay if possible.
-//! [`crate::step`] determines the steps toward this goal. Start at [`Replicas::settle`].
+//! Selects the nodes that should finally store each partition: its *goal*. Existing replicas stay if possible.
+//! [`crate::step`] determines the steps toward the goal. Start at [`Replicas::settle`].
 
 mod balance;
 
@@ -14,9 +14,9 @@ pub(crate) struct Replicas<'a> {
     cluster: &'a Cluster,
     wanted: usize,
     sets: BTreeMap<PartitionId, Vec<NodeId>>,
-    /// The number of replicas on each node that can have any.
+    /// The number of replicas on each node that can keep replicas.
     load: BTreeMap<NodeId, usize>,
-    /// The number of partitions that two nodes have in common, in both orders.
+    /// The number of partitions that each pair of nodes has in common. Each pair is stored in both orders.
     shared: BTreeMap<(NodeId, NodeId), usize>,
 }
 
@@ -33,7 +33,7 @@ impl<'a> Replicas<'a> {
         for partition in (0..cluster.partitions).map(PartitionId) {
             let goal = cluster.table.get(&partition).map_or(&[][..], |it| it.goal());
             goal.iter().for_each(|node| replicas.add(partition, *node));
-            // A different order would be a change.
+            // `add` sorts the set. Restore the order of the table, because a different order would count as a change.
             replicas.sets.insert(partition, goal.to_vec());
         }
         replicas
@@ -57,14 +57,13 @@ impl<'a> Replicas<'a> {
         self.sets
     }
 
-    /// Whether the replicas must not change. Does not apply to partitions that have not been placed
-    /// yet.
+    /// Whether an operator has frozen the replicas of `partition`. A freeze does not prevent the first placement.
     fn is_frozen(&self, partition: PartitionId) -> bool {
         self.cluster.rule(partition).placement_frozen && !self.sets[&partition].is_empty()
     }
 
-    /// Takes back the move to a learner that has died, is stopping or is drained. The voter that it should have
-    /// replaced is kept. If that voter has to leave, [`Self::fill`] finds another successor.
+    /// Cancels the move to a learner that has died, is stopping or is drained. The voter that the learner was to
+    /// replace returns to the goal. If that voter has to leave, [`Self::fill`] finds another successor.
     fn drop_failed_learners(&mut self, partition: PartitionId) {
         let cluster = self.cluster;
         let Some(placement) = cluster.table.get(&partition) else {
@@ -84,7 +83,8 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// Keeps a replica that was about to leave, in place of one that has died during the change.
+    /// Reverses a move if a node of the goal has died. A voter that was about to leave takes the place of the dead
+    /// node, unless this would spread the replicas over locations less well.
     fn turn_back(&mut self, partition: PartitionId) {
         let cluster = self.cluster;
         let placed = cluster.table.get(&partition);
@@ -128,7 +128,7 @@ impl<'a> Replicas<'a> {
     /// Adds replicas until the partition has enough on nodes that can keep them.
     fn fill(&mut self, partition: PartitionId) {
         loop {
-            // The location of a replica that leaves is free for its successor.
+            // Leave out the replicas that must go, so that a successor can be in the same location.
             let mut kept = self.sets[&partition].clone();
             kept.retain(|node| self.cluster.keeps_replicas(*node));
             if kept.len() >= self.wanted {
@@ -165,7 +165,8 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// The number of different locations of `set`.
+    /// Counts the different regions or zones, as `place` selects, that `set` covers. Nodes without a location and nodes
+    /// that cannot keep replicas do not count.
     fn places(&self, set: &[NodeId], place: fn(&str) -> &str) -> usize {
         let known: BTreeSet<&str> = set
             .iter()
@@ -176,7 +177,7 @@ impl<'a> Replicas<'a> {
         known.len()
     }
 
-    /// The least loaded node at a location without a replica of `set`.
+    /// Returns the least loaded node that can take a replica in a region or zone that `set` does not cover yet.
     fn node_at_other_location(&self, set: &[NodeId], place: fn(&str) -> &str) -> Option<NodeId> {
         let taken = |at: &str| set.iter().any(|node| place(self.location(*node)) == at);
         self.load
@@ -190,8 +191,8 @@ impl<'a> Replicas<'a> {
             .map(|(node, _)| *node)
     }
 
-    /// The replica that shares its location with the most others. Prefers replicas that do not
-    /// lead.
+    /// Returns the replica that shares its location with the most others, as the one to replace. Among equals, a
+    /// follower is preferred to the leader. The pinned node is never selected.
     fn most_crowded(&self, partition: PartitionId) -> Option<NodeId> {
         let leader = self.leader(partition);
         let pinned = self.cluster.rule(partition).pinned;
@@ -204,7 +205,7 @@ impl<'a> Replicas<'a> {
         )
     }
 
-    /// Removes replicas from drained nodes after others have replaced them, and surplus replicas.
+    /// Removes the replicas of drained and lost nodes once they have successors, and removes surplus replicas.
     fn shrink(&mut self, partition: PartitionId) {
         loop {
             let set = &self.sets[&partition];
@@ -213,8 +214,8 @@ impl<'a> Replicas<'a> {
             let gone = match outcast {
                 // Never remove the last replicas before there are others.
                 Some(node) if kept >= self.wanted && kept > 0 => node,
-                // Some successors are missing. Each of the others replaces one replica, because an additional voter
-                // would raise the write quorum.
+                // Only some of the departing replicas have a successor. Remove one replica for each successor that
+                // exists, because an additional voter would raise the write quorum.
                 Some(node) if kept > 0 && set.len() > self.cluster.replicas_configured() => {
                     self.first_to_leave(set).unwrap_or(node)
                 }
@@ -228,8 +229,8 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// Among the replicas that must leave `set`, a lost or dead one, then the one that shares its location with most
-    /// others.
+    /// Selects which of the replicas that must leave `set` goes first. A lost or dead one comes first, and then the one
+    /// that shares its location with the most others.
     fn first_to_leave(&self, set: &[NodeId]) -> Option<NodeId> {
         let leaving = set.iter().copied().filter(|node| !self.cluster.keeps_replicas(*node));
         leaving.max_by_key(|node| {
@@ -238,7 +239,9 @@ impl<'a> Replicas<'a> {
         })
     }
 
-    /// The node that improves the distribution most, and the least loaded of several.
+    /// Returns the best node for a further replica of `set`, or `None` if no node can take one. The best node has the
+    /// fewest replicas of `set` in its zone and region. Ties go to the least loaded node, and then to the one that
+    /// shares the fewest partitions with `set`.
     fn best_node(&self, set: &[NodeId]) -> Option<NodeId> {
         self.load
             .iter()
@@ -250,8 +253,10 @@ impl<'a> Replicas<'a> {
             .map(|(node, _)| *node)
     }
 
-    /// The number of replicas that `node` has beside the nodes of `set`. Fewer are better: the leaders of a node that
-    /// fails then go to many nodes, instead of adding half to the load of two.
+    /// Counts the partitions that `node` has in common with each node of `set`, and returns the sum.
+    ///
+    /// A low sum mixes the replica sets. The leaders of a failed node then go to many nodes. With fixed groups of
+    /// three, they would add half to the load of two nodes.
     fn shared_with(&self, set: &[NodeId], node: NodeId) -> usize {
         let shared = |other: &NodeId| self.shared.get(&(node, *other));
         set.iter().filter_map(shared).sum()
@@ -263,8 +268,8 @@ impl<'a> Replicas<'a> {
         self.neighbours(&others, to) <= self.neighbours(&others, from)
     }
 
-    /// The least useful replica: a dead one, then one at a location with others, and never the
-    /// leader's.
+    /// Selects a surplus replica to remove: the least healthy one, and among equals the one that shares its location
+    /// with the most others. The leader and the pinned node are never selected.
     fn least_useful(&self, partition: PartitionId) -> Option<NodeId> {
         let leader = self.leader(partition);
         let pinned = self.cluster.rule(partition).pinned;
@@ -281,7 +286,8 @@ impl<'a> Replicas<'a> {
         })
     }
 
-    /// How many nodes of `set` share the zone, then the region, of `node`. Fewer are better.
+    /// Counts the nodes of `set` in the zone of `node`, and those in its region. Lower counts mean a better spread. A
+    /// node without a location has no neighbours.
     fn neighbours(&self, set: &[NodeId], node: NodeId) -> (usize, usize) {
         let location = self.location(node);
         if location.is_empty() {

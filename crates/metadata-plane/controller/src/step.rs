@@ -1,7 +1,8 @@
-//! Changes the replicas of a partition step by step, so that a move does not lower what the partition survives.
+//! Changes the replicas of a partition step by step, so that a move never lowers the number of failures that the
+//! partition survives.
 //!
-//! [`Placement::next`] names the replicas after the move. New ones are [`learners`] until they have caught up. In a few
-//! situations they vote at once, beside the old ones ([`joint`]). Start at [`Steps::toward`].
+//! [`Placement::next`] names the voters after the move. New replicas are [`learners`] until they have caught up. In a
+//! few situations they vote at once, together with the old replicas ([`joint`]). Start at [`Steps::toward`].
 
 mod joint;
 mod learners;
@@ -19,7 +20,7 @@ pub(crate) struct Step {
     pub(crate) write_quorum: usize,
 }
 
-/// The steps of one plan.
+/// Determines the steps of one plan, and counts the copies that they start.
 pub(crate) struct Steps<'a> {
     cluster: &'a Cluster,
     copies: Copies<'a>,
@@ -51,12 +52,13 @@ impl<'a> Steps<'a> {
         (cluster.fence_quorum_in(current)..quorum).contains(&live) || current.replicas.iter().all(is_lost)
     }
 
-    /// The step that ends a move.
+    /// Returns the step that ends a move: the nodes of `goal` become the only voters.
     fn last_step(&self, goal: Vec<NodeId>) -> Step {
         Step { write_quorum: self.cluster.quorum_of(goal.len()), replicas: goal, next: Vec::new() }
     }
 
-    /// Counts the copies to the nodes of `new`, unless a node has too many already.
+    /// Reserves a copy of `partition` for each node of `new`, and returns `true`. Reserves nothing and returns `false`
+    /// if the leader or one of these nodes would exceed its limit.
     fn try_start(&mut self, partition: PartitionId, new: &[NodeId]) -> bool {
         let has_room =
             self.copies.can_send(partition, new.len()) && new.iter().all(|node| self.copies.can_receive(*node));

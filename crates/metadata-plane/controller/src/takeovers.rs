@@ -9,8 +9,8 @@ use abide_log::LogChain;
 use abide_metadata::{View, keys};
 use abide_types::{Epoch, NodeIncarnation, PartitionId};
 
-/// After this time, a node that did not take over may lead again. The reason may have been that the log had no quorum,
-/// or that all cores were busy. The time doubles whenever the same process is too slow again.
+/// How long a takeover that was too slow counts against its node. The node may lead again afterwards, because the cause
+/// may have been a log without a quorum, or busy cores. The time doubles whenever the same process is too slow again.
 const FAILURE_MEMORY: Duration = Duration::from_secs(20);
 const DOUBLINGS_MAX: u32 = 5;
 
@@ -18,9 +18,9 @@ const DOUBLINGS_MAX: u32 = 5;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub(crate) node: NodeIncarnation,
-    /// Whether it has opened the segment of its epoch.
+    /// Whether the leader has begun the segment of its epoch, which completes the takeover.
     pub(crate) has_taken_over: bool,
-    /// Whether an operator has ordered it to continue the log without its lost replicas.
+    /// Whether an operator has ordered the leader to continue the log without its lost replicas.
     pub(crate) salvages: bool,
 }
 
@@ -28,9 +28,10 @@ pub(crate) struct Leader {
 #[derive(Debug, Default)]
 pub(crate) struct Takeovers {
     begun: BTreeMap<(PartitionId, NodeIncarnation), Begun>,
-    /// Until when each is remembered.
+    /// The takeovers that were too slow, each with the time at which it is forgotten.
     overdue: BTreeMap<(PartitionId, NodeIncarnation), Instant>,
-    /// How often each process was too slow before, and until when its latest failures are remembered.
+    /// For each process, how often it was too slow again after its first failure, and when its latest failure is
+    /// forgotten.
     relapses: BTreeMap<NodeIncarnation, (u32, Instant)>,
 }
 
@@ -41,8 +42,8 @@ struct Begun {
 }
 
 impl Takeovers {
-    /// Returns the nodes that have exceeded the timeout, and when the next one will. A node that tries again is not
-    /// among them until it exceeds the timeout again.
+    /// Returns the takeovers that have recently exceeded `timeout`, and the earliest deadline of those still in
+    /// progress. A node that tries the same partition again is left out until it exceeds the timeout again.
     pub(crate) fn overdue(
         &mut self,
         now: Instant,
@@ -60,7 +61,8 @@ impl Takeovers {
         let finished = self.begun.keys().filter(has_finished);
         let busy: BTreeSet<NodeIncarnation> = finished.map(|(_, node)| *node).collect();
         self.begun.retain(|takeover, _| takes_over(takeover));
-        // A node that finishes other takeovers is slow, not stuck. Another leader would only begin again.
+        // A node that finishes other takeovers is slow but not stuck, so restart the timeouts of its remaining
+        // takeovers. Another leader would have to start them from the beginning.
         for ((_, node), begun) in &mut self.begun {
             if busy.contains(node) && now < begun.at + timeout {
                 begun.at = now;
@@ -76,7 +78,7 @@ impl Takeovers {
             let begins = Begun { at: now, salvages: leader.salvages };
             let begun = self.begun.entry(takeover).or_insert(begins);
             if begun.salvages != leader.salvages {
-                // Before an operator ordered the recovery, the takeover could not succeed.
+                // The takeover could not succeed before an operator ordered the recovery, so its timeout starts again.
                 *begun = begins;
             }
             let deadline = begun.at + timeout;
@@ -96,7 +98,8 @@ impl Takeovers {
         (overdue.collect(), next)
     }
 
-    /// Takeovers that are too slow at about the same time count as one failure of their node.
+    /// Records that `takeover` is overdue. Takeovers that are too slow while an earlier one is still remembered count
+    /// as the same failure of their node.
     fn remember(&mut self, takeover: (PartitionId, NodeIncarnation), now: Instant) {
         let (relapses, until) = self.relapses.entry(takeover.1).or_insert((0, now));
         *relapses += u32::from(*until < now);
@@ -105,7 +108,7 @@ impl Takeovers {
     }
 }
 
-/// The epochs that own the logs.
+/// Caches the epoch of the last segment of each log, so that each version of a chain is parsed only once.
 #[derive(Debug, Default)]
 pub(crate) struct LogEpochs {
     /// The version of each chain, the epoch of its last segment, and whether its recovery was ordered.
@@ -113,7 +116,7 @@ pub(crate) struct LogEpochs {
 }
 
 impl LogEpochs {
-    /// The leaders of all partitions.
+    /// Returns the leader of each partition that has one, and whether that leader has taken over the log.
     pub(crate) fn leaders(&mut self, view: &View) -> BTreeMap<PartitionId, Leader> {
         let table = view.partition_table.partitions.iter();
         let leaders = table.filter_map(|(partition, entry)| {
@@ -131,7 +134,8 @@ impl LogEpochs {
         let (version, epoch, salvages) = self.known.entry(partition).or_default();
         if *version != stored.version {
             *version = stored.version;
-            // The leader reports an invalid chain. Another leader could not read it either.
+            // An invalid chain counts as taken over, so that the leader stays and reports the error. Another leader
+            // could not read the chain either.
             (*epoch, *salvages) = LogChain::from_json(&stored.value)
                 .map_or((Epoch(u64::MAX), false), |log| (log.epoch(), log.salvage().is_some()));
         }

@@ -38,11 +38,11 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
 /// Opens HTTP/2 connections.
 #[derive(Debug, Default)]
 pub struct Http2 {
-    /// Opens them with TLS.
+    /// The TLS configuration; `None` for unencrypted connections.
     pub tls: Option<Arc<Tls>>,
 }
 
-/// Pings detect failed connections if the peer does not refuse them.
+/// The interval of HTTP/2 pings. They detect a peer that has failed without closing its connections.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 

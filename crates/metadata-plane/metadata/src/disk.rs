@@ -26,12 +26,14 @@ pub type Row = (Box<[u8]>, Box<[u8]>);
 /// Called when all previous writes are on disk, or with an error if they may never be.
 pub type Synced = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// An open database. Its state after a crash is a prefix of the writes that includes all synced ones.
+/// An open database. After a crash, it must contain a prefix of the writes, and that prefix must include all synced
+/// writes.
 pub trait DiskDatabase: Send + Sync + 'static {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
 
-    /// The rows from `from` up to `to`, exclusive, until the size of the values reaches `bytes`.
+    /// Returns the rows from `from` up to `to`, exclusive. Stops early when the total size of their values reaches
+    /// `bytes`.
     fn scan(&self, from: &[u8], to: &[u8], bytes: usize) -> io::Result<Vec<Row>>;
 
     /// The last row from `from` up to `to`, exclusive.

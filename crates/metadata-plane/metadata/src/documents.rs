@@ -28,9 +28,10 @@ pub mod keys {
     pub const LIMITS: &str = "limits";
     /// The tokens of clients and operators.
     pub const ACCESS: &str = "access";
-    /// The key that encrypts secret headers in journals. Never shown, and encrypted in backups.
+    /// The key that encrypts secret headers in journals. It is never shown, and backups contain it only in encrypted
+    /// form.
     pub const HEADER_KEY: &str = "header-key";
-    /// The schedule of backups, and how the last one has ended.
+    /// The schedule of backups, and the result of the last backup.
     pub const BACKUPS: &str = "backups";
     /// Exists if the cluster was provisioned with [`ServiceKeys::Many`](abide_types::ServiceKeys::Many).
     pub const MANY_SERVICE_KEYS: &str = "many-service-keys";
@@ -62,7 +63,7 @@ pub trait Document: Serialize + DeserializeOwned + Default {
     /// The key of the document.
     const KEY: &'static str;
 
-    /// The version that was read; 0 if the document does not exist.
+    /// Returns the version that the document had when it was read, or 0 if it does not exist.
     fn version(&self) -> u64;
 
     /// Sets the version that was read.
@@ -110,7 +111,8 @@ pub struct ClusterDocument {
     pub version: u64,
     /// The name of the cluster. Cannot be changed after provisioning.
     pub name: String,
-    /// Random number that identifies the cluster. Never 0.
+    /// A random number that identifies the cluster; never 0. Servers reject calls with another fingerprint. A recovery
+    /// of the metadata replaces it.
     #[serde(with = "json::hex")]
     pub fingerprint: u64,
     /// The fingerprints before each recovery, in hexadecimal, the oldest first.
@@ -127,7 +129,7 @@ pub struct ClusterDocument {
     /// The names of enabled features. Features cannot be disabled.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub features: BTreeSet<String>,
-    /// Fields of later versions, which are preserved.
+    /// Fields that a later version of the program has written. They are kept when this version rewrites the document.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
@@ -152,7 +154,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// The replication of logs and partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Replication {
-    /// Replicas per partition; 0 selects three in clusters of at least three nodes, otherwise one.
+    /// Replicas per partition. With 0, the controller places three, or one on each node if there are fewer nodes.
     pub replicas: u8,
     /// Number of disks that must store a record before it is committed; 0 selects a majority.
     pub write_quorum: u8,
@@ -165,7 +167,8 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// The number of replicas and the write quorum in a cluster with `nodes` log servers.
+    /// The number of replicas and the write quorum in a cluster with `nodes` log servers. Without a configured number,
+    /// this returns three replicas for at least three nodes, and otherwise one.
     pub fn effective(self, nodes: usize) -> (u8, u8) {
         let replicas = match self.replicas {
             0 if nodes >= 3 => 3,
@@ -216,8 +219,8 @@ impl Nodes {
         self.nodes.get(&node).filter(|entry| entry.state != NodeState::Removed)
     }
 
-    /// Whether the node was removed. A node can also be missing, after metadata from before its first start was
-    /// recovered.
+    /// Whether the node is marked as removed. Returns `false` for an unknown node. A node can be unknown if the
+    /// metadata was recovered from a state before its first start.
     pub fn is_removed(&self, node: NodeId) -> bool {
         let entry = self.nodes.get(&node);
         entry.is_some_and(|entry| entry.state == NodeState::Removed)
@@ -244,15 +247,15 @@ impl Nodes {
 pub struct NodeEntry {
     /// The name. Unique among the nodes that were not removed.
     pub name: String,
-    /// The generation of its last start.
+    /// The generation of the node's last start.
     #[serde(with = "json::number")]
     pub generation: Generation,
     /// `host:port` of the node port.
     pub address: String,
-    /// The address of its ingress for clients.
+    /// The address at which clients reach the node's ingress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingress_address: Option<String>,
-    /// The address of its admin API for operators.
+    /// The address at which operators reach the node's admin API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_address: Option<String>,
     /// The roles of the node.
@@ -264,14 +267,14 @@ pub struct NodeEntry {
     /// Whether the node accepts replicas and leaders.
     #[serde(default)]
     pub state: NodeState,
-    /// The random number of its data directory, which detects a lost directory; 0 if the node does
-    /// not store one.
+    /// The random number that identifies the node's data directory; 0 if the node does not store one. A different
+    /// number at a later start shows that the directory was lost.
     #[serde(with = "json::hex", default)]
     pub directory: u64,
-    /// Whether the metadata server must not vote.
+    /// Whether an operator has excluded the node's metadata server from voting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub never_votes: bool,
-    /// What its program supports; empty if unknown, as for older versions.
+    /// The versions and features that the node's program supports. Empty if they are unknown, as for older versions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub supports: Supports,
 }
@@ -291,7 +294,7 @@ pub struct Supports {
 }
 
 impl NodeEntry {
-    /// Its last incarnation.
+    /// Returns the incarnation of the node's last start. `node` is the ID of this entry.
     pub fn incarnation(&self, node: NodeId) -> NodeIncarnation {
         NodeIncarnation { node, generation: self.generation }
     }
@@ -304,8 +307,8 @@ pub enum NodeState {
     /// The node has replicas and leaders.
     #[default]
     Active,
-    /// The node moves its replicas, leaders and, if there are other voters, its vote to other
-    /// nodes.
+    /// The node's replicas and leaders are moving to other nodes. It also gives up its vote in the metadata plane, if
+    /// there are other voters.
     Draining,
     /// The node was removed permanently.
     Removed,
@@ -343,8 +346,8 @@ pub struct PartitionEntry {
     /// The voters: the nodes that store the segment of this epoch.
     #[serde(with = "json::numbers", default)]
     pub replicas: Vec<NodeId>,
-    /// The voters after the move that is in progress; empty without a move. With [`Feature::Learners`], it can name
-    /// nodes that do not vote yet, and it can change within an epoch.
+    /// The voters after the move that is in progress; empty without a move. With [`Feature::Learners`], the list can
+    /// name nodes that do not vote yet, and can change within an epoch.
     #[serde(with = "json::numbers", default, skip_serializing_if = "Vec::is_empty")]
     pub next: Vec<NodeId>,
     /// Number of disks that must store a record of this epoch; 0 selects the cluster's setting.
@@ -390,8 +393,8 @@ impl PartitionEntry {
     }
 }
 
-/// Rules of operators for partitions. Separate from the partition table, which changes with each
-/// failure.
+/// The pins and freezes that operators have set for partitions. They are stored separately from the partition table,
+/// which changes with each failure.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PartitionRules {
     /// The version that was read.
@@ -409,13 +412,13 @@ pub struct PartitionRule {
     /// The preferred leader.
     #[serde(with = "json::optional_number", default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<NodeId>,
-    /// Why the leader must not be moved while it is available.
+    /// If set, the leader must not be moved while it is available. The text is the operator's reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leadership_frozen: Option<String>,
-    /// Why the replicas must not be changed.
+    /// If set, the replicas must not be changed. The text is the operator's reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement_frozen: Option<String>,
-    /// Fields of later versions, which are preserved.
+    /// Fields that a later version of the program has written. They are kept when this version rewrites the document.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }

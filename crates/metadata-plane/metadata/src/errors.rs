@@ -7,22 +7,23 @@ use abide_types::NodeId;
 /// A permanent failure of a metadata server. The node must stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ServerFailure {
-    /// The directory is an older copy. The node must start again with empty stores, and name this directory as its
-    /// [former one](crate::MetadataOptions::former_directory).
+    /// The data directory has gone back in time, for example because it was restored from a copy. The node must start
+    /// again with empty stores, and name this directory as its [former one](crate::MetadataOptions::former_directory).
     #[error("the data directory is older than the state that {witness} has seen of it")]
     Outdated {
         /// The random number of the directory.
         directory: u64,
-        /// A node that knows a later state.
+        /// A node that has seen a later state of the directory.
         witness: NodeId,
     },
-    /// The cluster has forgotten changes that this directory has, so both cannot be combined.
+    /// The cluster has continued from an older state, and has forgotten changes that this directory contains. The two
+    /// histories cannot be combined.
     #[error(
         "{node} has continued from an older state of the cluster, and this node has acknowledged data that may exist nowhere \
          else; nothing was deleted, see \"A disk went back in time\" in docs/recovery.md"
     )]
     Diverged {
-        /// A node that has forgotten them.
+        /// A node that has forgotten the changes.
         node: NodeId,
     },
     /// A disk write failed, or raft detected an inconsistency.
@@ -43,9 +44,9 @@ pub enum ServerFailure {
 #[derive(Debug, thiserror::Error)]
 #[error("invalid document '{key}' at version {version}")]
 pub struct DocumentError {
-    /// Its key.
+    /// The key of the document.
     pub key: String,
-    /// Its version.
+    /// The version of the document.
     pub version: u64,
     /// The cause.
     pub source: serde_json::Error,
@@ -159,7 +160,7 @@ pub enum JoinError {
     /// The cluster has another name.
     #[error("{detail}")]
     OtherCluster {
-        /// The name of the cluster.
+        /// A message with the configured and the actual name of the cluster.
         detail: String,
     },
     /// A node with this name is registered with another data directory.
@@ -203,13 +204,14 @@ pub enum ProvisionError {
     /// A cluster already exists.
     #[error("the cluster is already provisioned; its fingerprint is {fingerprint:016x}")]
     AlreadyProvisioned {
-        /// Its fingerprint.
+        /// The fingerprint of the existing cluster.
         fingerprint: u64,
     },
     /// The settings are invalid.
     #[error("{0}")]
     Invalid(String),
-    /// Not provisioned: a configured address may have the data of an existing cluster.
+    /// No cluster was created, because a configured address has not answered. Its node may have the data of an existing
+    /// cluster.
     #[error("not all nodes in `metadata-client.addresses` have answered: {0}")]
     Waiting(String),
     /// Outcome unknown: the server did not respond, or the new cluster did not start in time.
@@ -244,7 +246,7 @@ pub enum RecoveryError {
     /// The server does not belong to a cluster.
     #[error("cannot recover the metadata: this server does not belong to a cluster")]
     NoMember,
-    /// A majority has changed the log since the operator saw it.
+    /// The Raft log has changed since the operator inspected it, which shows that a majority is still working.
     #[error("the last log entry is {actual}, not {expected}: the cluster has a leader; check its state again")]
     Moved {
         /// The entry that the operator saw.

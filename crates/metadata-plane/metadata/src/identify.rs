@@ -7,8 +7,8 @@ use abide_rpc::proto::metadata as pb;
 
 use crate::transport::{Channels, host_and_port, request};
 
-/// Requests the identity of the server at an address. With a fingerprint of 0, none is sent.
-/// Errors contain the address.
+/// Asks the server at `address` for its identity. A `fingerprint` of 0 is not sent, so that servers of any cluster
+/// answer. A node without a metadata server then yields an empty reply. Errors contain the address.
 pub(crate) async fn identify_at(
     channels: &Channels,
     address: &str,
@@ -35,8 +35,8 @@ pub(crate) async fn identify_at(
         .unwrap_or_else(|_| Err(format!("{address} did not respond within {timeout:?}")))
 }
 
-/// Whether a reply comes from a cluster that was recovered without the server with this
-/// `fingerprint`.
+/// Whether `reply` lists `fingerprint` among the former fingerprints of its cluster. If so, the caller's cluster was
+/// recovered without the caller.
 pub(crate) fn was_recovered_without(reply: &pb::IdentifyReply, fingerprint: u64) -> bool {
     fingerprint != 0 && reply.former.contains(&fingerprint)
 }

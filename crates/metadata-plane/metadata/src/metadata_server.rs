@@ -72,7 +72,8 @@ impl MetadataServer {
         self.core.options.has_joined_before
     }
 
-    /// Why [`Self::join`] has not created a cluster yet, although the server is configured to create one.
+    /// Returns why [`Self::join`] has not created a cluster yet, although the server is configured to create one.
+    /// Returns `None` if it is not waiting for other nodes.
     pub fn provisioning_obstacle(&self) -> Option<String> {
         self.core.provisioning_obstacle.lock().clone()
     }
@@ -87,8 +88,9 @@ impl MetadataServer {
         self.core.is_leader()
     }
 
-    /// Commits a transaction if this server is the leader. Unlike [`Metadata::commit`], it is never
-    /// forwarded: a decision of a former leader must not take effect through its successor.
+    /// Commits a transaction if this server is the leader, and returns the new version. Unlike [`Metadata::commit`],
+    /// this never forwards the transaction, because a decision of a former leader must not take effect through its
+    /// successor.
     pub async fn commit_as_leader(&self, txn: Txn) -> Result<u64, CommitError> {
         use abide_rpc::proto::metadata::commit_reply::Outcome;
         let reply = self.core.commit(transaction(txn)).await;
@@ -107,9 +109,8 @@ impl MetadataServer {
         }
     }
 
-    /// Starts an election immediately. For a follower that knows that the leader's process has
-    /// ended, for example because its port refuses connections. Has no effect on a leader or a
-    /// server without a vote.
+    /// Starts an election immediately. Call this on a follower that knows that the leader has failed, for example
+    /// because its port refuses connections. Has no effect on a leader or on a server without a vote.
     pub async fn trigger_election(&self) {
         self.core.trigger_election().await;
     }
@@ -129,7 +130,8 @@ impl MetadataServer {
         }
     }
 
-    /// What this server has found wrong with its own data and with its configured addresses.
+    /// Returns the signs that this server's directory has gone back in time, or that its configured addresses lead to
+    /// another cluster.
     pub fn conflicts(&self) -> Conflicts {
         self.core.conflicts()
     }
@@ -165,14 +167,17 @@ impl MetadataServer {
         self.core.failure()
     }
 
-    /// The state in the directory. Available without a majority.
+    /// Describes the metadata that this server's directory contains, for an operator who prepares a recovery. Works
+    /// without a majority.
     pub fn holdings(&self) -> Result<Holdings, RecoveryError> {
         recovery::holdings(&self.core).map_err(|error| RecoveryError::Storage(error.to_string()))
     }
 
-    /// Orders this server to continue alone with its state after the next start. The process should
-    /// end now. Returns the new fingerprint of the cluster. Entries beyond `last` on other servers
-    /// are lost, so the caller must ensure that most voters are lost permanently.
+    /// Orders this server to continue as the only voter after its next start, and returns the cluster's new
+    /// fingerprint. The process should exit afterwards.
+    ///
+    /// `last` is the last log entry that the operator has confirmed. Later entries that only other servers have are
+    /// lost, so the caller must ensure that most voters are lost permanently.
     pub async fn order_recovery(&self, last: LogPosition) -> Result<u64, RecoveryError> {
         recovery::order(&self.core, last).await
     }

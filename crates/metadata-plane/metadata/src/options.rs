@@ -19,18 +19,20 @@ pub struct MetadataOptions {
     /// `host:port` of the nodes to contact first, optionally with the prefix `http://`. May include
     /// this server's own address.
     pub addresses: Vec<String>,
-    /// Creates a cluster at the first start, unless a node at `addresses` has one.
+    /// If set, the server creates a cluster with these settings at its first start, unless a node at `addresses`
+    /// already has one.
     pub auto_provision: Option<ProvisionSettings>,
     /// How long `auto_provision` waits for the nodes at `addresses` that do not answer.
     pub auto_provision_timeout: Duration,
     /// The default settings for an operator who creates a cluster with this server.
     pub provision_defaults: ProvisionSettings,
-    /// The node has logs or stores of a cluster. It creates no new one, which would have other records at the same
-    /// positions.
+    /// Whether the node has logs or partition stores of an earlier cluster. Such a node never creates a cluster,
+    /// because the new logs would have different records at the same positions.
     pub has_joined_before: bool,
-    /// The random number of an outdated directory of this node. The server takes its place in the cluster.
+    /// The random number of this node's previous directory, if that was found to be outdated. The server then joins
+    /// with the node ID of that directory.
     pub former_directory: Option<u64>,
-    /// Clocks agree if they differ by at most this time.
+    /// The largest difference between the clocks of two nodes at which they still count as agreeing.
     pub clock_offset_max: Duration,
     /// Interval of the leader's heartbeats.
     pub heartbeat_interval: Duration,
@@ -40,8 +42,8 @@ pub struct MetadataOptions {
     /// See `election_timeout_min`. A voter also rejects other candidates for this time after a
     /// heartbeat.
     pub election_timeout_max: Duration,
-    /// Maximum number of voters. Further metadata servers replicate without a vote and replace
-    /// voters that leave. Must be odd.
+    /// The maximum number of voters. Further metadata servers replicate without a vote, and replace voters that leave.
+    /// The number should be odd, because voters are added only up to an odd number.
     pub voters_max: usize,
     /// Number of log entries after which a new snapshot is created.
     pub snapshot_every: u64,
@@ -51,8 +53,8 @@ pub struct MetadataOptions {
     pub request_timeout: Duration,
     /// Timeout of one attempt at one server.
     pub attempt_timeout: Duration,
-    /// How long a request waits for one server before it asks the next one as well. Lower: less delay
-    /// after a failure of the leader's machine, but more requests if servers are slow.
+    /// How long a request waits for one server before it asks the next one as well. A lower value shortens the delay
+    /// after a failure of the leader's machine, but causes more requests if servers are slow.
     pub hedge_after: Duration,
     /// Timeout for opening a connection.
     pub connect_timeout: Duration,

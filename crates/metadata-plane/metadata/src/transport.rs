@@ -39,8 +39,9 @@ pub(crate) struct Channels {
 /// A connection that is open or being opened.
 enum Connection {
     Made(Channel),
-    /// Runs in its own task. Votes and heartbeats time out after a fraction of a second. On a busy
-    /// machine, they would never complete if each of them opened a new connection.
+    /// The connection is being opened by a task of its own, which outlives the call that started it. Votes and
+    /// heartbeats time out after a fraction of a second. On a busy machine, they would never complete if each had to
+    /// open a new connection.
     Connecting(Connecting),
 }
 
@@ -56,13 +57,14 @@ impl Channels {
         }
     }
 
-    /// Returns an open connection. After an error, nothing was sent.
+    /// Returns the connection to `address`, and opens it if necessary. An error means that no request was sent.
     pub(crate) async fn connect(&self, address: &str) -> Result<Channel, String> {
         let connecting = {
             let mut connections = self.by_address.lock();
             match connections.get(address) {
                 Some(Connection::Made(channel)) => return Ok(channel.clone()),
-                // An attempt that failed while no call was waiting for it is outdated.
+                // Join the attempt in progress. If it failed while no call was waiting for it, its error is stale, so
+                // try again.
                 Some(Connection::Connecting(connecting)) if !matches!(connecting.peek(), Some(Err(_))) => {
                     connecting.clone()
                 }
@@ -171,7 +173,7 @@ pub(crate) fn check_target<T>(request: &Request<T>, own: Option<NodeId>) -> Resu
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fingerprint {
     Required,
-    /// The caller may not know it yet. If it is set, it must match.
+    /// The caller may not know the fingerprint yet. If the call contains one, it must match.
     Optional,
 }
 

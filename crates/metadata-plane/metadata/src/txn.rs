@@ -45,7 +45,7 @@ impl Txn {
         self.expect(D::KEY, document.version()).put(D::KEY, document.to_bytes())
     }
 
-    /// Whether it contains no writes.
+    /// Whether the transaction writes and deletes nothing.
     pub fn is_empty(&self) -> bool {
         self.puts.is_empty() && self.deletes.is_empty()
     }

@@ -34,13 +34,13 @@ impl View {
         self.cluster.as_ref().is_some_and(|cluster| cluster.has(feature))
     }
 
-    /// The partition keys of plain services. They never change once the cluster is known.
+    /// Returns the set of partition keys that plain services use. The set never changes once the cluster is known.
     pub fn service_keys(&self) -> ServiceKeys {
         self.raw(keys::MANY_SERVICE_KEYS).map_or(ServiceKeys::Few, |_| ServiceKeys::Many)
     }
 
-    /// Whether the cluster was restored with `--paused` and not resumed yet. No job may then change the data of users
-    /// by itself.
+    /// Whether the cluster was restored with `--paused` and has not been resumed yet. While it is paused, no background
+    /// job may change the data of users.
     pub fn is_paused(&self) -> bool {
         self.raw(keys::PAUSED).is_some()
     }
@@ -99,7 +99,8 @@ impl View {
 
 type Raw = BTreeMap<String, Versioned>;
 
-/// Parses the document if it has changed. A missing document has its default value and version 0.
+/// Parses the document `D` if its version differs between `before` and `after`. A missing document has its default
+/// value and version 0. Returns `None` if the document is unchanged or invalid.
 fn parsed<D: Document>(before: &Raw, after: &Raw) -> Option<D> {
     let version = |raw: &Raw| raw.get(D::KEY).map(|stored| stored.version);
     if version(before) == version(after) {
@@ -125,7 +126,7 @@ fn parsed<D: Document>(before: &Raw, after: &Raw) -> Option<D> {
 pub(crate) struct Change {
     /// The version that includes these changes.
     pub(crate) version: u64,
-    /// `documents` is the complete state.
+    /// Whether `documents` is the complete state, so that all other keys must be dropped.
     pub(crate) full: bool,
     pub(crate) documents: Vec<(String, Versioned)>,
     pub(crate) deleted: Vec<String>,

@@ -17,16 +17,17 @@ pub struct VoterSelection<'a> {
     /// The servers without a vote that answer and have nearly all log entries.
     pub caught_up: &'a BTreeSet<NodeId>,
     /// The draining servers that answer and still have replicas of partitions. They keep their votes until their data
-    /// has moved. Otherwise the death of a successor during its copy would cost a vote, although all former nodes run.
+    /// has moved. Otherwise, a successor that dies during its copy would cost the metadata plane a voter, although all
+    /// former nodes still run.
     pub still_serving: &'a BTreeSet<NodeId>,
-    /// The leader keeps its vote unless it must leave, so that no election is needed.
+    /// The current leader. It keeps its vote unless it must leave, so that no election is needed.
     pub leader: NodeId,
     /// The selection adds no voters beyond this number.
     pub voters_max: usize,
 }
 
 impl VoterSelection<'_> {
-    /// The voters that should follow `voters`. The result equals `voters` if no change is due.
+    /// Returns the set of voters that should replace `voters`. The result equals `voters` if no change is due.
     ///
     /// The selection ignores whether the remaining voters answer. The caller must check that a majority of them does.
     pub fn next(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
@@ -41,8 +42,8 @@ impl VoterSelection<'_> {
             .collect();
         let staying = voters & &may_vote;
         let candidates = &(self.caught_up & &may_vote) - &staying;
-        // Use an odd number of voters: a second voter would slow down commits without tolerating a
-        // failure. But do not remove existing votes for this.
+        // Add voters only up to an odd number. For example, a second voter would slow down commits without tolerating a
+        // failure. Existing votes are not removed to reach an odd number.
         let room = self.voters_max.min(staying.len() + candidates.len());
         let odd = room.saturating_sub(usize::from(room.is_multiple_of(2)));
         let mut next = staying.clone();
@@ -61,7 +62,8 @@ impl VoterSelection<'_> {
         self.spread(&staying, &candidates).unwrap_or(next)
     }
 
-    /// Moves one vote to a location with fewer voters.
+    /// Returns `voters` with one follower replaced by a candidate at a location with fewer voters. Returns `None` if no
+    /// replacement improves the spread.
     fn spread(&self, voters: &BTreeSet<NodeId>, candidates: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
         let followers = voters.iter().filter(|node| **node != self.leader);
         let moves = followers.filter_map(|from| {
@@ -74,7 +76,8 @@ impl VoterSelection<'_> {
         moves.max().map(|(_, next)| next)
     }
 
-    /// The candidate that has the fewest of `voters` near it, and is not one of them.
+    /// Returns the candidate outside `voters` that has the fewest voters in its region, and among equals the fewest in
+    /// its zone.
     fn least_crowded(&self, voters: &BTreeSet<NodeId>, candidates: &BTreeSet<NodeId>) -> Option<NodeId> {
         let others = candidates.difference(voters).copied();
         others.min_by_key(|node| self.crowd(voters, *node))

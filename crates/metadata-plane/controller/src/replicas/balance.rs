@@ -11,7 +11,8 @@ use crate::copies::Copies;
 
 /// The moves that are under way, and those that the plan has started.
 struct Moving<'a> {
-    /// A partition replaces one replica at a time.
+    /// The partitions whose replicas are changing. Balancing skips them, so that a partition replaces one replica at a
+    /// time.
     partitions: BTreeSet<PartitionId>,
     copies: Copies<'a>,
 }
@@ -34,11 +35,12 @@ impl Replicas<'_> {
         }
     }
 
-    /// A partition that can move a replica from a more loaded to a less loaded node.
+    /// Finds a replica to move to a node that has at least two replicas fewer than its current node. Returns the
+    /// partition, the current node and the new node, or `None` if no such move is possible now.
     fn improvement(&self, moving: &Moving<'_>) -> Option<(PartitionId, NodeId, NodeId)> {
         let cluster = self.cluster;
         let loads = self.load.iter().map(|(node, load)| (*load, *node));
-        // A dead node keeps its replicas for its return.
+        // Only responding nodes give up replicas. A dead node keeps its replicas, because it will probably return.
         let mut nodes: Vec<_> = loads.filter(|it| cluster.health(it.1).answers()).collect();
         nodes.sort_unstable();
         let takes = |(_, node): &&(usize, NodeId)| {
@@ -47,7 +49,8 @@ impl Replicas<'_> {
         let takers: Vec<(usize, NodeId)> = nodes.iter().filter(takes).copied().collect();
         nodes.iter().rev().find_map(|&(most, from)| {
             let takers = takers.iter().take_while(|(least, _)| least + 2 <= most);
-            // While other moves wait for room, the best one that is possible may have to be undone later.
+            // While other moves are in progress, the best nodes may have no room. A move to the next best node might
+            // have to be undone later, so accept only lasting moves.
             let mut takers =
                 takers.filter(|(_, to)| moving.partitions.is_empty() || self.is_lasting(from, *to)).peekable();
             takers.peek()?;
@@ -56,7 +59,8 @@ impl Replicas<'_> {
         })
     }
 
-    /// Whether `from` has more replicas than the mean of the nodes at the two locations, and `to` has fewer.
+    /// Whether a move from `from` to `to` will not have to be undone later. That is the case if `from` has more
+    /// replicas than the mean and `to` has fewer. The mean is taken over the responding nodes at the locations of both.
     fn is_lasting(&self, from: NodeId, to: NodeId) -> bool {
         let locations = [self.location(from), self.location(to)];
         let compared = self
@@ -86,7 +90,9 @@ impl Replicas<'_> {
         stored.filter(may_move).map(|it| *it.0).collect()
     }
 
-    /// Prefers replicas that do not lead, because the leader must move with its replica.
+    /// Selects the `offered` partition whose replica should move from `from` to `to`, without making its spread over
+    /// locations worse. Partitions that `from` does not lead are preferred, because a leader must move with its
+    /// replica.
     fn best_for(&self, offered: &[PartitionId], from: NodeId, to: NodeId) -> Option<PartitionId> {
         let fits = |partition: &PartitionId| {
             let set = &self.sets[partition];

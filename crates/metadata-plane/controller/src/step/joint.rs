@@ -1,8 +1,8 @@
-//! Moves replicas in two epochs. In the first, the old and the new replicas all vote. In the second, only the new ones
-//! do.
+//! Moves replicas without learners, in two epochs. In the first, the *joint* epoch, the old and the new replicas all
+//! vote. In the second, only the replicas of the goal do.
 //!
-//! A partition depends on its new replicas during such a move, although they are incomplete. The controller therefore
-//! uses it only while the program of some node does not know learners, and for a partition that has stopped. Start at
+//! During such a move, a partition depends on its new replicas although they are incomplete. The controller therefore
+//! uses it only while some node does not support learners, and for a partition that has stopped. Start at
 //! [`Steps::joint`].
 
 use std::collections::BTreeSet;
@@ -35,15 +35,18 @@ impl Steps<'_> {
         Step { write_quorum: self.joint_quorum(&replicas, kept), replicas, next }
     }
 
-    /// Whether the replicas in `goal` can do without the others. A dead one cannot replace one that lives: it may
-    /// never have received its copy.
+    /// Whether the joint epoch can end, so that only the nodes of `goal` vote.
+    ///
+    /// These nodes must have caught up. A dead voter among them is tolerated only if all departing replicas are dead as
+    /// well. It cannot replace a live replica, because it may never have received its copy.
     fn can_leave_joint(&self, partition: PartitionId, current: &Placement, goal: &[NodeId]) -> bool {
         let cluster = self.cluster;
         let is_dead = |node: &NodeId| cluster.health(*node).is_dead();
         let mut departing = current.replicas.iter().filter(|node| !goal.contains(node));
         let loses_only_dead = departing.all(is_dead);
-        // After the loss of a zone, the others can take the log over, but are too few for the quorum of the change.
-        // They cannot report that they have caught up until it ends.
+        // After the loss of a zone, the remaining replicas can take the log over, but are too few for the joint write
+        // quorum. They cannot report that they have caught up until the joint epoch ends, so do not wait for their
+        // reports.
         let dead = current.replicas.iter().filter(|node| is_dead(node)).count();
         let is_blocked = dead.max(current.replicas.len() - dead) < current.write_quorum;
         let settled = |node: &NodeId| {
@@ -58,16 +61,19 @@ impl Steps<'_> {
         goal.iter().all(|node| settled(node) || is_excused(node)) && cluster.quorum_of(goal.len()) <= ready
     }
 
-    /// The write quorum of a partition with `replicas`, of which `kept` remain after the move.
+    /// Returns the write quorum of a joint epoch with the voters `replicas`, of which `kept` remain after the move.
+    /// This is the quorum of `kept`, unless that would be unsafe for the larger set.
     fn joint_quorum(&self, replicas: &[NodeId], kept: &[NodeId]) -> usize {
         let cluster = self.cluster;
         let quorum = cluster.quorum_of(kept.len()).min(replicas.len());
         if replicas.len() < 3 {
             return quorum;
         }
-        // With a quorum of one, the next takeover would need all replicas, also one that has failed already.
+        // With a write quorum of one, the next takeover would need all replicas, including any that has already failed.
         let least = quorum.max(cluster.quorum_of(replicas.len()).min(2));
-        // A replica and its successor are often in one zone. Its loss must not take records that only they have.
+        // A replica and its successor are often in the same zone. They must not form a quorum alone, or the loss of
+        // that zone would lose committed records. For example, a quorum of two rises to three while two of four voters
+        // share a zone.
         let crowd = cluster.most_in_a_zone(replicas);
         if cluster.most_in_a_zone(kept) < quorum && crowd < replicas.len() { least.max(crowd + 1) } else { least }
     }

@@ -31,7 +31,7 @@ impl Steps<'_> {
         let next = if waits_for_node {
             Vec::new()
         } else if keeps_all || self.try_start(partition, &new) {
-            // A partition with too few replicas does not wait for other copies.
+            // A partition that only gains replicas has too few, so it does not wait for the limit on copies.
             goal
         } else {
             current.next.clone()
@@ -39,8 +39,11 @@ impl Steps<'_> {
         Step { replicas: voters, next, write_quorum }
     }
 
-    /// The voters without the lost nodes that leave. A new replica takes the place of each of them at once: a lost node
-    /// casts no vote, so even an incomplete successor can only add to what the partition survives.
+    /// Returns the current voters, with each lost node that is not in `goal` replaced by a responding node of `goal`,
+    /// if there is one.
+    ///
+    /// Such a successor votes at once. A lost node casts no vote, so even an incomplete successor can only add to the
+    /// failures that the partition survives.
     fn replace_lost(&self, partition: PartitionId, current: &Placement, goal: &[NodeId]) -> Vec<NodeId> {
         let cluster = self.cluster;
         let mut voters = current.replicas.clone();
@@ -56,8 +59,10 @@ impl Steps<'_> {
         voters
     }
 
-    /// The configured write quorum is meant for as many replicas as `goal` has. For example, a quorum of three for five
-    /// replicas must not apply while only three vote.
+    /// Returns the write quorum that applies while `voters` vote and the move to `goal` is in progress.
+    ///
+    /// The configured write quorum is meant for as many replicas as `goal` has, so it applies only if there are that
+    /// many voters. For example, a quorum of three for five replicas must not apply while only three vote.
     fn quorum_during_move(&self, current: &Placement, voters: &[NodeId], goal: &[NodeId]) -> usize {
         let cluster = self.cluster;
         let (before, configured) = (cluster.quorum_in(current), cluster.quorum_of(voters.len()));
@@ -82,7 +87,8 @@ impl Steps<'_> {
         goal.iter().all(|node| is_ready(node) || is_excused(node)) && cluster.quorum_of(goal.len()) <= ready
     }
 
-    /// Whether `goal` would survive the failure of fewer nodes than `voters` do, or no longer that of a zone.
+    /// Whether `goal` would survive fewer node failures than `voters` do now, or would no longer survive the loss of a
+    /// zone. To survive, a partition needs enough live voters for both a write and a takeover.
     fn survives_less(&self, goal: &[NodeId], voters: &[NodeId], write_quorum: usize) -> bool {
         let cluster = self.cluster;
         let survives = |nodes: &[NodeId], quorum: usize| {
@@ -97,8 +103,10 @@ impl Steps<'_> {
         nodes_after < nodes_before || zone_before && !zone_after
     }
 
-    /// Whether `goal` would have more replicas or more zones with a node that is down. An example is the successor of a
-    /// drained node that has died. Such a node may return, until an operator drains or removes it.
+    /// Whether a node that is currently unavailable would give `goal` more replicas or a better spread over zones.
+    ///
+    /// An example is a dead node that is the only possible successor of a drained node in its zone. Such a node is
+    /// expected to return until an operator drains or removes it.
     fn lacks_absent_node(&self, goal: &[NodeId]) -> bool {
         let cluster = self.cluster;
         let is_absent = |node: NodeId| !cluster.takes_replicas(node) && !goal.contains(&node);

@@ -1,6 +1,8 @@
-//! Keeps the cache up to date: from the server in this process, or from the watch stream of another
-//! server. After an error, or if a server has lost contact with the majority, another server's stream
-//! resumes at the last known version. Start at [`from_remote`].
+//! Keeps the client's cached [`View`](crate::View) up to date.
+//!
+//! The changes come from the server in this process, or from the watch stream of another server. If that server fails
+//! or loses contact with the majority, the client resumes at its last known version with another server. Start at
+//! [`from_remote`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +17,12 @@ use crate::server::Core;
 use crate::transport::request;
 use crate::view::Change;
 
-/// A watcher changes servers after this many missing heartbeats.
+/// The client changes to another server after it has missed this many heartbeats of a watch stream.
 const HEARTBEATS_MISSED_MAX: u32 = 3;
 const SILENCE_MAX_WITHOUT_HEARTBEATS: Duration = Duration::from_secs(24 * 3600);
 
-/// Updates the cache from the server in this process, or from others while it is cut off.
+/// Updates the cache from the server in this process. While that server has no contact with a majority, watches the
+/// other servers instead.
 pub(crate) async fn from_local(core: Arc<Core>, route: Arc<Route>) {
     let mut applied = core.shared.applied();
     loop {
@@ -40,7 +43,7 @@ pub(crate) async fn from_local(core: Arc<Core>, route: Arc<Route>) {
     }
 }
 
-/// Applies all changes that the server in this process has.
+/// Updates the cache with all changes that the server in this process has applied.
 pub(crate) fn advance(route: &Route, core: &Core) {
     route.view.send_if_modified(|view| {
         let change = core.shared.read(|state| state.changes_since(view.version));
@@ -71,7 +74,8 @@ pub(crate) async fn from_remote(route: Arc<Route>) {
     }
 }
 
-/// Checks whether the server belongs to a recovered cluster that this client does not know about.
+/// Sets [`Route::superseded`] if the server at `address` reports that the cluster was recovered without this client,
+/// and so has a new fingerprint.
 async fn check_superseded(route: &Route, address: &str) {
     let message = pb::IdentifyRequest::default();
     let timeout = route.options.attempt_timeout;

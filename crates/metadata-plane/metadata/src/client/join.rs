@@ -36,7 +36,8 @@ pub(super) fn join_request(node: &NodeDescription, identity: Option<&pb::Identit
     }
 }
 
-/// Registers a start. Retries until a server accepts or rejects it.
+/// Registers the start of a node, and retries until a server accepts or rejects it. Returns the node's identity and the
+/// version of the metadata that contains the registration.
 pub(super) async fn join_with_retries(route: &Route, join: pb::JoinRequest) -> Result<(Joined, u64), JoinError> {
     let name = join.name.clone();
     let join = Join(join);
@@ -65,8 +66,10 @@ fn refused(refusal: pb::JoinRefusal, name: String) -> JoinError {
     }
 }
 
-/// Registers the start of a node with a metadata server. Continues if that server is provisioned in
-/// the meantime, and ends when it shuts down.
+/// Registers the start of a node that has a metadata server, like [`join_with_retries`].
+///
+/// The attempt begins again if the identity of the server changes, for example because an operator provisions it.
+/// Returns [`JoinError::Stopped`] if the server shuts down first.
 pub(crate) async fn join_until_stopped(core: &Arc<Core>) -> Result<(Joined, u64), JoinError> {
     let mut stopping = core.stopping();
     let mut identities = core.identity_changes();
@@ -101,7 +104,8 @@ pub(crate) async fn join_until_stopped(core: &Arc<Core>) -> Result<(Joined, u64)
     }
 }
 
-/// Whether the other servers have a leader and a majority. `core` must refuse all requests.
+/// Whether the other servers have a leader and a majority without this one, which a linearizable read proves. The
+/// caller must ensure that `core` refuses all requests, so that it cannot be part of that majority.
 pub(crate) async fn has_majority_without(core: &Core) -> bool {
     let options = crate::MetadataOptions { addresses: core.other_addresses(), ..core.options.clone() };
     let route = Route::new(options, Arc::clone(&core.channels), core.fingerprint(), None);

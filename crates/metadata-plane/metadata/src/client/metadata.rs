@@ -262,9 +262,9 @@ impl Metadata {
             .unwrap_or_else(|_| Err(unavailable(format!("{address} did not respond within {timeout:?}"))))
     }
 
-    /// Set to a reason for restarting the node when the cluster was recovered without this client
-    /// and has a new fingerprint. Always `None` on a node with a metadata server, which detects
-    /// this itself.
+    /// Subscribes to the reason why the node must restart. The reason is set when the cluster was recovered without
+    /// this client, and so has a new fingerprint. On a node with a metadata server, it can be set only while that
+    /// server has no contact with a majority. Such a server also detects the recovery itself.
     pub fn superseded(&self) -> watch::Receiver<Option<String>> {
         self.inner.route.superseded.subscribe()
     }

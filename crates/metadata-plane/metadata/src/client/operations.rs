@@ -12,7 +12,7 @@ use super::route::{Operation, Outcome};
 use crate::server::Core;
 use crate::transport::request;
 
-/// The server sent a response that this version does not know.
+/// The error message for a response that this version does not understand.
 const INVALID_RESPONSE: &str = "invalid response";
 
 /// Commits a transaction.

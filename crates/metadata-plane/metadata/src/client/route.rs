@@ -1,5 +1,7 @@
-//! Finds the server that can handle a request: the one in this process, the leader named by another
-//! server, or any known server. Start at [`Route::call`].
+//! Finds the server that can handle a request, which is usually the leader.
+//!
+//! A request proceeds in *rounds*. Each round asks the last known leader, the server in this process, and then all
+//! other known servers. If a server names the leader, that leader is asked next. Start at [`Route::call`].
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -22,7 +24,7 @@ use crate::server::Core;
 use crate::transport::{Channels, host_and_port};
 use crate::view::View;
 
-/// Maximum number of consecutive redirects. Two servers may name each other as the leader.
+/// The maximum number of redirects that a request follows in one round. Two servers may name each other as the leader.
 const HINTS_MAX: u32 = 3;
 
 /// The known servers and the connections to them.
@@ -32,7 +34,7 @@ pub(crate) struct Route {
     pub(crate) fingerprint: u64,
     pub(crate) local: Option<Arc<Core>>,
     pub(crate) view: watch::Sender<Arc<View>>,
-    /// Why this client must be restarted.
+    /// Why the node must restart; set when the cluster was recovered without this client.
     pub(crate) superseded: watch::Sender<Option<String>>,
     leader: Mutex<Option<String>>,
 }
@@ -42,7 +44,8 @@ pub(crate) trait Operation: Sync {
     type Reply: Send;
     type Done: Send;
 
-    /// Whether several servers may execute the request at the same time, with the effect of one.
+    /// Whether the request takes effect only once even if several servers execute it at the same time. Only such a
+    /// request is sent to a second server while the first has not answered.
     const REPEATABLE: bool = true;
 
     /// Calls the server in this process.
@@ -71,7 +74,8 @@ pub(crate) enum Outcome<T> {
     Undecided,
 }
 
-/// Why a request failed.
+/// Why a request failed. `NotDone` means that no server executed it before the deadline, and `Unknown` that a server
+/// may have executed it. `Refused` means that a server rejected it and no other server responded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CallError {
     NotDone(String),
@@ -79,7 +83,7 @@ pub(crate) enum CallError {
     Refused { address: String, detail: String },
 }
 
-/// Why an attempt at one server failed.
+/// The result of an attempt at one server, including failures of the connection.
 enum Attempt<T> {
     Done(T),
     Elsewhere(pb::NotLeader),
@@ -108,14 +112,16 @@ impl std::fmt::Display for Target {
 struct Search {
     /// The servers that this round has not asked yet.
     round: VecDeque<Target>,
-    /// The servers that have not answered yet.
+    /// The servers that have been asked and have not answered yet.
     asked: Vec<Target>,
     /// The leader according to another server.
     hint: Option<Target>,
     hints: u32,
+    /// Whether an attempt has ended with an unknown outcome, so that the request may have been executed.
     maybe_done: bool,
     any_response: bool,
     refused: Option<(Target, String)>,
+    /// The error of the last attempt.
     last: String,
 }
 
@@ -144,10 +150,11 @@ impl Search {
         None
     }
 
-    /// Begins the next round. Returns an error if all servers rejected the request.
+    /// Begins the next round. Returns an error instead if a server rejected the request in the last round, and no other
+    /// server responded or may have executed it.
     fn begin(&mut self, round: Vec<Target>) -> Result<(), CallError> {
-        // One address may belong to another cluster now. Report the rejection only if no other
-        // server is reachable.
+        // One of the addresses may belong to another cluster by now, so a single rejection is not final. Report it only
+        // if no other server is reachable.
         let refused = self.refused.take();
         if let Some((target, detail)) = refused
             && self.asked.is_empty()
@@ -228,8 +235,8 @@ impl Route {
 
     /// Tries an operation until it succeeds, is rejected, or reaches the deadline.
     ///
-    /// If a server does not answer within `hedge_after`, the next one is asked as well: the machine of
-    /// the leader may have failed, and then nothing refuses the connection.
+    /// If a server does not answer a repeatable operation within `hedge_after`, the next server is asked as well. The
+    /// leader's machine may have failed, and then the connection hangs instead of being refused.
     pub(crate) async fn call<O: Operation>(&self, operation: &O, timeout: Duration) -> Result<O::Done, CallError> {
         let deadline = abide_clock::now() + timeout;
         let mut search = Search::new(self.round());
@@ -272,7 +279,7 @@ impl Route {
         }
     }
 
-    /// Processes the answer of a server that did not execute the request.
+    /// Records an unsuccessful attempt in `search`. If the server has named the leader, that leader is asked next.
     fn note_failure<T>(&self, search: &mut Search, target: Target, attempt: Attempt<T>) {
         let failed = |detail: &str| format!("{target}: {detail}");
         match attempt {

@@ -1,6 +1,7 @@
-//! Addresses of the other metadata servers by node ID. Nodes may restart with another address, so
-//! raft's membership contains none. The latest address wins, whether it comes from the `nodes`
-//! document or from the server itself.
+//! The addresses of the metadata servers, by node ID.
+//!
+//! A node may restart with another address, so Raft's membership contains no addresses. The address of the highest
+//! generation wins, whether it comes from the `nodes` document or from the server itself.
 
 use std::collections::BTreeMap;
 
@@ -26,9 +27,8 @@ impl AddressBook {
         self.known.read().iter().map(|(node, (generation, address))| (*node, *generation, address.clone())).collect()
     }
 
-    /// Records an address unless a later one is known. A server's own report is accepted even if
-    /// the document has another address for the same generation, because the server is about to
-    /// register.
+    /// Records an address, unless one of a later generation is known. An address of the same generation is replaced. A
+    /// server's own report thus overrides the document, because that server is about to register its new address.
     pub(crate) fn learn(&self, node: NodeId, generation: Generation, address: &str) {
         if address.is_empty() {
             return;
@@ -42,8 +42,7 @@ impl AddressBook {
         }
     }
 
-    /// Records the addresses in the document and removes nodes that are not metadata servers any
-    /// more.
+    /// Records the addresses of the metadata servers in `nodes`, and forgets the nodes that were removed.
     pub(crate) fn update(&self, nodes: &Nodes) {
         for (node, entry) in nodes.with_role(Role::MetadataServer) {
             let known = self.known.read().get(&node).map(|(newer, _)| *newer);

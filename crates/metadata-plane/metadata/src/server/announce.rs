@@ -1,6 +1,7 @@
-//! Lets metadata servers find each other after all of them have restarted, possibly with new
-//! addresses. Each server sends its address and its marks to the others: once a second, and more often until
-//! its start is registered and while there is no leader. Start at [`run`].
+//! Lets metadata servers find each other after all of them have restarted, possibly with new addresses.
+//!
+//! Each server *announces* itself: it sends its address and its marks (see [`super::progress`]) to all others. It does
+//! so once a second, and more often until its start is registered and while there is no leader. Start at [`run`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,12 +19,15 @@ use crate::errors::ServerFailure;
 use crate::identify::{identify_at, superseded_by, was_recovered_without};
 use crate::transport::host_and_port;
 
-/// A server that needs longer to answer is asked again in the next round.
+/// The time limit for one round of announcements. A server that has not answered by then is asked again in the next
+/// round.
 const ROUND_MAX: Duration = Duration::from_secs(1);
 
-/// Announces this server, and learns what has happened without it. Servers that a recovery has replaced may have
-/// returned together and elected a leader. And a removed server receives no more entries, possibly not even the one
-/// that removes it. Ends with the server.
+/// Announces this server repeatedly, until it stops.
+///
+/// The replies also tell the server if it was removed, or if the cluster was recovered without it. Raft cannot be
+/// relied on for either. Servers that a recovery has replaced may have returned together and elected a leader of their
+/// own. A removed server receives no more entries, possibly not even the one that removes it.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut leader = core.leader.subscribe();
     let mut registered = core.registered.subscribe();
@@ -59,14 +63,16 @@ impl Core {
         all.into_iter().collect()
     }
 
-    /// Records a caller whose cluster has a member with the name and the address of this server.
+    /// Handles a caller that expects a member of its own cluster at this address. If that member has this server's name
+    /// but the fingerprints differ, the caller is recorded as a foreign server.
     pub(super) fn note_expectation(&self, caller: u32, expected: &pb::ExpectedMember) {
         if expected.name == self.description.name {
             self.note_server(host_and_port(&expected.caller), expected.fingerprint, caller);
         }
     }
 
-    /// Records the server at `address` if it belongs to another cluster.
+    /// Records the server at `address` as foreign if it belongs to another cluster, and otherwise forgets it. A former
+    /// fingerprint of this cluster does not count as another cluster.
     fn note_server(&self, address: &str, fingerprint: u64, node: u32) {
         let identity = self.identity();
         let is_known = [0, identity.fingerprint].contains(&fingerprint) || identity.former.contains(&fingerprint);
@@ -106,8 +112,8 @@ async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
     }
 }
 
-/// Asks a server again that has not accepted the announcement. It may belong to another or a recovered cluster, which
-/// answers callers without a fingerprint.
+/// Finds out why the server at `address` did not accept an announcement. It may belong to another cluster or to a
+/// recovered one. The request is therefore repeated without a fingerprint, which any server answers.
 async fn look_for_other_cluster(core: &Core, address: &str) {
     let (identity, nodes) = (core.identity(), core.nodes());
     let member = nodes.members().find(|(_, entry)| entry.address == address);
@@ -124,7 +130,8 @@ async fn look_for_other_cluster(core: &Core, address: &str) {
     let reply = identify_at(&core.channels, address, 0, message, timeout).await;
     let reply = reply.unwrap_or_default();
     check(core, &reply);
-    // Another cluster may have got the former address of a member, for example that of a pod.
+    // Another cluster may have taken over the former address of a member, for example that of a pod. This is harmless,
+    // unless the address is configured or the server there has the member's name.
     let is_configured = core.options.addresses.iter().any(|it| host_and_port(it) == address);
     if is_configured || member.is_some_and(|(_, entry)| entry.name == reply.name) {
         core.note_server(address, reply.fingerprint, reply.node);
@@ -140,7 +147,8 @@ fn check(core: &Core, reply: &pb::IdentifyReply) {
     }
 }
 
-/// Requests the identity of the server at an address.
+/// Asks the server at `address` for its identity. With `from`, the request is an announcement, and carries this
+/// server's address, marks and fingerprint.
 pub(crate) async fn identify(
     core: &Core,
     address: &str,

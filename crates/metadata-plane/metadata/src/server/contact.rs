@@ -7,7 +7,7 @@ use openraft::async_runtime::WatchReceiver;
 use super::core::{Core, Raft};
 
 impl Core {
-    /// Records a message of a leader that is itself in contact with a majority.
+    /// Records that a message has just arrived from a leader that is itself in contact with a majority.
     pub(super) fn renew_contact(&self) {
         *self.last_contact.lock() = abide_clock::now();
     }
@@ -24,8 +24,8 @@ impl Core {
         }
     }
 
-    /// Waits until this server has contact again. Polls, because no event covers followers and
-    /// leaders.
+    /// Waits until this server is in contact with a majority again. It polls, because there is no single event for this
+    /// on both followers and leaders.
     pub(crate) async fn wait_until_current(&self) {
         while !self.is_current() {
             abide_clock::sleep(self.options.heartbeat_interval).await;
@@ -40,7 +40,8 @@ impl Core {
     }
 }
 
-/// When a majority last confirmed this leader. `None` if it has just been elected.
+/// Returns when a majority last acknowledged this leader, or `None` if that has not happened since its election. For
+/// the only voter, returns the current time.
 pub(super) fn confirmed_at(raft: &Raft) -> Option<Instant> {
     let server = raft.server_metrics().borrow_watched().clone();
     let mut voters = server.membership_config.voter_ids();

@@ -39,7 +39,7 @@ pub(crate) struct Core {
     pub(crate) addresses: Arc<AddressBook>,
     pub(crate) channels: Arc<Channels>,
     pub(crate) leader: watch::Sender<Option<NodeId>>,
-    /// Whether this start has been registered.
+    /// Whether the cluster has registered this start of the node.
     pub(crate) registered: watch::Sender<bool>,
     /// Held while this server joins or creates a cluster.
     pub(crate) joining_lock: tokio::sync::Mutex<()>,
@@ -113,7 +113,7 @@ impl Core {
         self.identity.subscribe()
     }
 
-    /// Durably records the identity of this directory.
+    /// Writes the identity of this directory durably, and then publishes it to the rest of the server.
     pub(crate) async fn become_member(&self, identity: pb::IdentityRecord) -> Result<(), StartError> {
         self.database.save_identity(&identity).await.map_err(|error| self.database.start_error(&error))?;
         self.identity.send_replace(identity);
@@ -189,8 +189,8 @@ impl Core {
         if metrics.current_leader == Some(own) || !votes || self.is_replaying(&raft) {
             return;
         }
-        // Pretend that the leader requested the election. Otherwise peers that received a heartbeat
-        // recently would not vote.
+        // Pretend that the leader has transferred its leadership to this server. Otherwise, peers that recently
+        // received a heartbeat would refuse to vote.
         let transfer = TransferLeaderRequest::new(metrics.vote, own, None);
         let accepted = raft.handle_transfer_leader(transfer).await;
         tracing::info!(accepted = accepted.is_ok(), "the leader has failed; starting an election");
@@ -259,7 +259,8 @@ impl Core {
         );
     }
 
-    /// What this server has found wrong with its own data and with its configured addresses.
+    /// Returns the signs that this server's directory has gone back in time, or that its configured addresses lead to
+    /// another cluster.
     pub(crate) fn conflicts(&self) -> Conflicts {
         let (now, own_servers) = (abide_clock::now(), self.addresses.all().len());
         let (progress, foreign) = (self.progress.borrow(), self.foreign.lock());

@@ -1,17 +1,19 @@
-//! Remembers the servers of other clusters that get in the way of this one. Start at [`ForeignServers`].
+//! Remembers the *foreign* servers: those of another cluster that are mixed up with this one. Start at
+//! [`ForeignServers`].
 //!
-//! A server is foreign if it answers at a configured address, or if it calls this server and expects a member of its
-//! own cluster with the same name. The second case finds a node that has lost its disk and has created a new cluster,
-//! although its configuration lists no other address.
+//! A server of another cluster is recorded in two cases. Either it answers at a configured address, or it calls this
+//! server and expects a member of its own cluster with the same name. The second case detects that this node has lost
+//! its disk and has created a new cluster. It works even if this node's configuration lists no other address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use abide_clock::Instant;
 
-/// Servers ask each other once a second. One that has been silent for this time has stopped.
+/// How long a foreign server is remembered. Servers contact each other once a second, so a server that is silent for
+/// this long has stopped.
 const FORGET_AFTER: Duration = Duration::from_secs(10);
-/// Further addresses are ignored.
+/// The maximum number of foreign addresses that are remembered. Further ones are ignored.
 const ADDRESSES_MAX: usize = 64;
 
 /// A server of another cluster.

@@ -15,13 +15,13 @@ use super::announce::identify;
 use super::core::Core;
 use crate::errors::ProvisionError;
 
-/// What a configured address that does not answer means for a new cluster.
+/// Whether a configured address that does not answer prevents the creation of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Silence {
-    /// Its node may have the data of a cluster, so none is created.
+    /// No cluster is created, because the silent node may have the data of an existing one.
     Blocks,
-    /// The cluster is created without it. An operator restores a backup, usually because machines are lost, or the
-    /// automatic provisioning has waited long enough.
+    /// The cluster is created without the silent node. This applies when an operator restores a backup, usually because
+    /// machines are lost. It also applies when automatic provisioning has waited long enough.
     Expected,
 }
 
@@ -43,7 +43,7 @@ impl Core {
         loop {
             let had_flag = turn.0.load(Ordering::SeqCst);
             let replies = self.ask_all_addresses(silence).await?;
-            // A configured address can be another name of this server.
+            // Ignore this server's own flag: a configured address can be another name for this server.
             let rivals = replies.iter().filter(|reply| ![0, own.1].contains(&reply.founder));
             let first_rival = rivals.map(|it| (it.name.as_str(), it.founder)).min();
             match first_rival {
@@ -57,7 +57,8 @@ impl Core {
         }
     }
 
-    /// The replies of all other servers. Fails if one of them has a cluster, or may have one.
+    /// Asks all other known addresses for their identity, and returns the replies. Fails if one of the servers belongs
+    /// to a cluster, or if one does not answer and `silence` is [`Silence::Blocks`].
     async fn ask_all_addresses(&self, silence: Silence) -> Result<Vec<pb::IdentifyReply>, ProvisionError> {
         let asked = self.other_addresses().into_iter();
         let asked = asked.map(|address| async move { identify(self, &address, None).await });

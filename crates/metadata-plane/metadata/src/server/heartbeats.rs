@@ -1,8 +1,9 @@
-//! Sets the pace of heartbeats and elections: faster than raft's while servers are healthy, and slower while they
-//! stall.
+//! Controls the timing of heartbeats and elections. They are faster than openraft's own while servers are healthy, and
+//! elections are delayed while this server stalls.
 //!
-//! Openraft waits for the answer to a heartbeat for only one heartbeat interval. Its interval is therefore as long as a
-//! round trip between continents ([`reply_timeout`]), and [`keep`] keeps the configured one.
+//! Openraft waits only one heartbeat interval for the reply to a heartbeat. It is therefore given an interval that is
+//! long enough for a round trip between continents ([`reply_timeout`]). [`keep`] triggers additional heartbeats at the
+//! shorter, configured interval.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,13 +21,15 @@ use crate::options::MetadataOptions;
 /// How often a server that starts asks for votes before raft's own timeout applies.
 const FIRST_ELECTIONS: u32 = 3;
 
-/// The longest interval that openraft accepts beside the election timeout.
+/// Returns the heartbeat interval to configure in openraft, which is also its timeout for replies. This is the longest
+/// interval that openraft accepts with the configured election timeout.
 pub(super) fn reply_timeout(options: &MetadataOptions) -> Duration {
     options.election_timeout_min.saturating_sub(options.heartbeat_interval / 2) * 3 / 4
 }
 
-/// Sends the heartbeats of a leader, and lets a follower start elections unless it has reason to be patient. Ends with
-/// the server.
+/// Runs once per heartbeat interval until the server stops. On a leader, it sends a heartbeat. On every server, it
+/// measures the stalls of this process. After repeated stalls, it disables elections until the leader has been silent
+/// for the election timeout plus the patience ([`super::stalls`]).
 pub(super) async fn keep(core: Arc<Core>, raft: Raft) {
     if !replay::wait_for_end(&core, &raft).await {
         return;
@@ -56,7 +59,7 @@ pub(super) async fn keep(core: Arc<Core>, raft: Raft) {
     }
 }
 
-/// The heartbeats that a leader has sent since a majority last confirmed it.
+/// Counts the rounds of heartbeats since a majority last acknowledged this leader.
 #[derive(Debug, Clone, Copy)]
 struct Unconfirmed {
     confirmed_at: Option<Instant>,
@@ -69,12 +72,14 @@ impl Unconfirmed {
         Self { confirmed_at, rounds: before.map_or(1, |before| before.rounds.saturating_add(1)) }
     }
 
-    /// Whether the leader pauses its heartbeats. If it can send but not receive, its followers would otherwise refuse
-    /// to vote for another server. Pauses alternate with equally long attempts to reach a majority again.
+    /// Whether the leader should pause its heartbeats, because no majority acknowledges them.
     ///
-    /// Openraft has such a pause too, but measures it by the clock. A leader that had stalled for a second then fell
-    /// silent for two more, and was always replaced. Counting rounds leaves out the time in which the leader did not
-    /// run.
+    /// If a leader can send but not receive, its heartbeats keep the followers from voting for another server. Pauses
+    /// therefore alternate with equally long attempts to reach a majority. By default, the first pause begins after 10
+    /// unacknowledged rounds plus the patience, and each period lasts 20 rounds.
+    ///
+    /// Openraft's own pause is measured by the clock. With it, a leader that stalls for one second stays silent for two
+    /// more, and is always replaced. Counting rounds leaves out the time in which the leader did not run.
     fn is_silent(self, options: &MetadataOptions, patience: Duration) -> bool {
         let tried = options.heartbeat_interval.saturating_mul(self.rounds);
         let period = options.election_timeout_max * 2;
@@ -84,7 +89,8 @@ impl Unconfirmed {
     }
 }
 
-/// Elects a leader soon after all servers have restarted. If one exists, the others refuse the pre-vote.
+/// Starts a few early elections, so that a cluster has a leader soon after all its servers have restarted. If a leader
+/// already exists, the other servers refuse the pre-vote, so the attempts do no harm.
 pub(super) async fn elect_first(core: Arc<Core>, raft: Raft) {
     let state = || {
         let vote = raft.server_metrics().borrow_watched().vote;

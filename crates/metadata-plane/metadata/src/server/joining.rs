@@ -1,4 +1,5 @@
-//! Assigns node IDs. Pure: the leader commits the result by compare-and-set. Start at [`register`].
+//! Assigns a node ID and a generation to a node that starts. The functions are pure: the leader commits their result by
+//! compare-and-set. Start at [`register`].
 
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::join_refusal::Reason;
@@ -15,7 +16,8 @@ pub(crate) struct Registration {
     pub(crate) nodes: Nodes,
     pub(crate) node: NodeId,
     pub(crate) generation: Generation,
-    /// Whether the node replaces an outdated directory. It must leave raft first, because it has forgotten its votes.
+    /// Whether the node starts with a new directory in place of an outdated one. It must first be removed from Raft's
+    /// membership, because it has forgotten its votes.
     pub(crate) has_forgotten: bool,
 }
 
@@ -67,8 +69,7 @@ pub(crate) fn register(
         state: before.map_or(NodeState::Active, |entry| entry.state),
         directory: request.directory,
         never_votes: before.is_some_and(|entry| entry.never_votes),
-        // The node reports this after joining, because another version of the program may have been
-        // started.
+        // The node may have started another version of the program, so it reports what it supports after it has joined.
         supports: Supports::default(),
     };
     nodes.nodes.insert(node, entry);
@@ -98,7 +99,8 @@ fn check_description(request: &pb::JoinRequest) -> Result<Vec<Role>, pb::JoinRef
         .map_err(|error| invalid(error.to_string()))
 }
 
-/// The node whose ID is stored in the data directory.
+/// Checks the ID that a node has found in its data directory. Refuses it if it is unknown or removed, or if the node's
+/// name belongs to another ID.
 fn by_id(nodes: &Nodes, node: NodeId, request: &pb::JoinRequest) -> Result<NodeId, pb::JoinRefusal> {
     let entry = nodes.nodes.get(&node).ok_or_else(|| {
         let detail = format!("{node} does not exist in this cluster");
@@ -114,7 +116,8 @@ fn by_id(nodes: &Nodes, node: NodeId, request: &pb::JoinRequest) -> Result<NodeI
     }
 }
 
-/// The node with this name, if the caller can be the same node.
+/// Finds the ID of a node that does not know its own, by its name. Returns `None` for a new name. Refuses the request
+/// if the name is registered with another data directory that the caller does not replace.
 fn by_name(nodes: &Nodes, request: &pb::JoinRequest) -> Result<Option<NodeId>, pb::JoinRefusal> {
     match nodes.by_name(&request.name) {
         None => Ok(None),

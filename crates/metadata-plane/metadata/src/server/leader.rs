@@ -21,11 +21,11 @@ use crate::txn::Txn;
 
 /// Maximum length of a key.
 const KEY_BYTES_MAX: usize = 1024;
-/// A transaction may use this fraction of the maximum message size, because a message contains
-/// several.
+/// A transaction may be as large as the maximum message size divided by this number, because one message can contain
+/// several transactions.
 const TRANSACTION_PART_OF_MESSAGE: usize = 4;
-/// Maximum number of retries of a registration. Each conflict means that another registration
-/// succeeded.
+/// How often a change of the `nodes` document is tried. Each conflict means that another change, such as a
+/// registration, has succeeded.
 const REGISTER_TRIES: usize = 100;
 
 /// The result of proposing a transaction.
@@ -37,7 +37,8 @@ pub(crate) enum Proposed {
     Undecided,
 }
 
-/// A random ID, with which a repeated transaction is recognized.
+/// Returns a random transaction ID. The state machine uses it to recognize a retry of a transaction that it has already
+/// applied.
 pub(crate) fn new_transaction_id() -> Bytes {
     let id = [abide_clock::random::bits().to_le_bytes(), abide_clock::random::bits().to_le_bytes()];
     id.concat().into()
@@ -196,7 +197,8 @@ impl Core {
             let nodes = self.nodes();
             let registration = match joining::register(&cluster, &nodes, request) {
                 Ok(registration) => registration,
-                // The state may be outdated. Reject the request only after confirming leadership.
+                // This server's state may be outdated. Refuse only after confirming that it still leads and that the
+                // nodes have not changed.
                 Err(refusal) => match self.raft() {
                     Some(raft) => match self.linearize(&raft).await {
                         Ok(()) if self.nodes().version == nodes.version => {
@@ -223,7 +225,7 @@ impl Core {
                 }
                 Proposed::Conflict(_) => {}
                 Proposed::NotLeader(not_leader) => return Outcome::NotLeader(not_leader),
-                // Repeating it is safe. At worst, a generation is skipped.
+                // Let the client retry. A repeated registration is safe: at worst, a generation is skipped.
                 Proposed::Undecided => return Outcome::NotLeader(self.not_leader(None)),
             }
         }
@@ -295,7 +297,8 @@ impl Core {
         Outcome::NotLeader(self.not_leader(None))
     }
 
-    /// A document in the state of this server.
+    /// Reads a document from this server's own state, which may be outdated. Returns `None` if it does not exist or
+    /// cannot be parsed.
     pub(crate) fn document<D: Document>(&self) -> Option<D> {
         let stored = self.shared.read(|state| state.documents.get(D::KEY).cloned())?;
         D::from_versioned(&stored)
@@ -305,7 +308,8 @@ impl Core {
             .ok()
     }
 
-    /// The nodes in the state of this server. Each version is parsed once, because all other servers ask each second.
+    /// Returns the `nodes` document from this server's own state. The parsed document is cached, because each other
+    /// server sends a request that needs it once a second.
     pub(crate) fn nodes(&self) -> Arc<Nodes> {
         let mut parsed = self.parsed_nodes.lock();
         if parsed.version != self.shared.read(|state| state.version_of(Nodes::KEY)) {

@@ -1,7 +1,8 @@
-//! Stores and exchanges the marks of [`super::progress`], and acts if a directory has gone back in time.
+//! Stores and exchanges the marks of [`super::progress`], and acts if this server's directory has gone back in time.
 //!
-//! An outdated server waits until a majority exists without it, and then fails, so that its node starts with empty
-//! stores. Until then its data may be the best that is left. Start at [`Core::compare_marks`].
+//! An outdated server waits until the other servers have a majority without it. It then fails, so that its node
+//! restarts with empty stores. It does not fail earlier, because its data may be the best that is left. Start at
+//! [`Core::compare_marks`].
 
 use std::io;
 use std::sync::Arc;
@@ -18,14 +19,16 @@ use super::progress::Progress;
 use super::storage::{Database, Key};
 use crate::errors::{JoinError, ServerFailure};
 
-/// How often a server counts up. A copy of its directory is recognized if it is older than twice this time.
+/// How often a server increases its counter and exchanges marks. A restored copy of its directory is detected if the
+/// copy is older than twice this time.
 pub(super) const MARK_INTERVAL: Duration = Duration::from_secs(1);
-/// The same for a server without others, which only records the time.
+/// How often a server stores its mark if it knows no other servers. The mark then serves only to record the time.
 const ALONE_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a registered server waits for the leader's entries. They show that the leader has seen its marks.
+/// How long a restarted server waits to receive its own registration through the Raft log before it serves. The arrival
+/// of these entries shows that marks have been compared with the leader.
 const LEADER_WAIT: Duration = Duration::from_millis(1500);
 
-/// Reads the progress of a directory and adds this start.
+/// Reads the stored progress of a directory, and adds the current start with a random ID.
 pub(super) fn load(database: &Database, directory: u64) -> io::Result<Progress> {
     let decode = |bytes: &[u8]| Ok(pb::ProgressRecord::decode(bytes)?);
     let record = database.value(Key::Progress, decode)?.unwrap_or_default();
@@ -33,7 +36,7 @@ pub(super) fn load(database: &Database, directory: u64) -> io::Result<Progress> 
     Ok(Progress::begin(directory, record, id))
 }
 
-/// Counts up from the registration on. Ends with the server.
+/// Increases and stores this server's counter periodically, from its registration until it stops.
 pub(super) async fn count(core: Arc<Core>) {
     let _ = core.registered.subscribe().wait_for(|it| *it).await.map(drop);
     let mut stored_at = abide_clock::now();
@@ -55,7 +58,8 @@ impl Core {
         self.progress.borrow().marks(node, memory)
     }
 
-    /// Handles the marks of another server. Those of earlier versions are empty.
+    /// Compares the marks of `peer` with this directory, and returns the result for the reply. Fails this server if
+    /// `peer` reports that it has diverged. Earlier versions of the program send empty marks.
     pub(super) fn compare_marks(&self, peer: u32, marks: &pb::Marks) -> Memory {
         if marks.memory() == Memory::Diverged {
             self.fail(ServerFailure::Diverged { node: NodeId(peer) });
@@ -65,13 +69,15 @@ impl Core {
         memory
     }
 
-    /// Whether raft may exchange messages with a server.
+    /// Whether Raft may exchange messages with `peer`. It may not after this server has failed, or while its directory
+    /// may be outdated.
     pub(super) fn admits(&self, peer: u64) -> bool {
         let peer = u32::try_from(peer).unwrap_or(0);
         self.failure().borrow().is_none() && self.progress.borrow().admits(peer)
     }
 
-    /// Waits until the other servers had time to say that this directory is outdated. Never returns if it is.
+    /// Waits until the other servers have had a chance to report that this directory is outdated. Returns an error if
+    /// the node was removed. Never returns if the directory is outdated or the server has failed for another reason.
     pub(crate) async fn wait_until_checked(&self) -> Result<(), JoinError> {
         let mut progress = self.progress.subscribe();
         let _ = progress.wait_for(Progress::may_register).await.map(drop);
@@ -83,7 +89,9 @@ impl Core {
         }
     }
 
-    /// Records that the node serves after its registration in this `version`. Never returns if it must not.
+    /// Records durably that the node begins to serve, and starts the agreement on the time. `version` is the version of
+    /// the metadata that contains its registration. Never returns if the directory is outdated or the server has
+    /// failed.
     pub(crate) async fn begin_to_serve(&self, version: u64) -> Result<(), JoinError> {
         if self.progress.borrow().is_in_doubt() {
             let mut applied = self.shared.applied();
@@ -102,7 +110,8 @@ impl Core {
         Ok(stored.map_err(|error| self.database.start_error(&error))?)
     }
 
-    /// Fails the server if another one knows a later state of it, as soon as the others can continue without it.
+    /// Fails this server if its directory is outdated and the other servers have a majority without it. In that case,
+    /// the call never returns.
     pub(super) async fn end_if_outdated(&self) {
         let Some(witness) = self.progress.borrow().outdated_by().map(NodeId) else {
             return;

@@ -20,8 +20,8 @@ use super::types::to_node;
 use crate::documents::{NodeState, Nodes, PartitionTable};
 use crate::voters::VoterSelection;
 
-/// Maximum number of missing log entries with which a learner can become a voter without delaying
-/// the others.
+/// The maximum number of log entries that a learner may lack when it becomes a voter. A voter that is further behind
+/// could delay commits.
 const LAG_MAX: u64 = 64;
 /// Delay before a failed change is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -138,7 +138,8 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
     }
 }
 
-/// Removes a server from raft, so that it returns as a new learner. Returns false if that has to be repeated.
+/// Removes a server from Raft's membership, so that it is added again as a new learner. Returns `false` if the removal
+/// did not complete and must be retried.
 pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
     let Some(raft) = core.raft() else {
         return false;
@@ -168,7 +169,8 @@ fn members(core: &Core, raft: &Raft) -> Members {
     Members {
         leader: server.id,
         voter_sets: membership.get_joint_config().clone(),
-        // The log grows slowly, so a dead learner can have nearly all entries for a long time.
+        // A learner must also answer. The log grows slowly, so a dead learner can have nearly all entries for a long
+        // time.
         caught_up: learners
             .intersection(&answering)
             .filter(|node| matched(node).is_some_and(|matched| matched + LAG_MAX >= last))
@@ -180,7 +182,8 @@ fn members(core: &Core, raft: &Raft) -> Members {
     }
 }
 
-/// Parses the partition table only during a drain, because it is large and changes often.
+/// Returns the draining nodes that still are voters of a partition. The partition table is parsed only during a drain,
+/// because it is large and changes often.
 fn draining_with_replicas(core: &Core) -> BTreeSet<u64> {
     let nodes = core.nodes();
     let draining = nodes.members().filter(|(_, it)| it.state == NodeState::Draining);
@@ -192,7 +195,8 @@ fn draining_with_replicas(core: &Core) -> BTreeSet<u64> {
     draining.into_iter().map(|node| node.0.into()).collect()
 }
 
-/// The leader, and the servers that have acknowledged a message whose time of sending `is_recent`.
+/// Returns this leader and the servers that have acknowledged a recent message. `is_recent` is called with the time at
+/// which the last acknowledged message was sent.
 fn answering(raft: &Raft, is_recent: impl Fn(Instant) -> bool) -> BTreeSet<u64> {
     let own = raft.server_metrics().borrow_watched().id;
     let heard = raft.data_metrics().borrow_watched().heartbeat.clone();
@@ -204,8 +208,9 @@ fn answering(raft: &Raft, is_recent: impl Fn(Instant) -> bool) -> BTreeSet<u64> 
     others.chain([own]).collect()
 }
 
-/// Waits until a majority of `voters` has answered a new heartbeat. A server that failed a moment ago still counts in
-/// [`Members::answering`].
+/// Waits until a majority of `voters` has acknowledged a message that was sent after this call began. Returns `false`
+/// if that takes longer than an election timeout. [`Members::answering`] is not enough, because it still includes a
+/// server that failed a moment ago.
 async fn confirm_majority(core: &Core, raft: &Raft, voters: &BTreeSet<u64>) -> bool {
     let (since, mut data) = (abide_clock::now(), raft.data_metrics());
     let confirmed = async {

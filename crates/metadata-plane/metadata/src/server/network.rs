@@ -35,8 +35,8 @@ pub(crate) struct Network {
     pub(crate) addresses: Arc<AddressBook>,
     pub(crate) channels: Arc<Channels>,
     pub(crate) fingerprint: u64,
-    /// Timeout of an append with entries. Raft's own timeout is the heartbeat interval, which may
-    /// be too short for a disk sync. Repeating the append would not help.
+    /// The minimum timeout of an append that carries entries. Openraft's own timeout is its heartbeat interval, which
+    /// may be too short for a disk sync. Repeating the append would not make the sync faster.
     pub(crate) append_timeout: Duration,
 }
 
@@ -66,7 +66,8 @@ impl PeerClient {
             .ok_or_else(|| unreachable_peer(format!("the address of {} is unknown", self.target)))
     }
 
-    /// Calls the server. Drops the connection after an error, unless the server itself returned it.
+    /// Calls the peer, unless this server's directory may be outdated. Drops the connection after an error, unless the
+    /// call was only cancelled or timed out.
     async fn call<Q, R, F, Fut>(&self, message: Q, timeout: Duration, call: F) -> Result<R, RpcError>
     where
         F: FnOnce(pb::raft_client::RaftClient<crate::connector::Channel>, tonic::Request<Q>) -> Fut,

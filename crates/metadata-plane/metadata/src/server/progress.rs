@@ -1,7 +1,12 @@
-//! Notices that a data directory has gone back in time, for example because a snapshot of its volume was restored.
+//! Detects that a data directory has gone back in time, for example because a snapshot of its volume was restored.
 //!
-//! Such a node has forgotten votes and records that it has acknowledged, and nothing in the directory shows it.
-//! Therefore each server counts up on its disk, and the others remember the last *mark* that they have seen. Start at
+//! Such a node has forgotten votes and records that it has acknowledged, and nothing in the directory shows this. Each
+//! server therefore keeps a counter on its disk, which it increases once a second. The counter and the random ID of the
+//! current start form a *mark*. The servers exchange their marks, and each remembers the last one that it has seen of
+//! every other.
+//!
+//! For example, N2 has seen N1 at count 500, but N1 restarts from a copy in which that start ends at count 300. N1 is
+//! then *outdated* and must not serve. If it has already served again when it learns this, it has *diverged*. Start at
 //! [`Progress::compare`].
 
 use std::collections::BTreeSet;
@@ -16,14 +21,16 @@ const STARTS_MAX: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Progress {
     directory: u64,
-    /// Its last start is the current one.
+    /// The record that is stored on disk. Its last start is the current one.
     record: pb::ProgressRecord,
-    /// The last count of the current start that is on the disk. Others must not learn a higher one.
+    /// The highest count of the current start that is on disk. Other servers must not learn a higher one, or a crash
+    /// would look like a restored copy.
     durable: u64,
+    /// Whether the node has begun to serve in the current start.
     has_joined: bool,
     /// The servers whose marks this process has seen.
     compared: BTreeSet<u32>,
-    /// Whether all servers had time to answer.
+    /// Whether a round of announcements has ended, so that all other servers had a chance to answer.
     has_asked_all: bool,
     /// A server that knows a later state of this directory.
     outdated_by: Option<u32>,
@@ -46,7 +53,8 @@ impl Progress {
         }
     }
 
-    /// Counts up. Write the result to the disk, and then call [`Self::stored`].
+    /// Increases the counter, and returns the record to store. Call [`Self::stored`] when the record is on disk. The
+    /// time `at_ms` is also kept as the time of the last run if the clock `is_trusted`.
     pub(crate) fn advance(&mut self, at_ms: u64, is_trusted: bool) -> pb::ProgressRecord {
         assert!(self.has_joined, "only starts that have served are stored");
         let start = self.record.starts.last_mut();
@@ -62,7 +70,7 @@ impl Progress {
         self.durable = record.starts.last().map_or(0, |start| start.count);
     }
 
-    /// From now on, the node serves. Returns false if it must not.
+    /// Records that the node begins to serve. Returns `false` if it must not, because the directory is outdated.
     pub(crate) fn join(&mut self) -> bool {
         self.has_joined = self.outdated_by.is_none();
         self.has_joined
@@ -72,17 +80,20 @@ impl Progress {
         self.has_asked_all = true;
     }
 
-    /// Whether the directory can have forgotten something and has not been checked.
+    /// Whether the directory is outdated or may be. A directory that has served in an earlier start is in doubt until
+    /// the node serves again.
     pub(crate) fn is_in_doubt(&self) -> bool {
         self.outdated_by.is_some() || !self.has_joined && 1 < self.record.starts.len()
     }
 
-    /// Whether the node may ask to be registered.
+    /// Whether the node may ask to be registered. A directory in doubt must first have asked all servers, and none of
+    /// them may have seen a later state.
     pub(crate) fn may_register(&self) -> bool {
         !self.is_in_doubt() || self.has_asked_all && self.outdated_by.is_none()
     }
 
-    /// Whether raft may exchange messages with `peer`.
+    /// Whether Raft may exchange messages with `peer`. While the directory is in doubt, the node must be allowed to
+    /// register, and must have compared marks with that peer.
     pub(crate) fn admits(&self, peer: u32) -> bool {
         !self.is_in_doubt() || self.may_register() && self.compared.contains(&peer)
     }
@@ -91,7 +102,7 @@ impl Progress {
         self.outdated_by
     }
 
-    /// The servers that know a state which this directory has forgotten before it served again.
+    /// Returns the servers that have seen a state which this directory had forgotten by the time that it served again.
     pub(crate) fn diverged_from(&self) -> &[u32] {
         &self.record.diverged_from
     }
@@ -100,7 +111,8 @@ impl Progress {
         self.record.last_run_ms
     }
 
-    /// The marks for a message of `node`. In an answer, `memory` is the result of [`Self::compare`].
+    /// Returns the marks to send to another server: this directory's own, and those seen of others. `node` is this
+    /// server's ID. In a reply, `memory` is the result of [`Self::compare`].
     pub(crate) fn marks(&self, node: u32, memory: Memory) -> pb::Marks {
         let start = self.record.starts.last().filter(|_| self.durable > 0);
         pb::Marks {
@@ -116,7 +128,10 @@ impl Progress {
         }
     }
 
-    /// Checks what `peer` knows about this directory, and remembers its mark.
+    /// Remembers the mark of `peer`, and checks the mark that `peer` has seen of this directory.
+    ///
+    /// Returns `Complete` if the directory has reached that mark, or if `peer` has seen none. Otherwise returns
+    /// `Diverged` if the node has served since it went back in time, and `Outdated` if it has not.
     pub(crate) fn compare(&mut self, peer: u32, marks: &pb::Marks) -> Memory {
         self.compared.insert(peer);
         if let Some(mark) = marks.own.filter(|mark| mark.node == peer) {
@@ -133,7 +148,11 @@ impl Progress {
         memory
     }
 
-    /// The mark of another start replaces the known one only if its directory has confirmed that it knows that.
+    /// Stores the mark of another server. Within one start, the higher count wins.
+    ///
+    /// A mark from another start of the same directory could come from a restored copy, and must not erase the
+    /// evidence. It is accepted only if `is_confirmed`, which means that the server has confirmed that it reached the
+    /// mark known so far.
     fn remember(&mut self, mark: pb::Mark, is_confirmed: bool) {
         match self.record.seen.iter_mut().find(|it| it.node == mark.node) {
             None => self.record.seen.push(mark),
@@ -147,6 +166,8 @@ impl Progress {
         }
     }
 
+    /// Checks whether this directory has reached `mark`, which another server has seen of it. A mark from before the
+    /// oldest remembered start counts as reached.
     fn memory_of(&self, mark: &pb::Mark) -> Memory {
         let starts = &self.record.starts;
         let former = &starts[..starts.len() - 1];
@@ -155,7 +176,8 @@ impl Progress {
             Some(at) if mark.count <= starts[at].count => return Memory::Complete,
             Some(at) => at + 1 < former.len(),
             None if starts.len() == STARTS_MAX && is_later(&starts[0]) => return Memory::Complete,
-            // The copy is from an earlier start than the mark.
+            // The directory does not know the start of the mark, so it was copied before that start. It has served
+            // since if its last stored start is later than the mark.
             None => former.last().is_some_and(is_later),
         };
         if has_served_since || self.has_joined { Memory::Diverged } else { Memory::Outdated }

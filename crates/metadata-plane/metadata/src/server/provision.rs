@@ -26,12 +26,12 @@ const FIRST_LOG_AFTER: Duration = Duration::from_secs(2);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Core {
-    /// Creates a cluster as soon as all configured addresses have answered that they have none. Also returns if one of
-    /// them has a cluster, which the caller then joins.
+    /// Creates a cluster as soon as all configured addresses have answered that they have none. Also returns `Ok` if
+    /// one of them has a cluster, which the caller then joins.
     ///
-    /// A script may start the other nodes only after the first one is ready. After `auto_provision_timeout`, the server
-    /// therefore creates the cluster without the silent nodes. If they had one, both clusters report that when they
-    /// meet.
+    /// The wait must end, because a script may start the other nodes only after the first one is ready. After
+    /// `auto_provision_timeout`, the server therefore creates the cluster without the silent nodes. If those nodes had
+    /// a cluster, both clusters report the conflict when they meet.
     pub(crate) async fn provision_automatically(
         self: &Arc<Self>,
         settings: ProvisionSettings,
@@ -47,7 +47,7 @@ impl Core {
                 Ok(_) | Err(ProvisionError::AlreadyProvisioned { .. }) => return Ok(()),
                 Err(ProvisionError::Start(error)) => return Err(error.into()),
                 Err(ProvisionError::Invalid(detail)) => return Err(JoinError::Invalid(detail)),
-                // The join completes a provisioning that has started.
+                // The caller's join completes a provisioning that has already started.
                 Err(error @ ProvisionError::Unavailable { .. }) => {
                     tracing::warn!(%error, "provisioning is not complete; retrying");
                     return Ok(());
@@ -78,8 +78,10 @@ impl Core {
     }
 
     /// Creates a cluster with this server as its first member, if all configured addresses answer that they have none.
-    /// A restore, which brings `documents`, ignores addresses that do not answer, because it follows the loss of
-    /// machines.
+    /// Returns the fingerprint.
+    ///
+    /// `documents` is empty, except for the restore of a backup. A restore ignores addresses that do not answer,
+    /// because it usually follows the loss of machines.
     pub(crate) async fn provision(
         self: &Arc<Self>,
         settings: ProvisionSettings,
@@ -151,7 +153,7 @@ impl Core {
             let mut metrics = raft.server_metrics();
             loop {
                 match self.propose(txn.clone()).await {
-                    // A conflict means that it was already completed.
+                    // A conflict means that the first documents exist, so an earlier attempt has committed them.
                     Proposed::Committed(_) | Proposed::Conflict(_) => return Ok(()),
                     Proposed::Undecided => {}
                     Proposed::NotLeader(_) => {
@@ -181,7 +183,8 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
     let small = |number: u32| u8::try_from(number).unwrap_or(u8::MAX);
     let partitions = u16::try_from(spec.partitions).unwrap_or(u16::MAX);
     let has_many_keys = service_keys(partitions, &spec.documents) == ServiceKeys::Many;
-    // Older programs would derive other ids. This version keeps them out.
+    // Older programs do not know the larger set of service keys, and would derive different invocation IDs. Starting at
+    // this version of the state machine keeps them from joining.
     let state_machine = Feature::Spread.version().filter(|_| has_many_keys);
     let cluster = ClusterDocument {
         version: 0,
@@ -224,7 +227,8 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
     spec.documents.iter().fold(first, |txn, document| txn.put(&document.key, document.value.clone()))
 }
 
-/// The partition keys of plain services. A restore, which brings `documents`, keeps those of its backup.
+/// Selects the set of partition keys for plain services. A restore, which passes the `documents` of its backup, keeps
+/// the set that the backup used.
 fn service_keys(partitions: u16, documents: &[pb::FirstDocument]) -> ServiceKeys {
     if documents.is_empty() {
         ServiceKeys::of_new_cluster(partitions)

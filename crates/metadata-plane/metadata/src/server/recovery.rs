@@ -42,9 +42,9 @@ use crate::identify::{identify_at, was_recovered_without};
 use crate::options::{MetadataOptions, NodeDescription};
 use crate::transport::{Channels, host_and_port};
 
-/// How long a start waits for other servers to report a recovered cluster. Stopped servers refuse
-/// the connection immediately, so this applies to servers that are slow or are starting as well.
-/// [`super::announce`] detects later reports.
+/// How long a starting server waits for other servers to report that the cluster was recovered without it. A stopped
+/// server refuses the connection at once, so only slow or starting servers cause this wait. [`super::announce`] handles
+/// reports that arrive later.
 const SUPERSEDED_CHECK_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// A position in raft's log: term and node of the leader, and the index. Positions are ordered.
@@ -69,7 +69,8 @@ impl LogPosition {
     }
 }
 
-/// The state in the directory of one server. Available without a majority.
+/// A description of the metadata in one server's directory, from which an operator selects the server to recover from.
+/// It is available without a majority.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holdings {
     /// Name of the node.
@@ -80,7 +81,7 @@ pub struct Holdings {
     pub fingerprint: u64,
     /// Former fingerprints of the cluster, from earlier recoveries.
     pub former: Vec<u64>,
-    /// The term of its last vote.
+    /// The term of the server's last vote.
     pub term: u64,
     /// The last log entry.
     pub last: LogPosition,
@@ -94,7 +95,7 @@ pub struct Holdings {
     pub quorum: usize,
     /// One set of voters, or two during a membership change. An election needs a majority of each.
     pub voter_sets: Vec<Vec<NodeId>>,
-    /// The keys and versions of its documents.
+    /// The key and the version of each document that the server has applied.
     pub documents: Vec<(String, u64)>,
     /// The known addresses of the other servers.
     pub servers: Vec<(NodeId, String)>,
@@ -161,7 +162,8 @@ pub(crate) async fn order(core: &Core, last: LogPosition) -> Result<u64, Recover
     Ok(fingerprint)
 }
 
-/// Executes the recorded order in one write. Returns the new identity of the directory.
+/// Executes the recorded order in one write, and returns the new identity of the directory. If a majority has committed
+/// further entries since the order, the order is dropped instead.
 pub(crate) async fn execute_order(
     database: &Database,
     log: &LogStore,
@@ -224,9 +226,11 @@ pub(crate) async fn execute_order(
     Ok(identity)
 }
 
-/// Whether a majority has committed an entry after the `confirmed` one. Its decisions remain valid.
+/// Whether a majority has committed an entry after the one that the operator has `confirmed`. The decisions of that
+/// majority remain valid, so the recovery must not take place.
 ///
-/// A longer log proves nothing: a leader appends entries until it notices that its followers are lost.
+/// Only committed entries count. A longer log proves nothing, because a leader appends entries until it notices that
+/// its followers are lost.
 fn majority_has_returned(log: &LogStore, applied: Option<LogId>, confirmed: LogPosition) -> io::Result<bool> {
     let committed = log.committed()?.max(applied).map(LogPosition::of);
     // A later leader can replace the confirmed entry and commit at a lower index.
@@ -287,12 +291,11 @@ fn changed_documents(state: &State, survivor: u32, fingerprint: u64) -> Result<p
     })
 }
 
-/// Moves all partitions to a new range of epochs, also those that this state has not placed.
+/// Moves all partitions to a new range of epochs, including those that have no entry in `table` yet.
 ///
-/// The lost servers may have granted epochs that this state does not contain, and log servers may
-/// have promised them. If such an epoch were granted again, a log server could not distinguish its
-/// leader from the former one. The distance to the new range depends on the new fingerprint, so that
-/// two recoveries from the same state do not use the same epochs.
+/// The lost servers may have granted epochs that this server does not know, and log servers may have accepted them. If
+/// such an epoch were granted again, a log server could not distinguish its leader from the former one. The distance to
+/// the new range depends on the new fingerprint, so that two recoveries from the same state use different epochs.
 fn with_new_epochs(
     mut table: serde_json::Value,
     partitions: u64,
@@ -311,11 +314,11 @@ fn with_new_epochs(
     Ok(table)
 }
 
-/// Renames the directory if another server reports that the cluster was recovered without this one.
-/// The directory must then be opened again and is empty.
+/// Closes and renames the directory if another server reports that the cluster was recovered without this one. Returns
+/// `true` in that case, and the caller must open a new, empty directory.
 ///
-/// This happens before raft starts, because two replaced servers that return together could elect
-/// each other.
+/// The check precedes the start of Raft, because two replaced servers that return together could elect a leader of
+/// their own.
 pub(crate) async fn rename_if_superseded(
     database: &Database,
     fingerprint: u64,

@@ -1,7 +1,8 @@
-//! Keeps a server with a new directory from starting elections while it replays the log.
+//! Keeps a server with a new directory from starting elections while it receives the old part of the Raft log.
 //!
-//! If it has replaced an outdated directory, old entries name it as a voter, and the first ones as the only voter. It
-//! would elect itself and overwrite the history of the cluster. Start at [`Core::is_replaying`].
+//! A server that replaces an outdated directory keeps its node ID. Old entries therefore name it as a voter, and the
+//! first entries may name it as the only voter. If it acted on them, it would elect itself and overwrite the history of
+//! the cluster. Start at [`Core::is_replaying`].
 
 use openraft::async_runtime::WatchReceiver;
 
@@ -17,8 +18,8 @@ impl Core {
         stored.map_err(|error| self.database.start_error(&error))
     }
 
-    /// The index of this directory's first registration. 0 if it has created the cluster, or a recovery has replaced
-    /// the log.
+    /// Returns the log index of this directory's first registration. Returns 0 if the directory created the cluster, or
+    /// if a recovery has replaced the log since.
     fn first_index(&self) -> Result<u64, StartError> {
         let value = self.database.value(Key::Joined, |bytes| Ok(bytes.to_vec()));
         let value = value.map_err(|error| self.database.start_error(&error))?;
@@ -29,7 +30,8 @@ impl Core {
         Ok(index.map_or(0, u64::from_be_bytes))
     }
 
-    /// Whether the log ends before this directory has joined. No membership until then applies to it.
+    /// Whether the log still ends before the first registration of this directory. The memberships in that part of the
+    /// log do not apply to this directory. Also returns `true` if the index cannot be read.
     pub(super) fn is_replaying(&self, raft: &Raft) -> bool {
         let last = raft.metrics().borrow_watched().last_log_index;
         !self.first_index().is_ok_and(|first| first <= last.unwrap_or(0))

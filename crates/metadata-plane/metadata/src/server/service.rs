@@ -30,7 +30,8 @@ use crate::options::ProvisionSettings;
 use crate::transport::{Fingerprint, check_fingerprint, check_target};
 use crate::view::Change;
 
-/// Number of queued changes per watcher. Later changes are combined.
+/// The number of changes that can wait in the queue of one watcher. While the queue is full, further changes are
+/// combined into one.
 const WATCH_QUEUE: usize = 2;
 
 /// How often a watcher receives a message if nothing changes.
@@ -93,8 +94,8 @@ impl Service {
         }
     }
 
-    /// Fails the server if a leader has written other entries where this server has applied some. A majority has
-    /// forgotten these then.
+    /// Fails this server if a later leader has different entries at positions that this server has already applied.
+    /// That can happen only if a majority has forgotten committed entries.
     fn check_history(&self, raft: &Raft, append: &AppendEntriesRequest<RaftTypes>) -> Result<(), Status> {
         let Some(applied) = self.core.shared.read(|state| state.applied) else {
             return Ok(());
@@ -239,7 +240,7 @@ impl pb::metadata_server::Metadata for Service {
             // The caller's address affects where raft sends messages, so only members may set it.
             self.check(&request, Fingerprint::Required)?;
             core.addresses.learn(NodeId(from.node), Generation(from.generation), &from.address);
-            // A configured address can be another name of the caller.
+            // The caller can be this server itself, if a configured address is another name for it.
             if core.node() != Some(NodeId(from.node)) {
                 let theirs = request.get_ref().marks.clone().unwrap_or_default();
                 marks = Some(core.marks(core.compare_marks(from.node, &theirs)));
@@ -248,8 +249,8 @@ impl pb::metadata_server::Metadata for Service {
         if let Some(expected) = &request.get_ref().expected {
             core.note_expectation(request.get_ref().member, expected);
         }
-        // A founder stores its fingerprint before it lowers the flag. In this order, the caller sees at least one of
-        // them.
+        // A server that creates a cluster stores its fingerprint before it lowers its flag. Reading the flag first
+        // therefore guarantees that the caller sees the flag, the fingerprint, or both.
         let is_founding = core.is_founding.load(Ordering::SeqCst);
         let identity = core.identity();
         Ok(Response::new(pb::IdentifyReply {
@@ -283,7 +284,7 @@ impl pb::metadata_server::Metadata for Service {
         let outcome = match settings {
             Err(detail) => Outcome::Invalid(detail),
             Ok(settings) => {
-                // In a separate task, so that a cancelled request does not interrupt it.
+                // Provision in a separate task, so that a cancelled request does not interrupt the work.
                 let core = Arc::clone(&self.core);
                 let provisioned = tokio::spawn(async move { core.provision(settings, documents).await });
                 match provisioned.await.map_err(stopped)? {

@@ -1,8 +1,8 @@
-//! Measures how often the process of a server stalls, and derives how much longer it should wait for other servers.
+//! Measures how often this process stalls, and derives its *patience*: the extra time that it waits for other servers.
 //!
 //! On overloaded machines, each server misses its timeouts again and again. Replacing the leader does not help then,
-//! because its successor stalls as well, and each election stops all writes. A server that stalls itself is therefore
-//! patient with the others. A healthy one is not, so it replaces a failed leader as fast as ever. Start at
+//! because its successor stalls as well, and each election stops all writes. A server that stalls therefore waits
+//! longer for the others. A healthy server adds nothing, so it replaces a failed leader without delay. Start at
 //! [`Stalls::patience`].
 
 use std::collections::VecDeque;
@@ -14,9 +14,11 @@ use abide_clock::Instant;
 const STALL_MIN: Duration = Duration::from_millis(200);
 /// How long a stall is remembered.
 const MEMORY: Duration = Duration::from_secs(30);
-/// A single stall, such as a suspended machine, does not show an overload.
+/// The number of recent stalls from which a server is patient. A single stall, such as that of a suspended machine,
+/// does not show an overload.
 const STALLS_MIN: usize = 2;
-/// Other servers can stall for longer than this one, and an exchange with them can meet several stalls.
+/// The patience as a multiple of the length of a stall. Other servers can stall for longer than this one, and one
+/// exchange of messages can meet several stalls.
 const PATIENCE_PER_STALL: u32 = 4;
 const PATIENCE_MAX: Duration = Duration::from_secs(10);
 
@@ -33,7 +35,9 @@ impl Stalls {
         }
     }
 
-    /// The time to add to each timeout that ends in an election. Zero unless this process has stalled repeatedly.
+    /// Returns the time to add to each timeout that leads to an election. It is four times the second longest recent
+    /// stall, up to [`PATIENCE_MAX`], and zero with fewer than two stalls. For example, stalls of 300 and 900 ms give
+    /// 1.2 seconds.
     pub(super) fn patience(&self) -> Duration {
         let mut lengths: Vec<Duration> = self.0.iter().map(|(_, length)| *length).collect();
         lengths.sort_unstable();

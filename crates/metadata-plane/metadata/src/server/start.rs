@@ -163,7 +163,7 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
     let config = Config {
         cluster_name: cluster_name.to_owned(),
         heartbeat_interval: millis(heartbeats::reply_timeout(options)),
-        // An append that was acknowledged recently replaces a heartbeat.
+        // Skip a heartbeat if the follower has recently acknowledged an append.
         heartbeat_min_interval: Some(millis(options.heartbeat_interval) / 2),
         election_timeout_min: millis(options.election_timeout_min),
         election_timeout_max: millis(options.election_timeout_max),
@@ -173,15 +173,17 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
         replication_lag_threshold: options.snapshot_every.saturating_add(options.entries_kept),
         // Send entries to followers while the leader's own disk is still writing them.
         broadcast_submitted_on_append: Some(true),
-        // Therefore a power failure can take entries from the leader that the followers have committed.
-        // It must not write others in their place, so each start of a leader needs a new term.
+        // Because entries are sent early, a power failure can erase entries on the leader that its followers have
+        // committed. The leader must not write different entries in their place, so it needs a new term after each
+        // restart.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
-        // `heartbeats` enables elections.
+        // `heartbeats::keep` enables elections once the server may start them.
         enable_elect: false,
         // `heartbeats` pauses the heartbeats of a leader that has lost its majority.
         quorum_loss_probe_interval: None,
-        // A copy of a directory that is too recent to be recognized catches up.
+        // A restored copy of a directory can be too recent for the marks to detect. Let such a follower catch up,
+        // although its log has become shorter.
         allow_log_reversion: Some(true),
         backoff: format!(
             "{}ms ...{}ms",

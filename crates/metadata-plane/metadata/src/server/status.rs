@@ -49,17 +49,19 @@ pub struct ServerStatus {
     pub changing: bool,
 }
 
-/// What a server has found wrong with its own data and with its configured addresses.
+/// The signs that a server's directory has gone back in time, or that its configured addresses lead to another cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflicts {
-    /// A node that knows a later state of its directory. It waits until the others can continue without it.
+    /// A node that has seen a later state of this server's directory. If set, this server waits until the others can
+    /// continue without it.
     pub outdated_by: Option<NodeId>,
-    /// The nodes that know a state which it has forgotten before it served again.
+    /// The nodes that have seen a state which this server had forgotten by the time that it served again.
     pub diverged_from: Vec<NodeId>,
-    /// The addresses of servers of another cluster. They are among the configured addresses, or expect this node in
-    /// their cluster.
+    /// The addresses of servers that belong to another cluster. Each is among the configured addresses, or expects this
+    /// node to be a member of its cluster.
     pub foreign_addresses: Vec<String>,
-    /// Whether these servers are more than its own cluster has. Its own cluster was then probably created by mistake.
+    /// Whether there are more foreign servers than servers in this server's own cluster. If so, its own cluster was
+    /// probably created by mistake.
     pub is_outnumbered: bool,
 }
 

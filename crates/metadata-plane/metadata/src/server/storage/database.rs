@@ -38,7 +38,7 @@ impl Database {
                 return Err(corrupt("it contains data without a format version".into()));
             }
             None => {
-                // A new server may have joined a cluster of an earlier version.
+                // A new server may join a cluster that runs an earlier version, so it begins with the old format.
                 let format = Format::Protobuf;
                 let mut batch = WriteBatch::default();
                 batch.put(Key::Format.bytes(), format.name());

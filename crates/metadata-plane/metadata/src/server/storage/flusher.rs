@@ -16,7 +16,7 @@ pub(crate) struct Flusher {
 }
 
 impl Flusher {
-    /// If there is a `directory`, it is synced after the log each time.
+    /// Starts the thread. If `directory` is given, the thread syncs it after each sync of the write-ahead log.
     pub(crate) fn start(db: Arc<DB>, directory: Option<File>) -> io::Result<Self> {
         let (queue, waiting) = mpsc::channel();
         let thread = abide_supervisor::spawn_thread("metadata-sync", move || run(&db, directory.as_ref(), &waiting))?;

@@ -171,7 +171,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         for entry in entries {
             batch.put(Key::Entry(entry.log_id.index).bytes(), format.entry(&entry)?);
         }
-        // The entries are readable from here on. The other thread only syncs them.
+        // The entries are readable as soon as `write` returns. The sync thread only makes them durable.
         self.database.write(batch)?;
         self.database.flush(Box::new(move |result| callback.io_completed(result)));
         Ok(())

@@ -1,11 +1,11 @@
-//! Disk storage of a metadata server: raft's log and vote, the documents, and the identity of the
-//! directory.
+//! Disk storage of a metadata server: Raft's log and vote, the documents, and the identity of the directory.
 //!
-//! Everything is in one RocksDB database with one write-ahead log and one column family. After a
-//! crash, the recovered state is therefore always a prefix of the writes: a purge is never present
-//! without the state that allowed it. Writes are immediately readable and survive a crash of the
-//! process. To survive a crash of the machine, they wait for [`flusher`], which syncs once for all
-//! waiting writes.
+//! Everything is in one RocksDB database with one write-ahead log and one column family. After a crash, the recovered
+//! state is therefore always a prefix of the writes. For example, log entries are never missing unless the state that
+//! replaces them is present.
+//!
+//! A write is readable at once, and survives a crash of the process. It survives a crash of the machine only after
+//! [`flusher`] has synced it. One sync covers all waiting writes.
 
 mod database;
 mod flusher;

@@ -23,8 +23,8 @@ impl Disk for LocalDisk {
         options.create_if_missing(!has_data(directory));
         let db = DB::open(&options, directory).map_err(io::Error::other)?;
         let db = Arc::new(db);
-        // On macOS, only `F_FULLFSYNC` empties the cache of the drive. `File::sync_all` uses it, but not each build of
-        // RocksDB.
+        // On macOS, only `F_FULLFSYNC` flushes the cache of the drive. `File::sync_all` uses it, but some builds of
+        // RocksDB do not. The flusher therefore also syncs the directory there.
         let directory = cfg!(target_os = "macos").then(|| File::open(directory)).transpose()?;
         Ok(Arc::new(RocksDatabase { flusher: Mutex::new(Some(Flusher::start(Arc::clone(&db), directory)?)), db }))
     }
@@ -86,8 +86,8 @@ impl DiskDatabase for RocksDatabase {
 
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let write = || self.db.write(batch).map_err(io::Error::other);
-        // A busy disk can delay it for seconds. The worker may be the one that polls all sockets, so heartbeats would
-        // stop.
+        // A busy disk can block the write for seconds. This thread may be the tokio worker that polls all sockets, so
+        // heartbeats would stop unless another worker takes over.
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
             Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(write),
             _ => write(),
@@ -119,7 +119,8 @@ impl DiskDatabase for RocksDatabase {
     }
 }
 
-/// Two fifths of the memory are for write buffers, and the rest is for the cache.
+/// Returns the options of RocksDB. Two fifths of `memory_bytes` go to the write buffers, and the rest to the block
+/// cache.
 fn options(memory_bytes: usize) -> Options {
     let write_buffer_bytes = memory_bytes / 5;
     let mut table = BlockBasedOptions::default();

@@ -19,7 +19,7 @@ pub(crate) const RECENT_MAX: usize = 1024;
 /// Number of deletions that are kept. Watchers that are further behind receive the complete state.
 const DELETED_MAX: usize = 1024;
 
-/// The result of all applied entries, and a pure function of them.
+/// The state that results from all applied log entries. It is a pure function of these entries.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct State {
     pub(crate) documents: BTreeMap<String, Versioned>,
@@ -29,9 +29,10 @@ pub(crate) struct State {
     pub(crate) last_delete: u64,
     recent: VecDeque<(u64, Bytes)>,
     recent_by_id: HashMap<Bytes, u64>,
-    /// Deletions after `deleted_floor`, by key.
+    /// The version at which each key was deleted, for the deletions after `deleted_floor`.
     deleted: BTreeMap<String, u64>,
-    /// Deletions up to this version are not in `deleted`.
+    /// Deletions up to this version are not in `deleted`. A watcher at an earlier version therefore receives the
+    /// complete state.
     deleted_floor: u64,
 }
 
@@ -182,7 +183,7 @@ impl SharedState {
         Self { state: RwLock::new(state), applied }
     }
 
-    /// Reads the state. Must be short, because it holds a lock.
+    /// Calls `look` with the state. The function must return quickly, because it runs under a lock.
     pub(crate) fn read<R>(&self, look: impl FnOnce(&State) -> R) -> R {
         look(&self.state.read())
     }

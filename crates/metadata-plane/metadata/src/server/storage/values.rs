@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use crate::server::codec::Malformed;
 use crate::server::types::{Entry, LogId, Snapshot, SnapshotMeta, Vote};
 
-/// The version byte of values in bincode. A protobuf message begins with the number and type of a
-/// field, which are at least 8.
+/// The first byte of values in bincode. No protobuf message begins with it, because the first byte of a message encodes
+/// a field number and a type, and is at least 8.
 const VERSION: u8 = 2;
 
 /// How new values are written.
@@ -76,8 +76,8 @@ impl Format {
         }
     }
 
-    /// The progress of the state machine, followed by the version of the last deletion (8 bytes,
-    /// big-endian).
+    /// Encodes the last applied entry and the membership, and the version of the last deletion. In bincode, that
+    /// version follows as 8 big-endian bytes.
     pub(crate) fn applied(self, applied: &SnapshotMeta, last_delete: u64) -> io::Result<Vec<u8>> {
         match self {
             Self::Protobuf => Ok(legacy::applied(applied, last_delete)),
@@ -89,7 +89,7 @@ impl Format {
         }
     }
 
-    /// The metadata of a snapshot, followed by its image.
+    /// Encodes the metadata of a snapshot, followed by its image.
     pub(crate) fn snapshot(self, snapshot: &Snapshot) -> io::Result<Vec<u8>> {
         match self {
             Self::Protobuf => Ok(legacy::snapshot(snapshot)),
