@@ -1,7 +1,7 @@
 //! Keeps large values in blob files, so that compactions copy only their keys.
 //!
-//! RocksDB's collection of garbage copies old blobs in each compaction, however few are garbage. It is therefore
-//! switched on only while half of them are. Start at [`Blobs::adjust`].
+//! RocksDB's garbage collection copies old blobs in each compaction, even if few of them are garbage. It is therefore
+//! enabled only while garbage takes more than half of the blob files. Start at [`Blobs::adjust`].
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use rocksdb::AsColumnFamilyRef;
 
 use crate::engine::Db;
 
-/// The options of a column family that change while it is open.
+/// The two blob options of a column family that change while it is open, as they were last set.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Blobs {
     writes: bool,
@@ -17,7 +17,8 @@ pub(crate) struct Blobs {
 }
 
 impl Blobs {
-    /// Changes the options before a write. `wants_blobs` is set if it has large values that may be separated.
+    /// Enables blob files and switches their garbage collection as needed. Call it before each write. `wants_blobs`
+    /// means that the write has large values and that blob files are allowed.
     pub(crate) fn adjust(&mut self, db: &Db, family: &impl AsColumnFamilyRef, wants_blobs: bool) {
         let property = |name| db.property_int_value_cf(family, name).ok().flatten();
         let all = property("rocksdb.live-blob-file-size").unwrap_or(0);
@@ -30,7 +31,7 @@ impl Blobs {
         let options = [("enable_blob_files", &*writes), ("enable_blob_garbage_collection", &*collects)];
         match db.set_options_cf(family, &options) {
             Ok(()) => *self = wanted,
-            // The rows are stored either way.
+            // The write succeeds with the old options as well.
             Err(error) => tracing::warn!(%error, "cannot change the options for large values"),
         }
     }

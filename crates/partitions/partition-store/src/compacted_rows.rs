@@ -1,7 +1,7 @@
-//! Counts the rows that compactions have written, which is what a long history costs.
+//! Counts the rows that compactions have written. This shows the cost of retaining many completed invocations.
 //!
-//! RocksDB has no numeric property for them. They are in its table of statistics, where compactions have the low
-//! priority and flushes the high one:
+//! RocksDB has no numeric property for this count, so it is parsed from the table of statistics. In that table, the
+//! line `Low` describes compactions and the line `High` describes flushes:
 //!
 //! ```text
 //! Priority  Files  …  KeyIn KeyDrop Rblob(GB) Wblob(GB)
@@ -25,7 +25,7 @@ impl PartitionStores {
 }
 
 fn written_rows(statistics: &str) -> Option<u64> {
-    // From the right, because the size in an earlier column is two words.
+    // Count the columns from the right, because the size in an earlier column consists of two words.
     let columns = |name| {
         let line = statistics.lines().find(|line| line.trim_start().starts_with(name))?;
         Some(line.split_whitespace().rev())

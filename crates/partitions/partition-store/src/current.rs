@@ -11,11 +11,11 @@ use crate::error::OpenError;
 
 pub(crate) const CURRENT_FILE: &str = "CURRENT";
 
-/// Writes the file again if it is missing or damaged in a directory with table files. RocksDB keeps a second manifest
-/// only for a moment, so there is usually no doubt about its content.
+/// Writes `CURRENT` again if it is missing or damaged in a directory with table files. The new file names the only
+/// manifest. There is usually just one, because RocksDB keeps a second manifest only for a moment.
 ///
 /// # Errors
-/// There is no manifest, or there are several. The directory must not be opened.
+/// `CURRENT` needs repair, but the directory has no manifest or several. The directory must not be opened.
 pub(crate) fn restore(dir: &Path) -> Result<(), OpenError> {
     let failed = |source| OpenError::Directory { dir: dir.to_owned(), source };
     let names = fs::read_dir(dir).and_then(|entries| {

@@ -8,9 +8,10 @@ use abide_types::PartitionId;
 /// The pieces of large values that were deleted since their space was last reclaimed.
 #[derive(Default)]
 pub(crate) struct DeletedPieces {
-    /// A partition without an entry may have deleted any number before the node started.
+    /// The number of deleted pieces by partition. For a partition without an entry, the number is unknown: it may have
+    /// deleted pieces before the node started.
     pub(crate) counts: BTreeMap<PartitionId, u64>,
     pub(crate) searched_at: Option<Instant>,
-    /// The number of searches since the node started.
+    /// The number of searches by [`crate::PartitionStores::reclaim_deleted`] since the node started.
     pub(crate) searches: u64,
 }

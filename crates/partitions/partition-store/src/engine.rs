@@ -8,7 +8,7 @@ use rocksdb::{
 /// The type of the database.
 pub(crate) type Db = DBWithThreadMode<MultiThreaded>;
 
-/// Values of this size are large. Rows with several journal entries are smaller.
+/// Values of at least this size go to blob files. Rows that pack several journal entries stay below this size.
 pub(crate) const BLOB_BYTES_MIN: usize = 4096;
 
 /// The share of the memory budget for overlays, in percent. RocksDB gets the rest.
@@ -18,14 +18,16 @@ const OVERLAY_PERCENT: usize = 25;
 const MEMTABLES_PERCENT: usize = 60;
 /// The share of the memory for memtables that the empty ones of all partitions may take, in percent.
 const EMPTY_MEMTABLES_PERCENT: usize = 25;
-/// The limits of an empty memtable. A third is its first block, and the rest its bloom filter.
+/// The bounds for the memory of an empty memtable. A third of that memory is its first block, and the rest is its bloom
+/// filter.
 const EMPTY_MEMTABLE_BYTES_MIN: usize = 24 << 10;
 const EMPTY_MEMTABLE_BYTES_MAX: usize = 384 << 10;
 
-/// The flushes after which their files are compacted.
+/// The number of files in level 0 that starts a compaction. Each flush adds one file.
 const LEVEL_ZERO_FILES: i32 = 16;
 
-/// The cache of open files has at most one shard for this many, because each shard rounds its share of the limit up.
+/// RocksDB's cache of open files gets one shard per this many files, and may have four in any case. Each shard rounds
+/// its share of the limit up, so many small shards would exceed the limit.
 const FILES_PER_SHARD: usize = 128;
 
 /// How many cores the stores of a node can use.
@@ -37,7 +39,8 @@ pub struct Parallelism {
     pub background_jobs: usize,
     /// The threads that share one compaction of level 0.
     pub sub_compactions: usize,
-    /// The shards of the block cache, a power of two. Higher: readers contend less. Lower: they fill more evenly.
+    /// The number of shards of the block cache, a power of two. Higher: readers contend less. Lower: the shards fill
+    /// more evenly.
     pub cache_shards: usize,
 }
 
@@ -48,7 +51,7 @@ impl Default for Parallelism {
     }
 }
 
-/// The memory limits.
+/// The division of a node's memory for stores among overlays, the block cache and memtables.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Budget {
     pub overlay_bytes: usize,
@@ -71,8 +74,8 @@ impl Budget {
         }
     }
 
-    /// The number of empty column families that a node can afford. Some stay empty if their partitions are on other
-    /// nodes.
+    /// The number of empty column families that fit into half of the memory for memtables. This limits how many are
+    /// created in advance, because a family stays empty if its partition is placed on other nodes.
     pub fn unused_families_max(self) -> u16 {
         u16::try_from(self.memtable_bytes / 2 / self.empty_memtable_bytes).unwrap_or(u16::MAX)
     }
@@ -102,7 +105,7 @@ impl Settings {
         }
     }
 
-    /// Makes closing the database lose what is not in files, as a crash does.
+    /// Disables the flush when the database closes, so that closing it loses the memtables, as a crash does.
     pub fn lose_memory_on_close(&mut self) {
         let database = self.database.get_options_from_string("avoid_flush_during_shutdown=true");
         self.database = database.expect("the option is constant and supported by the linked RocksDB");
@@ -145,8 +148,8 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize, parallelism: 
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(4 << 20);
-    // Each flush adds to the manifest, and each snapshot contains all of it. RocksDB writes a new one when it has this
-    // size and twice the size that it needs.
+    // Each flush appends to the manifest, and each snapshot contains the whole manifest, so keep it small. RocksDB
+    // starts a new manifest when the old one has reached both this size and twice the size that it needs.
     options.set_max_manifest_file_size(128 << 10);
     options
         .get_options_from_string("max_manifest_space_amp_pct=100")
@@ -156,9 +159,10 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize, parallelism: 
 fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
-    // Rows with hashed ids are read in random order, and each costs the copy and the checksum of its block.
+    // Use small blocks. Rows with hashed IDs are read in random order, and each read copies and checksums a block.
     table.set_block_size(2 << 10);
-    // With full keys, the indexes of that many blocks would displace each other from a small cache.
+    // Share key prefixes in index blocks. With full keys, the indexes of so many blocks would evict each other from a
+    // small cache.
     table.set_index_block_restart_interval(16);
     table.set_bloom_filter(10.0, false);
     table.set_optimize_filters_for_memory(true);
@@ -171,7 +175,7 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
 
     let mut options = Options::default();
     options.set_block_based_table_factory(&table);
-    // The processor requests flushes. This is only the upper limit.
+    // The processor normally requests the flushes. This size is only the upper limit of a memtable.
     let most = flush_after_bytes.saturating_mul(2);
     let most = most.clamp(1 << 20, budget.memtable_bytes.max(1 << 20));
     options.set_write_buffer_size(most);
@@ -185,8 +189,8 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     let ratio = (budget.empty_memtable_bytes - block_bytes) as f64 / most as f64;
     options.set_memtable_prefix_bloom_ratio(ratio.min(0.02));
     options.set_memtable_whole_key_filtering(true);
-    // A small partition has only level 0 and the base level. They are rewritten and read most, and compression would
-    // take an eighth of the CPU of a drain.
+    // Do not compress level 0 and the base level, which are the only levels of a small partition. They are rewritten
+    // and read most, and compression would take an eighth of the CPU while a backlog drains.
     use DBCompressionType::{Lz4, None};
     options.set_compression_per_level(&[None, None, Lz4]);
     options.set_min_blob_size(BLOB_BYTES_MIN as u64);

@@ -29,8 +29,8 @@ pub enum OpenError {
         /// The error of RocksDB, which names the file.
         source: rocksdb::Error,
     },
-    /// The files are damaged in a way that RocksDB does not detect when it opens them. For example, a previous process
-    /// has marked them.
+    /// The files are damaged in a way that RocksDB does not detect when it opens them. For example, an earlier process
+    /// has marked them with [`crate::PartitionStores::condemn`].
     #[error("the partition stores in {dir} are damaged: {reason}")]
     Condemned {
         /// The directory.
@@ -74,15 +74,15 @@ impl OpenError {
     }
 }
 
-/// Whether an error of an open store means that its files are damaged. A retry cannot succeed then, but another copy
-/// helps.
+/// Whether an error of an open store means that its files are damaged. A retry cannot succeed then, but a rebuild from
+/// another copy can.
 ///
 /// Rows that contradict each other do not count: they have passed their checksums, so all replicas have them.
 pub fn is_corruption(error: &StoreError) -> bool {
     source(error).is_some_and(is_damage)
 }
 
-/// Whether the partition can continue only after the stores of the node were opened again.
+/// Whether the partition can continue only after the node has closed and reopened all its stores.
 ///
 /// If the disk is full while RocksDB creates a column family, the family can exist although RocksDB
 /// reports a failure. It has no handle then, and only opening the database creates one.

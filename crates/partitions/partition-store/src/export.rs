@@ -40,9 +40,11 @@ pub struct Export {
 }
 
 impl Export {
-    /// Whether no damage is known, and the files that are new since the last export have the right checksums. Blocks.
+    /// Returns `true` if the partition has no known damage and the files that are new since the last export have
+    /// correct checksums. Blocks.
     ///
-    /// If not, only reading all rows shows whether the export can be restored: the damage may be in a deleted value.
+    /// After `false`, the export may still be usable, because the damage may be in a deleted value. Only reading all
+    /// rows shows whether it can be restored.
     pub fn is_intact(&self) -> bool {
         self.health.check_export(&self.dir, &self.files)
     }
@@ -92,9 +94,9 @@ impl PartitionStore {
     /// Starts to export the state after the last applied record, whose LSN is returned. A separate
     /// thread writes the files to `dir` and then calls `done`.
     ///
-    /// Blocks only for a spill that is in progress. Later changes are not part of the export. They
-    /// stay in memory until it is done; if they reach twice the size of a spill, the next
-    /// [`PartitionStore::maintain`] waits for the export.
+    /// Blocks only for a spill that is in progress. Later changes are not part of the export, and stay in memory until
+    /// it is done. If they reach twice the size of a spill, [`PartitionStore::maintain`] tells the caller to wait for
+    /// the export.
     ///
     /// # Errors
     /// The store failed earlier. `done` is not called.
@@ -128,7 +130,7 @@ impl PartitionStore {
             written
         };
         let (write, job) = Write::new(export);
-        // On a thread of its own, because it would delay the spills of other partitions.
+        // The export gets its own thread, because on a writer thread it would delay the spills of other partitions.
         let thread = thread::Builder::new().name("export".to_owned());
         if self.shared.stores.options().simulation.is_some() {
             job();
@@ -153,7 +155,7 @@ fn export(shared: &Shared, partition: PartitionId, dir: &Path, applied: Lsn) -> 
         std::fs::create_dir_all(parent).map_err(|error| io("create the parent of", error))?;
     }
     let checkpoint = Checkpoint::new(shared.stores.db()).map_err(|error| database("export to", error))?;
-    // Never flushes: this partition was just flushed, and the others are not needed.
+    // With this log size, the checkpoint never flushes. This partition was just flushed, and the others are not needed.
     checkpoint.create_checkpoint_with_log_size(dir, u64::MAX).map_err(|error| database("export to", error))?;
     let (exported, tables) = {
         let opened = Exported::open(dir, partition)?;
@@ -238,7 +240,7 @@ impl Exported {
         self.applied
     }
 
-    /// The epoch of the log's last recovery that the records belong to; see
+    /// The epoch of the last log recovery that the exported rows take into account; see
     /// [`crate::PartitionStore::history`].
     pub fn history(&self) -> Epoch {
         self.history

@@ -6,8 +6,8 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_types::PartitionId;
 
-/// The regular flushes of one partition. Early flushes do not shift them, because an idle node flushes all partitions
-/// at once.
+/// The times of the regular flushes of one partition. An early flush does not shift them. An idle node flushes all
+/// partitions at once, so their regular flushes would coincide afterwards.
 pub(crate) struct FlushTimes {
     first: Instant,
     interval: Duration,
@@ -15,13 +15,14 @@ pub(crate) struct FlushTimes {
 
 impl FlushTimes {
     pub(crate) fn new(partition: PartitionId, interval: Duration, now: Instant) -> Self {
-        // Each further partition halves one of the largest gaps, however many there are.
+        // Reversing the bits spreads any number of partitions evenly. Partitions 0, 1, 2 and 3 get the phases 0, 1/2,
+        // 1/4 and 3/4.
         let phase = f64::from(partition.0.reverse_bits()) / f64::from(u16::MAX);
         let first = now + interval.mul_f64(1.0 - phase);
         Self { first, interval }
     }
 
-    /// The next time, at most an interval after `now`.
+    /// Returns the time of the next regular flush, which is at most one interval after `now`.
     pub(crate) fn after(&self, now: Instant) -> Instant {
         if now < self.first {
             return self.first;

@@ -12,12 +12,13 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct FullDisk {
     pub(crate) is_full: AtomicBool,
-    /// Held during [`crate::PartitionStores::reclaim`], because two calls would count on the same free space.
+    /// Held while [`crate::PartitionStores::reclaim`] or [`crate::PartitionStores::reclaim_deleted`] runs, because two
+    /// concurrent calls would count on the same free space.
     pub(crate) reclaiming: Mutex<()>,
 }
 
 impl FullDisk {
-    /// The time within which changes must be flushed, if a full disk limits it.
+    /// The time within which changes must be flushed while the disk is full. `None` if it is not full.
     pub(crate) fn flush_limit(&self) -> Option<Duration> {
         self.is_full.load(Ordering::Relaxed).then_some(FLUSH_WITHIN)
     }

@@ -1,7 +1,8 @@
 //! What is known about damage to the files of one partition.
 //!
-//! Any read can find damage: one of the processor, of a query or of a background check. All of them note it here, and
-//! the processor waits for such a note. Damage does not close the store, because its other rows remain readable.
+//! Any read can find damage, whether it comes from the processor, a query or a background check. The reader records the
+//! damage in the partition's [`Health`], on which the processor waits. Damage does not close the store, because its
+//! other rows remain readable.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -27,7 +28,7 @@ struct Inner {
 #[derive(Debug, Default)]
 struct State {
     damage: Option<String>,
-    /// How often damage was noted.
+    /// The number of times that damage was noted. A check compares it to see whether damage was noted while it ran.
     findings: u64,
     compactions_are_paused: bool,
     /// The files of the last export that were found intact.
@@ -62,7 +63,8 @@ impl Health {
     }
 
     /// Forgets the damage after a check of all files has passed, for example because an operator has restored a file.
-    /// `findings` is from the start of that check: damage that was noted later stays.
+    /// `findings` is the result of [`Self::findings`] at the start of that check. If damage was noted since then,
+    /// nothing changes.
     pub(crate) fn note_intact(&self, findings: u64) {
         let mut state = self.0.state.lock();
         if state.findings == findings {
@@ -75,7 +77,8 @@ impl Health {
         *self.0.state.lock() = State::default();
     }
 
-    /// Calls `pause` if compactions have to be paused (`true`) or resumed. It returns whether it has succeeded.
+    /// Keeps compactions paused exactly while damage is known. Calls `pause(true)` to pause them and `pause(false)` to
+    /// resume them. `pause` returns whether it has succeeded; if not, the next call tries again.
     pub(crate) fn adjust_compactions(&self, pause: impl FnOnce(bool) -> bool) {
         let mut state = self.0.state.lock();
         let is_damaged = state.damage.is_some();
@@ -84,8 +87,8 @@ impl Health {
         }
     }
 
-    /// Whether the files of an export are intact. Files never change, so those of the previous export are not read
-    /// again.
+    /// Returns `true` if the files of an export are intact and the partition has no known damage. Files never change,
+    /// so those that passed the check of the previous export are not read again.
     pub(crate) fn check_export(&self, dir: &Path, names: &[String]) -> bool {
         let checked = self.0.state.lock().exported.clone();
         let is_new = |name: &&String| !checked.contains(*name);

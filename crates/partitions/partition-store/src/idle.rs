@@ -1,8 +1,9 @@
 //! Decides when the partitions of a node that has become idle are flushed early.
 //!
 //! A flush frees memory, shortens the replay after a crash and lets the log be trimmed. It also brings the next
-//! compaction closer, which rewrites many rows. The pause of a single partition therefore does not count: the
-//! partitions of a busy node take turns, and each pauses most of the time. Start at [`Idle::is_worth_a_flush`].
+//! compaction closer, which rewrites many rows. A partition is therefore flushed early only if the whole node is idle.
+//! A pause of its own is not enough: the partitions of a busy node take turns, so each pauses most of the time. Start
+//! at [`Idle::is_worth_a_flush`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,12 +11,13 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_types::{Lsn, PartitionId};
 
-/// A node is idle after this time without a record for a partition that has many changes.
+/// A node is idle when no partition with at least [`BYTES_MIN`] unflushed bytes has applied a record for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// Fewer changes wait for the regular flush, because small files cause more compactions.
+/// A partition with fewer unflushed bytes waits for its regular flush, because small files cause more compactions.
 const BYTES_MIN: usize = 256 << 10;
 
-/// The last record of each partition with many changes, and when the latest of these records was first seen.
+/// Detects that a node is idle. `applied` has the last record of each partition with many unflushed bytes, and `since`
+/// is when one of these records last changed.
 #[derive(Default)]
 pub(crate) struct Idle {
     applied: BTreeMap<PartitionId, Lsn>,
@@ -23,7 +25,8 @@ pub(crate) struct Idle {
 }
 
 impl Idle {
-    /// Whether to flush the `unflushed` bytes of a partition now. Call it at intervals.
+    /// Returns `true` if the node is idle and the partition has enough `unflushed` bytes for an early flush. Call it
+    /// regularly for each partition, because the calls also track the activity of the node.
     pub(crate) fn is_worth_a_flush(
         &mut self,
         partition: PartitionId,

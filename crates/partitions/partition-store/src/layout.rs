@@ -22,7 +22,8 @@ pub(crate) fn encode_applied(applied: Lsn, history: Epoch) -> Vec<u8> {
     value
 }
 
-/// Decodes the applied LSN and the history. Returns the format if it is not supported.
+/// Decodes the applied LSN and the history from the metadata row. If the row is invalid or its format is not supported,
+/// the error is the number of that format.
 pub(crate) fn decode_applied(value: &[u8]) -> Result<(Lsn, Epoch), u8> {
     match value.split_first() {
         Some((&FORMAT, rest)) => {

@@ -1,4 +1,4 @@
-//! The changes since the last spill, in memory.
+//! The overlay: the changes of a partition since its last spill, in memory.
 
 use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
@@ -12,16 +12,17 @@ use smallvec::SmallVec;
 /// its buffer.
 const ROW_OVERHEAD_BYTES: usize = 200;
 
-/// The keys of invocations and journals fit without a pointer.
+/// A key. Keys of invocations and journals fit inline, without an allocation.
 type Key = SmallVec<[u8; 32]>;
 
-/// Changed rows.
+/// The changed rows of a partition, including deletions.
 ///
-/// A value counts with its length, so it must not be a small slice of a large buffer.
+/// The size of the overlay counts only the length of each value. A value must therefore not be a small slice of a large
+/// buffer, which it would keep in memory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overlay {
     rows: HashMap<Key, Row>,
-    /// The keys of `rows`. Most reads and writes are of rows that exist, and do not need their order.
+    /// The keys of `rows` in order, for scans. Most reads and writes find an existing row, and need only the hash map.
     order: BTreeSet<Key>,
     bytes: usize,
     tables: Tables,
@@ -32,7 +33,7 @@ pub(crate) struct Overlay {
 pub(crate) struct Tables([u64; 4]);
 
 impl Tables {
-    /// For a store whose tables cannot be listed.
+    /// The set of all tables. It is assumed for a store whose tables cannot be listed because of damage.
     pub const ALL: Self = Self([u64::MAX; 4]);
 
     /// The table of a key. The empty key belongs to table 0.
@@ -63,7 +64,8 @@ pub(crate) struct Row {
     pub below: Below,
 }
 
-/// Whether a changed row exists below the overlay. If it does not, its deletion need not be written.
+/// Whether a changed row also exists below the overlay, that is, in the frozen overlay or in RocksDB. If it does not,
+/// its deletion need not be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Below {
     Absent,
@@ -85,13 +87,14 @@ impl Overlay {
         self.rows.get(key)
     }
 
-    /// Sets a row. `below` applies if this is its first change.
+    /// Sets a row. `below` is recorded only if the overlay does not have the row yet.
     pub fn put(&mut self, key: &[u8], value: Bytes, below: Below) {
         self.tables.insert(Tables::of(key));
         self.set(key, Some(value), below);
     }
 
-    /// Deletes a row. `below` applies if this is its first change.
+    /// Deletes a row. If the row is known to be absent below, the overlay forgets it. Otherwise the overlay keeps a
+    /// deletion, and records `below` if it does not have the row yet.
     pub fn delete(&mut self, key: &[u8], below: Below) {
         let known = self.rows.get(key).map(|row| row.below);
         if below != Below::Absent && known != Some(Below::Absent) {

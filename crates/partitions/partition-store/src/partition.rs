@@ -25,8 +25,8 @@ use crate::writers::Write;
 
 /// How often [`PartitionStore::maintain`] checks the time and the files.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// When all overlays together exceed their limit, smaller ones are not spilled, because that would
-/// free little memory.
+/// While all overlays together exceed their limit, an overlay is spilled as soon as it has this size. Spilling a
+/// smaller one would free little memory.
 const SPILL_BYTES_MIN: usize = 256 << 10;
 
 /// The rows of one partition. The processor owns the store and is the only writer.
@@ -35,8 +35,8 @@ const SPILL_BYTES_MIN: usize = 256 << 10;
 /// [`PartitionStore::durable_applied`].
 pub struct PartitionStore {
     pub(crate) shared: Arc<Shared>,
-    /// The write of the frozen overlay. It ends before another overlay is frozen and
-    /// before the lock on the partition is released.
+    /// The background write of the frozen overlay, if there is one. It ends before another overlay is frozen and before
+    /// the lock on the partition is released.
     pub(crate) writer: Option<Arc<Write>>,
     /// The share of this partition in the total size of all overlays.
     counted_bytes: usize,
@@ -49,15 +49,16 @@ pub struct PartitionStore {
     lock: PartitionLock,
 }
 
-/// How far the replacement of all rows has come; see [`crate::rebuild`].
+/// The phase of a *load*, which replaces all rows of the store; see [`crate::rebuild`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Load {
     None,
-    /// The store had no content, and receives the new rows itself.
+    /// The store had no content, so the new rows go directly to its own column family.
     Direct,
-    /// The store keeps its rows, and the replacement receives the new ones.
+    /// The store keeps its rows, and the new ones go to a second column family, the *replacement*.
     Beside,
-    /// The replacement is complete. Its rows from this key on are still to be copied.
+    /// The replacement is complete and is being copied to the store's own column family. The copy continues at the key
+    /// `from`.
     Installing {
         from: Vec<u8>,
     },
@@ -105,7 +106,8 @@ impl PartitionStore {
         Ok(store)
     }
 
-    /// Finds out what is durable, and what an interrupted load has left; see [`crate::rebuild`].
+    /// Reads the durable LSN of a store that was just opened, and resumes or discards an interrupted load; see
+    /// [`crate::rebuild`].
     fn resume(&mut self) -> Result<(), rocksdb::Error> {
         if self.is_position_lost() {
             return Ok(());
@@ -113,8 +115,8 @@ impl PartitionStore {
         let (stores, replacement) = (&self.shared.stores, self.shared.replacement_name());
         if stores.db().cf_handle(replacement).is_some() {
             if stores.applied_row(self.shared.family_name())?.is_some() {
-                // The rows are either the former ones or a complete copy of the replacement, which may not be flushed
-                // yet.
+                // The store has either its former rows or a complete copy of the replacement. A copy may not be flushed
+                // yet, so flush it before the replacement is dropped.
                 stores.make_durable(self.shared.family_name())?;
             } else if has_applied_row(stores, replacement)? {
                 self.load = Load::installing();
@@ -132,13 +134,13 @@ impl PartitionStore {
         Ok(())
     }
 
-    /// Tells whether the files are damaged. Reads of intact rows and writes continue to work if they are.
+    /// Returns what is known about damage to the files. A damaged store still accepts writes and reads of intact rows.
     pub fn health(&self) -> &Health {
         &self.shared.health
     }
 
-    /// Whether the row with the applied LSN is damaged. No record must be applied to such a store: only a load makes it
-    /// usable.
+    /// Whether the row with the applied LSN is damaged, so that it is unknown which records the store contains. Do not
+    /// apply records to such a store. Only a load makes it usable again.
     pub fn is_position_lost(&self) -> bool {
         self.shared.current.lock().is_position_lost
     }
@@ -177,8 +179,8 @@ impl PartitionStore {
         self.shared.get(key)
     }
 
-    /// As [`Self::get`], for a row that will soon be read again and changed. A small row stays in memory until the next
-    /// spill.
+    /// Like [`Self::get`], for a row that will soon be read again and changed. A small row is copied into the overlay,
+    /// where it stays until the next spill.
     ///
     /// # Errors
     /// As for [`Self::get`].
@@ -191,8 +193,8 @@ impl PartitionStore {
         Ok(value)
     }
 
-    /// Sets `key` to `value`. A slice keeps its whole buffer until the next spill, and the limits on memory
-    /// count only the slice.
+    /// Sets `key` to `value`. Avoid a small slice of a large buffer: the whole buffer stays in memory until the next
+    /// spill, but the memory limits count only the slice.
     ///
     /// # Panics
     /// If the key is empty or starts with 0, which is the table of the store itself.
@@ -269,14 +271,16 @@ impl PartitionStore {
         self.durable
     }
 
-    /// The epoch of the log's last recovery that the applied records belong to. Records that this
-    /// recovery discarded are not applied here. Epoch 0 if the log was never recovered.
+    /// The epoch of the last log recovery that this store has taken into account, or epoch 0 if the log was never
+    /// recovered.
+    ///
+    /// A recovery can discard committed records and reuse their LSNs, so the applied LSN alone does not identify a
+    /// state. The store contains none of the records that this recovery discarded.
     pub fn history(&self) -> Epoch {
         self.shared.current.lock().history
     }
 
-    /// Sets the recovery of the log that subsequent records belong to. It becomes durable with
-    /// them.
+    /// Sets [`Self::history`]. The new value becomes durable with the records that are applied next.
     pub fn set_history(&mut self, history: Epoch) {
         self.shared.current.lock().history = history;
     }
@@ -293,7 +297,7 @@ impl PartitionStore {
         self.shared.stores.is_read_only()
     }
 
-    /// Whether RocksDB rejects the writes of all partitions because of damage. Only new files help; see
+    /// Whether RocksDB rejects the writes of all partitions because of damage. The node then needs a new database; see
     /// [`Self::condemn_all`].
     pub fn is_stopped_by_damage(&self) -> bool {
         self.shared.stores.is_stopped_by_damage()
@@ -387,12 +391,13 @@ impl PartitionStore {
         Ok(())
     }
 
-    /// Lets [`Self::maintain`] flush within this time, even if the next regular flush is later.
+    /// Moves the next flush by [`Self::maintain`] forward to `limit` from now, unless it is due earlier.
     pub fn flush_within(&mut self, limit: Duration) {
         self.next_flush = self.next_flush.min(abide_clock::now() + limit);
     }
 
-    /// The part of the maintenance that depends on the time and the files.
+    /// Updates the durable LSN, and starts a flush if one is due. This is the part of [`Self::maintain`] that depends
+    /// on the time and the files.
     fn check_limits(&mut self, now: Instant, bytes_max: usize) -> Result<(), StoreError> {
         if let Some(limit) = self.shared.stores.full_disk.flush_limit() {
             self.flush_within(limit);
@@ -425,7 +430,7 @@ impl PartitionStore {
         Ok(())
     }
 
-    /// Updates the total size of all overlays and returns it.
+    /// Records that this partition's overlay has `bytes`, and returns the new total for all partitions of the node.
     pub(crate) fn count_overlay(&mut self, bytes: usize) -> usize {
         let sum = self.shared.stores.overlays_bytes();
         let before = if self.counted_bytes <= bytes {
@@ -439,8 +444,8 @@ impl PartitionStore {
         before
     }
 
-    /// Takes the outcome of the write if it is finished, or waits for it if `wait` is set. Returns whether
-    /// no write is pending.
+    /// Collects the result of the background write if it has finished, or waits for it if `wait` is set. Returns
+    /// `false` if the write is still running, and `true` otherwise.
     pub(crate) fn join_writer(&mut self, wait: bool) -> Result<bool, StoreError> {
         let Some(writer) = self.writer.take() else {
             return Ok(true);
@@ -467,8 +472,8 @@ impl PartitionStore {
         Ok(true)
     }
 
-    /// Freezes the current changes for writing. Returns false if there are none, or if frozen
-    /// changes are still being written.
+    /// Turns the active overlay into the frozen one, which no longer changes and can be written to RocksDB. Returns
+    /// `false` if no record was applied since the last spill, or if the previous frozen overlay is not written yet.
     ///
     /// # Errors
     /// A record was only partially applied. Its changes must not be kept and are lost with the
@@ -505,7 +510,8 @@ impl PartitionStore {
     }
 }
 
-/// Whether a replacement is complete. A damaged one is not, and its source has to send it again.
+/// Whether a replacement has the row with the applied LSN, which shows that it is complete. If that row is damaged, the
+/// result is `false`, and the source has to send the rows again.
 fn has_applied_row(stores: &PartitionStores, replacement: &str) -> Result<bool, rocksdb::Error> {
     match stores.applied_row(replacement) {
         Err(error) if is_damage(&error) => Ok(false),

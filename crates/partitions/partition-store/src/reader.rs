@@ -32,7 +32,7 @@ impl PartitionReader {
         Self { shared }
     }
 
-    /// Tells whether the files of the partition are damaged.
+    /// Returns what is known about damage to the files of the partition.
     pub fn health(&self) -> &Health {
         &self.shared.health
     }
@@ -72,9 +72,9 @@ impl PartitionReader {
         })
     }
 
-    /// Returns the rows in `[from, to)` after the last applied record, or a prefix of that range:
-    /// it ends after `changed_max` rows that are not in RocksDB yet, because these are copied. Rows
-    /// outside of the range cannot be read.
+    /// Returns the rows in `[from, to)` as of the last applied record, or a prefix of that range. The changed rows in
+    /// the range are copied from the overlays, and the stretch ends where an overlay has more than `changed_max` of
+    /// them. Rows outside of the range cannot be read.
     ///
     /// The processor only waits while these rows are copied, which makes this suitable for frequent
     /// short reads. Blocks like [`PartitionReader::view`].
@@ -125,8 +125,8 @@ impl PartitionReader {
     }
 }
 
-/// Each read sees the latest state, also in the middle of a record. That suits rows that never change, such as the
-/// pieces of a value, and costs the processor nothing.
+/// Each read sees the latest state, even in the middle of a record. That suits rows that never change, such as the
+/// pieces of a value. Unlike a view, it does not make the processor copy its overlay.
 impl Lookup for PartitionReader {
     fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.shared.get(key)
@@ -142,7 +142,7 @@ pub struct Stretch<'a> {
 }
 
 impl Stretch<'_> {
-    /// The key at which to continue, if the range is incomplete.
+    /// The key at which to continue, or `None` if the stretch covers the whole requested range.
     pub fn end(&self) -> Option<&Bytes> {
         self.end.as_ref()
     }
@@ -159,7 +159,7 @@ impl Stretch<'_> {
 /// The state of a partition after one record.
 pub struct View<'a> {
     shared: &'a Shared,
-    /// The latest first.
+    /// The active overlay, followed by the frozen one if there is one.
     overlays: Vec<Arc<Overlay>>,
     applied: Lsn,
     history: Epoch,
@@ -173,8 +173,7 @@ impl View<'_> {
         self.applied
     }
 
-    /// The epoch of the log's last recovery that the records belong to; see
-    /// [`crate::PartitionStore::history`].
+    /// The epoch of the last log recovery that this state takes into account; see [`crate::PartitionStore::history`].
     pub fn history(&self) -> Epoch {
         self.history
     }

@@ -117,8 +117,8 @@ impl PartitionStore {
         }
     }
 
-    /// Whether the store is unusable until [`Self::install_some`] has finished. That can also be so after it was
-    /// opened.
+    /// Whether a complete replacement still has to be copied by [`Self::install_some`]. The store is unusable until
+    /// then. A store can be in this state right after it was opened, if an installation was interrupted.
     pub fn is_installing(&self) -> bool {
         matches!(self.load, Load::Installing { .. })
     }
@@ -185,7 +185,7 @@ impl PartitionStore {
 
     /// Deletes all rows of the partition's own family, and the applied LSN.
     fn clear(&mut self) -> Result<(), StoreError> {
-        // The rows that it wrote are deleted as well, so its result is irrelevant.
+        // Wait for a running spill. Its rows are deleted as well, so its result is irrelevant.
         let _ = self.join_writer(true);
         self.verifier.stop();
         self.verifier = Verifier::new(&self.shared);
@@ -216,7 +216,7 @@ impl PartitionStore {
         let shared = &self.shared;
         let listed = shared.table_files(shared.replacement_name());
         for file in listed.map_err(|source| shared.other_error("list the files", source))? {
-            // A compaction may have replaced the file, and has compared its checksums then.
+            // A missing file was replaced by a compaction, which has verified its checksums.
             if let Err(error) = files::check(&file, &mut |_| ())
                 && error.kind() != io::ErrorKind::NotFound
             {

@@ -1,9 +1,12 @@
 //! Returns the space of deleted rows to the disk.
 //!
 //! Deleting a row frees nothing until the deletion is flushed and a compaction has rewritten the file with the row.
-//! RocksDB starts compactions only after many writes. A node with a full disk accepts none, and a few deletions can
-//! stand for many large values. A compaction also needs space, because it deletes its old files last. Start at
-//! [`PartitionStores::reclaim`] and [`PartitionStores::reclaim_deleted`].
+//! RocksDB starts compactions only after many writes, which is too late in two cases. A node with a full disk accepts
+//! no such writes, and a few deletions can remove many large values.
+//!
+//! This module therefore starts compactions itself. It first checks the free space, because a compaction writes its new
+//! files before it deletes the old ones. Start at [`PartitionStores::reclaim`] and
+//! [`PartitionStores::reclaim_deleted`].
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -34,7 +37,9 @@ static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[u8::MAX]);
 
 /// The flush intervals between two searches for the space of deleted rows.
 const SEARCH_FLUSHES: u32 = 10;
-/// The table files of a partition that one search may rewrite on average, without evidence of deletions.
+/// Limits the compactions that [`PartitionStores::reclaim_deleted`] starts without evidence of deletions. They rewrite
+/// at most this many bytes of a partition's table files per search, on average. For example, a partition with 64 MiB of
+/// table files is compacted by every fourth search.
 const SEARCH_BYTES: u64 = 16 << 20;
 
 impl PartitionStores {
@@ -44,8 +49,9 @@ impl PartitionStores {
         self.full_disk.is_full.store(is_full, Ordering::Relaxed);
     }
 
-    /// Compacts the open, intact partitions whose compaction fits into `room`, which returns the bytes that may be used
-    /// now. The smallest partition is first, because its gain can make room for a larger one. Blocks.
+    /// Compacts each open, intact partition for which there is enough free space. `room` returns the bytes that may be
+    /// used now. The smallest partition comes first, because the space that it frees can make room for a larger one.
+    /// Blocks.
     ///
     /// # Errors
     /// Some partitions did not fit. The error is the space that the smallest of them needs.
@@ -58,14 +64,15 @@ impl PartitionStores {
         results.filter_map(Result::err).min().map_or(Ok(()), Err)
     }
 
-    /// Searches for the space of deleted rows. Call it every few seconds; it does its work once in ten flush intervals.
-    /// Blocks.
+    /// Compacts the partitions in which deleted rows probably take much space. Call it every few seconds; it searches
+    /// only once in ten flush intervals. `room` is as for [`Self::reclaim`]. Blocks.
     ///
-    /// 1. It compacts each partition in which half of the rows are deleted.
-    /// 2. Earlier versions have left large values in rows of any table, and no count shows their deletion. A partition
-    ///    with many large values is therefore compacted regularly: by each search if its table files are small, and
-    ///    less often otherwise.
-    /// 3. In the others, it compacts the pieces of large values if the deleted ones can take a quarter of the space.
+    /// 1. A partition in which half of the rows are deleted is compacted completely.
+    /// 2. Earlier versions have left large values in rows of any table, and their deletions are not counted. A
+    ///    partition is therefore compacted regularly if blob files take more than a quarter of its space. Each search
+    ///    does so if its table files are small, and fewer searches otherwise.
+    /// 3. In the other partitions, only the table of pieces is compacted, if deleted pieces may take more than a
+    ///    quarter of the space.
     pub fn reclaim_deleted(&self, room: &dyn Fn() -> u64, now: Instant) {
         let _running = self.full_disk.reclaiming.lock();
         let interval = SEARCH_FLUSHES * self.options().flush_interval;
@@ -89,7 +96,7 @@ impl PartitionStores {
             let period = tables.div_ceil(SEARCH_BYTES).next_power_of_two();
             let is_due = all / 4 < blobs && search.is_multiple_of(period);
             let deleted = self.deleted_pieces.lock().counts.insert(partition, 0);
-            // The sizes of deleted pieces are unknown, because a deletion reads nothing.
+            // Deleting a piece does not read it, so its size is unknown. Assume the largest size.
             let most = deleted.map_or(blobs, |count| blobs.min(count * LEAF_BYTES_MAX as u64));
             let keys = if is_due || is_half_deleted(&files, partition) {
                 Some(&EVERYTHING)
@@ -102,7 +109,8 @@ impl PartitionStores {
         }
     }
 
-    /// Takes note of deletions that RocksDB has received.
+    /// Adds `count` to the deleted pieces of a partition, after RocksDB has received the deletions. An unknown number
+    /// stays unknown.
     pub(crate) fn note_deleted_pieces(&self, partition: PartitionId, count: u64) {
         if let Some(known) = self.deleted_pieces.lock().counts.get_mut(&partition) {
             *known += count;

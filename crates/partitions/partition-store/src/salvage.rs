@@ -1,9 +1,11 @@
 //! Copies the rows of a damaged store that can still be read.
 //!
-//! An iterator of RocksDB cannot step over a damaged block or value, and it fails for all keys that the block spans,
+//! An iterator of RocksDB cannot step over a damaged block or value. It fails for all keys that the block spans,
 //! although most of them are in other files. A salvage therefore takes the keys from the table files and reads each row
-//! by its key. The bloom filters keep these reads away from damaged blocks that lack the key. A read returns the
-//! current version of a row or fails, so no older version reappears. Start at [`PartitionStore::load_readable_rows`].
+//! by its key. The bloom filters keep these reads away from damaged blocks that lack the key.
+//!
+//! A read returns the current version of a row or fails, so no older version reappears. Start at
+//! [`PartitionStore::load_readable_rows`].
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -25,9 +27,9 @@ use crate::shared::{Shared, bounds};
 /// What a salvage could not read.
 #[derive(Debug, Default)]
 pub struct Unreadable {
-    /// The keys of the rows.
+    /// The keys of the rows that could not be read.
     pub keys: BTreeSet<Bytes>,
-    /// Whether further rows may be lost, whose keys are damaged as well.
+    /// Whether more rows may be lost than `keys` lists, because their keys are damaged as well.
     pub has_unknown_keys: bool,
     /// The table files that cannot be opened, so that none of their keys is known.
     pub files: Vec<PathBuf>,
@@ -60,8 +62,9 @@ impl PartitionStore {
         copied.map(|()| unreadable)
     }
 
-    /// Links the files of this store into a new directory beside the stores, where they outlast the salvage. A file
-    /// that cannot be opened still has intact rows, and blob files have the values of rows whose keys are lost.
+    /// Links the files of this store into a new directory beside the stores, and returns that directory. The files
+    /// outlast the salvage there, because they can contain data that it misses. A file that cannot be opened still has
+    /// intact rows, and blob files have the values of rows whose keys are lost.
     ///
     /// # Errors
     /// A file can be neither linked nor copied.
@@ -82,14 +85,16 @@ impl PartitionStore {
         Ok(aside)
     }
 
-    /// The applied LSN and the history of a store that has [lost its position](Self::is_position_lost), as the damaged
-    /// files have them. No checksum covers the result, so the caller has to check that it is plausible.
+    /// Reads the applied LSN and the history from the damaged files of a store that has [lost its
+    /// position](Self::is_position_lost). Returns `None` if the damage may hide the latest version of that row. No
+    /// checksum covers the result, so the caller has to check that it is plausible.
     pub fn guess_position(&self) -> Option<(Lsn, Epoch)> {
         let mut latest = None;
         for file in self.shared.table_files(self.shared.family_name()).ok()? {
             let mut table = TableFile::open(&file).ok()?;
             let (rows, is_intact) = table.rows(0).ok()?;
-            // The row has the lowest key. A damaged block that lacks it may have had the latest version.
+            // The metadata row has the lowest key, so it can only be first in a file. If it is not there and the block
+            // is damaged, the block may have had the latest version.
             match rows.first().filter(|row| row.key == APPLIED_KEY) {
                 Some(row) => latest = latest.max(Some(decode_applied(&row.value).ok()?)),
                 None if is_intact => {}
@@ -124,7 +129,8 @@ impl PartitionStore {
         Ok(())
     }
 
-    /// Replaces the versions of rows that a file has with the current ones. Deleted and unreadable rows are left out.
+    /// Reads the current values for the keys of `rows`, which may be outdated versions from one file. Deleted rows are
+    /// left out, and the keys of unreadable rows are added to `unreadable`.
     fn read_current(&self, rows: Vec<Row>, unreadable: &mut Unreadable) -> Result<Vec<Row>, StoreError> {
         let (mut found, db) = (Vec::new(), self.shared.stores.db());
         let Some(family) = self.shared.family() else {
@@ -161,10 +167,10 @@ pub struct LoadedRows<'a> {
 }
 
 impl LoadedRows<'_> {
-    /// Ends the changes.
+    /// Ends the changes, and reports whether all of them were written.
     ///
     /// # Errors
-    /// One of them was not written. Abort the load.
+    /// A change was not written. Abort the load.
     pub fn close(self) -> Result<(), StoreError> {
         let failed = |source| Err(self.shared.other_error("write a replacement", source));
         self.failure.map_or(Ok(()), failed)

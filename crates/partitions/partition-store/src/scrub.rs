@@ -27,11 +27,11 @@ type Failures = Vec<(PathBuf, io::Error)>;
 
 struct Job {
     files: Vec<PathBuf>,
-    /// The job is abandoned when its store has dropped this.
+    /// Receives the result. The job is abandoned when the [`Scrub`] of its store has dropped the other end.
     failures: Weak<OnceLock<Failures>>,
 }
 
-/// The queue of the thread, which ends after this is dropped.
+/// The queue of the node's thread that checks files. The thread ends after the queue is dropped.
 pub(crate) struct Scrubber(mpsc::Sender<Job>);
 
 impl Scrubber {
@@ -84,7 +84,7 @@ pub(crate) struct Scrub {
     /// The shortest time between the starts of two checks.
     interval: Duration,
     begun_at: Instant,
-    /// The result of the current check, and the number of findings when it began.
+    /// The running check: where its result will appear, and the partition's count of damage findings when it began.
     running: Option<(Arc<OnceLock<Failures>>, u64)>,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct Scrub {
 pub(crate) enum Finding {
     /// A file is damaged or missing.
     Damaged(String),
-    /// All files are intact. Has the number of findings when the check began.
+    /// All files are intact. Contains the count of damage findings when the check began, for `Health::note_intact`.
     Intact(u64),
 }
 
@@ -101,8 +101,9 @@ impl Scrub {
         Self { interval, begun_at: now, running: None }
     }
 
-    /// Starts a check if one is due, or returns the result of one that has ended. `list` returns the current files of
-    /// the partition, and `findings` is the number of findings so far.
+    /// Starts a check if one is due, or returns the result of one that has ended. Returns `None` if there is no new
+    /// result, or if it is inconclusive. `list` returns the current files of the partition, and `findings` is how many
+    /// times damage has been noted so far.
     pub fn advance(
         &mut self,
         scrubber: &Scrubber,

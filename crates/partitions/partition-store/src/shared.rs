@@ -19,7 +19,8 @@ use crate::layout::{APPLIED_KEY, FORMAT, decode_applied, encode_applied};
 use crate::overlay::{Below, Overlay, Tables};
 use crate::stores::{PartitionStores, Simulation, family_name, open_error, replacement_name};
 
-/// A byte of a blob counts this many times toward the next flush.
+/// A byte of a large value counts this many times toward the size that triggers a flush. Large values are flushed
+/// sooner, because keeping them in memory saves no writes.
 const BLOB_WEIGHT: usize = 5;
 
 /// The state that the owner, its writer thread and its readers share.
@@ -30,14 +31,14 @@ pub(crate) struct Shared {
     replacement: String,
     pub health: Health,
     pub current: Mutex<Current>,
-    /// Notified when `current` becomes settled.
+    /// Notified when a record is completely applied or discarded, so that [`Current::settled`] is true again.
     pub settled: Condvar,
     /// The number of bytes written to RocksDB since the last flush started.
     pub unflushed_bytes: AtomicUsize,
     pub blobs: Mutex<Blobs>,
 }
 
-/// The latest state: `active` over `frozen` over RocksDB.
+/// The latest state of a partition. A read looks in `active` first, then in `frozen`, and then in RocksDB.
 pub(crate) struct Current {
     pub active: Arc<Overlay>,
     /// The overlay that is being written to RocksDB. It hides the rows below until all of it is
@@ -50,12 +51,12 @@ pub(crate) struct Current {
     pub history: Epoch,
     /// False while a record is being applied.
     pub settled: bool,
-    /// The rows must not be read, because they are being replaced or their position is lost.
+    /// Set while the rows must not be read, because they are being replaced or the applied LSN is lost.
     pub loading: bool,
     /// See [`crate::PartitionStore::is_position_lost`].
     pub is_position_lost: bool,
-    /// Tables that may have rows in `frozen` or RocksDB. Scans of other tables skip them: most rows
-    /// of queues and timers are deleted before they leave the overlay.
+    /// The tables that may have rows in `frozen` or in RocksDB. Reads of other tables need not look there. That is
+    /// common, because most rows of queues and timers are deleted before they leave the active overlay.
     pub tables: Tables,
 }
 
@@ -119,7 +120,7 @@ impl Shared {
         })
     }
 
-    /// The latest value of `key`, also in the middle of a record.
+    /// Returns the latest value of `key`, even in the middle of a record.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         {
             let current = self.current.lock();
@@ -175,7 +176,8 @@ impl Shared {
         self.stores.db().cf_handle(&self.family)
     }
 
-    /// The error of an operation on the partition's rows. Notes the damage that it shows.
+    /// Wraps the error of an operation on the partition's rows. If the error shows damage, this notes it in the
+    /// [`Health`] of the partition.
     pub fn error(&self, what: &'static str, source: rocksdb::Error) -> StoreError {
         if is_damage(&source) {
             self.health.note_damage(source.to_string());
@@ -183,7 +185,8 @@ impl Shared {
         self.other_error(what, source)
     }
 
-    /// An error that says nothing about the files of the partition's rows.
+    /// Wraps an error without noting damage. Use it for operations that do not read the partition's own rows, such as
+    /// those on a replacement.
     pub fn other_error(&self, what: &'static str, source: rocksdb::Error) -> StoreError {
         StoreError { source: Some(Box::new(source)), ..self.bare_error(what) }
     }
@@ -239,7 +242,8 @@ impl Shared {
         self.begin_flush(wait).map_err(|source| self.error("flush rows", source))
     }
 
-    /// Makes the spilled rows durable.
+    /// Starts to make the spilled rows durable, and waits for that if `wait` is set. Does nothing with
+    /// [`Simulation::Spills`].
     pub fn begin_flush(&self, wait: bool) -> Result<(), rocksdb::Error> {
         if self.spills_are_durable() {
             return Ok(());
@@ -247,7 +251,7 @@ impl Shared {
         self.write_files(wait)
     }
 
-    /// Writes the spilled rows to files.
+    /// Flushes the spilled rows to files, even in a simulation. Waits for the flush if `wait` is set.
     pub fn write_files(&self, wait: bool) -> Result<(), rocksdb::Error> {
         let Some(family) = self.family() else {
             return Ok(());
@@ -288,8 +292,8 @@ pub(crate) fn bounds(from: &[u8], to: &[u8]) -> ReadOptions {
     options
 }
 
-/// Reads the metadata row, if there are rows. All writes except those of a load include it, so rows
-/// without it are left over from an aborted load and are dropped.
+/// Reads the metadata row of a partition, or returns `None` if it has none. All writes except those of a load include
+/// that row. Rows without it are therefore left over from an aborted load, and this function drops them.
 fn read_applied(stores: &PartitionStores, partition: PartitionId) -> Result<Option<Vec<u8>>, rocksdb::Error> {
     let family = &family_name(partition);
     let value = stores.applied_row(family)?;

@@ -27,13 +27,15 @@ use crate::writers::Writers;
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
 const CONDEMNED_FILE: &str = "CONDEMNED";
-/// Follows the name of a partition in that of its replacement; see [`crate::rebuild`]. Durable.
+/// The suffix that turns the name of a partition's column family into that of its replacement; see [`crate::rebuild`].
+/// It is stored on disk and must not change.
 const REPLACEMENT_SUFFIX: &str = "-replacement";
 /// The file descriptors that must be free before RocksDB creates files.
 const DESCRIPTORS_MIN: usize = 8;
 /// How often a waiting spill checks whether a flush has freed memory.
 const MEMTABLES_CHECK_INTERVAL: Duration = Duration::from_millis(4);
-/// The wait has to end, because RocksDB does not repeat every failed flush.
+/// The number of checks after which a waiting spill continues anyway. RocksDB does not repeat every failed flush, so
+/// the memory may never be freed.
 const MEMTABLES_CHECKS_MAX: u32 = 250;
 
 /// The memory and flush settings of the stores of a node.
@@ -54,8 +56,9 @@ pub struct StoreOptions {
     pub open_files_max: usize,
     /// The threads and shards.
     pub parallelism: Parallelism,
-    /// The number of partitions whose column families are created with a new database, if memory allows. For each later
-    /// one, RocksDB writes and parses the options of all families, and reads wait meanwhile.
+    /// The number of partitions whose column families are created together with a new database, if memory allows.
+    /// Creating a family later is slow: RocksDB writes and parses the options of all families, and reads wait
+    /// meanwhile.
     pub expected_partitions: u16,
     /// Set in simulations, where everything happens on the threads that call the stores.
     pub simulation: Option<Simulation>,
@@ -64,10 +67,10 @@ pub struct StoreOptions {
 /// What survives a simulated crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Simulation {
-    /// The files, as in a server. Closing the stores loses the rest.
+    /// Only flushed changes survive, as in a server. Closing the stores loses the rest.
     Files,
-    /// Everything that was spilled. The stores stay open during the crash, which saves most of the
-    /// time that a restart takes.
+    /// All spilled changes survive. The stores stay open during the crash, which saves most of the time that a restart
+    /// takes.
     Spills,
 }
 
@@ -174,7 +177,7 @@ impl PartitionStores {
     /// The partition is open, or its files cannot be deleted.
     pub fn drop_partition(self: &Arc<Self>, partition: PartitionId) -> Result<(), OpenError> {
         let _lock = PartitionLock::take(self, partition)?;
-        // The replacement first: without the own family, the next start would install it.
+        // Drop the replacement first. If a crash left only the replacement, the next start would install it.
         for name in [replacement_name(partition), family_name(partition)] {
             self.drop_family(&name).map_err(|source| open_error(&self.dir, source))?;
         }
@@ -308,14 +311,15 @@ impl PartitionStores {
         }
     }
 
-    /// Fails if few file descriptors are left. RocksDB would create half of a column family (see
-    /// [`crate::needs_reopening`]), and does not repeat a failed flush, so that a thread could wait for it forever.
+    /// Fails if few file descriptors are left. Call it before RocksDB creates files, because RocksDB handles that
+    /// shortage badly. It would create half of a column family; see [`crate::needs_reopening`]. It also does not repeat
+    /// a failed flush, so a thread could wait for that forever.
     pub(crate) fn check_descriptors(&self) -> Result<(), rocksdb::Error> {
         let held: Vec<_> = (0..DESCRIPTORS_MIN).map(|_| File::open(&self.dir)).collect();
         if held.iter().all(Result::is_ok) {
             return Ok(());
         }
-        // Only RocksDB can create its errors.
+        // A `rocksdb::Error` has no public constructor, so provoke one with an operation that opens a file.
         match Db::list_cf(&Options::default(), &self.dir) {
             Err(error) if is_out_of_files(&error) => Err(error),
             _ => Ok(()),
@@ -364,7 +368,8 @@ impl PartitionStores {
         self.scrubber.as_ref()
     }
 
-    /// Known damage outlasts a restart of the partition, so it is kept here.
+    /// Returns the shared [`Health`] of a partition. It is kept here so that known damage outlasts a restart of the
+    /// partition.
     pub(crate) fn health(&self, partition: PartitionId) -> Health {
         self.health.lock().entry(partition).or_default().clone()
     }
@@ -411,7 +416,7 @@ impl Drop for PartitionLock {
     }
 }
 
-/// The name of the column family of a partition. Durable.
+/// The name of the column family of a partition. It is stored on disk and must not change.
 pub(crate) fn family_name(partition: PartitionId) -> String {
     format!("partition-{}", partition.0)
 }

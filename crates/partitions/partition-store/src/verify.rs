@@ -1,8 +1,9 @@
-//! Looks for damage that no read of a row has found, and keeps RocksDB from stumbling over known damage.
+//! Looks for damage that no read of a row has found, and pauses the compactions of a damaged partition.
 //!
-//! RocksDB only counts the errors of compactions for the whole database. When the count increases, every partition
-//! reads all of its rows once on a separate thread. Apart from that, [`crate::scrub`] checks all files slowly. Both
-//! note what they find in the partition's [`crate::Health`]. Start at [`Verifier::check`].
+//! RocksDB counts the errors of compactions only for the whole database, so it does not tell which partition is
+//! damaged. When the count increases, every partition reads all of its rows once on a separate thread. Apart from that,
+//! [`crate::scrub`] checks all files slowly. Both note what they find in the partition's [`crate::Health`]. Start at
+//! [`Verifier::check`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,8 +20,8 @@ use crate::shared::Shared;
 
 /// The RocksDB property with the number of errors.
 const BACKGROUND_ERRORS: &str = "rocksdb.background-errors";
-/// The minimum time between two checks of a partition. RocksDB retries a failed compaction until
-/// the damaged partition has found its damage.
+/// The minimum time between two checks of a partition. RocksDB retries a failed compaction, so the count of errors
+/// keeps increasing until the damaged partition has found its damage.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of the check for one partition.
@@ -37,7 +38,7 @@ struct Running {
 }
 
 impl Verifier {
-    /// Ignores earlier errors. If their cause still exists, it produces new ones.
+    /// Creates a verifier that ignores the errors counted so far. If their cause still exists, it produces new ones.
     pub(crate) fn new(shared: &Shared) -> Self {
         Self {
             errors_seen: errors(shared),
@@ -107,8 +108,10 @@ impl Verifier {
     }
 }
 
-/// Returns whether the option was changed. RocksDB repeats a compaction that reads damage forever. Meanwhile new files
-/// would pile up until it stalls the writes of all partitions, which it does not do for a family without compactions.
+/// Pauses or resumes the automatic compactions of a partition. Returns whether the option was set.
+///
+/// RocksDB repeats a compaction that reads a damaged block forever. New files would pile up meanwhile, until RocksDB
+/// stalls the writes of all partitions. It does not stall them for a column family whose compactions are disabled.
 fn pause_compactions(shared: &Shared, pauses: bool) -> bool {
     let value = pauses.to_string();
     let options = [("disable_auto_compactions", &*value)];

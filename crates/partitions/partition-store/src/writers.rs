@@ -1,7 +1,7 @@
 //! The threads that write overlays to RocksDB.
 //!
-//! A node has only a few. A write needs two copies of its rows, and glibc keeps freed memory for each thread that
-//! allocated it.
+//! A node has only a few of these threads, to save memory. A write needs two copies of its rows, and glibc keeps freed
+//! memory for each thread that allocated it.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,7 +14,7 @@ use abide_types::PartitionId;
 use futures::task::AtomicWaker;
 
 type Job = Box<dyn FnOnce() + Send>;
-/// `None` if the write panicked.
+/// The result of a write, or `None` if it panicked.
 type Outcome = Option<Result<(), rocksdb::Error>>;
 
 /// A write to RocksDB that is queued, running or finished.
@@ -25,7 +25,8 @@ pub(crate) struct Write {
 }
 
 impl Write {
-    /// Also returns the job that performs the write. It must be run, or waiting never ends.
+    /// Returns a handle for waiting on `write`, and the job that performs it. The caller must run the job, or waiting
+    /// never ends.
     pub fn new(write: impl FnOnce() -> Result<(), rocksdb::Error> + Send + 'static) -> (Arc<Self>, Job) {
         let this = Arc::<Self>::default();
         let handle = Arc::clone(&this);
@@ -56,7 +57,7 @@ impl Write {
     }
 }
 
-/// The queues of the threads, which end when this is dropped. The default has no threads.
+/// The queues of the writer threads. The threads end when the queues are dropped. The default has no threads.
 #[derive(Default)]
 pub(crate) struct Writers(Vec<mpsc::Sender<Job>>);
 

@@ -4,7 +4,8 @@ use abide_log::ReadError;
 use abide_state_machine::{ApplyError, Contradiction, StoreError};
 use abide_types::{Epoch, Lsn};
 
-/// A failure that a partition cannot ignore. `replica::rebuild` repairs those that come from the store's content.
+/// A failure that a partition cannot ignore. `replica::rebuild` repairs the failures that a new copy of the store can
+/// fix.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PartitionError {
     #[error("cannot apply a record")]
@@ -22,8 +23,8 @@ pub(crate) enum PartitionError {
 }
 
 impl PartitionError {
-    /// Whether the cause can pass without an operator, as a shortage of files or memory does. Rows that contradict each
-    /// other come from a bug, which another start would only repeat.
+    /// Whether the cause can go away without an operator, as a shortage of file descriptors or memory can. Rows that
+    /// contradict each other do not count: they come from a bug, which a restart would only repeat.
     pub(crate) fn is_temporary(&self) -> bool {
         let is_bug = |error: &StoreError| error.source.as_ref().is_some_and(|it| it.is::<Contradiction>());
         self.of_store().is_some_and(|error| !is_bug(error)) || matches!(self, Self::Read(_))

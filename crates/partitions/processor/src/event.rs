@@ -1,4 +1,4 @@
-//! What the task of a partition receives, and from where.
+//! The messages that the task of a partition receives, and the three queues that carry them.
 
 use std::convert::Infallible;
 
@@ -11,9 +11,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::limits::ProcessorOptions;
 
-/// Requests about snapshots that wait for a partition's task.
+/// The capacity of a partition's queue of [`SnapshotRequest`]s.
 const SNAPSHOT_REQUESTS_MAX: usize = 16;
-/// Notices that wait for a partition's task.
+/// The capacity of a partition's queue of [`Notice`]s.
 const NOTICES_MAX: usize = 4096;
 
 /// A message to the task of a partition.
@@ -27,38 +27,40 @@ pub(crate) enum Event {
     DeliveryAcks(wire::DeliveryAcks),
     /// A scan asks about the attempts of invocations.
     Attempts(Question<Invoked, AttemptInfo>),
-    /// A scan asks when instances sent their last heartbeat. They have the names of their service and their ids.
+    /// A scan asks when instances sent their last heartbeat. Each instance is given as the name of its service and its
+    /// ID.
     Heartbeats(Question<(String, String), Timestamp>),
 }
 
-/// A message that needs no room in the log. These have a queue of their own: behind the requests of an overloaded
-/// partition, granted starts would expire before they arrive.
+/// A message that needs no room in the log. Notices have their own queue. Behind the requests of an overloaded
+/// partition, the keeper's grants would expire before they arrive.
 pub(crate) enum Notice {
     /// How much of the log a follower has applied.
     Progress(NodeId, wire::Progress),
-    /// Another leader asks for starts of attempts.
+    /// A leader asks the keeper for permission to start attempts under limits that span partitions.
     AskForStarts(wire::AskForStarts),
-    /// The keeper grants starts of attempts.
+    /// The keeper permits this leader to start attempts.
     GrantStarts(wire::GrantStarts),
     /// A client no longer waits for this invocation.
     Departure(InvocationId),
 }
 
-/// An invoked invocation that a scan has read.
+/// An invocation with the status `Invoked` that a scan has read.
 pub(crate) struct Invoked {
     pub(crate) id: InvocationId,
-    /// From its row, so that the leader need not read that again.
+    /// The field `deferred` of the invocation's row, so that the leader need not read the row again.
     pub(crate) deferred: Option<Box<abide_state_machine::proto::Deferred>>,
 }
 
-/// Asks a partition's leader what it knows about some things. `Err` is the response to the client of the scan.
+/// A scan's question to the leader of a partition. The answer has one element for each item in `about`, which is `None`
+/// if the leader knows nothing about the item. An `Err` is passed to the client of the scan as its response.
 pub(crate) struct Question<Of, Known> {
     pub(crate) about: Vec<Of>,
     pub(crate) answer: oneshot::Sender<Result<Vec<Option<Known>>, Response>>,
 }
 
-/// A request about snapshots and backups. These have a queue of their own: a request that ends a hold must not wait
-/// behind the requests that the hold delays.
+/// A request about snapshots and backups. These requests have their own queue, because a backup pauses the partition.
+/// The request that ends the pause must not wait behind the requests that the pause delays.
 pub(crate) type SnapshotRequest = (wire::ArchiveRequest, Responder);
 
 /// The sending ends of a partition's queues.

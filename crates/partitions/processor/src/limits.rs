@@ -7,9 +7,9 @@ use abide_telemetry::Tracer;
 
 use crate::reporting::status::PartitionLoad;
 
-/// Records that are put into one message between nodes, before the last one.
+/// The bytes of records in one message between nodes, not counting the last record, which can be as large as a command.
 const RECORDS_BYTES_MAX: usize = 4 << 20;
-/// The headers and metadata of such a message and of its records.
+/// The room for the headers and metadata of a message between nodes and of the records in it.
 const HEADERS_BYTES_MAX: usize = 1 << 20;
 
 /// Limits and intervals of partitions. All are greater than zero. A node configures some of them; the simulation
@@ -18,12 +18,12 @@ const HEADERS_BYTES_MAX: usize = 1 << 20;
 pub struct ProcessorOptions {
     /// Bytes of state that are sent with the start of an attempt; the rest is fetched on demand.
     pub eager_state_bytes_max: usize,
-    /// Whether any state is sent with it.
+    /// Whether the start of an attempt includes any state.
     pub eager_state: bool,
     /// Timers that are kept in memory; later ones stay in the store until they are due soon.
     pub timers_in_memory_max: usize,
-    /// Timers that are on their way into the log. Half of the scheduler's window, so that their invocations fit in
-    /// memory.
+    /// The number of fired timers whose commands may be on their way into the log. It is half of the scheduler's
+    /// window, so that their invocations fit in memory.
     pub timers_fired_max: usize,
     /// The invocations that wait in memory, how fast they start, and when calls are refused.
     pub scheduler: abide_scheduler::Limits,
@@ -35,30 +35,32 @@ pub struct ProcessorOptions {
     pub waiters_max: usize,
     /// Commands that wait for a record. While there are more, the leader takes in no events and no effects.
     pub proposals_max: usize,
-    /// The same limit in bytes.
+    /// The limit on the size in bytes of the commands that wait for a record. It acts like [`Self::proposals_max`].
     pub proposals_bytes_max: usize,
     /// Commands in one record.
     pub record_commands_max: usize,
-    /// Their size in bytes; a single command may be larger.
+    /// The size in bytes of the commands in one record. A single command may be larger.
     pub record_bytes_max: usize,
-    /// Records that are appended and not committed. A small number: commands gather while these are written, so that
-    /// one fsync serves more of them.
+    /// The number of records that may be appended but not yet committed. It is small, so that commands accumulate while
+    /// these records are written and one fsync serves more of them.
     pub records_in_flight_max: usize,
-    /// The records that a leader keeps in memory and has on their way to log servers.
+    /// The limits on the records that a leader keeps in memory and has in flight to log servers.
     pub sequencer: SequencerLimits,
     /// Bytes of the log that a replica reads at a time.
     pub read_bytes_max: usize,
-    /// Stores that the node copies from other nodes at a time, and as many that it sends.
+    /// The number of stores that the node copies from other nodes at a time. The same limit applies separately to the
+    /// stores that it sends.
     pub copies_max: usize,
-    /// The bandwidth of those that it sends. Stores, snapshots and records that it fetches share as much.
+    /// The bandwidth for all stores that the node sends. A second limit of the same size covers all stores, snapshots
+    /// and records that it fetches.
     pub copy_bytes_per_second: u64,
     /// How often a follower reports its progress, on which trimming depends.
     pub progress_interval: Duration,
     /// Messages to one other partition that are in memory; later ones stay in the store.
     pub outbox_window_max: usize,
-    /// Their size in bytes; the last one may exceed it.
+    /// The size in bytes of the messages to one other partition that are in memory. The last message may exceed it.
     pub outbox_window_bytes_max: usize,
-    /// After this time without an acknowledgement, they are sent again.
+    /// Messages to another partition are sent again after this time without an acknowledgement.
     pub outbox_resend_after: Duration,
     /// The memory for large results that the clients of this node are reading.
     pub client_results_bytes_max: usize,
@@ -66,14 +68,14 @@ pub struct ProcessorOptions {
     pub peer_results_bytes_max: usize,
     /// The pause between two searches for expired state.
     pub cleanup_interval: Duration,
-    /// The pause between two steps of such a search, and between two commands that delete expired invocations. Long
-    /// enough that all partitions together leave room for calls.
+    /// The pause between two steps of a search for expired state, and between two commands that delete expired
+    /// invocations. It is long enough that the cleanup of all partitions together leaves room for calls.
     pub cleanup_step_interval: Duration,
-    /// Rows that one step examines. The partition does nothing else meanwhile.
+    /// The number of rows that one step of the cleanup examines. The partition does nothing else meanwhile.
     pub cleanup_rows_max: usize,
-    /// Rows that one step deletes.
+    /// The number of rows that one step of the cleanup may delete.
     pub cleanup_deleted_rows_max: u32,
-    /// The pause after a snapshot or a look-up in their repository has failed.
+    /// The pause after a failure to take a snapshot or to look one up in the repository.
     pub snapshot_retry_after: Duration,
     /// The largest message between nodes.
     pub message_bytes_max: usize,
@@ -84,7 +86,8 @@ pub struct ProcessorOptions {
 }
 
 impl ProcessorOptions {
-    /// The largest command. A larger one could not be replicated, and no later one either.
+    /// The size of the largest command. A larger one would not fit into a message to a log server, and would block all
+    /// later commands.
     pub(crate) fn command_bytes_max(&self) -> usize {
         self.message_bytes_max.saturating_sub(RECORDS_BYTES_MAX + HEADERS_BYTES_MAX)
     }

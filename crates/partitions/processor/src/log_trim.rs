@@ -1,9 +1,12 @@
 //! The rules for trimming a log: which records may be deleted.
 //!
 //! A record can be deleted when its effects exist elsewhere: on the disks of replicas, or in a snapshot.
-//! [`DurabilityMode`] says which of them are required and [`point`] computes the last record that meets this. [`Delay`]
-//! keeps records for some time longer where a replica that is away may still need them. [`abandoned_end`] finds records
-//! on nodes that left the replica set, which are trimmed early so that the nodes can be removed.
+//! [`DurabilityMode`] says which of these copies are required. [`point`] computes the *trim point*, the last record
+//! that has them.
+//!
+//! [`Delay`] keeps records for some time longer in the modes where an unreachable replica may still need them.
+//! [`abandoned_end`] finds records on nodes that have left the replica set. These are trimmed early, so that the nodes
+//! can be removed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,8 +24,8 @@ pub enum DurabilityMode {
     Balanced,
     /// On the disks of all replicas.
     ReplicaSetOnly,
-    /// In a snapshot, and applied by every reachable replica, whether or not they are on its disk yet. Without the
-    /// second condition, a replica whose copy takes longer than the time between two snapshots would never catch up.
+    /// In a snapshot, and applied by every reachable replica, even if only in memory. Without the second condition, a
+    /// replica whose copy takes longer than the time between two snapshots would never catch up.
     SnapshotOnly,
     /// In a snapshot and on the disks of all replicas.
     SnapshotAndReplicaSet,
@@ -40,11 +43,11 @@ impl DurabilityMode {
 /// The state of a replica other than the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Follower {
-    /// The last record that it has applied.
+    /// The last record that the follower has applied.
     pub applied: Lsn,
-    /// The last record whose effects are on its disk.
+    /// The last record whose effects are on the follower's disk.
     pub durable: Lsn,
-    /// Whether it has reported this recently.
+    /// Whether the follower has reported its progress recently, and so counts as reachable.
     pub in_reach: bool,
 }
 
@@ -85,7 +88,8 @@ impl Bounds {
         Self { safe, possible }
     }
 
-    /// The last record to delete: `to`, or the last safe one if `to` is zero. `None` if `to` is beyond the limit.
+    /// Returns the last record to delete when an operator asks to trim up to `to`. Zero stands for [`Self::safe`].
+    /// Returns `None` if `to` is beyond [`Self::safe`], or with `force` beyond [`Self::possible`].
     pub fn settle(self, to: Lsn, force: bool) -> Option<Lsn> {
         let limit = if force { self.possible } else { self.safe };
         match to {
@@ -95,17 +99,20 @@ impl Bounds {
     }
 }
 
-/// Delays trim points.
+/// Holds each trim point back for a while, so that an unreachable replica that returns soon can still catch up from the
+/// log.
 #[derive(Debug, Default)]
 pub(crate) struct Delay {
     reached: VecDeque<(Instant, Lsn)>,
 }
 
-/// Limits the number of delayed points: points that follow each other more closely are skipped.
+/// The number of trim points that wait at most. A point is skipped if it follows the previous one by less than the
+/// delay divided by this number.
 const WAITING_MAX: u32 = 64;
 
 impl Delay {
-    /// Adds a point and returns the last one whose delay has passed.
+    /// Adds a trim point, and returns the latest point whose delay has passed since the previous call, or zero. Returns
+    /// `point` itself if there is no delay, or if `mode` does not trim past unreachable replicas.
     pub fn pass(&mut self, mode: DurabilityMode, delay: Duration, now: Instant, point: Lsn) -> Lsn {
         if !mode.leaves_behind() || delay.is_zero() {
             self.reached.clear();
@@ -127,12 +134,12 @@ impl Delay {
     }
 }
 
-/// The end of the last closed segment that has a replica on a node outside of the partition's replica set. Records
-/// below should be trimmed as soon as every replica has their effects on disk.
+/// Returns the end of the last closed segment that is stored on a node outside of the partition's replica set, if there
+/// is one. The records below it should be trimmed as soon as every replica has their effects on disk.
 pub(crate) fn abandoned_end(view: &View, partition: PartitionId) -> Option<Lsn> {
     let entry = view.partition_table.partitions.get(&partition)?;
     let stored = view.raw(&keys::log(partition))?;
-    // `chain_store` reports a chain that does not parse.
+    // An invalid chain is ignored here, because `node::chain_store` logs the error.
     let chain = LogChain::from_json(&stored.value).ok()?;
     abandoned(&chain, &entry.replicas)
 }

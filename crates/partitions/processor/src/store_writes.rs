@@ -1,6 +1,6 @@
 //! Writes to a partition store that can take long, because RocksDB delays writers when its disk does not keep up.
 //!
-//! The partition waits for them. Other tasks of the node, such as heartbeats, must not.
+//! The partition has to wait for such writes, but the other tasks of the node, such as heartbeats, must keep running.
 
 use abide_partition_store::PartitionStore;
 use abide_state_machine::StoreError;
@@ -19,13 +19,13 @@ pub(crate) fn flush(store: &mut PartitionStore) -> Result<(), StoreError> {
     may_block(|| store.flush())
 }
 
-/// Runs a write that can block. The other tasks of this thread move to another one.
+/// Runs a write that can block. Tokio moves the other tasks of this thread to another thread meanwhile.
 ///
-/// Only for rare writes: each thread that has run tasks keeps many megabytes of the allocator.
+/// Use it only for rare writes, because the allocator keeps many megabytes for each thread that has run tasks.
 pub(crate) fn may_block<T>(write: impl FnOnce() -> T) -> T {
     match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => tokio::task::block_in_place(write),
-        // A single thread has no other to move them to. Only tests and simulations run like this.
+        // A runtime with one thread cannot move its tasks. Only tests and simulations use such a runtime.
         _ => write(),
     }
 }

@@ -50,7 +50,7 @@ enum Backend {
     Bucket { store: Arc<dyn ObjectStore>, prefix: ObjectPath },
 }
 
-/// What a listing says about an object.
+/// The size, time and version of an object, as a listing reports them.
 #[derive(Hash)]
 pub(crate) struct Object {
     pub bytes: u64,
@@ -70,7 +70,7 @@ pub(crate) struct Stored {
 pub(crate) enum Version {
     /// The version as reported by the store.
     Tag(UpdateVersion),
-    /// The content, for files of a directory.
+    /// The whole content of the document. A directory has no versions, so a conditional write compares the content.
     Content(Bytes),
 }
 
@@ -372,7 +372,7 @@ impl Destination {
     }
 }
 
-/// Reads the next bytes. None are left at the end of the file.
+/// Reads up to 1 MiB, and returns the bytes and the file. The bytes are empty at the end of the file.
 fn read_piece(mut file: File) -> std::io::Result<(Bytes, File)> {
     let mut piece = vec![0; 1 << 20];
     let read = file.read(&mut piece)?;
@@ -396,8 +396,8 @@ fn bucket_of(scheme: &str, bucket: &str, settings: &StoreSettings) -> Result<Arc
         max_retries: settings.retry.max_attempts,
         ..RetryConfig::default()
     };
-    // Pass it as an option of the store, so that options from the environment, such as whether TLS
-    // is required, still apply.
+    // Pass the timeout as a single option of the store. Options from the environment, such as whether TLS is required,
+    // then still apply.
     let (key, within) = (ClientConfigKey::Timeout, format!("{}s", REQUEST_WITHIN.as_secs()));
     Ok(match scheme {
         "gs" => Arc::new(

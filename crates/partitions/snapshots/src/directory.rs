@@ -1,8 +1,7 @@
 //! File operations for a destination in a directory. Files appear atomically and survive a loss of
 //! power.
 //!
-//! The local store of the library is not used, because it has no conditional writes. All functions
-//! block.
+//! The local store of the `object_store` crate is not used, because it has no conditional writes. All functions block.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -120,7 +119,8 @@ impl Lock {
             if seen.0 != made {
                 seen = (made, Instant::now());
             }
-            // The time of the file comes from this machine or from a file server. Either clock can be wrong.
+            // The modification time comes from the clock of this machine or of a file server, and either can be wrong.
+            // The lock therefore also expires when this loop has seen it unchanged for long enough.
             let now = SystemTime::now().min(abide_clock::time_of_day());
             let age = made.map(|made| now.duration_since(made).unwrap_or_default());
             match age.map(|age| age.max(seen.1.elapsed())) {

@@ -17,9 +17,9 @@ const CHECKSUM: &str = "checksum";
 /// Identifies a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterId {
-    /// Its name.
+    /// The name of the cluster.
     pub name: String,
-    /// 16 hexadecimal digits.
+    /// The fingerprint of the cluster, as 16 hexadecimal digits.
     pub fingerprint: String,
 }
 
@@ -45,9 +45,9 @@ pub struct Pointer {
     pub cluster: ClusterId,
     /// The partition.
     pub partition: u16,
-    /// The epoch of the leader that wrote it.
+    /// The epoch of the leader that wrote the pointer.
     pub epoch: u64,
-    /// Oldest first. Never empty.
+    /// The retained snapshots, oldest first. Never empty.
     pub retained: Vec<SnapshotRef>,
 }
 
@@ -70,7 +70,7 @@ pub struct SnapshotRef {
     pub id: String,
     /// The last record that is included.
     pub lsn: u64,
-    /// Its directory, relative to that of the partition.
+    /// The directory of the snapshot, relative to the directory of the partition.
     pub folder: String,
     /// When it was created, in milliseconds since 1970.
     pub created_at: u64,
@@ -108,7 +108,7 @@ pub struct SnapshotMetadata {
 /// A file of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotFile {
-    /// The name of the file in the store.
+    /// The name of the file in the partition store.
     pub name: String,
     /// The length.
     pub bytes: u64,
@@ -140,7 +140,7 @@ pub struct BackupManifest {
     /// The documents with secrets, encrypted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<BackedUpDocument>,
-    /// Whether a schedule has created it, and may delete it.
+    /// Whether a schedule has created the backup. A schedule deletes only such backups.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scheduled: bool,
     /// Set if the cluster was restored from a backup. Version 0.3.0 and earlier do not record it.
@@ -151,9 +151,9 @@ pub struct BackupManifest {
 /// The backup from which a cluster was restored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoredFrom {
-    /// Its id.
+    /// The ID of the backup.
     pub backup: String,
-    /// The cluster that it belongs to.
+    /// The cluster that was backed up.
     pub cluster: ClusterId,
 }
 
@@ -178,7 +178,7 @@ pub struct BackedUpPartition {
 /// A document of the metadata plane.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackedUpDocument {
-    /// Its key.
+    /// The key of the document.
     pub key: String,
     /// The stored value. All values are text.
     pub value: String,
@@ -214,7 +214,8 @@ pub(crate) fn decode<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T,
     serde_json::from_value(document).map_err(damaged)
 }
 
-/// Depends neither on spaces nor on the order of fields.
+/// Returns the SHA-256 of a document in a canonical form, which depends neither on whitespace nor on the order of
+/// fields.
 fn checksum(document: &mut Value) -> String {
     document.sort_all_objects();
     sha256(document.to_string().as_bytes())

@@ -44,7 +44,7 @@ pub enum RepositoryError {
     Superseded {
         /// The pointer.
         path: String,
-        /// The epoch in the pointer.
+        /// The epoch in the pointer, or that of this leader if the pointer has changed concurrently.
         epoch: abide_types::Epoch,
     },
     /// A document is invalid or not supported by this version.

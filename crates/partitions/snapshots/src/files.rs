@@ -22,19 +22,21 @@ use crate::error::RepositoryError;
 const KNOWN_MAX: usize = 65_536;
 /// The maximum number of stored files that are remembered as intact.
 const INTACT_MAX: usize = 400_000;
-/// A stored file is read again after this time, because it can decay without a change in listings.
+/// A stored file is verified again after this time, because its content can decay without any change in listings.
 const INTACT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The checksums of files that were read before. Table files are immutable and keep their identity
-/// in hard links, so a snapshot reads only new files.
+/// Remembers which files this node has read, so that it need not read them again.
+///
+/// The checksums of local files are cached by inode. Table files are immutable and exports are hard links to them, so a
+/// snapshot has to read only new files.
 #[derive(Default)]
 pub struct KnownFiles {
     known: Mutex<HashMap<Inode, String>>,
-    /// When stored files were read and had the right checksum.
+    /// The files at destinations that had the right checksum, and when each was read.
     intact: Mutex<HashMap<FileVersion, Instant>>,
 }
 
-/// A hash of the place of a stored file and of everything that a listing says about it.
+/// Identifies one version of a stored file: a hash of its URL and of everything that a listing reports about it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct FileVersion(u64);
 

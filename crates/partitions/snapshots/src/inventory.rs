@@ -1,8 +1,9 @@
-//! Checks the stored files of a partition before they are reused or counted on.
+//! Checks the stored files of a partition before a snapshot reuses them or a backup is considered intact.
 //!
 //! A listing shows files that are missing, have another size, or were written again since this node has read them. It
-//! does not show decay inside the store. A node that reads such a file writes a *note* beside it, which makes all other
-//! nodes read it again. Start at [`Inventory::check`].
+//! does not show content that has decayed inside the store. A node that finds such damage writes a *note* beside the
+//! file, an object with the suffix `.suspect`. The note makes all other nodes read the file again. Start at
+//! [`Inventory::check`].
 
 use std::collections::BTreeMap;
 
@@ -11,16 +12,16 @@ use crate::documents::{SnapshotFile, compare_checksum, new_id};
 use crate::error::RepositoryError;
 use crate::files::{self, KnownFiles};
 
-/// Which files a check reads. It always compares the sizes of all.
+/// Which files a check downloads to verify their checksums. At every depth, it compares the sizes of all files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Depth {
-    /// None.
+    /// No files.
     Sizes,
-    /// Those in which a node has found damage.
+    /// The files that have a note of damage, unless this node has since found them intact.
     Noted,
-    /// Also those that this node has not read within a day, or that have changed since.
+    /// The files of [`Self::Noted`], and files that this node has not read within a day or that have changed since.
     Changed,
-    /// All.
+    /// All files.
     All,
 }
 
@@ -82,7 +83,8 @@ impl Inventory {
         let found = files::stored_checksum(&self.destination, &path).await;
         let is_intact = found.as_ref().is_ok_and(|it| *it == file.sha256);
         known.set_intact(version, is_intact);
-        // A store with checksums of its own answers with an error instead of decayed content.
+        // A failed read also counts as damage: a store with its own checksums returns an error instead of decayed
+        // content.
         if !is_intact && !matches!(found, Err(RepositoryError::Missing { .. })) {
             note_damage(&self.destination, &path).await;
         }
@@ -92,9 +94,9 @@ impl Inventory {
     }
 }
 
-/// Makes all nodes read a file again before they reuse it.
+/// Writes a note beside a damaged file, which makes all nodes read the file again before they reuse it.
 pub(crate) async fn note_damage(destination: &Destination, path: &str) {
-    // The id changes the version of an earlier note.
+    // The content is a new ID, so that listings show a change even if the note already exists.
     if let Err(error) = destination.put(&note_path(path), new_id().into_bytes()).await {
         // A restore may have no permission to write.
         tracing::debug!(path, %error, "cannot note the damage of a file");

@@ -48,9 +48,9 @@ pub struct PartitionSnapshots {
 /// A local file for a snapshot.
 #[derive(Debug, Clone)]
 pub struct LocalFile {
-    /// Its name in the snapshot.
+    /// The name of the file in the snapshot.
     pub name: String,
-    /// Its path.
+    /// The path of the file on this node.
     pub path: PathBuf,
 }
 
@@ -208,7 +208,8 @@ impl PartitionSnapshots {
         })
     }
 
-    /// Returns the snapshots whose metadata is valid, and their files by checksum.
+    /// Returns those of the `retained` snapshots whose metadata is valid, and a map from the checksums of their files
+    /// to the keys.
     async fn valid_snapshots(
         &self,
         retained: Vec<SnapshotRef>,
@@ -231,8 +232,9 @@ impl PartitionSnapshots {
         Ok((valid, files))
     }
 
-    /// Stores the files that are missing or damaged, and the metadata document. `key_of` names a file after its
-    /// checksum. Also returns the number of uploaded bytes.
+    /// Uploads the files of a snapshot that are missing or damaged at the destination, and then its metadata document.
+    /// `key_of` returns the key for a file with a given checksum. Returns the snapshot and the number of uploaded
+    /// bytes.
     pub(crate) async fn store(
         &self,
         new: NewSnapshot,
@@ -252,7 +254,7 @@ impl PartitionSnapshots {
                 if !matches!(error, RepositoryError::Missing { .. }) {
                     tracing::warn!(partition = %self.partition, %error, "uploading a stored file again");
                 }
-                // The key stays, so this also repairs older snapshots with this file.
+                // The upload uses the same key, so it also repairs older snapshots that contain this file.
                 let to = self.path(&[FILES, &stored.key]);
                 self.destination.upload(&file.path, &to).await?;
                 sent += length;
@@ -305,7 +307,7 @@ impl PartitionSnapshots {
         Ok(metadata)
     }
 
-    /// Downloads all files of a snapshot to the existing, empty directory `to`, with pauses between them for
+    /// Downloads all files of a snapshot to the existing, empty directory `to`. Pauses after each file to stay within
     /// `bandwidth`.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 
 use crate::settings::StoreSettings;
 
-/// The settings of a client. Options override variables, and empty variables count as unset.
+/// Returns a builder for an S3 client. Options override environment variables, and empty variables count as unset.
 pub(crate) fn builder(
     settings: &StoreSettings,
     variables: impl IntoIterator<Item = (OsString, OsString)>,
@@ -17,7 +17,7 @@ pub(crate) fn builder(
     }
     let options = [
         (Key::Region, &settings.aws_region),
-        // It has priority over `Key::Endpoint`.
+        // `Key::S3Endpoint` has priority over `Key::Endpoint`, so the option overrides both variables.
         (Key::S3Endpoint, &settings.aws_endpoint_url),
         (Key::AccessKeyId, &settings.aws_access_key_id),
         (Key::SecretAccessKey, &settings.aws_secret_access_key),
@@ -37,7 +37,8 @@ fn parse((name, value): (OsString, OsString)) -> Option<(Key, String)> {
     Some((name.to_ascii_lowercase().parse().ok()?, value))
 }
 
-/// Whether the secret and the session token of the environment belong to another access key than that of the options.
+/// Whether the options have their own access key, to which the secret and the session token of the environment do not
+/// belong. That is the case if the options also have a secret, or if the environment names another access key.
 fn has_own_credentials(settings: &StoreSettings, variables: &[(Key, String)]) -> bool {
     let Some(own) = &settings.aws_access_key_id else {
         return false;

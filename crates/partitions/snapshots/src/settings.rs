@@ -34,11 +34,11 @@ pub struct StoreSettings {
     pub aws_region: Option<String>,
     /// The endpoint of a store that is compatible with S3.
     pub aws_endpoint_url: Option<String>,
-    /// Credentials.
+    /// The ID of the access key for S3.
     pub aws_access_key_id: Option<String>,
-    /// Credentials.
+    /// The secret of the access key.
     pub aws_secret_access_key: Option<String>,
-    /// Credentials.
+    /// The session token, for temporary credentials.
     pub aws_session_token: Option<String>,
     /// Whether endpoints without TLS are allowed.
     pub aws_allow_http: bool,

@@ -17,7 +17,7 @@ const HEADER_BYTES: usize = 30;
 const RECORD_HEADER_BYTES: usize = 32;
 const FOOTER_BYTES: usize = 32;
 
-/// Compares the checksums of all records, including those that no row refers to any more.
+/// Verifies the checksums of all records in a blob file, including records that no row refers to any more.
 pub(super) fn check(path: &Path, throttle: &mut dyn FnMut(u64)) -> io::Result<()> {
     let file = File::open(path)?;
     let records_end = file.metadata()?.len().saturating_sub(FOOTER_BYTES as u64);
@@ -63,7 +63,7 @@ fn checksum(file: &mut BufReader<File>, size: u64, throttle: &mut dyn FnMut(u64)
     Ok(crc)
 }
 
-/// The form in which RocksDB stores a CRC.
+/// Masks a CRC in the way that RocksDB does before storing it.
 fn masked(crc: u32) -> u32 {
     crc.rotate_right(15).wrapping_add(0xa282_ead8)
 }

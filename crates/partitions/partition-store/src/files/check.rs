@@ -1,4 +1,4 @@
-//! Compares all checksums of one file.
+//! Verifies all checksums of one table or blob file.
 
 use std::io;
 use std::path::Path;

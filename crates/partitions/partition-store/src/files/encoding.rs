@@ -1,11 +1,12 @@
-//! What both file formats share.
+//! The constants and functions that the readers of table files and of blob files share.
 
 use std::io;
 
 /// The size of the reads from the disk.
 pub(super) const READ_BYTES: usize = 256 << 10;
 
-/// Takes a number with seven bits in each byte, the lowest ones first.
+/// Removes a varint from the front of `bytes`: seven bits in each byte, the lowest bits first. Returns `None` if it is
+/// truncated or too long.
 pub(super) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..u64::BITS).step_by(7) {

@@ -1,8 +1,9 @@
 //! Reads the table and blob files of RocksDB without RocksDB.
 //!
-//! Its Rust bindings cannot check a file. An iterator is not a substitute: it takes blocks from the cache instead of
-//! the disk, skips filters, and ends at the first damaged block. The modules here therefore know the two file formats.
-//! They only compare checksums and list keys. The values of rows always come from RocksDB. Start at [`check`].
+//! The Rust bindings of RocksDB cannot check a file. An iterator is not a substitute: it takes blocks from the cache
+//! instead of the disk, skips filters, and ends at the first damaged block. These modules therefore parse the two file
+//! formats themselves. They only verify checksums and list keys. The values of rows always come from RocksDB. Start at
+//! [`check`].
 
 mod blob;
 mod check;

@@ -31,10 +31,10 @@ const KEY_SUFFIX_BYTES: usize = 8;
 /// A table file whose footer and index are intact.
 pub(crate) struct TableFile {
     file: BufReader<File>,
-    /// Where `file` reads next.
+    /// The offset of the next sequential read of `file`.
     position: u64,
     length: u64,
-    /// Each checksum depends on this number and on the offset of its block.
+    /// A number from the footer. The checksum of each block depends on it and on the offset of the block.
     salt: u32,
     /// The blocks with rows, in order.
     row_blocks: Vec<Extent>,
@@ -49,7 +49,7 @@ pub(crate) struct Row {
     pub value: Vec<u8>,
 }
 
-/// The place of a block, without its trailer.
+/// The offset and the size of a block, without its trailer.
 #[derive(Debug, Clone, Copy, Default)]
 struct Extent {
     offset: u64,
@@ -66,7 +66,8 @@ impl TableFile {
     /// Reads the footer and the index.
     ///
     /// # Errors
-    /// They are damaged, or the kind of the error is `Unsupported` for an earlier version of the format.
+    /// The footer or the index is damaged. For an earlier version of the format, the kind of the error is
+    /// `Unsupported`.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
@@ -92,7 +93,7 @@ impl TableFile {
         Ok(table)
     }
 
-    /// Compares the checksums of all blocks.
+    /// Verifies the checksums of all blocks. `throttle` receives the size of each block.
     pub(super) fn check(&mut self, throttle: &mut dyn FnMut(u64)) -> io::Result<()> {
         for extent in [&self.row_blocks[..], &self.other_blocks].concat() {
             if !self.read(extent)?.is_intact {
@@ -130,7 +131,7 @@ impl TableFile {
         }
         let mut stored = vec![0; (size + TRAILER_BYTES) as usize];
         if offset == self.position {
-            // After a failure the position is unknown, and later reads name their offsets.
+            // If this read fails, the position is unknown. All later reads then use explicit offsets.
             self.position = u64::MAX;
             self.file.read_exact(&mut stored)?;
             self.position = offset + size + TRAILER_BYTES;
@@ -146,7 +147,7 @@ impl TableFile {
 }
 
 impl Block {
-    /// `None` if it cannot be decompressed.
+    /// Returns the decompressed content of the block, or `None` if it cannot be decompressed.
     fn content(self) -> Option<Vec<u8>> {
         match self.compression {
             UNCOMPRESSED => Some(self.stored),
@@ -162,7 +163,7 @@ impl Block {
     }
 }
 
-/// Returns the salt and the place of the last block.
+/// Verifies the footer, and returns the salt and the extent of the last block.
 fn read_footer(file: &File, length: u64) -> io::Result<(u32, Extent)> {
     let offset = length.saturating_sub(FOOTER_BYTES as u64);
     let mut footer = [0; FOOTER_BYTES];
@@ -190,8 +191,9 @@ fn checksum(bytes: &[u8], salt: u32, offset: u64) -> u32 {
     hash.wrapping_add(salt ^ (offset as u32).wrapping_add((offset >> 32) as u32))
 }
 
-/// Splits a block into its runs. A key shares its beginning with the previous one, except for the first key of a run.
-/// The block ends with the offsets of the runs and their number. If these are damaged, the whole block is one run.
+/// Splits a block into *runs*, which RocksDB calls restart intervals. Each key shares a prefix with the previous one,
+/// except for the first key of a run. The block ends with the offsets of the runs and their number. If these are
+/// damaged, the whole block counts as one run.
 fn runs(block: &[u8]) -> Vec<&[u8]> {
     let split = || {
         let (rest, count) = block.split_last_chunk()?;
@@ -218,7 +220,8 @@ fn entries(block: &[u8]) -> Vec<Row> {
     rows
 }
 
-/// Takes `shared-size own-size value-size own-part value`, updates `key`, and returns the value.
+/// Removes the entry `shared-size own-size value-size own-part value` from the front of `run`, and returns its value.
+/// `key` changes from the previous key to that of the entry. Returns `None` if there is no valid entry.
 fn take_entry<'a>(run: &mut &'a [u8], key: &mut Vec<u8>) -> Option<&'a [u8]> {
     let mut size = || usize::try_from(take_varint(run)?).ok();
     let (shared, own, value) = (size()?, size()?, size()?);
@@ -227,8 +230,10 @@ fn take_entry<'a>(run: &mut &'a [u8], key: &mut Vec<u8>) -> Option<&'a [u8]> {
     run.split_off(..value)
 }
 
-/// The blocks in an index. Its entries are `shared-size own-size own-part` and a place. If the key shares a part, the
-/// place is only the difference to the size of the previous block.
+/// Returns the extents of the blocks that an index lists, or `None` if the index is invalid.
+///
+/// An entry is `shared-size own-size own-part`, followed by an extent. If the key shares a prefix with the previous
+/// one, the entry stores only the difference to the size of the previous block.
 fn indexed_blocks(index: &[u8]) -> Option<Vec<Extent>> {
     let mut blocks = Vec::<Extent>::new();
     for mut run in runs(index) {

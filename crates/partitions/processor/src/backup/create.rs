@@ -1,8 +1,8 @@
 //! Backs up the whole cluster at one point in time.
 //!
-//! A node pauses all partitions, lets each leader cut a snapshot (`leader::maintenance::backup`), resumes them, and
-//! waits until the snapshots are uploaded. The backup starts again if a partition changes its leader meanwhile. Start
-//! at [`back_up`].
+//! The node that runs the backup pauses all partitions. Each leader then fixes the state for its snapshot, which is
+//! called a *cut* (`leader::maintenance::backup`). The node resumes the partitions and waits until the snapshots are
+//! uploaded. The backup starts again if a partition changes its leader meanwhile. Start at [`back_up`].
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 
 use crate::snapshots::{Origin, cluster_id};
 
-/// Time that a leader has to pause or to cut its snapshot.
+/// The time that a leader has to answer a request, such as one to pause or to cut its snapshot.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A paused partition resumes on its own after this time, in case this node fails.
 const PAUSE_LEASE: Duration = Duration::from_secs(12);
@@ -39,18 +39,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The metadata documents in a backup: settings of users, but neither nodes nor placement.
 const DOCUMENTS: [&str; 4] = [keys::CLUSTER, keys::MANY_SERVICE_KEYS, keys::SCHEMA, keys::LIMITS];
 
-/// Those that it contains only with a key.
+/// The metadata documents with secrets. A backup contains them only if it has a key to encrypt them.
 const SECRETS: [&str; 2] = [keys::ACCESS, keys::HEADER_KEY];
 
 /// A backup to create.
 pub struct Order {
-    /// Its id, from [`abide_snapshots::new_id`].
+    /// The ID of the backup, from [`abide_snapshots::new_id`].
     pub id: String,
-    /// Where it is stored.
+    /// Where the backup is stored.
     pub destination: Destination,
-    /// Encrypts the tokens and the key for headers. Without it, they are left out.
+    /// The key that encrypts the access tokens and the key for secret headers. With `None`, the backup omits both.
     pub key: Option<BackupKey>,
-    /// Whether a schedule may delete it.
+    /// Whether a schedule creates the backup, and may therefore delete it later.
     pub is_scheduled: bool,
 }
 
@@ -71,7 +71,7 @@ pub enum BackupError {
     /// A metadata document cannot be stored.
     #[error("cannot read document '{key}': {reason}")]
     Document {
-        /// Its key.
+        /// The key of the document.
         key: String,
         /// Why it cannot be stored.
         reason: String,
@@ -171,7 +171,7 @@ async fn one_attempt(
     let cuts = cuts?;
     tracing::info!(?held, partitions = partitions.len(), "paused all partitions for a backup");
     notify(progress, Step::HeldMicros(u64::try_from(held.as_micros()).unwrap_or(u64::MAX))).await?;
-    // After the cuts, so that the documents contain everything that the partitions refer to.
+    // Read the documents after the cuts, so that they contain everything that the partitions refer to.
     let plain = |_: &str, value: &[u8]| String::from_utf8(value.to_vec()).ok();
     let reading: Reading<'_> = Box::pin(read(metadata, &DOCUMENTS, plain));
     let documents = reading.await?;
@@ -214,7 +214,8 @@ fn failed(partition: PartitionId, reason: impl ToString) -> BackupError {
     BackupError::Partition { partition, reason: reason.to_string() }
 }
 
-/// Pauses all partitions, then cuts a snapshot of each. Returns the tickets of the uploads.
+/// Pauses all partitions, and then cuts a snapshot of each. Returns a *ticket* for each partition: the ID with which to
+/// ask its leader about the upload.
 async fn cuts(
     router: &PartitionClient,
     partitions: &[PartitionId],

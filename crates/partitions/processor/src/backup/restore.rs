@@ -1,4 +1,5 @@
-//! Restores a backup: a new cluster starts with its documents, and each partition with a state from it.
+//! Plans the restore of a backup. The new cluster starts with the metadata documents of the backup, and each partition
+//! starts from its snapshot.
 
 use abide_encryption::BackupKey;
 use abide_metadata::{ClusterDocument, Document as _, Versioned, keys};
@@ -13,7 +14,7 @@ use crate::snapshots::Origin;
 /// The settings and the initial documents of a cluster that is restored from the backup at `url`.
 ///
 /// # Errors
-/// The backup contains an invalid document, or its secrets have another key than `backup_key`.
+/// The backup contains an invalid document, or its secrets were not encrypted with `backup_key`.
 pub fn plan_restore(
     url: &str,
     manifest: BackupManifest,

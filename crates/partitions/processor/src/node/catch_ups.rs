@@ -1,20 +1,20 @@
 //! Shares the threads and the network among the replicas of a node that are behind, as all are after a restart.
 //!
-//! Clients wait for leaders, so these go first. Followers then get half of the threads: with all, they would delay
-//! heartbeats and elections for seconds. Start at [`CatchUps::follower`].
+//! Clients wait for leaders, so leaders catch up first. Followers then get half of the threads. With all threads, they
+//! would delay heartbeats and elections for seconds. Start at [`CatchUps::follower`].
 
 use abide_pacing::Bandwidth;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::limits::ProcessorOptions;
 
-/// The replicas of a node that apply many records.
+/// The limits for the replicas of a node that have many records to apply or a store to copy.
 pub(crate) struct CatchUps {
-    /// Each leader holds a receiver.
+    /// Each leader holds a receiver while it catches up. Followers wait until no receiver is left.
     leaders: watch::Sender<()>,
     followers: Semaphore,
     copies: Semaphore,
-    /// For everything that replicas fetch because they are new or behind, unless they are about to lead.
+    /// The limit on the data that new or lagging replicas fetch. A replica that catches up in order to lead is exempt.
     pub(crate) bandwidth: Bandwidth,
 }
 
@@ -28,7 +28,7 @@ impl CatchUps {
         }
     }
 
-    /// Lets followers wait until the result is dropped.
+    /// Gives a leader precedence: followers with many records to apply wait until the returned guard is dropped.
     pub(crate) fn leader(&self) -> impl Send + use<> {
         self.leaders.subscribe()
     }
@@ -38,7 +38,7 @@ impl CatchUps {
         self.copies.acquire().await.ok()
     }
 
-    /// Waits for a permit to apply many records.
+    /// Waits for a follower's permit to apply many records, and then until no leader has precedence.
     pub(crate) async fn follower(&self) -> Option<SemaphorePermit<'_>> {
         let permit = self.followers.acquire().await.ok();
         self.leaders.closed().await;

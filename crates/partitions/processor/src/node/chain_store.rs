@@ -1,7 +1,7 @@
 //! Stores the chains of all logs as documents of the metadata plane.
 //!
-//! [`Chains`] implements [`ChainStore`]: takeovers replace a chain by compare-and-set, and readers subscribe to it. The requests of
-//! all partitions are combined, because a node takes many of them over at once.
+//! [`Chains`] implements [`ChainStore`]: takeovers replace a chain by compare-and-set, and readers subscribe to it. The
+//! requests of all partitions are sent in batches, because a node often takes many partitions over at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub struct Chains {
     followed: Mutex<BTreeMap<PartitionId, Followed>>,
     loads: mpsc::Sender<Load>,
     publications: mpsc::Sender<Publication>,
-    /// Taken by [`Self::follow`].
+    /// The receiving ends of `loads` and `publications`, until [`Self::follow`] takes them.
     requests: Mutex<Option<(mpsc::Receiver<Load>, mpsc::Receiver<Publication>)>>,
 }
 
@@ -43,7 +43,8 @@ impl Chains {
         })
     }
 
-    /// Sends the requests, and updates subscribers when the cache changes. Returns when the cache ends.
+    /// Sends the queued reads and writes to the metadata plane, and updates subscribers when the node's metadata cache
+    /// changes. Returns when the cache shuts down.
     pub async fn follow(self: Arc<Self>) {
         let Some((loads, publications)) = self.requests.lock().take() else {
             return;
@@ -116,9 +117,9 @@ impl ChainStore for Chains {
     }
 }
 
-/// The most requests that are combined.
+/// The maximum number of requests in one batch.
 const COMBINED_MAX: usize = 256;
-/// The most reads, and the most writes, that wait for the metadata plane.
+/// The maximum number of batches in flight to the metadata plane. Reads and writes are counted separately.
 const IN_FLIGHT_MAX: usize = 4;
 
 type Answer<T> = oneshot::Sender<Result<T, ChainStoreError>>;
@@ -135,7 +136,7 @@ struct Publication {
     answer: Answer<u64>,
 }
 
-/// Passes the requests that wait to `send`. They gather while [`IN_FLIGHT_MAX`] calls are on their way.
+/// Passes the queued requests to `send` in batches. Requests accumulate while [`IN_FLIGHT_MAX`] batches are in flight.
 async fn combine<R, F: Future<Output = ()>>(mut requests: mpsc::Receiver<R>, send: impl FnMut(Vec<R>) -> F) {
     let requests = stream::poll_fn(move |context| requests.poll_recv(context));
     let combined = requests.ready_chunks(COMBINED_MAX);
@@ -153,11 +154,12 @@ async fn load_all(metadata: &Metadata, loads: Vec<Load>) {
     }
 }
 
-/// Writes chains in one transaction. After a conflict, it is repeated without that chain.
+/// Writes chains in one transaction. If one chain conflicts, its request fails, and the transaction is repeated with
+/// the others.
 async fn publish_all(metadata: &Metadata, mut waiting: Vec<Publication>) {
     loop {
         waiting.retain(|publication| !publication.answer.is_closed());
-        // A transaction writes a key once.
+        // A transaction can write each key only once, so further requests for a key wait for the next one.
         let mut keys = BTreeSet::new();
         let first = waiting.extract_if(.., |it| keys.insert(it.key.clone()));
         let combined: Vec<Publication> = first.collect();
@@ -201,10 +203,11 @@ async fn ask<R, T>(queue: &mpsc::Sender<R>, request: impl FnOnce(Answer<T>) -> R
     answered.await.map_err(unavailable)?
 }
 
-/// The chains for one takeover. Its first read comes from the metadata that has granted its epoch.
+/// The chain store for one takeover. It answers the first read from the cached metadata that granted the epoch, which
+/// saves two round trips.
 ///
-/// That equals a read at the time of the grant, and saves two round trips. Any read is outdated as soon as it is
-/// answered, so a takeover handles later changes anyway.
+/// This is safe, because it equals a read at the time of the grant. Any read can be outdated as soon as it is answered,
+/// so a takeover has to handle later changes anyway.
 pub(crate) struct GrantedChains {
     chains: Arc<dyn ChainStore>,
     first: Mutex<Option<(u64, LogChain)>>,
@@ -240,7 +243,9 @@ impl ChainStore for GrantedChains {
     }
 }
 
-/// The first recovery after `history` that dropped records up to `applied`, if there is one.
+/// Checks whether a state contains records that a recovery of the log has discarded. The state has applied the records
+/// up to `applied`, and knows the recoveries up to the epoch `history`. Returns the first later recovery that discarded
+/// one of these records, or `None` if the state is valid.
 pub(crate) fn superseded(chain: &LogChain, history: Epoch, applied: Lsn) -> Option<&Salvaged> {
     let mut later = chain.salvaged().iter().filter(|mark| history < mark.epoch);
     later.find(|mark| mark.at <= applied)

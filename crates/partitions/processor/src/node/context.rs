@@ -38,16 +38,18 @@ pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
 /// Returns the time of day. Timers and retention depend on it; intervals use the monotonic clock.
 pub(crate) type Clock = fn() -> Times;
 
-/// A stored time that is further in the future comes from a wrong clock, and not from that of another healthy leader.
+/// The largest difference that is expected between the clocks of healthy leaders. A stored time that is further in the
+/// future comes from a wrong clock.
 pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
 
 /// Runs the attempts of invocations.
 pub trait RunAttempts: Send + Sync {
-    /// A free slot, if there is one. Every attempt needs one. The leader takes it before it reads the attempt's state.
+    /// Takes a free slot, or returns `None` if there is none. Every attempt needs a slot, and the leader takes it
+    /// before it reads the attempt's state.
     fn try_slot(&self) -> Option<OwnedSemaphorePermit>;
 
-    /// A free slot of those that are reserved for parties with few running attempts, and the part of them that was
-    /// free.
+    /// Takes a slot from the reserve for parties with few running attempts. Also returns the fraction of the reserve
+    /// that was free. Returns `None` if no reserved slot is free.
     fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)>;
 
     /// Waits for a free slot; `None` if the node stops.

@@ -1,7 +1,8 @@
 //! Passes requests and messages to the partitions of this node.
 //!
-//! Each partition has queues for its task, and a reader of its store for what is served beside the task: scans and the
-//! transfer of its state to other replicas. Start at [`Inbox::ask`] for requests and [`Inbox::post`] for messages.
+//! For each partition, the inbox has the queues of its task and a reader of its store. Scans and transfers of the state
+//! to other replicas use the reader, so that they run outside of the task. Start at [`Inbox::ask`] for requests and
+//! [`Inbox::post`] for messages.
 
 use std::sync::Arc;
 
@@ -60,7 +61,7 @@ impl Inbox {
         self.partitions.write().remove(&partition);
     }
 
-    /// Reads the rows of a partition of this node.
+    /// Returns a reader for the rows of a partition, or `None` if the partition does not run on this node.
     pub(crate) fn reader(&self, partition: PartitionId) -> Option<PartitionReader> {
         let partitions = self.partitions.read();
         partitions.get(&partition).map(|entry| entry.reader.clone())
@@ -109,7 +110,8 @@ impl Inbox {
         }
     }
 
-    /// Serves a scan beside the partition's task, which only tells what it knows of attempts.
+    /// Serves a scan outside of the partition's task. The task is only asked whether it leads, and about attempts and
+    /// heartbeats.
     fn scan(&self, partition: PartitionId, request: ScanRequest, responder: Responder) {
         let entry = {
             let partitions = self.partitions.read();
@@ -164,7 +166,8 @@ impl Inbox {
         partitions.get(&partition).map(|entry| entry.senders.events.clone())
     }
 
-    /// Serves a transfer beside the partition's task, which it must not delay.
+    /// Serves a request of another replica for the state of a partition. This runs outside of the partition's task, so
+    /// that the transfer does not delay it.
     fn fetch_state(&self, from: NodeId, partition: u32, fetch: wire::FetchState, reply: Reply) {
         let partition = u16::try_from(partition).ok().map(PartitionId);
         let reader = partition.and_then(|partition| {

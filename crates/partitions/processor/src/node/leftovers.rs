@@ -1,8 +1,8 @@
 //! Finds the stores of partitions that have moved to other nodes.
 //!
-//! A store is not needed any more when another node leads the partition. The partition table alone does not prove that:
-//! after a recovery of the metadata it can be older than the store, which may then be the last copy. Start at
-//! [`Leftovers::update`].
+//! A store is no longer needed when the partition has moved and another node leads it. The partition table alone does
+//! not prove that. After a recovery of the metadata, the table can be older than the store, which may then be the last
+//! copy. A store is therefore deleted only after a leader has answered a request. Start at [`Leftovers::update`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(30);
 pub(crate) struct Leftovers {
     client: PartitionClient,
     stored: BTreeSet<PartitionId>,
-    /// Each ends when another node leads the partition.
+    /// One task for each partition that has moved. A task ends when a leader of its partition has answered.
     moved: JoinSet<PartitionId>,
 }
 
@@ -35,7 +35,7 @@ impl Leftovers {
         self.stored.insert(partition);
     }
 
-    /// Looks for leaders of the partitions that the table places on other nodes only.
+    /// Starts to wait for a leader of each stored partition that the table places only on other nodes.
     pub(crate) fn update(&mut self, table: &PartitionTable, own: NodeId) {
         let moved = |partition: &PartitionId| is_elsewhere(table, *partition, own);
         for partition in self.stored.extract_if(.., moved) {
@@ -43,7 +43,8 @@ impl Leftovers {
         }
     }
 
-    /// Waits for the next partition whose store is not needed, if the table has not changed since.
+    /// Waits until a leader of a moved partition has answered, and returns that partition. Before deleting its store,
+    /// the caller must check that the table still places it elsewhere.
     pub(crate) async fn next(&mut self) -> PartitionId {
         match self.moved.join_next().await {
             Some(Ok(partition)) => partition,

@@ -67,8 +67,8 @@ pub struct PartitionManager {
 }
 
 impl PartitionManager {
-    /// Starts the partitions that the partition table places here. `worker` is absent on nodes without that role, which
-    /// only route requests.
+    /// Starts the partitions that the partition table places here. `worker` is `None` on a node without the worker
+    /// role, which only routes requests.
     pub fn start(
         dependencies: Dependencies,
         worker: Option<(Arc<PartitionStores>, Arc<dyn RunAttempts>)>,
@@ -146,7 +146,8 @@ impl PartitionManager {
         self.context.as_ref().is_some_and(|context| replica::has_caught_up(context, partition, status))
     }
 
-    /// The time since a replica of this node has last fetched data, also a file of a snapshot that is not loaded yet.
+    /// The time since a replica of this node last fetched data. This includes files of a snapshot whose rows are not
+    /// loaded yet.
     pub fn since_last_fetch(&self) -> Option<std::time::Duration> {
         let bandwidth = &self.context.as_ref()?.catch_ups.bandwidth;
         bandwidth.idle_for(abide_clock::now())
@@ -226,7 +227,7 @@ impl Placement {
                 changed = views.changed() => if changed.is_err() {
                     break;
                 },
-                // The next round starts it again.
+                // The next iteration of the loop starts the partition again.
                 Some(partition) = restarts.recv() => if let Some(task) = placed.remove(&partition) {
                     self.end(partition, task).await;
                 },

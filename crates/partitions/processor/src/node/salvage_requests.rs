@@ -14,8 +14,8 @@ pub(crate) struct SalvageRequest {
     pub(crate) reply: Reply,
 }
 
-/// The replicas of this node that accept requests. These do not pass through the queues of a partition, because the
-/// request has to interrupt the leader that reads them.
+/// A channel for salvage requests to each running replica of this node. The requests do not use the queues of the
+/// partition, because a salvage has to interrupt the leader that reads those queues.
 #[derive(Default)]
 pub(crate) struct SalvageRequests(Mutex<BTreeMap<PartitionId, Sender<SalvageRequest>>>);
 

@@ -1,4 +1,7 @@
-//! The leaders of a node that wait for a slot, in the order of their parties. Start at [`SlotQueue::join`].
+//! The queue of the leaders of a node that wait for a slot.
+//!
+//! A [`LeaderQueue`] orders the leaders by the parties for which they wait, and normally only the first one may take a
+//! free slot. Start at [`SlotQueue::join`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,13 +13,14 @@ use abide_scheduler::{Claim, LeaderQueue};
 use abide_types::PartitionId;
 use parking_lot::Mutex;
 
-/// If the first leader has taken no slot for this long, the others can take free ones. It may be waiting for its disk.
+/// If the first leader has taken no slot for this long, the others may take free slots too. The first one may be stuck,
+/// for example waiting for its disk.
 const STUCK_AFTER: Duration = Duration::from_millis(100);
 
 /// A [`LeaderQueue`] that wakes its first leader.
 #[derive(Default)]
 pub(crate) struct SlotQueue {
-    /// Not under the lock, because each start reads it.
+    /// Whether any leader waits. The flag is outside of the lock, because each start of an attempt reads it.
     is_in_use: AtomicBool,
     state: Mutex<State>,
 }
@@ -30,7 +34,8 @@ struct State {
 }
 
 impl SlotQueue {
-    /// Changes the line, and wakes the leaders that begin or stop to be the first.
+    /// Applies `change` to the queue. If that changes the first leader, wakes both the old and the new one. Returns
+    /// [`State::first`].
     fn change(&self, change: impl FnOnce(&mut State)) -> Option<(PartitionId, Instant)> {
         let mut state = self.state.lock();
         change(&mut state);
@@ -48,13 +53,14 @@ impl SlotQueue {
         !self.is_in_use.load(Ordering::Relaxed)
     }
 
-    /// Lets a leader wait, or updates its claim. Returns whether it may take a free slot.
+    /// Adds a leader to the queue, or updates the claim of one that already waits. Returns `true` if it may take a free
+    /// slot, because it is the first or the first is stuck.
     pub(crate) fn join(&self, leader: PartitionId, claim: Claim, now: Instant) -> bool {
         let first = self.change(|state| state.line.join(leader, claim, (), now));
         first.is_some_and(|(first, since)| first == leader || since + STUCK_AFTER <= now)
     }
 
-    /// A leader has taken a slot.
+    /// Records that a leader has taken a slot.
     pub(crate) fn served(&self, leader: PartitionId, now: Instant) {
         self.change(|state| {
             state.line.served(leader, now);
@@ -71,7 +77,7 @@ impl SlotQueue {
         });
     }
 
-    /// Whether a leader is the first. `waker` learns when that changes.
+    /// Returns whether a leader is the first in the queue. `waker` is woken when that changes.
     pub(crate) fn poll_first(&self, leader: PartitionId, waker: &Waker) -> bool {
         let mut state = self.state.lock();
         state.wakers.insert(leader, waker.clone());

@@ -10,13 +10,15 @@ use tokio::sync::Semaphore;
 
 use crate::limits::ProcessorOptions;
 
-/// Smaller results need no reservation. The limits on connections and on the windows of outboxes suffice for them.
+/// Results up to this size need no reservation. The limits on connections and on the windows of outboxes already bound
+/// their memory.
 pub(crate) const FREE_BYTES: usize = 64 << 10;
 
 /// The unit of reservations.
 const PAGE_BYTES: usize = 4 << 10;
 
-/// The memory for results. It has two parts, so that a client that reads slowly delays no handler.
+/// The memory for large results. It has two pools, so that a client that reads slowly cannot delay a handler that waits
+/// for a result.
 pub(crate) struct ValueMemory {
     /// For the clients of this node's ingress.
     pub(crate) for_clients: Pool,
@@ -33,7 +35,8 @@ impl ValueMemory {
     }
 }
 
-/// Memory that is reserved in the order of the requests. A value that is larger than all of it is alone.
+/// An amount of memory from which reservations are granted in the order of the requests. A value that is larger than
+/// the whole pool reserves all of it.
 #[derive(Clone)]
 pub(crate) struct Pool {
     pages: Arc<Semaphore>,
@@ -53,7 +56,7 @@ impl Pool {
         HeldMemory::new(self.pages.acquire_many_owned(pages).await.ok())
     }
 
-    /// Returns `None` instead of waiting.
+    /// Reserves the memory of a value without waiting. Returns `None` if not enough is free.
     pub(crate) fn try_reserve(&self, bytes: usize) -> Option<HeldMemory> {
         let pages = Arc::clone(&self.pages).try_acquire_many_owned(self.pages_for(bytes));
         pages.ok().map(HeldMemory::new)

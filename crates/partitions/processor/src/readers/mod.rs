@@ -1,4 +1,5 @@
-//! Reads the stores of partitions beside their tasks: pages for queries, and whole states for other replicas.
+//! Reads the stores of partitions outside of their tasks: pages of rows for queries, and whole states for other
+//! replicas.
 
 mod scan;
 mod transfer;

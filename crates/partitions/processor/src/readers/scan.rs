@@ -1,9 +1,10 @@
-//! Reads the rows of a partition for queries, in pages and beside the leader's task.
+//! Reads the rows of a partition for queries, in pages and outside of the leader's task.
 //!
 //! A page is read from a short [`Stretch`] of the store on a blocking thread. The leader's task waits only while up to
-//! [`CHANGED_ROWS_MAX`] changed rows are copied, which takes some tens of microseconds, and never for the disk. It gets
-//! two questions: whether it leads, and what it knows of the invoked invocations or the instances on the page. Start at
-//! [`Scans::serve`].
+//! [`CHANGED_ROWS_MAX`] changed rows are copied, which takes some tens of microseconds. It never waits for the disk.
+//!
+//! The task is asked two things: whether it leads, and what it knows of the invoked invocations or the instances on the
+//! page. Start at [`Scans::serve`].
 //!
 //! [`Stretch`]: abide_partition_store::Stretch
 
@@ -35,11 +36,12 @@ const PAGES_WAITING_MAX: usize = 256;
 const CHANGED_ROWS_MAX: usize = 1024;
 /// Rows that are examined for one page.
 const EXAMINED_ROWS_MAX: usize = 16 * 1024;
-/// Rows of one page, whatever the request says.
+/// The maximum number of rows in a page, even if the request asks for more.
 const ROWS_MAX: usize = 4096;
-/// Bytes of one page, whatever the request says; a single row may be larger.
+/// The maximum size of a page, even if the request asks for more. The last row may exceed it.
 const BYTES_MAX: usize = 4 << 20;
-/// Larger results are left out of the page, because no table shows them.
+/// The result of a successful invocation is left out of the page if it is larger than this, because no SQL table shows
+/// it.
 const OUTCOME_BYTES_MAX: usize = 256;
 
 /// The scans of one node.
@@ -84,7 +86,8 @@ async fn page(
     request: ScanRequest,
     pages: &Arc<Semaphore>,
 ) -> Result<ScanPage, Response> {
-    // Ask before reading: a replica that does not lead yet has not applied everything.
+    // An empty question checks that the replica leads. Ask before reading, because a replica that does not lead yet may
+    // not have applied all records.
     ask(events, Vec::new(), Event::Attempts).await?;
     let (wants_attempts, value_bytes_max) = (request.attempts, request.value_bytes_max);
     let mut page = read(pages, reader.clone(), request).await?;
@@ -108,11 +111,11 @@ async fn page(
     if changed.is_empty() {
         return Ok(page);
     }
-    // These were invoked when the page was read, and are no longer.
+    // These invocations were invoked when the page was read, but the leader no longer knows them. Read their new rows.
     read_again(pages, reader, page, changed, value_bytes_max).await
 }
 
-/// Adds what the leader knows of instances of services.
+/// Adds the time of the last heartbeat, which the leader knows, to each row of a service instance.
 async fn add_heartbeats(events: &mpsc::Sender<Event>, page: &mut ScanPage) -> Result<(), Response> {
     let of_instances = |row: &&mut ScanRow| row.key.first() == Some(&(Table::Instance as u8));
     let rows: Vec<_> = page.rows.iter_mut().filter(of_instances).collect();
@@ -130,7 +133,7 @@ async fn add_heartbeats(events: &mpsc::Sender<Event>, page: &mut ScanPage) -> Re
     Ok(())
 }
 
-/// Asks the leader about things, and returns what it knows of each of them.
+/// Asks the leader about each item in `about`, and returns the answers in the same order.
 async fn ask<Of, Known>(
     events: &mpsc::Sender<Event>,
     about: Vec<Of>,
@@ -151,7 +154,7 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, Response> {
     // The semaphore is never closed.
     let _permit = pages.clone().acquire_owned().await;
-    // A simulation has one thread, so that it can be repeated.
+    // A simulation stays on one thread, so that it is deterministic.
     if abide_clock::simulated::is_active() {
         return read();
     }

@@ -1,8 +1,11 @@
-//! Sends the state of partitions to replicas that have lost theirs.
+//! Sends the state of a partition to a replica that is new or has to rebuild its store.
 //!
-//! A transfer is a task with a consistent view of the partition, which answers one call for each piece. The
-//! partition's task is not involved. A transfer ends with its last piece, after a pause without calls, or when the same
-//! node starts another transfer of the partition. Start at [`Transfers::serve`]; `replica::rebuild` has the receiver.
+//! The receiver fetches the rows in batches, with one call for each. A batch is called a *piece* here, and is unrelated
+//! to the pieces of large values. A transfer is a task that answers these calls from a consistent view, without the
+//! partition's task.
+//!
+//! A transfer ends with its last piece, after a pause without calls, or when the same node starts another transfer of
+//! the partition. Start at [`Transfers::serve`]; `replica::rebuild` has the receiver.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -37,10 +40,12 @@ const END: &[u8] = &[u8::MAX; 64];
 /// The transfers from this node.
 pub(crate) struct Transfers {
     running: Mutex<Running>,
-    /// Each transfer keeps RocksDB from deleting overwritten rows, and competes with requests for disk and network.
+    /// The limit on concurrent transfers. Each one keeps RocksDB from deleting overwritten rows, and competes with
+    /// requests for disk and network.
     running_max: usize,
     bandwidth: Bandwidth,
-    /// What one transfer may send in a second while all of them run, up to [`PIECE_BYTES_MAX`].
+    /// The size of a piece: one transfer's share of a second's bandwidth when `running_max` transfers run, up to
+    /// [`PIECE_BYTES_MAX`].
     piece_bytes: usize,
 }
 
@@ -85,7 +90,7 @@ impl Transfers {
         reply: Reply,
     ) {
         let asks = match fetch.transfer {
-            // The receiver would interrupt its work for a transfer that fails halfway.
+            // Refuse at once. Otherwise the receiver would interrupt its work for a transfer that fails halfway.
             0 if reader.health().damage().is_some() => Err("the store of this replica is damaged"),
             0 => self.begin(to, partition, reader, Lsn(fetch.first)),
             transfer => self.running(transfer, to, partition),
@@ -102,7 +107,7 @@ impl Transfers {
         }
     }
 
-    /// Ends all of them.
+    /// Ends all transfers.
     pub(crate) fn end_all(&self) {
         self.running.lock().transfers.clear();
     }
@@ -182,10 +187,10 @@ async fn send_pieces(
     }
 }
 
-/// Waits until the bandwidth allows the next piece, but not so long that the other node gives up.
+/// Charges a piece to `bandwidth` and waits as long as the limit requires, but at most for half of [`PIECE_WITHIN`].
 ///
-/// At 1 MiB a second, a row of 30 MB would otherwise outlast its call, and the transfer would start again forever. The
-/// bandwidth keeps the rest of the debt, which delays the following pieces.
+/// Without that bound, a row of 30 MB at 1 MiB a second would outlast its call, and the transfer would start again
+/// forever. `bandwidth` remembers the rest of the wait, which delays the following pieces.
 pub(crate) async fn pay_for_piece(bandwidth: &Bandwidth, piece: &StatePiece) {
     let paid = bandwidth.pay(piece.rows.len() as u64);
     let _ = abide_clock::timeout(PIECE_WITHIN / 2, paid).await;

@@ -1,4 +1,5 @@
-//! Shows each journal entry as a row, although the first ones share one. Start at [`scan`].
+//! Presents each journal entry to scans as a row of its own. In the store, the first entries of a journal are packed
+//! into one row. Start at [`scan`].
 
 use std::ops::{ControlFlow, Range};
 
@@ -11,8 +12,9 @@ use prost::Message as _;
 
 type Visit<'a> = dyn FnMut(&[u8], &Bytes) -> ControlFlow<()> + 'a;
 
-/// Passes the rows of a [stretch](PartitionReader::stretch) to `visit` until it breaks. Returns where the stretch ends,
-/// if that is before the end of the range.
+/// Passes the rows of a [stretch](PartitionReader::stretch) to `visit` until it breaks, with packed journal entries as
+/// separate rows. Returns the key at which to continue if the stretch ends before `range` does. Returns `None` if the
+/// range is complete or `visit` has ended the scan.
 pub(super) fn scan(
     reader: &PartitionReader,
     range: &Range<Bytes>,
@@ -40,7 +42,7 @@ pub(super) fn scan(
 
 fn visit_entries(key: &[u8], row: &Bytes, range: &Range<Bytes>, visit: &mut Visit<'_>) -> ControlFlow<()> {
     let first = journal_key(key).filter(|(_, index)| *index == 0);
-    // The client reports a damaged row.
+    // A row that cannot be unpacked is passed on unchanged, and the client reports the damage.
     let unpack = |(id, _)| Some((id, unpack_entries(&id, row.clone()).ok()?));
     let Some((id, entries)) = first.and_then(unpack) else {
         return visit(key, row);

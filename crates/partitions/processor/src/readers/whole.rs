@@ -1,4 +1,7 @@
-//! Shows rows that refer to shared values as if they contained them, or had empty ones. Start at [`WholeRows::of`].
+//! Resolves references to shared values in the rows that a scan returns.
+//!
+//! A large value is stored once, in pieces, and rows only refer to it. A scan returns such a row as if it contained the
+//! value. If the value exceeds the limit of the request, the row is returned without it. Start at [`WholeRows::of`].
 
 use abide_partition_store::{PartitionReader, View};
 use abide_service_protocol::RawEntry;
@@ -28,12 +31,13 @@ impl Shown {
     }
 }
 
-/// Reads the values for one page.
+/// Resolves the references to shared values for one page.
 pub(super) struct WholeRows<'a> {
     reader: &'a PartitionReader,
-    /// Larger values are not read.
+    /// Shared values above this size are not read.
     value_bytes_max: u64,
-    /// Made for the first reference, because it can cost the partition a copy of its changes.
+    /// The view from which values are read. It is created only when a row needs it, because it can make the processor
+    /// copy its overlay.
     view: Option<View<'a>>,
 }
 
@@ -42,8 +46,11 @@ impl<'a> WholeRows<'a> {
         Self { reader, value_bytes_max: value_bytes_max.unwrap_or(u64::MAX), view: None }
     }
 
-    /// A row with its value. A reference is read again, together with its pieces, so the row can be newer or gone. A
-    /// row that cannot be decoded is returned as it is, and the client reports it.
+    /// Returns a row with its shared value filled in, if it has one.
+    ///
+    /// A row with a reference is read again from the same view as its pieces. The result can therefore be newer than
+    /// `row`, or `None` if the row was deleted meanwhile. A row that cannot be decoded is returned unchanged, and the
+    /// client reports it.
     pub(super) fn of(&mut self, key: &[u8], row: Bytes) -> Result<Option<Shown>, StoreError> {
         let is = |table: Table| key[0] == table as u8;
         let bytes_max = self.value_bytes_max;
@@ -56,7 +63,7 @@ impl<'a> WholeRows<'a> {
         if is(Table::State) && row.is_empty() {
             return self.state(key);
         }
-        // No table shows the value of a success.
+        // Only failures are resolved, because no SQL table shows the result of a successful invocation.
         if is(Table::Invocation)
             && decode::<SharedOutcome>(&row).is_some_and(|it| is_wanted(it.value.as_ref()))
             && has_failed(&row)
@@ -113,7 +120,7 @@ fn has_failed(row: &Bytes) -> bool {
     decode::<Invocation>(row).and_then(|mut it| it.take_outcome()).is_some_and(|it| it.is_failure())
 }
 
-/// An entry with an empty value instead of its shared one.
+/// Returns a journal entry with an empty value in place of its shared one, and counts the omitted bytes.
 fn outline(entry: JournalEntry) -> Shown {
     let whole_bytes = entry.payload.len() as u64 + entry.shared.as_ref().map_or(0, |it| it.size);
     let at = entry.at;

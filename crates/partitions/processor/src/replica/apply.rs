@@ -12,11 +12,12 @@ use crate::node::chain_store::superseded;
 use crate::node::context::Context;
 use crate::store_writes;
 
-/// Pause before a record is read again that no reachable log server had.
+/// The pause before another attempt to read a record that no reachable log server had.
 pub(super) const READ_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// The first maintenance after this time flushes a store with records that this node's log server lacks. From then on,
-/// this node's disk alone has the whole partition. An idle follower maintains its store every few seconds.
+/// A store is flushed soon after it applies *borrowed* records, which this node's log server lacks. After that flush,
+/// this node's disk has the whole partition without help from other nodes. The first maintenance after this time starts
+/// the flush; an idle follower maintains its store every few seconds.
 const FLUSH_BORROWED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The bytes of records after which a replica lets other tasks run.
@@ -50,7 +51,7 @@ pub(super) async fn apply(
         }
         if TURN_BYTES <= turn_bytes {
             turn_bytes = 0;
-            // Few compressed records can contain many rows.
+            // Check the limits of the store in between, because a few compressed records can contain many rows.
             store_writes::maintain(store).await?;
             tokio::task::yield_now().await;
         }
@@ -63,8 +64,8 @@ pub(super) async fn apply(
     Ok(store_writes::maintain(store).await?)
 }
 
-/// Fails if the log was recovered without some of the records that the store contains. Otherwise notes the last
-/// recovery in the store, and returns whether that is new.
+/// Compares the store with the recoveries of the log. Fails if a recovery has discarded records that the store has
+/// applied. Otherwise records the last recovery in the store, and returns `true` if the store did not know it yet.
 pub(super) fn check_history(store: &mut PartitionStore, chain: &LogChain) -> Result<bool, PartitionError> {
     let known = store.history();
     let Some(newest) = chain.salvaged().last().filter(|mark| known < mark.epoch) else {

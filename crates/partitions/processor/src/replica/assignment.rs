@@ -41,8 +41,9 @@ impl Assignment {
     }
 }
 
-/// If this node is to lead the partition, makes another reachable replica the leader. That is the next one in the order
-/// of the replicas, so that each gets its turn if several have lost their stores.
+/// Makes another reachable replica the leader, if the partition table names this node as leader. The successor is the
+/// next one in the order of the replicas. If several have lost their stores, leadership thus moves on until it reaches
+/// an intact one.
 pub(super) async fn hand_over_leadership(context: &Context, metadata: &Metadata, partition: PartitionId) {
     let own = context.node;
     let Some(assignment) = Assignment::of(context, partition) else {

@@ -1,8 +1,8 @@
 //! Decides whether a state may replace the store of a replica.
 //!
-//! A snapshot or another replica can be older than the store. It is a replacement only if the log still has all records
-//! in between. For example, a single node trims its log as soon as its store is flushed, so yesterday's snapshot does
-//! not replace today's damaged store. Start at [`Requirement::check`].
+//! A snapshot or another replica can be older than the store. Such a state may replace the store only if the log still
+//! has all records in between. For example, a single node trims its log as soon as its store is flushed. Yesterday's
+//! snapshot then cannot replace today's damaged store. Start at [`Requirement::check`].
 
 use abide_log::{LogChain, LogReader, Segment};
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
@@ -23,18 +23,18 @@ pub(super) struct Requirement {
 /// The records whose effects a store has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effects {
-    /// Those up to this one, which is zero for an empty store.
+    /// The records up to this LSN, which is zero for an empty store.
     Until(Lsn),
-    /// Possibly all committed ones, because the store has lost its position.
+    /// Possibly all committed records, because the store's applied LSN is lost.
     Unknown,
 }
 
 impl Requirement {
-    /// Checks the state after the record `applied`; see [`abide_partition_store::PartitionStore::history`] for
-    /// `history`.
+    /// Checks whether a state that has applied the records up to `applied` may replace the store. For `history`, see
+    /// [`abide_partition_store::PartitionStore::history`].
     ///
     /// # Errors
-    /// Why the state is not a replacement, for operators.
+    /// The state may not replace the store. The error gives the reason for operators.
     pub(super) async fn check(&self, context: &Context, applied: Lsn, history: Epoch) -> Result<(), String> {
         if applied.next() < self.first {
             return Err(format!("it ends before {}", self.first));

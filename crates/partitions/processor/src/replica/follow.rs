@@ -1,7 +1,8 @@
 //! Applies the log as a follower, until the partition table changes.
 //!
-//! A follower applies what has gathered in [`FOLLOW_INTERVAL`] together, reports its progress to the leader and refuses
-//! requests. A learner is a follower that reads all records from other nodes; see [`learner`]. Start at [`follow`].
+//! A follower reads the log every [`FOLLOW_INTERVAL`] and applies the new records in one batch. It reports its progress
+//! to the leader and refuses requests. A learner is a follower that reads all records from other nodes; see
+//! [`learner`]. Start at [`follow`].
 
 mod learner;
 
@@ -25,11 +26,11 @@ use crate::node::context::Context;
 use crate::reporting::status::PartitionRole;
 use crate::store_writes;
 
-/// How often a follower reads the log, unless it is behind. It costs only freshness: the follower catches up before it
-/// leads.
+/// How often a follower reads the log, unless it is behind. The delay only makes its store slightly stale, because a
+/// follower catches up before it leads.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(40);
-/// How often a follower reports its progress while records arrive and until it may have flushed them, so that they are
-/// trimmed soon.
+/// How often a follower reports its progress while records arrive, and for [`BUSY_FOR`] afterwards, in which it may
+/// flush them. Frequent reports let the leader trim these records soon.
 const BUSY_PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_FOR: Duration = Duration::from_secs(6);
 /// How often a replica checks whether a full disk has room again.
@@ -126,12 +127,14 @@ async fn apply_log(
     }
 }
 
-/// The pause before the next read. A follower that is behind only lets other tasks run.
+/// The pause before the next read. After a large read, the follower is probably behind, and pauses only to let other
+/// tasks run.
 fn pause_after(context: &Context, found: &Found) -> Duration {
     if weight(found) < context.options.read_bytes_max / 2 { FOLLOW_INTERVAL } else { Duration::from_millis(1) }
 }
 
-/// Counts records that came from other nodes. Returns when the bandwidth allows the next read.
+/// Charges records that came from other nodes to the node's bandwidth for copies, except for those that are new to a
+/// learner. Returns the time at which the bandwidth allows the next read.
 fn spend_bandwidth(context: &Context, partition: PartitionId, found: &Found, learner: Option<&Learner>) -> Instant {
     let now = abide_clock::now();
     if !found.borrowed || learner.is_some_and(|learner| learner.are_new(&found.records)) {
@@ -154,7 +157,7 @@ async fn read<'a>(
     read_after: Instant,
 ) -> Result<(Found, Option<SemaphorePermit<'a>>), ReadError> {
     abide_clock::sleep_until(read_after).await;
-    // Applied records need room as well. The log keeps those that wait.
+    // Applying records needs disk space as well, so wait while the disk is full. The log keeps the records meanwhile.
     while (context.disk_full)() {
         abide_clock::sleep(DISK_FULL_INTERVAL).await;
     }
@@ -163,11 +166,12 @@ async fn read<'a>(
     Ok((found, permit))
 }
 
-/// What a follower does from time to time.
+/// The times of a follower's periodic work: maintaining the store, reporting progress and requesting an epoch.
 struct Schedule {
     progress_at: Instant,
     busy_until: Instant,
-    /// Set if this node is still assigned as leader of an epoch that it cannot use any more.
+    /// When to request a new epoch. Set if the table still names this node as leader, in an epoch that it has already
+    /// used.
     request_epoch_at: Option<Instant>,
 }
 

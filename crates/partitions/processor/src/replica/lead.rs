@@ -27,7 +27,7 @@ use crate::reporting::status::{PartitionLoad, PartitionRole};
 
 /// Pause after a failed takeover before another epoch is requested.
 const TAKE_OVER_AFTER: Duration = Duration::from_millis(100);
-/// If all log servers reply for this time that they do not have a record, all its copies are lost.
+/// A record counts as lost when all log servers have replied for this long that they do not have it.
 const LOST_AFTER: Duration = Duration::from_secs(1);
 /// The longest time for which the followers of a node wait for a leader that catches up.
 const PRECEDENCE_MAX: Duration = Duration::from_secs(5);
@@ -84,9 +84,10 @@ pub(super) async fn lead(replica: &mut Replica, assignment: &Assignment) -> Resu
     Ok(())
 }
 
-/// Requests an epoch of a later range if the metadata does not contain `winner`. In that case, its
-/// grant was lost in a recovery of the metadata, and other grants of the same range may be lost as
-/// well.
+/// Handles a takeover that was refused because the log servers know the higher epoch `winner`.
+///
+/// If the partition table is still at `epoch`, the grant of `winner` was lost in a recovery of the metadata. Other
+/// grants in its range of epochs may be lost as well, so this requests an epoch of a later range.
 async fn leave_lost_epochs(replica: &Replica, epoch: Epoch, winner: Epoch) {
     let Some(next) = winner.next_range(NonZeroU16::MIN) else {
         return;
@@ -119,7 +120,7 @@ async fn lead_term(replica: &mut Replica, epoch: Epoch, taken: Taken, begun: Ins
     Ok(())
 }
 
-/// Removes the traces of a leader that has ended or was cancelled.
+/// Unregisters the log of a leader that has ended or was cancelled, and resets its status and metrics.
 pub(super) fn end_term(context: &Context, partition: PartitionId) {
     context.log.unregister(partition);
     context.statuses.report(partition, |status| {
@@ -137,8 +138,9 @@ pub(super) fn end_term(context: &Context, partition: PartitionId) {
     context.metrics.expiry_lag(partition, Duration::ZERO);
 }
 
-/// Applies all records below `tail`. The last of them are `suffix`; the log servers have the others. If they have lost
-/// some, this fails, and a replica whose store contains them can lead.
+/// Applies all records below `tail`. The takeover has already read the last ones, `suffix`, and the others are read
+/// from the log servers. Fails if the log servers have lost records, so that a replica whose store contains them can
+/// lead.
 async fn catch_up(
     replica: &mut Replica,
     chain: &LogChain,

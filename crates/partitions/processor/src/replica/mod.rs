@@ -1,9 +1,11 @@
 //! The task of one partition on this node, whether it leads or follows.
 //!
-//! The partition table decides which of the two it does (`assignment`). `follow` applies the log; `lead` takes it over
-//! and runs [`crate::leader`]. `rebuild` and `restore` replace the content of a store that is damaged or too old, and
-//! `repair` decides when. Without any intact copy, an operator can order a `salvage`. The store belongs to this task in
-//! either role, so that it never has two writers. Start at [`run`].
+//! The partition table decides whether the replica leads or follows (`assignment`). `follow` applies the log; `lead`
+//! takes it over and runs [`crate::leader`]. The store belongs to this task in either role, so that it never has two
+//! writers.
+//!
+//! `rebuild` and `restore` replace the content of a store that is damaged or too old, and `repair` decides when.
+//! Without any intact copy, an operator can order a `salvage`. Start at [`run`].
 
 mod apply;
 mod assignment;
@@ -43,15 +45,17 @@ use crate::node::salvage_requests::SalvageRequest;
 use crate::reporting::status::PartitionRole;
 use crate::store_writes::{self, may_block};
 
-/// When a node stops, stores with fewer unflushed records are not flushed: the next start replays them quickly, while
-/// flushing many partitions takes seconds.
+/// When a node stops, it flushes only stores with more unflushed records than this. The next start replays so few
+/// records quickly, while flushing many partitions takes seconds.
 const REPLAYED_MAX: u64 = 200;
 /// Pause before a partition starts again after a panic or a failure, which would probably recur at once.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 
-/// Like [`run`], and returns whether the caller has to start the partition again. Meanwhile another replica leads.
-/// After a panic or a failure, what is in memory may be inconsistent, but the store on disk contains only whole
-/// records.
+/// Calls [`run`] and catches its panics. Returns `true` if the caller has to start the partition again; another replica
+/// leads meanwhile.
+///
+/// After a panic or a failure, the state in memory may be inconsistent. A restart is safe, because the store on disk
+/// contains only whole records.
 pub(crate) async fn run_until_failure(replica: Replica) -> bool {
     let (context, metadata) = (replica.context.clone(), replica.metadata.clone());
     let (partition, stop) = (replica.partition, replica.stop.clone());
@@ -66,7 +70,8 @@ pub(crate) async fn run_until_failure(replica: Replica) -> bool {
     }
 }
 
-/// Reports a partition without an open store as stopped, and pauses. Returns whether it has to be started again.
+/// Reports a partition that has no open store as stopped, and waits for [`RESTART_AFTER`]. Returns `true` if it has to
+/// be started again, and `false` if `stop` was cancelled meanwhile.
 pub(crate) async fn wait_for_restart(
     context: &Context,
     metadata: &Metadata,
@@ -123,12 +128,12 @@ async fn run(mut replica: Replica) -> bool {
     {
         tracing::error!(%partition, error = %error_chain(&error), "cannot flush the partition store");
     }
-    // The store waits for its last spill, which can be queued behind others.
+    // Dropping the store blocks until its last spill ends, which can be queued behind those of other partitions.
     may_block(|| drop(replica));
     restarts
 }
 
-/// Ends the node because its stores must be opened again, as soon as its disk has room for that.
+/// Ends the node so that its stores are opened again at the next start. First waits until the disk is no longer full.
 async fn restart_node(context: &Context, reason: String) -> Infallible {
     while (context.disk_full)() {
         abide_clock::sleep(DISK_FULL_INTERVAL).await;
@@ -160,7 +165,9 @@ async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
             Event::Ended(Err(error)) => match Cause::of(&error) {
                 Some(Cause::Damaged(reason)) => {
                     may_block(|| replica.store.discard_partial_record())?;
-                    // Every later record waits for the one that has failed. A failed read of the leader may not recur.
+                    // If applying a record has failed, the replica halts until it is repaired, because no record can be
+                    // skipped. If only a read of the leader has failed, the replica resumes after a pause, because that
+                    // may not recur.
                     let is_read = !matches!(error, PartitionError::Apply(_));
                     let until = is_read.then(|| abide_clock::now() + repair.next_resumption());
                     halt = Some(Halt { reason, until });
@@ -191,23 +198,24 @@ async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
 
 /// What interrupts a replica.
 enum Event {
-    /// Its role has changed, its halt is over, or it has failed.
+    /// The role of the replica has changed, its halt is over, or it has failed.
     Ended(Result<(), PartitionError>),
-    /// Its store has this damage, and an intact copy is within reach.
+    /// The store has this damage, and an intact copy is available.
     Repairable(String),
-    /// An operator wants to keep what is readable of its store.
+    /// An operator has requested a salvage of the store.
     Salvage(SalvageRequest),
 }
 
-/// Why a replica with a damaged store neither leads nor follows.
+/// A period in which a replica with a damaged store neither leads nor follows.
 struct Halt {
     reason: String,
-    /// `None` if only new rows let it continue.
+    /// When the replica resumes. `None` if it can continue only after its store is replaced.
     until: Option<Instant>,
 }
 
 impl Halt {
-    /// Halts a store that has lost its position. It would apply records twice or skip some.
+    /// Returns an unlimited halt if the store has lost its applied LSN. Such a replica would apply records twice or
+    /// skip some.
     fn of_store(store: &PartitionStore) -> Option<Self> {
         let reason = store.health().damage().filter(|_| store.is_position_lost())?;
         Some(Self { reason, until: None })
@@ -324,8 +332,11 @@ async fn recover(replica: &mut Replica, cause: &Cause) -> Result<bool, Partition
     rebuilt
 }
 
-/// Returns whether another replica has the state that the lost records led to. If none has it, the rows of this replica
-/// are the best that is left, and a recovery of the log needs their position. Then this returns after a pause.
+/// Handles the loss of the log's records before `first`. Returns `true` if another replica has applied them and can
+/// send its state.
+///
+/// Otherwise returns `false` after a pause. The rows of this replica must then stay: they are the best state that is
+/// left, and a recovery of the log needs their position.
 async fn wait_for_state(replica: &mut Replica, first: Lsn) -> bool {
     let (context, partition) = (replica.context.clone(), replica.partition);
     let asked = async {

@@ -1,4 +1,4 @@
-//! How far a replica has come: for its leader, for the controller and for operators.
+//! Reports the progress of a replica to its leader, to the controller and to operators.
 
 use abide_partition_store::PartitionStore;
 use abide_rpc::Service;
@@ -28,9 +28,9 @@ pub(super) fn report(context: &Context, store: &PartitionStore, assignment: Opti
 
 /// Whether this replica could replace any other replica of the partition.
 ///
-/// It follows the latest epoch. It has applied all earlier segments, which only other nodes may have, and almost all
-/// committed records of the open one. Its log server is a voter of that segment; a learner's must have room to become
-/// one.
+/// The replica must follow or lead the latest epoch, with an undamaged store. It must have applied all earlier
+/// segments, which only other nodes may have, and almost all committed records of the open segment. Its log server must
+/// be a voter of that segment. For a learner, the disk must instead have room to become one.
 pub(crate) fn has_caught_up(context: &Context, partition: PartitionId, status: &PartitionStatus) -> bool {
     let chain = context.chains.subscribe(partition).borrow().clone();
     let assignment = Assignment::of(context, partition);

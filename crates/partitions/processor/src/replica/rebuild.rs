@@ -1,7 +1,7 @@
 //! Replaces a partition's store that is damaged, lost, or ends before the log begins.
 //!
-//! The rows come from the latest snapshot that is recent enough, else from another replica, preferably the leader, else
-//! from the log alone. `evidence` decides what is recent enough. The store keeps its own rows until the new ones are
+//! The sources are tried in this order: the latest snapshot that is recent enough, another replica (the leader first),
+//! and the log alone. `evidence` decides what is recent enough. The store keeps its own rows until the new ones are
 //! complete (see [`PartitionStore::begin_load`]), so a source can fail at any moment. Start at [`rebuild`];
 //! `readers::transfer` has the sender.
 
@@ -30,7 +30,7 @@ use crate::node::context::Context;
 use crate::readers::{PIECE_WITHIN, pay_for_piece, rows_of};
 use crate::store_writes::may_block;
 
-/// How often a piece is requested before the next replica is tried.
+/// How many times a piece of a transfer is requested before the next replica is tried.
 const PIECE_ATTEMPTS: usize = 3;
 /// The first and the longest pause before the replicas are tried again.
 const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
@@ -40,18 +40,18 @@ const WARN_INTERVAL: Duration = Duration::from_secs(30);
 /// Why a store is rebuilt.
 #[derive(Debug, Clone)]
 pub(super) enum Cause {
-    /// The log begins at `first`, after what is applied.
+    /// The log begins at `first`, so the next record that the store needs was trimmed.
     Trimmed { first: Lsn },
     /// The disks that stored the next records are lost. Records from `first` on exist.
     LogLost { first: Lsn },
     /// The files do not contain what was written.
     Damaged(String),
-    /// The record `at` and later ones are applied, and the log was recovered without them.
+    /// The store has applied the records from `at` on, but a recovery of the log has discarded them.
     Superseded { at: Lsn },
 }
 
 impl Cause {
-    /// The cause, if a rebuild repairs this error.
+    /// Returns the cause for a rebuild that repairs this error, or `None` if a rebuild would not help.
     pub(super) fn of(error: &PartitionError) -> Option<Self> {
         match error {
             PartitionError::Read(ReadError::Trimmed { first, .. }) => Some(Self::Trimmed { first: *first }),
@@ -108,8 +108,8 @@ enum FetchError {
     Store(#[source] StoreError),
 }
 
-/// Replaces the content of the store, and returns whether it has. A damaged store gets one attempt, because its replica
-/// can continue without a rebuild. For other causes this tries again until a source answers.
+/// Replaces the content of the store, and returns `true` if it was replaced. For a damaged store, each source is tried
+/// once, because its replica can continue without a rebuild. For other causes, this tries again until a source answers.
 pub(super) async fn rebuild(
     context: &Context,
     store: &mut PartitionStore,
@@ -167,16 +167,17 @@ pub(super) async fn has_source(context: &Context, requirement: &Requirement) -> 
         || is_log_complete(context, requirement).await
 }
 
-/// Whether an empty store and the log are a replacement.
+/// Whether the log is complete enough to rebuild the store from an empty one.
 async fn is_log_complete(context: &Context, requirement: &Requirement) -> bool {
     let empty = requirement.check(context, Lsn::ZERO, Epoch::default());
     empty.await.is_ok()
 }
 
-/// Keeps telling the leader that no record is applied here, whatever the present store has.
+/// Keeps reporting to the leader that this replica has applied no record, whatever the present store contains. This
+/// stops the leader from trimming its log during the rebuild.
 ///
-/// The leader trims its log without regard to a silent replica. If a copy took longer than the time between two
-/// snapshots, the records after it would then be gone when it ends, and the rebuild would start again forever.
+/// The leader may trim without regard to a replica that does not report. If a copy took longer than the time between
+/// two snapshots, the records after it would be gone when it ends. The rebuild would then start again forever.
 async fn hold_back_trimming(context: &Context, partition: PartitionId) -> Infallible {
     loop {
         let progress = Progress { partition: partition.0.into(), ..Progress::default() };

@@ -18,11 +18,14 @@ use crate::node::context::Context;
 
 /// The first and the longest pause between two searches for an intact copy.
 const SEARCH_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
-/// The same after a rebuild that has failed although it had a source. Each attempt interrupts the replica.
+/// The first and the longest pause after a rebuild that has failed although it had a source. The pauses are long,
+/// because each attempt interrupts the replica.
 const REBUILD_AFTER: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(600));
-/// The same before a leader that has read a damaged row leads again. Its next requests may not need that row.
+/// The first and the longest pause before a leader that has read a damaged row may lead again. Its next requests may
+/// not need that row.
 const RESUME_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// A store that was damaged more often is on a disk that should not be used.
+/// The number of repairs after which new damage stops the partition. A disk that damages a store so often should not be
+/// used.
 const REPAIRS_MAX: u32 = 3;
 
 /// The repair of one replica's store.
@@ -30,13 +33,13 @@ pub(super) struct Repair {
     context: Arc<Context>,
     partition: PartitionId,
     health: Health,
-    /// The damage in the status of the replica.
+    /// The damage that the status of the replica currently shows.
     shown: Option<String>,
     search_at: Instant,
     searches: Backoff,
     rebuilds: Backoff,
     resumptions: Backoff,
-    /// How often the store was repaired.
+    /// The number of successful repairs of the store.
     count: u32,
 }
 
@@ -55,8 +58,9 @@ impl Repair {
         }
     }
 
-    /// Waits until the store is damaged and something can replace it. Returns the damage. Meanwhile the status of the
-    /// replica shows it. Cancel-safe.
+    /// Waits until the store is damaged and a source for its replacement is available. Returns the description of the
+    /// damage, which the status of the replica shows meanwhile. `effects` returns which records the store contains.
+    /// Cancel-safe.
     pub(super) async fn wait_for_source(&mut self, effects: impl Fn() -> Effects) -> String {
         loop {
             self.show();
@@ -86,7 +90,7 @@ impl Repair {
         self.show();
     }
 
-    /// Notes that a source has failed.
+    /// Notes that a rebuild has failed, which delays the next search for a source.
     pub(super) fn failed(&mut self) {
         self.search_at = abide_clock::now() + self.rebuilds.next_pause();
     }
@@ -96,7 +100,7 @@ impl Repair {
         self.resumptions.next_pause()
     }
 
-    /// Brings the status of the replica up to date.
+    /// Copies the known damage into the status of the replica, and logs it if it is new.
     pub(super) fn show(&mut self) {
         let (damage, partition) = (self.health.damage(), self.partition);
         if damage == self.shown {

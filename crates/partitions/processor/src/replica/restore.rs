@@ -31,7 +31,7 @@ pub(super) fn origin(context: &Context, partition: PartitionId) -> Option<Origin
     Origin::of(&context.view(), partition)
 }
 
-/// Whether a snapshot meets the requirement, as far as its position tells.
+/// Whether any snapshot meets the requirement, judging by its LSN alone. No files are downloaded.
 pub(super) async fn has_snapshot(context: &Context, requirement: &Requirement) -> bool {
     for (_, snapshot, _) in sources(context, requirement.partition, &mut Vec::new()).await {
         if check_position(context, requirement, &snapshot).await.is_ok() {
@@ -41,7 +41,8 @@ pub(super) async fn has_snapshot(context: &Context, requirement: &Requirement) -
     false
 }
 
-/// Checks a snapshot before it is downloaded. Only its files tell its history.
+/// Checks the LSN of a snapshot before it is downloaded. Its history is stored only in its files, so the check for
+/// discarded records is skipped here and done by [`restore`].
 async fn check_position(context: &Context, requirement: &Requirement, snapshot: &SnapshotRef) -> Result<(), String> {
     requirement.check(context, Lsn(snapshot.lsn), Epoch(u64::MAX)).await
 }
@@ -80,7 +81,8 @@ pub(super) async fn restore_latest(
     Ok(false)
 }
 
-/// The snapshots to try, in this order.
+/// Returns the snapshots in the order in which to try them: the retained ones, newest first, and then the backup that
+/// the cluster was restored from. Errors are added to `failures`.
 async fn sources(
     context: &Context,
     partition: PartitionId,
@@ -177,7 +179,8 @@ async fn load(
     Ok(count)
 }
 
-/// Fails if a second copy of the partition fills the disk, which would stop the node's log server as well.
+/// Fails if the disk is full while new rows are loaded beside the present ones. Continuing the second copy would stop
+/// the node's log server as well.
 pub(super) fn check_room(context: &Context, store: &PartitionStore) -> Result<(), String> {
     if store.has_content() && (context.disk_full)() {
         Err("the disk has no room for it beside the present store".to_owned())

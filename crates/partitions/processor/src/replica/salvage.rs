@@ -18,11 +18,12 @@ use super::restore;
 use crate::node::context::Context;
 use crate::store_writes::may_block;
 
-/// The names in a reply have at most this many bytes, so that it fits into a message. The log of the node has all.
+/// The limit on the bytes of the losses that a reply lists, so that it fits into a message. A salvage that is not a dry
+/// run also logs all losses on its node.
 const NAMES_BYTES_MAX: usize = 1 << 20;
 
-/// Salvages a damaged store, or only finds out what that would lose. The inner error is for the operator, and means
-/// that the store has not changed.
+/// Salvages a damaged store. With `is_dry_run`, only reports what a salvage would lose. The inner error is for the
+/// operator, and means that the store has not changed.
 ///
 /// # Errors
 /// The store has failed while its rows were replaced.
@@ -62,7 +63,8 @@ pub(super) async fn salvage(
     Ok(Ok(reply(losses, &unreadable)))
 }
 
-/// The applied LSN and the history of the rows.
+/// Returns the applied LSN and the history of the store. If their row is damaged, they are read from the damaged files
+/// and accepted only if they fit the log.
 async fn position(context: &Context, store: &PartitionStore) -> Result<(Lsn, Epoch), String> {
     if !store.is_position_lost() {
         return Ok((store.applied(), store.history()));
@@ -70,7 +72,7 @@ async fn position(context: &Context, store: &PartitionStore) -> Result<(Lsn, Epo
     let unknown = "the damage hides which records the store contains; restore a backup";
     let (applied, history) = may_block(|| store.guess_position()).ok_or(unknown)?;
     let requirement = Requirement { partition: store.partition(), first: Lsn::ZERO, effects: Effects::Unknown };
-    // A garbled number is almost certainly outside of the log.
+    // No checksum covers the LSN, but a garbled one is almost certainly outside of the log.
     let chain = context.chains.subscribe(store.partition()).borrow().clone();
     let is_in_log = requirement.local_tail(context, &chain) > Some(applied);
     if is_in_log && requirement.check(context, applied, history).await.is_ok() {
@@ -101,8 +103,10 @@ fn load_repaired(
     Ok((losses, unreadable))
 }
 
-/// What the leader of the record `applied` has announced, as far as the metadata tells. The terms of a cluster that was
-/// restored from a backup continue those of the old cluster, so its epochs say nothing about them.
+/// Reconstructs from the metadata the `AnnounceLeader` command of the leader that wrote the record `applied`.
+///
+/// Returns `None` if the log has no segment, or if the cluster was restored from a backup. The terms of a restored
+/// cluster continue those of the old one, so they cannot be derived from its epochs.
 fn last_announcement(context: &Context, partition: PartitionId, applied: Lsn) -> Option<AnnounceLeader> {
     let (view, chain) = (context.view(), context.chains.subscribe(partition).borrow().clone());
     let segment = chain.segment_at(applied).or(chain.segments().first());

@@ -13,7 +13,7 @@ use crate::node::context::Context;
 /// One partition on this node.
 pub(crate) struct Replica {
     pub(super) context: Arc<Context>,
-    /// Grants epochs. For anything else there is [`Context::views`].
+    /// The client of the metadata plane, used only to request epochs. All other reads use [`Context::views`].
     pub(super) metadata: Metadata,
     pub(super) partition: PartitionId,
     pub(super) store: PartitionStore,

@@ -1,6 +1,6 @@
-//! What a record of a log says, for people who look into one: [`batch`].
+//! Describes the records of a log as JSON, for operators who inspect it. Start at [`batch`].
 //!
-//! What users sent is told by its length only: a log is shown to operators, who need not see payloads.
+//! Payloads of users are shown only by their length, because operators need not see their content.
 
 use abide_partition_client::deployment_of;
 use abide_service_protocol::MessageType;
@@ -13,19 +13,19 @@ use abide_types::{InvocationId, Lsn, Timestamp};
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-/// What one record says.
+/// The description of one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Described {
-    /// When it was proposed, by its leader's clock.
+    /// When the record was proposed, by the clock of its leader.
     pub at: Timestamp,
-    /// One object a command, with its name as `kind`.
+    /// One JSON object for each command. Its field `kind` is the name of the command.
     pub commands: Vec<Value>,
 }
 
-/// Reads a record's payload.
+/// Decodes the payload of a record and describes its commands.
 ///
 /// # Errors
-/// It does not parse: it is damaged, or of a later version.
+/// The payload is damaged, or a later version has written it.
 pub fn batch(lsn: Lsn, payload: Bytes) -> Result<Described, ApplyError> {
     let batch = StateMachine::decode(lsn, payload)?;
     Ok(Described { at: Timestamp(batch.at), commands: batch.commands.iter().map(command).collect() })

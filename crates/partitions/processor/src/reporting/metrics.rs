@@ -1,7 +1,8 @@
-//! What partitions count. Handles are made once, so that an event costs an atomic addition and no lookup by label.
+//! The metrics of partitions. Their handles are created once, so that an event costs an atomic addition and no lookup
+//! by label.
 //!
-//! What a scrape can read off a partition's status (lag, queues) is not here: the node sets those gauges when
-//! a client reads the metrics.
+//! Gauges that follow from the status of a partition, such as lag and queue lengths, are not here. The node sets those
+//! when a client reads the metrics.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 const TASKS: &str = "restate_invoker_invocation_tasks_total";
 const FLARE: &str = "restate_partition_blocked_flare";
 
-/// Handles of a node and of each of its partitions.
+/// The handles of the metrics for a node and for each partition.
 pub(crate) struct Metrics {
     partitions: Vec<PartitionMetrics>,
     append: Histogram,
@@ -40,7 +41,7 @@ pub(crate) struct Metrics {
     expiry_reads: Counter,
     counting_reads: Counter,
     actions: [(Counter, Counter); ACTIONS.len()],
-    /// By type code from [`MessageType::Input`] on.
+    /// The counters of journal entries, indexed by type code minus the code of [`MessageType::Input`].
     entries: Vec<Option<Counter>>,
 }
 
@@ -59,7 +60,7 @@ struct PartitionMetrics {
     failed_transiently: Counter,
 }
 
-/// The names of [`Action`]s, at the places that [`place_of`] tells.
+/// The names of [`Action`]s, indexed by [`place_of`].
 const ACTIONS: [&str; 20] = [
     "invocation-created",
     "invoke",
@@ -165,28 +166,28 @@ impl Metrics {
         }
     }
 
-    /// Of the newest snapshot, as its leader has it.
+    /// Sets the age of the partition's newest snapshot, as its leader knows it.
     pub(crate) fn snapshot_age(&self, partition: PartitionId, age: Duration) {
         if let Some(metrics) = self.of(partition) {
             metrics.snapshot_age.set(age.as_secs_f64());
         }
     }
 
-    /// For how long a snapshot has been due, as the leader has it.
+    /// Sets how long a snapshot has been due, as the leader knows it.
     pub(crate) fn snapshot_overdue(&self, partition: PartitionId, overdue: Duration) {
         if let Some(metrics) = self.of(partition) {
             metrics.snapshot_overdue.set(overdue.as_secs_f64());
         }
     }
 
-    /// For how long the oldest expired invocation has waited, as the leader has it.
+    /// Sets how long the oldest expired invocation has waited for its deletion, as the leader knows it.
     pub(crate) fn expiry_lag(&self, partition: PartitionId, lag: Duration) {
         if let Some(metrics) = self.of(partition) {
             metrics.expiry_lag.set(lag.as_secs_f64());
         }
     }
 
-    /// What a record of this leader has deleted.
+    /// Counts the expired invocations that a record of this leader has deleted, and the rows that it read for that.
     pub(crate) fn expired(&self, expired: Expired) {
         if 0 < expired.rows_read {
             self.expired.increment(expired.invocations);
@@ -194,12 +195,12 @@ impl Metrics {
         }
     }
 
-    /// A leader has read rows to count its invocations.
+    /// Counts the rows that a leader has read in order to count its invocations.
     pub(crate) fn counted(&self, rows: usize) {
         self.counting_reads.increment(rows as u64);
     }
 
-    /// A record of this leader is committed; `took` is from its append on.
+    /// Counts a committed record of this leader. `took` is the time from its append to its commit.
     pub(crate) fn committed(&self, took: Duration, record: &Appended) {
         self.append.record(took);
         self.records.increment(1);
@@ -209,18 +210,18 @@ impl Metrics {
         self.record_bytes.record(record.bytes as f64);
     }
 
-    /// One record took so long to be applied.
+    /// Records how long it took to apply one record.
     pub(crate) fn took_to_apply(&self, took: Duration) {
         self.apply.record(took);
     }
 
-    /// A follower reads a record that was proposed at `at`.
+    /// Records the delay with which a replica reads a record from the log. `at` is when the record was proposed.
     pub(crate) fn read(&self, at: Timestamp) {
         let now = Timestamp::from_system(abide_clock::time_of_day());
         self.read_latency.record(now.since(at));
     }
 
-    /// The leader acts on what was applied.
+    /// Counts an action that the leader performs.
     pub(crate) fn acts(&self, partition: PartitionId, action: &Action) {
         let (handled, used) = &self.actions[place_of(action)];
         handled.increment(1);
@@ -241,7 +242,7 @@ impl Metrics {
         }
     }
 
-    /// What a running attempt has done.
+    /// Counts the effects of a running attempt: its journal entries, and its end, suspension or failure.
     pub(crate) fn attempt_did(&self, partition: PartitionId, effects: &Effects) {
         let Some(metrics) = self.of(partition) else {
             return;
@@ -285,12 +286,13 @@ impl Metrics {
         }
     }
 
-    /// The partition's task is there.
+    /// Counts a start of a partition's task on this node.
     pub(crate) fn placed(&self) {
         self.starts.increment(1);
     }
 
-    /// The partition's task is gone: whatever held it up does so elsewhere.
+    /// Counts a stop of a partition's task on this node. Also clears the gauge that shows the partition as stopped by a
+    /// failure, because that no longer applies here.
     pub(crate) fn removed(&self, partition: PartitionId) {
         self.stops.increment(1);
         if let Some(metrics) = self.of(partition) {
@@ -298,7 +300,7 @@ impl Metrics {
         }
     }
 
-    /// The log was taken over, or not.
+    /// Counts a takeover of a log and records its duration. `done` is `false` if the takeover failed.
     pub(crate) fn took_over(&self, took: Duration, done: bool) {
         if done {
             self.takeovers.increment(1)
@@ -331,7 +333,8 @@ impl Metrics {
     }
 }
 
-/// Journal entries have codes below this many from the first on; custom ones begin higher and are not counted.
+/// Only this many type codes, starting at that of [`MessageType::Input`], are counted as journal entries. Custom
+/// entries have higher codes and are not counted.
 const ENTRIES_MAX: u16 = 0x100;
 
 impl PartitionMetrics {

@@ -1,4 +1,5 @@
-//! What operators see of a partition: its `status`, its `metrics`, and the records of its log in words (`describe`).
+//! What operators see of a partition: its `status`, its `metrics`, and descriptions of the records in its log
+//! (`describe`).
 
 pub mod describe;
 pub(crate) mod metrics;

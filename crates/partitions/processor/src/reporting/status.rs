@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 pub struct PartitionStatus {
     /// What the partition does here.
     pub role: PartitionRole,
-    /// The epoch that it leads or follows.
+    /// The epoch in which the replica leads or follows.
     pub epoch: Epoch,
     /// The last applied record.
     pub applied: Lsn,
@@ -32,25 +32,25 @@ pub struct PartitionStatus {
     pub invoked: usize,
     /// On a leader: the version of the concurrency rules that it applies; `None` without rules.
     pub rule_book_version: Option<u64>,
-    /// Why it stopped or is being rebuilt, if so.
+    /// Why the replica has stopped or is being rebuilt. `None` while it runs.
     pub stopped: Option<String>,
     /// Why no snapshot or backup could be restored, while no other replica sends its state either.
     pub restore_failure: Option<String>,
-    /// The bytes that it has fetched from other nodes and from snapshots since it started here.
+    /// The bytes that the replica has fetched from other nodes and from snapshots since it started here.
     pub copied_bytes: u64,
-    /// Why the files of its store are damaged, if they are.
+    /// The damage in the files of the store, if any is known.
     pub damage: Option<String>,
     /// On a learner: how much of the log it has to apply.
     pub learner: Option<LearnerTarget>,
-    /// What waits in its queues.
+    /// The lengths of the partition's queues.
     pub load: PartitionLoad,
     /// The backlog of each service, if the replica leads. A few seconds old at most.
     pub backlogs: Arc<BTreeMap<String, Backlog>>,
     /// On a leader: its recent work.
     pub throughput: Throughput,
-    /// When it has learned of its epoch.
+    /// When the replica learned of its current epoch.
     pub epoch_since: Instant,
-    /// When it has last fetched or applied something, or learned of an epoch.
+    /// When the replica last made progress: it fetched data, applied a record, or learned of a new epoch.
     pub advanced_at: Instant,
     /// When the partition last updated its status.
     pub said_at: Instant,
@@ -90,8 +90,8 @@ impl PartitionStatus {
     }
 }
 
-/// A replica with at most this many records left to apply has caught up and can replace another one. Higher than the
-/// number of records that are in flight at any moment.
+/// A replica with at most this many records left to apply has caught up and can replace another one. The limit is
+/// higher than the number of records that are in flight at any moment.
 pub const MAX_SETTLED_LAG_RECORDS: u64 = 200;
 
 /// How much of the log a learner has to apply before it may vote.
@@ -104,8 +104,9 @@ pub struct LearnerTarget {
 }
 
 impl LearnerTarget {
-    /// Whether a learner that has applied the record `applied` has caught up. The number of records that are left would
-    /// not be enough to tell, because a few records can be very large.
+    /// Whether a learner that has applied the record `applied` has caught up. It must have reached [`Self::required`],
+    /// and lack at most [`MAX_SETTLED_LAG_RECORDS`] records. The count alone would not be enough, because a few records
+    /// can be very large.
     pub fn is_reached(&self, applied: Lsn) -> bool {
         self.required.is_some_and(|end| end <= applied.next())
             && applied.next().until(self.committed) <= MAX_SETTLED_LAG_RECORDS
@@ -139,11 +140,12 @@ pub struct LogCopies {
 pub struct LogCopy {
     /// The log server.
     pub node: NodeId,
-    /// Whether the leader is connected to it.
+    /// Whether the leader is connected to the log server.
     pub connected: bool,
-    /// The end of the records that it has acknowledged.
+    /// The end of the records that the log server has acknowledged.
     pub acknowledged: Lsn,
-    /// At this time, the records below this position were committed.
+    /// A commit position and when it was observed. It advances only when the copy has reached it, so its age shows how
+    /// long the copy has been behind.
     checkpoint: (Lsn, Instant),
 }
 
@@ -187,29 +189,29 @@ impl LogCopies {
 pub struct PartitionLoad {
     /// Requests and messages that the partition's task has not taken.
     pub events: usize,
-    /// Messages of attempts that it has not taken.
+    /// Messages of attempts that the partition's task has not taken.
     pub effects: usize,
     /// Commands that are not in a record yet.
     pub proposals: usize,
-    /// Their approximate size in bytes.
+    /// The approximate size in bytes of the commands that are not in a record yet.
     pub proposals_bytes: usize,
     /// Records that are not committed.
     pub records: usize,
-    /// Their size in bytes.
+    /// The size in bytes of the uncommitted records.
     pub records_bytes: u64,
-    /// When the oldest of them was appended.
+    /// When the oldest uncommitted record was appended.
     pub oldest_uncommitted: Option<Instant>,
     /// Invocations whose next attempt is delayed after a failure.
     pub backing_off: usize,
     /// Invoked invocations that wait in the backlog and are not in memory.
     pub on_disk: usize,
-    /// Invocations that wait for an attempt, for each of [`Blocked::ALL`]. Up to a second old.
+    /// The number of invocations that wait for an attempt, for each reason in [`Blocked::ALL`]. Up to a second old.
     pub blocked: [u64; Blocked::ALL.len()],
     /// Timers in memory.
     pub timers: usize,
     /// Messages to other partitions that are not acknowledged.
     pub outbox: usize,
-    /// Those of them that are sent.
+    /// The messages in [`Self::outbox`] that have been sent.
     pub outbox_sent: usize,
     /// For how long the oldest expired invocation has waited for its deletion. Up to five seconds old.
     pub expiry_lag: Duration,
@@ -236,7 +238,7 @@ pub struct SnapshotHealth {
     pub age: Option<Duration>,
     /// How long the next snapshot has been due.
     pub overdue: Duration,
-    /// A higher [`Self::overdue`] is a problem.
+    /// The value of [`Self::overdue`] above which the delay counts as a problem.
     pub overdue_max: Duration,
     /// Why the last snapshot failed, or why the repository cannot be read.
     pub problem: Option<String>,
@@ -245,7 +247,7 @@ pub struct SnapshotHealth {
 /// The work of a leader in the last few seconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Throughput {
-    /// Completed invocations.
+    /// The number of invocations completed per second.
     pub per_second: u64,
     /// The mean number of records on their way into the log, times 100.
     pub committing_percent: u64,
@@ -253,14 +255,14 @@ pub struct Throughput {
     pub hot_spot: Option<HotSpot>,
 }
 
-/// A key or a scope.
+/// A key or a scope that receives most of the invocations of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HotSpot {
     /// The service of the key; `None` for a scope.
     pub service: Option<String>,
     /// The beginning of the key or the scope.
     pub name: String,
-    /// Completed invocations.
+    /// The number of its invocations completed per second.
     pub per_second: u64,
     /// The mean number of invocations that held the key or waited for it.
     pub queue_length: u64,

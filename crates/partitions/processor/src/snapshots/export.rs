@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::error::SnapshotError;
 
-/// A folder that is deleted when this is dropped.
+/// A temporary folder with the files of a snapshot. Dropping the value deletes the folder.
 pub(crate) struct Staged(pub(super) PathBuf);
 
 impl Staged {
@@ -40,7 +40,7 @@ pub(crate) struct Exporting {
 }
 
 impl Exporting {
-    /// Waits for the files. They are deleted when the second value is dropped.
+    /// Waits until the files are written. They are deleted when the returned [`Staged`] is dropped.
     pub(crate) async fn done(self) -> Result<(Export, Staged), SnapshotError> {
         let export = self.receiver.await.map_err(|_| SnapshotError::Gone)??;
         Ok((export, self.staged))

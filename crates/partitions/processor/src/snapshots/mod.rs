@@ -1,8 +1,10 @@
 //! Stores and fetches the snapshots of partitions.
 //!
-//! A leader exports its store and uploads the files beside its loop (`leader::maintenance` decides when). A replica
-//! with an unusable store starts from the latest snapshot (`replica::restore`). The leader takes the snapshots,
-//! although a follower has less to do, because it trims the log after them and its epoch orders them.
+//! A leader exports its store and uploads the files in the background (`leader::maintenance` decides when). A replica
+//! with an unusable store starts from the latest snapshot (`replica::restore`).
+//!
+//! Leaders take the snapshots, although followers have less to do. The leader trims the log based on them, and its
+//! epoch puts successive snapshots in order.
 
 mod error;
 mod export;

@@ -24,7 +24,7 @@ pub struct ArchiveOptions {
     pub records: Option<u64>,
     /// Number of snapshots of a partition that are retained.
     pub num_retained: usize,
-    /// Whether older ones are deleted.
+    /// Whether snapshots that are no longer retained are deleted.
     pub cleanup: bool,
     /// Number of partitions that upload or download files at the same time.
     pub concurrent_max: usize,
@@ -32,13 +32,14 @@ pub struct ArchiveOptions {
     pub staging: PathBuf,
     /// Where the effects of records must be stored before the records are deleted.
     pub durability: DurabilityMode,
-    /// How much longer records are kept that an unreachable replica may need.
+    /// How much longer the log keeps records that an unreachable replica may need.
     pub trim_delay: Duration,
     /// How often trimming and snapshots are considered.
     pub check_interval: Duration,
-    /// The log is trimmed by at least this number of records.
+    /// The log is trimmed only when at least this many records can be deleted, unless they reach
+    /// [`Self::trim_bytes_min`].
     pub trim_records_min: u64,
-    /// Fewer records are trimmed if they have this size.
+    /// The log is also trimmed when the records that can be deleted have this size, however few they are.
     pub trim_bytes_min: u64,
 }
 
@@ -67,14 +68,14 @@ impl Default for ArchiveOptions {
 pub struct Origin {
     /// The URL of the backup.
     pub url: String,
-    /// Its id; empty if version 0.2.0 or an earlier one has restored it.
+    /// The ID of the backup. Empty if version 0.2.0 or an earlier one has restored it.
     #[serde(default)]
     pub backup: String,
     /// The cluster that was backed up.
     pub cluster: ClusterId,
     /// The number of partitions of both clusters.
     pub partitions: u16,
-    /// The state. The log of the partition begins after it.
+    /// The snapshot from which the partition starts. The log of the partition begins after its last record.
     pub snapshot: SnapshotRef,
 }
 

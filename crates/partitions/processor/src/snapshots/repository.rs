@@ -1,8 +1,7 @@
 //! Uploads and downloads the snapshots of a node's partitions.
 //!
-//! Exporting costs the partition's task only the hand-over of the rows that changed since the last spill. Reading,
-//! hashing and uploading files runs on other threads, for a few partitions at a time. Start at
-//! [`SnapshotRepository::begin_export`].
+//! For an export, the partition's task only hands over the rows that changed since the last spill. Other threads read,
+//! hash and upload the files, for a few partitions at a time. Start at [`SnapshotRepository::begin_export`].
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -40,7 +39,7 @@ pub struct SnapshotRepository {
 }
 
 impl SnapshotRepository {
-    /// Checks the destination and deletes the staging folder.
+    /// Validates the URL of the destination, and deletes what an earlier process has left in the staging folder.
     ///
     /// # Errors
     /// The destination is invalid.
@@ -67,7 +66,7 @@ impl SnapshotRepository {
         &self.known
     }
 
-    /// Another destination, with the same access settings.
+    /// Opens the destination at `url`, such as that of a backup, with the configured access settings.
     ///
     /// # Errors
     /// The URL is invalid.
@@ -82,8 +81,9 @@ impl SnapshotRepository {
         Some(PartitionSnapshots::new(destination, cluster, partition))
     }
 
-    /// Returns an id that is unique in the cluster, because the next leader must not take the ticket of a former one
-    /// for its own. Later ids are higher.
+    /// Returns a new *ticket*: the ID of an export, with which a client asks about its upload. Tickets are unique in
+    /// the cluster, because the next leader must not mistake the ticket of a former one for its own. A ticket begins
+    /// with the time in milliseconds, so later ones are higher.
     pub(crate) fn ticket(&self) -> u64 {
         let millis = Timestamp::from_system(abide_clock::time_of_day()).0;
         millis << 20 | abide_clock::random::bits() >> 44
@@ -111,7 +111,8 @@ impl SnapshotRepository {
         let lsn = may_block(|| {
             store.begin_export(dir.clone(), move |export| {
                 if sender.send(export).is_err() {
-                    // The receiver was dropped, and deleted the files that existed then.
+                    // The `Exporting` was dropped and has deleted its folder, but more files may have been written
+                    // since.
                     remove(&dir);
                 }
             })
@@ -151,7 +152,7 @@ impl SnapshotRepository {
         within(TRANSFERRED_WITHIN, stored).await
     }
 
-    /// Downloads the files of a snapshot. They are deleted when the second value is dropped.
+    /// Downloads the files of a snapshot. They are deleted when the returned [`Staged`] is dropped.
     pub(crate) async fn fetch(
         &self,
         partition: PartitionId,

@@ -1,7 +1,8 @@
 //! Reads the rows of an export before it becomes a snapshot or a backup.
 //!
-//! The checksums of a repository cover a file only from its upload on. A file that the leader's disk has damaged before
-//! would pass every verification, and its snapshots and backups would replace those that can be restored.
+//! The checksums of a repository protect a file only after its upload. A file that the leader's disk has damaged
+//! earlier would pass every verification. Snapshots and backups with that file would then replace the ones that can be
+//! restored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,16 +16,18 @@ use crate::store_writes::may_block;
 
 /// Bytes of rows that are read at a time.
 const ROWS_BYTES: usize = 4 << 20;
-/// A scan that takes at most this time precedes each backup.
+/// A partition whose scan takes at most this time is scanned before every backup.
 const SHORT_SCAN: Duration = Duration::from_secs(1);
-/// The pause after a longer scan, as a multiple of the additional time. It limits the load of frequent, large backups.
+/// After a scan longer than [`SHORT_SCAN`], the next one waits for this multiple of the excess time. For example, a
+/// scan of 4 seconds is not repeated for 300 seconds. This limits the load of frequent, large backups.
 const PAUSE_FACTOR: u32 = 100;
 
-/// The time before which each partition needs no further scan.
+/// For each partition, the time until which backups skip the scan of all rows.
 #[derive(Default)]
 pub(super) struct Scans(Mutex<BTreeMap<PartitionId, Instant>>);
 
-/// Fails if the rows of an export cannot be restored. It reads only the new files, unless one of them is damaged.
+/// Fails if the rows of an export cannot be restored. Normally this checks only the files that are new since the last
+/// export. If damage is found or already known, it reads all rows.
 pub(super) async fn check_files(partition: PartitionId, export: &Export) -> Result<(), ExportError> {
     if may_block(|| export.is_intact()) { Ok(()) } else { read_rows(partition, export).await }
 }
@@ -40,7 +43,8 @@ async fn read_rows(partition: PartitionId, export: &Export) -> Result<(), Export
 }
 
 impl Scans {
-    /// Reads all rows. If the partition is large and was read recently, this checks only its new files.
+    /// Checks an export for a backup by reading all rows. If the partition is large and was read recently, this only
+    /// calls [`check_files`].
     pub(super) async fn scan(&self, partition: PartitionId, export: &Export) -> Result<(), ExportError> {
         let begun = now();
         if self.0.lock().get(&partition).is_some_and(|at| begun < *at) {

@@ -26,9 +26,9 @@ pub struct Backups {
 /// A backup whose manifest exists.
 #[derive(Debug)]
 pub struct ListedBackup {
-    /// Its id.
+    /// The ID of the backup.
     pub id: String,
-    /// The time in the manifest, or else that in the id.
+    /// When the backup was created. If the manifest is unreadable, this is the time in the ID.
     pub created_at: u64,
     /// The manifest, or why it cannot be read.
     pub manifest: Result<BackupManifest, RepositoryError>,
@@ -45,8 +45,8 @@ impl Backups {
         layout::snapshots(&self.destination, cluster, partition)
     }
 
-    /// Marks the start of a backup, which is required before storing anything for it. `schedule` is the cluster, if its
-    /// schedule creates the backup.
+    /// Writes the marker that announces a new backup. Call it before storing anything for the backup. `schedule` is the
+    /// cluster whose schedule creates the backup, or `None` if an operator does.
     ///
     /// # Errors
     /// A backup is being deleted, or the store failed.
@@ -54,8 +54,8 @@ impl Backups {
         Marker::write(&self.destination, Operation::Making, schedule, now).await
     }
 
-    /// Removes the markers of all runs of a cluster's schedule, which must have stopped. `interrupted` is the id of the
-    /// last run, if it did not end.
+    /// Removes all markers that the backup schedule of a cluster has left. None of its runs may still be in progress.
+    /// `interrupted` is the ID of the last run, if that run did not end.
     ///
     /// # Errors
     /// The store failed.
@@ -63,7 +63,7 @@ impl Backups {
         markers::remove_scheduled(&self.destination, cluster, interrupted).await
     }
 
-    /// Stores one partition of a backup. Also returns the number of uploaded bytes.
+    /// Stores one partition of a backup. Returns its snapshot and the number of uploaded bytes.
     ///
     /// # Errors
     /// The store failed.
@@ -84,7 +84,8 @@ impl Backups {
     /// The store failed or lacks a file of the backup, or the backup already exists.
     pub async fn finish(&self, manifest: &BackupManifest) -> Result<(), RepositoryError> {
         let path = manifest_path(&manifest.id)?;
-        // The leaders may have written to directories that only have the same name.
+        // Check that all files are here. With a `file://` URL, each leader may have written to a local directory of the
+        // same name.
         let known = KnownFiles::default();
         self.check(&known).backup(manifest, Depth::Sizes).await?;
         if self.destination.replace(&path, encode(manifest), None).await? {
@@ -103,13 +104,13 @@ impl Backups {
         let ids = objects.keys().filter_map(|path| backup_id(path));
         let reads: Vec<_> = ids.map(|id| self.read(id)).collect();
         let found: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
-        // The others were deleted meanwhile.
+        // Leave out the backups that were deleted after the listing.
         let mut found: Vec<_> = found.into_iter().flatten().collect();
         found.sort_by(|a, b| (a.created_at, &a.id).cmp(&(b.created_at, &b.id)));
         Ok(found)
     }
 
-    /// The number of backups that the schedule of a cluster has created, and that it may delete.
+    /// The number of backups that the schedule of a cluster has created. Only these may be deleted by the schedule.
     ///
     /// # Errors
     /// The store cannot list its objects.
@@ -156,7 +157,8 @@ impl Backups {
         Err(RepositoryError::Damaged { path, problem: problem.to_owned() })
     }
 
-    /// Prepares to check backups that exist by now.
+    /// Returns a [`Check`] for backups that already exist. It caches listings, so it can miss the files of later
+    /// backups.
     pub fn check<'a>(&'a self, known: &'a KnownFiles) -> Check<'a> {
         Check::new(&self.destination, known)
     }
@@ -165,8 +167,8 @@ impl Backups {
     /// objects.
     ///
     /// # Errors
-    /// The backup does not exist or another one is being created, and nothing was deleted. Or the store failed, and the
-    /// next deletion deletes what is left over.
+    /// The backup does not exist or another one is being created; nothing was deleted then. If the store failed, the
+    /// next deletion removes what is left over.
     pub async fn delete(&self, id: &str, now: u64) -> Result<usize, RepositoryError> {
         let path = manifest_path(id)?;
         match self.delete_selected(None, now, |_| vec![id.to_owned()]).await? {
@@ -175,7 +177,7 @@ impl Backups {
         }
     }
 
-    /// Deletes the backups whose ids `select` returns, given all that exist.
+    /// Passes all backups to `select`, and deletes those whose IDs it returns. Returns the number of deleted objects.
     pub(super) async fn delete_selected(
         &self,
         schedule: Option<&ClusterId>,
@@ -196,7 +198,7 @@ impl Backups {
                 }
             }
             let count = manifests.len();
-            // First, so that no listed backup lacks a file.
+            // Delete the manifests first, so that no listed backup lacks a file.
             self.destination.delete(manifests).await?;
             Ok(count + sweep.run().await?)
         };

@@ -18,7 +18,7 @@ use crate::inventory::{Depth, Inventory};
 pub struct Check<'a> {
     destination: &'a Destination,
     known: &'a KnownFiles,
-    /// By the fingerprint of the cluster and the partition.
+    /// The listings of stored files, by cluster fingerprint and partition.
     inventories: Mutex<BTreeMap<(String, u16), Inventory>>,
 }
 

@@ -8,7 +8,8 @@ use crate::error::RepositoryError;
 use crate::files::KnownFiles;
 use crate::inventory::Depth;
 
-/// What a schedule promises: `keep` intact backups, of which the oldest is `keep - 1` intervals older than the latest.
+/// What a backup schedule promises: `keep` intact backups, of which the oldest is `keep - 1` intervals older than the
+/// latest. For example, seven daily backups reach six days back.
 #[derive(Debug, Clone, Copy)]
 pub struct Retention {
     /// The number of backups.
@@ -17,13 +18,14 @@ pub struct Retention {
     pub every_ms: u64,
 }
 
-/// The checked backups of a cluster.
+/// The backups of a cluster, with the results of checking them.
 #[derive(Debug)]
 pub struct History {
     cluster: ClusterId,
     /// The ids and times of the scheduled backups, oldest first.
     scheduled: Vec<(String, u64)>,
-    /// Why backups cannot be restored now, by their ids. Includes those of operators, and all unreadable manifests.
+    /// The backups that cannot be restored now, by ID, each with the reason. Includes backups that operators have
+    /// created, and all backups whose manifest is unreadable.
     pub problems: BTreeMap<String, RepositoryError>,
 }
 
@@ -83,13 +85,20 @@ impl History {
         Ok(())
     }
 
-    /// **Invariant:** deleting these takes neither the number nor the span of the intact backups below the promise.
+    /// Returns the IDs of the scheduled backups that can be deleted.
+    ///
+    /// While there are too many intact backups, the oldest is dropped if the next one is old enough for the promise.
+    /// Otherwise the backup closest to its successor is dropped. A backup with a problem is dropped only if the promise
+    /// is met and all intact backups are newer.
+    ///
+    /// **Invariant:** the deletion takes neither the number nor the time span of the intact backups below the promise.
     fn surplus(&self, retention: Retention) -> Vec<String> {
         let Some((_, latest)) = self.latest() else {
             return Vec::new();
         };
         let (keep, every) = (retention.keep.max(1), retention.every_ms);
-        // Without the tolerance, a backup that was a moment late would be deleted instead of the oldest.
+        // Allow 1% of an interval less. Otherwise a backup that was a moment late would be deleted instead of the
+        // oldest.
         let span = every.saturating_mul(keep as u64 - 1).saturating_sub(every / 100);
         let ages = self.scheduled.iter().map(|(id, at)| (id, latest.saturating_sub(*at)));
         let (unusable, mut intact): (Vec<_>, Vec<_>) = ages.partition(|(id, _)| self.problems.contains_key(*id));

@@ -1,4 +1,4 @@
-//! Keeps the creation and the deletion of backups apart.
+//! Prevents the creation and the deletion of backups from running at the same time.
 //!
 //! A new backup reuses stored files, so no files may be deleted meanwhile. Both operations first write a marker and
 //! then look for markers of the other one, so that at least one of them aborts. A marker that was left by a crash
@@ -20,7 +20,7 @@ pub(super) const DELETED_WITHIN: Duration = Duration::from_secs(60 * 60);
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(3);
 const MARKS: &str = "backup-marks";
 
-/// An operation that excludes the other one.
+/// An operation on backups. Operations of different kinds exclude each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
     Making,
@@ -62,14 +62,15 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// Begins an operation of an operator, or of the schedule of a cluster.
+    /// Begins an operation by writing its marker. `schedule` is the cluster whose schedule runs the operation, or
+    /// `None` for an operator. Fails if an operation of the other kind is running.
     pub(super) async fn write(
         destination: &Destination,
         operation: Operation,
         schedule: Option<&ClusterId>,
         now: u64,
     ) -> Result<Self, RepositoryError> {
-        // Each operation has its own name, so that a late removal cannot hit the next one.
+        // Each marker has a unique name, so that a delayed removal cannot delete the marker of the next operation.
         let owner = schedule.map(owner).unwrap_or_default();
         let marker = Self {
             destination: destination.clone(),
@@ -92,7 +93,8 @@ impl Marker {
         }
     }
 
-    /// Ends the operation. If the store fails, the marker is removed after it has returned.
+    /// Ends the operation by removing its marker. If the store fails, the removal is left to a background task or to
+    /// the next run of the schedule.
     pub async fn remove(self) {
         if let Err(error) = self.delete().await {
             tracing::warn!(
@@ -105,7 +107,7 @@ impl Marker {
     }
 
     fn remove_later(self) {
-        // The next run removes the markers of a schedule, also on another node.
+        // The next run of a schedule removes all its markers, even if it runs on another node.
         if self.is_scheduled {
             return;
         }
@@ -125,7 +127,8 @@ impl Marker {
     }
 }
 
-/// Removes the markers of a cluster's schedule. Version 0.2.0 names them after the `run` instead.
+/// Removes the markers of a cluster's schedule. Version 0.2.0 named markers after the ID of the run instead of the
+/// cluster, so those of `run` are removed too.
 pub(super) async fn remove_scheduled(
     destination: &Destination,
     cluster: &ClusterId,

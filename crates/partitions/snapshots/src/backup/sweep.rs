@@ -23,7 +23,7 @@ pub(super) struct Sweep<'a> {
     roots: BTreeSet<String>,
     /// The paths of the metadata documents of deleted backups.
     released: BTreeSet<String>,
-    /// Those of remaining backups, with their checksums if they are known.
+    /// The paths of the metadata documents of remaining backups, with their checksums if these are known.
     kept: BTreeMap<String, Option<&'a str>>,
     /// Whether a remaining manifest is unreadable.
     keeps_unknown: bool,
@@ -55,7 +55,7 @@ impl<'a> Sweep<'a> {
         self.released.extend(documents.map(|(path, _)| path));
     }
 
-    /// Returns the number of deleted objects.
+    /// Deletes the objects in the folders of the deleted backups that no remaining backup needs. Returns their number.
     pub(super) async fn run(mut self) -> Result<usize, RepositoryError> {
         let mut surplus = BTreeSet::new();
         for root in &self.roots {

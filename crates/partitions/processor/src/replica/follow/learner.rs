@@ -20,7 +20,8 @@ use crate::reporting::status::LearnerTarget;
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a voter may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A learner must have applied the records that were committed this long ago, or at most twice as long ago.
+/// How often the position that a learner must reach advances. The learner must have applied the records that were
+/// committed between one and two such intervals ago.
 const LAG_MAX: Duration = Duration::from_secs(1);
 
 /// What a learner knows about the log in one epoch.
@@ -30,13 +31,13 @@ pub(super) struct Learner(Mutex<Option<Commits>>);
 /// The commit positions that the voters have reported.
 #[derive(Debug, Clone, Copy)]
 struct Commits {
-    /// The first one. The records below it are the copy, and later ones are new.
+    /// The first reported position. Records below it count as part of the initial copy, and later ones as new.
     first: Lsn,
-    /// The highest one, and a voter that knows it.
+    /// The highest reported position, and the voter that reported the most records in the last round.
     latest: (Lsn, NodeId),
     /// The position that the learner must reach now.
     required: Lsn,
-    /// The position that it must reach next, and when that was reported.
+    /// The position that becomes `required` next, and when it was reported.
     upcoming: (Lsn, Instant),
 }
 
@@ -57,13 +58,13 @@ impl Learner {
         }
     }
 
-    /// The voter that knows the most committed records.
+    /// The voter from which to read: the one that knows the most committed records. `None` before the first answer.
     pub(super) fn source(&self) -> Option<NodeId> {
         self.0.lock().map(|commits| commits.latest.1)
     }
 
-    /// Whether the records were committed after the learner began. The limit on the bandwidth of copies does not apply
-    /// to them. Otherwise a learner would never catch up with a partition that writes faster than that limit.
+    /// Whether the records were committed after the learner began. The bandwidth limit for copies does not apply to
+    /// such records. Otherwise a learner would never catch up with a partition that writes faster than that limit.
     pub(super) fn are_new(&self, records: &[Record]) -> bool {
         let known = self.0.lock().zip(records.first());
         known.is_some_and(|(commits, record)| commits.first <= record.lsn())
@@ -88,8 +89,9 @@ impl Learner {
     }
 }
 
-/// The highest commit position that a voter knows in the segment of this epoch, and that voter. The leader is
-/// preferred, because its log server learns of each commit first.
+/// Asks all voters for the commit position in the segment of the current epoch. Returns the highest one and its voter,
+/// or `None` if no voter reports that segment. In a tie, the leader is preferred, because its log server learns of each
+/// commit first.
 async fn ask(context: &Context, partition: PartitionId, assignment: &Assignment) -> Option<(Lsn, NodeId)> {
     let answers = assignment.replicas.iter().map(|node| async move {
         let reply = context.log.tail(*node, partition, ANSWER_WITHIN).await;
