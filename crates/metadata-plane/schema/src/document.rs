@@ -20,7 +20,7 @@ use crate::settings::{Defaults, OnMaxAttempts, Overrides, RetryOverrides};
 use crate::streams::StreamSettings;
 use crate::traffic::Traffic;
 
-/// The format that this version writes. Documents in a newer format are rejected, because rewriting
+/// The newest format that this version reads and writes. Documents in a newer format are rejected, because rewriting
 /// them would lose data.
 const FORMAT: u32 = 4;
 
@@ -41,7 +41,7 @@ pub enum DocumentError {
     BadValue {
         /// The field.
         field: &'static str,
-        /// Its value.
+        /// The invalid value.
         value: String,
     },
 }
@@ -81,7 +81,8 @@ struct SubscriptionDoc {
     service: String,
     handler: String,
     options: BTreeMap<String, String>,
-    /// Needs no new format: it matters only until the start offsets are stored.
+    /// When the subscription was created. The field needs no new format, although older versions drop it, because it
+    /// matters only until the start offsets are stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     created_at_ms: Option<u64>,
 }
@@ -150,7 +151,8 @@ struct ServiceDoc {
     state_expiry: Option<StateExpiryDoc>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     state_size_max: Option<u64>,
-    /// Absent: the defaults. Set only when all nodes know streams.
+    /// The settings for streams, if they differ from the defaults. The field is set only when all nodes support
+    /// streams.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     streams: Option<StreamsDoc>,
     handlers: Vec<HandlerDoc>,
@@ -245,7 +247,7 @@ struct OverridesDoc {
     // demand.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     eager_state_keys: Option<BTreeSet<String>>,
-    // Older versions drop this field, too. Invocations can then be suspended early.
+    // Older versions drop this field when they rewrite the document. Invocations can then be suspended early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     preemptable: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

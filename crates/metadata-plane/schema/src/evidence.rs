@@ -1,15 +1,18 @@
-//! What became of the invocations of a ramp, by handler, stage and side. Start at [`Evidence`].
+//! The *evidence* of a ramp: counts of what became of its invocations. Start at [`Evidence`].
+//!
+//! Invocations are counted by handler, stage and *side*. The two sides are the candidate and the current deployment.
+//! [`crate::judgement`] compares them.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Add;
 
-/// The tallies of a ramp. An invocation belongs to the stage in which it was due, so that both sides of a stage have
-/// invocations of the same age.
+/// The counts of a ramp, by `Service/handler`, stage and side. An invocation belongs to the stage in which it was due,
+/// so that both sides of a stage have invocations of the same age.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Evidence(pub(crate) BTreeMap<String, Stages>);
 
-/// By the index of the stage.
+/// The counts of one handler, by the index of the stage.
 pub(crate) type Stages = BTreeMap<usize, Comparison>;
 
 /// Where an invocation ran.
@@ -24,36 +27,37 @@ pub enum Side {
 /// The tallies of both sides.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Comparison {
-    /// Of the candidate.
+    /// The invocations at the candidate.
     pub candidate: Tally,
-    /// Of the current deployments of its services.
+    /// The invocations at the current deployments of the candidate's services.
     pub current: Tally,
 }
 
-/// Numbers of invocations.
+/// The numbers of invocations on one side of a ramp, by what became of them. An invocation can count in several fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Those that have begun.
+    /// Invocations that have begun their first attempt.
     pub attempted: u64,
-    /// Those with a failed attempt or result. One counts again if it also fails after a suspension.
+    /// Invocations that had a failed attempt or completed with an error. An invocation counts again if it also fails
+    /// after a suspension.
     pub failing: u64,
-    /// Those that completed with a value.
+    /// Invocations that completed with a value.
     pub succeeded: u64,
-    /// Those that completed with an error of their handler, whatever its code is.
+    /// Invocations that completed with an error of their handler, whatever its code is.
     pub failed: u64,
-    /// Those that were cancelled or killed. They are not failures of their deployment.
+    /// Invocations that were cancelled or killed. They do not count as failures of their deployment.
     pub interrupted: u64,
-    /// Those that an operator has paused, or that wait under a rule. Their result is not known yet.
+    /// Invocations that an operator has paused, or that wait under a rule. Their result is not known yet.
     pub held: u64,
-    /// Those that have waited for the lock of their key for longer than [`Evidence::patience`].
+    /// Invocations that have waited for the lock of their key for longer than [`Evidence::patience`].
     pub queued: u64,
-    /// Those that run, wait or retry.
+    /// Invocations that are running, suspended or being retried, or that have paused after failures.
     pub unfinished: u64,
-    /// The unfinished ones that are older than [`Evidence::patience`].
+    /// Unfinished invocations that are older than [`Evidence::patience`]. The manual calls them *overdue*.
     pub hanging: u64,
-    /// The sum of the durations of those that succeeded.
+    /// The sum of the durations of the invocations that succeeded.
     pub succeeded_ms: u64,
-    /// The age of the oldest unfinished one.
+    /// The age of the oldest unfinished invocation.
     pub oldest_ms: u64,
 }
 
@@ -64,7 +68,8 @@ impl Evidence {
         *sum = *sum + tally;
     }
 
-    /// Joins another account of the same invocations. Either can lack some, so the higher number applies.
+    /// Merges other counts of the same invocations, such as those from stored rows. Either source can miss invocations,
+    /// so each field gets the higher of the two numbers, not their sum.
     pub fn complement(&mut self, other: &Self) {
         for (handler, stage, side, tally) in other.tallies() {
             let known = self.tally(handler.to_owned(), stage, side);
@@ -87,7 +92,7 @@ impl Evidence {
         self.0.iter().map(|(name, stages)| (name.as_str(), stages.values().copied().sum()))
     }
 
-    /// States what a promotion rests on.
+    /// Describes the evidence for an operator, and says whether the candidate or some of its handlers are untested.
     pub fn summary(&self) -> String {
         let total: Comparison = self.handlers().map(|(_, both)| both).sum();
         if total.candidate.judged() == 0 {
@@ -112,7 +117,8 @@ impl Evidence {
 }
 
 impl Tally {
-    /// The invocations that have begun, and are neither interrupted nor held.
+    /// The number of invocations by which a side is judged: those that have begun, and are neither interrupted nor
+    /// held.
     pub(crate) fn judged(&self) -> u64 {
         let known = self.succeeded.saturating_add(self.failed).saturating_add(self.unfinished);
         let excused = self.interrupted.saturating_add(self.held);

@@ -10,10 +10,10 @@ pub struct FunctionArn(String);
 /// Why an ARN cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FunctionArnError {
-    /// It does not name a function.
+    /// The ARN does not name a Lambda function.
     #[error("expected `arn:aws:lambda:<region>:<account>:function:<name>:<version>`")]
     Format,
-    /// It names a function without a version.
+    /// The ARN names a function, but neither a version nor an alias.
     #[error("the version or alias is missing; add `:$LATEST` for the unpublished version")]
     Unqualified,
 }
@@ -45,7 +45,7 @@ impl FromStr for FunctionArn {
     type Err = FunctionArnError;
 
     fn from_str(text: &str) -> Result<Self, FunctionArnError> {
-        // The region becomes a part of the host name to which signed requests are sent.
+        // Allow only plain names, because the region becomes a part of the host name to which signed requests are sent.
         let is_name = |part: &str| {
             let valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_$".contains(&byte);
             !part.is_empty() && part.bytes().all(valid)

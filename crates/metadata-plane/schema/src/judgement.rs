@@ -1,53 +1,60 @@
 //! Decides whether a ramp may advance, must wait or rolls back. Start at [`Evidence::judge`].
 //!
-//! Each handler is compared alone, and all are compared together. Each comparison covers the whole ramp, and the
-//! current stage alone, so that good earlier stages cannot hide a bad one. A rollback needs a difference that chance
-//! hardly explains. Waiting costs little, so a suspicion suffices for it. Invocations that were kept from completing,
-//! for example by a pause, can hold a ramp but never roll it back.
+//! The candidate is compared with the current deployments, for each handler alone and for all handlers together. Each
+//! comparison is made for the whole ramp and for the current stage alone, so that good earlier stages cannot hide a bad
+//! one. A [`Measure`] defines which invocations count as *bad* in a comparison.
+//!
+//! A rollback needs a difference that chance can hardly explain. Waiting costs little, so a suspicion is enough to hold
+//! the ramp. Invocations that were kept from completing, for example by a pause, can hold a ramp but never roll it
+//! back.
 
 use std::time::Duration;
 
 use crate::evidence::{Comparison, Evidence, Stages, Tally};
 use crate::ramp::Ramp;
 
-/// A handler with this many invocations at the candidate needs a success there.
+/// Once a handler has had this many invocations at the candidate, the ramp waits until one of them succeeds.
 const INVOCATIONS_MIN: u64 = 10;
-/// Fewer invocations at the candidate, or fewer bad ones, do not end a ramp. A few clients that all get stuck there
-/// send no more.
+/// A rollback needs at least this many invocations at the candidate, and at least [`BAD_MIN`] bad ones. The numbers are
+/// low because a few clients that all get stuck at the candidate send no further invocations.
 const INVOCATIONS_TO_ROLL_BACK: u64 = 5;
 const BAD_MIN: f64 = 3.0;
-/// The failures that end a ramp although the current deployment has nothing to compare with.
+/// The number of failing invocations that rolls a ramp back if only the candidate has run the handler. They must also
+/// be the majority of its invocations.
 const UNCOMPARED_FAILURES_MIN: u64 = 20;
-/// Smaller differences between the shares of bad invocations are tolerated. Rounding must not decide about five points.
+/// The smallest difference between the rates of bad invocations that counts: five percentage points. The value is
+/// slightly lower, so that rounding cannot hide a difference of exactly five points.
 const DIFFERENCE_MIN: f64 = 0.05 - 1e-9;
-/// A difference that is suspicious however many handlers there are.
+/// From this difference on, the odds that hold a ramp are not multiplied by the number of handlers.
 const DIFFERENCE_LARGE: f64 = 0.3;
-/// How many times better than chance a real difference must explain the counts, multiplied by the number of handlers.
-/// The factor for a rollback is high because a ramp is judged twice a second, and each look is another opportunity for
-/// chance.
+/// The odds that [`Shares::differ`] requires for a rollback, and below, for holding the ramp. They are multiplied by
+/// the number of handlers, because each handler is another comparison that chance can affect. The odds for a rollback
+/// are high because a ramp is judged twice a second, and each judgement is another opportunity for chance.
 const ODDS_TO_ROLL_BACK: f64 = 3000.0;
 const ODDS_TO_WAIT: f64 = 5.0;
-/// The odds for [`Measure::Unsuccessful`]. They are higher because callers cancel invocations for many reasons of their
-/// own.
+/// The odds that hold a ramp by [`Measure::Unsuccessful`]. They are higher than [`ODDS_TO_WAIT`], because callers
+/// cancel invocations for many reasons of their own.
 const ODDS_TO_WAIT_FOR_COMPLETIONS: f64 = 100.0;
-/// An invocation hangs after the time of a stage, within these limits, unless its handler is usually slow.
+/// An unfinished invocation counts as hanging after the duration of a stage, clamped to these bounds. For a slow
+/// handler, the time is [`PATIENCE_IN_MEANS`] times its mean duration, if that is longer.
 const PATIENCE_MIN: Duration = Duration::from_secs(10);
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
 const PATIENCE_IN_MEANS: u64 = 4;
-/// A handler waits by design if it completes on neither side for a stage, and at least for this long.
+/// A handler is taken to wait by design if it has succeeded on neither side after a whole stage, and at least this
+/// time. A long workflow is an example. It does not hold the ramp.
 const LONG_WAIT_MIN: Duration = Duration::from_secs(30);
 
-/// The name of all handlers together.
+/// The name that findings use for all handlers together.
 const POOLED: &str = "the release";
 
-/// How a candidate does, with the evidence for it.
+/// The judgement of a candidate, with a description of the evidence for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Judgement {
-    /// It may get more traffic.
+    /// The candidate may get more traffic.
     Sound(String),
-    /// More invocations or more time must decide.
+    /// The ramp must wait for more invocations or more time.
     Doubtful(String),
-    /// It fails or hangs more often than the current deployments.
+    /// The candidate fails or hangs more often than the current deployments, so the ramp must roll back.
     Worse(String),
 }
 
@@ -55,7 +62,8 @@ impl Evidence {
     /// Judges the candidate of a ramp.
     pub fn judge(&self, ramp: &Ramp) -> Judgement {
         let mut pooled = Stages::new();
-        // Handlers that only the candidate runs would distort the comparison.
+        // Add up the handlers that both sides have run. Those that only the candidate runs would distort the
+        // comparison.
         let shared = self.0.values().filter(|it| it.values().any(|both| 0 < both.current.judged()));
         for (stage, both) in shared.flatten() {
             let sum = pooled.entry(*stage).or_default();
@@ -95,7 +103,7 @@ impl Evidence {
         }
     }
 
-    /// The invocations of a stage that have succeeded at the candidate.
+    /// The number of invocations of a stage that have succeeded at the candidate.
     pub fn succeeded_in(&self, stage: usize) -> u64 {
         let sum: Comparison = self.0.values().filter_map(|it| it.get(&stage).copied()).sum();
         sum.candidate.succeeded
@@ -111,7 +119,7 @@ impl Evidence {
     }
 }
 
-/// One handler or all, in the stages from `first` on.
+/// What one comparison covers: one handler or all handlers together, in the stages from `first` on.
 struct Subject<'a> {
     name: &'a str,
     stages: &'a Stages,
@@ -131,18 +139,18 @@ impl<'a> Subject<'a> {
         format!("{} {finding}{when} ({})", self.name, self.sum)
     }
 
-    /// Whether only the candidate has run it, in the whole ramp.
+    /// Whether the current deployment has had no invocation of this subject to judge, in the whole ramp.
     fn is_uncompared(&self) -> bool {
         self.stages.values().all(|both| both.current.judged() == 0)
     }
 
-    /// The bad invocations at the candidate beyond those that the current deployment would have had.
+    /// How many more bad invocations the candidate has had than it would have had at the current deployment's rate.
     fn excess(&self) -> f64 {
         let [errors, outcomes] = [Measure::Errors, Measure::FailedOrHanging].map(|it| self.shares(it));
         errors.difference().max(outcomes.difference()) * errors.candidate.all
     }
 
-    /// A reason to roll back.
+    /// Returns a reason to roll back, if there is one. `handlers` is the number of handlers in the evidence.
     fn defect(&self, handlers: f64) -> Option<&'static str> {
         let candidate = self.sum.candidate;
         if candidate.judged() < INVOCATIONS_TO_ROLL_BACK {
@@ -160,8 +168,8 @@ impl<'a> Subject<'a> {
         is_worse.then_some(if candidate.failing < candidate.hanging { "hangs more often" } else { "fails more often" })
     }
 
-    /// A reason to wait until held invocations have run. The successes before a pause say nothing about the invocations
-    /// behind it.
+    /// Returns a reason to wait if a pause or a rule keeps too many invocations from running at the candidate. The
+    /// successes before a pause say nothing about the invocations that it holds back.
     fn hidden_results(&self, handlers: f64) -> Option<&'static str> {
         let candidate = self.sum.candidate;
         let is_unproven = candidate.succeeded == 0 || candidate.judged() < candidate.held;
@@ -169,21 +177,21 @@ impl<'a> Subject<'a> {
         (0 < candidate.held && is_hidden).then_some("is kept from running at the candidate")
     }
 
-    /// A reason to wait because fewer invocations succeed at the candidate, whatever the cause is. For example, callers
-    /// cancel a share of the invocations after a timeout.
+    /// Returns a reason to wait if fewer invocations succeed at the candidate, whatever the cause is. For example,
+    /// callers may cancel a share of the invocations after a timeout.
     fn missing_completions(&self) -> Option<&'static str> {
         let shares = self.shares(Measure::Unsuccessful);
         shares.differ(ODDS_TO_WAIT_FOR_COMPLETIONS).then_some("completes less often")
     }
 
-    /// A reason to wait for the first success.
+    /// Returns a reason to wait if no invocation has succeeded at the candidate, although one should have.
     fn missing_success(&self) -> Option<&'static str> {
         let Comparison { candidate, current } = self.sum;
         if 0 < candidate.succeeded {
             return None;
         }
         if candidate.judged() == 0 {
-            // Callers cancel a handler that hangs, for example after a timeout.
+            // Interruptions can hide a handler that hangs, because its callers may cancel it after a timeout.
             let is_one_sided = INVOCATIONS_MIN <= candidate.interrupted && 0 < current.succeeded;
             return is_one_sided.then_some("was interrupted in every invocation at the candidate");
         }
@@ -195,7 +203,8 @@ impl<'a> Subject<'a> {
         (is_behind || only_fails || (self.first == 0 && is_unproven)).then_some("has not succeeded at the candidate")
     }
 
-    /// A reason to wait for more invocations. `usual` has the errors of all handlers at the current deployments.
+    /// Returns a reason to wait if the candidate looks worse, but chance could explain it. `usual` has the errors of
+    /// all handlers at the current deployments. It is the baseline for a handler that only the candidate has run.
     fn suspicion(&self, handlers: f64, usual: Share) -> Option<&'static str> {
         let is_suspicious = |shares: Shares| shares.are_suspicious(handlers);
         let errors = self.shares(Measure::Errors);
@@ -209,9 +218,12 @@ impl<'a> Subject<'a> {
         is_doubtful.then_some("may fail or hang more often")
     }
 
-    /// The candidate has had most of its invocations in late stages, and the current deployment in early ones. The
-    /// latter are weighted to the same proportions. Otherwise a late outage of a shared database would count against
-    /// the candidate.
+    /// Counts the bad invocations and all invocations of both sides, by `measure`.
+    ///
+    /// The candidate has most of its invocations in late stages, and the current deployment in early ones. A late
+    /// outage of a shared database would therefore count against the candidate. To prevent that, the stages of the
+    /// current deployment are weighted to the proportions of the candidate. For example, at a stage of 50 %, its
+    /// invocations from an earlier stage of 20 % count a quarter each.
     fn shares(&self, measure: Measure) -> Shares {
         let odds = |stage: usize| {
             let percent = f64::from(self.ramp.plan.steps[stage]);
@@ -229,16 +241,16 @@ impl<'a> Subject<'a> {
 /// Which invocations count as bad.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Measure {
-    /// Those with a failed attempt or result.
+    /// Invocations that had a failed attempt or completed with an error.
     Errors,
     FailedOrHanging,
     FailedOrUnfinished,
     Held,
-    /// All that have not succeeded, including those that were interrupted or have not begun.
+    /// All invocations that have not succeeded, including those that were interrupted or have not begun.
     Unsuccessful,
 }
 
-/// Weighted numbers of invocations.
+/// The weighted numbers of bad invocations and of all invocations on one side.
 #[derive(Clone, Copy, Default)]
 struct Share {
     bad: f64,
@@ -297,7 +309,8 @@ impl Shares {
             if 0.0 < seen { seen * (seen / expected).ln() } else { 0.0 }
         };
         let of_side = |Share { bad, all }| match self.measure {
-            // An invocation can count several times, so these follow a Poisson distribution, not a binomial one.
+            // An invocation can count as failing several times, so these counts follow a Poisson distribution, not a
+            // binomial one.
             Measure::Errors => term(bad, all * common),
             _ => term(bad, all * common) + term(all - bad, all * (1.0 - common)),
         };

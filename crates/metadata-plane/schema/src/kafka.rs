@@ -37,9 +37,9 @@ pub fn is_secret_property(name: &str) -> bool {
 pub struct KafkaCluster {
     /// The name, as used in the sources of subscriptions.
     pub name: String,
-    /// The client properties for connecting to it.
+    /// The client properties for connecting to the cluster.
     pub properties: KafkaProperties,
-    /// When it was registered. Zero for clusters of the configuration file.
+    /// When the cluster was registered. Zero for clusters of the configuration file.
     pub created_at: Timestamp,
 }
 
@@ -58,7 +58,7 @@ pub struct Subscription {
     pub handler: String,
     /// Properties of the consumer. They override those of the cluster.
     pub options: KafkaProperties,
-    /// When it was created. `None` if an earlier version created it or rewrote the schema.
+    /// When the subscription was created. `None` if an earlier version created it or rewrote the schema.
     pub created_at: Option<Timestamp>,
 }
 
@@ -91,7 +91,7 @@ pub enum RefusedProperty {
     Mechanism {
         /// The property.
         property: &'static str,
-        /// Its value.
+        /// The value of the property.
         value: String,
     },
     /// The properties for `OAUTHBEARER` are incomplete.
@@ -116,7 +116,7 @@ pub(crate) fn check_properties(properties: &KafkaProperties) -> Result<(), Refus
         return Ok(());
     }
     let given = MECHANISMS.iter().find_map(|name| Some((*name, properties.get(*name)?.as_str())));
-    // The client has a default for the mechanism.
+    // Without the property, the client uses GSSAPI (Kerberos), which this build does not support.
     match given.unwrap_or((MECHANISMS[0], "GSSAPI")) {
         (_, "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512") => Ok(()),
         (_, oauth::MECHANISM) => Ok(oauth::check(properties)?),

@@ -1,7 +1,9 @@
 //! The rule book, which limits when attempts of invocations start: see `docs/limits.md`.
 //!
-//! A rule has a [`Pattern`]. Each subject that matches the pattern has counters of its own. An invocation counts for
-//! all of its subjects, and the most specific rule of each applies. Start at [`RuleBook::rule`].
+//! A rule has a [`Pattern`], and each subject that matches the pattern has counters of its own. For example, the
+//! pattern `*` gives each scope its own limit. An invocation can have several subjects, such as its scope, its service
+//! and its deployment. It counts for all of them, and for each subject the most specific rule applies. Start at
+//! [`RuleBook::rule`].
 
 mod pattern;
 mod settings;
@@ -18,7 +20,7 @@ pub use self::settings::Limits;
 /// One rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// What it limits.
+    /// The limits that the rule sets.
     #[serde(flatten)]
     pub limits: Limits,
     /// A description by its author.
@@ -168,20 +170,21 @@ impl RuleBook {
         self.rules.get(pattern)
     }
 
-    /// The rule that applies to a subject; see [`Pattern`]. Patterns with a name in an earlier part are more specific.
+    /// The most specific enabled rule that matches a subject; see [`Pattern`]. A name in an earlier part of a pattern
+    /// is more specific than one in a later part. For the subject `a/b`, the order is `a/b`, `a/*`, `*/b`, `*/*`.
     pub fn rule(&self, subject: &str) -> Option<(&Pattern, &Rule)> {
         Pattern::matching(subject)
             .into_iter()
             .find_map(|pattern| self.rules.get_key_value(&pattern).filter(|(_, rule)| !rule.disabled))
     }
 
-    /// Whether rules apply to other subjects than scopes.
+    /// Whether any enabled rule applies to a key, service, handler, deployment or client, instead of a scope.
     pub fn has_subjects(&self) -> bool {
         let mut rules = self.rules.iter();
         rules.any(|(pattern, rule)| !rule.disabled && pattern.kind() != SubjectKind::Scope)
     }
 
-    /// Whether a rule for another subject than a scope is in force that was not in force in `former`.
+    /// Whether this book has an enabled rule that was missing or disabled in `former`. Rules for scopes are ignored.
     pub fn adds_subjects(&self, former: &Self) -> bool {
         let mut rules = self.rules.iter();
         rules.any(|(pattern, rule)| {
@@ -190,7 +193,7 @@ impl RuleBook {
         })
     }
 
-    /// The features without which a program cannot read or apply the rules.
+    /// The features that a node needs to read and apply these rules. A feature can occur several times.
     pub fn features(&self) -> impl Iterator<Item = Feature> {
         self.rules.iter().flat_map(|(pattern, rule)| {
             let plain = Limits { concurrency: rule.limits.concurrency, ..Limits::default() };
@@ -219,8 +222,8 @@ impl RuleBook {
                 Some(known) => *known = rule,
                 None => drop(next.rules.insert(change.pattern.clone(), rule)),
             }
-            // Resuming a service that has no other limits leaves nothing behind. An empty rule for a scope, key or
-            // client is different: it replaces less specific ones.
+            // Remove a rule without limits if its kind has no wildcards, so that resuming a service leaves nothing
+            // behind. An empty rule for a scope, key or client is kept, because it overrides less specific rules.
             if !change.pattern.kind().has_wildcards() && change.limits == Limits::default() {
                 next.rules.remove(&change.pattern);
             }

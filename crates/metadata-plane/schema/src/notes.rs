@@ -60,7 +60,7 @@ impl Deployment {
 }
 
 impl ServiceRevision {
-    /// The notes about this service. `deployment` is the one that offers it.
+    /// The notes about this service's settings. `deployment` is the deployment that offers the service.
     pub fn notes(&self, deployment: &Deployment, defaults: &Defaults) -> Vec<Note> {
         let workflow_completion_retention = (self.kind == ServiceKind::Workflow).then(|| {
             let of_run = self
@@ -83,7 +83,7 @@ impl ServiceRevision {
 }
 
 impl Handler {
-    /// The notes about this handler. `deployment` is the one that offers it.
+    /// The notes about this handler's settings. `deployment` is the deployment that offers the handler.
     pub fn notes(&self, deployment: &Deployment, defaults: &Defaults) -> Vec<Note> {
         let configured = ConfiguredRetention {
             journal_retention: self.overrides.journal_retention,

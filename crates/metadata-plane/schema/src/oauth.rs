@@ -1,6 +1,7 @@
 //! Client properties for Kafka brokers that use OAuth.
 //!
-//! The server requests tokens from an identity provider, with the names of the properties in librdkafka.
+//! The server itself requests the tokens from an identity provider. The properties that configure this have the same
+//! names as in librdkafka.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ pub const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 pub const CLIENT_ID: &str = "sasl.oauthbearer.client.id";
 /// The password of this server at the identity provider.
 pub const CLIENT_SECRET: &str = "sasl.oauthbearer.client.secret";
-/// The access to request.
+/// The OAuth scope to request.
 pub const SCOPE: &str = "sasl.oauthbearer.scope";
 
 /// Properties of librdkafka that the server does not implement.
@@ -33,7 +34,7 @@ pub enum OauthError {
     /// The server does not implement the property.
     #[error("the property '{0}' is not supported. Remove it.")]
     Unsupported(&'static str),
-    /// The server requests tokens in another way.
+    /// The property asks for a method other than `oidc`, the only one that the server implements.
     #[error("unsupported value '{0}' of the property '{METHOD}'. Set it to 'oidc'.")]
     Method(String),
 }

@@ -18,14 +18,15 @@ pub struct StateLimits {
 /// When the state of an unused object is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateExpiry {
-    /// The time after the last use.
+    /// How long after the last use of an object its state is deleted.
     pub after: Duration,
     /// When the expiry was enabled. Earlier uses are not recorded, so they count as uses at this time.
     pub since: Timestamp,
 }
 
 impl StateExpiry {
-    /// Objects that were last used at this time or before have expired. `None` if there cannot be any yet.
+    /// The cut-off for expiry at `now`: objects that were last used at this time or before have expired. `None` if the
+    /// expiry was enabled so recently that no object can have expired.
     pub fn used_before(&self, now: Timestamp) -> Option<Timestamp> {
         let after = u64::try_from(self.after.as_millis()).unwrap_or(u64::MAX);
         let limit = Timestamp(now.0.checked_sub(after)?);

@@ -12,18 +12,18 @@ pub struct RampPlan {
     pub steps: Vec<u8>,
     /// The minimum duration of a stage.
     pub every: Duration,
-    /// The invocations that must succeed at the candidate in each stage.
+    /// The number of invocations that must succeed at the candidate in each stage.
     pub invocations_min: u64,
 }
 
 /// The plan and the progress of a ramp.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ramp {
-    /// Its stages.
+    /// The stages of the ramp.
     pub plan: RampPlan,
     /// The index of the current stage.
     pub step: usize,
-    /// When the ramp began. Distinguishes the ramps of a candidate.
+    /// When the ramp began. The time also distinguishes successive ramps of the same candidate.
     pub started_at: Timestamp,
     /// When the current stage began.
     pub step_at: Timestamp,
@@ -32,7 +32,7 @@ pub struct Ramp {
 }
 
 impl Ramp {
-    /// Whether percentages ascend within 1 to 100.
+    /// Whether `steps` is a non-empty list of strictly ascending percentages from 1 to 100.
     pub fn are_valid(steps: &[u8]) -> bool {
         let is_share = |step: &u8| (1..=100).contains(step);
         !steps.is_empty() && steps.iter().all(is_share) && steps.is_sorted_by(|a, b| a < b)
@@ -48,13 +48,15 @@ impl Ramp {
         (self.step + 1 < self.plan.steps.len()).then(|| self.step_at.plus(self.plan.every))
     }
 
-    /// The stage at a time. Times before the ramp belong to the first one.
+    /// The index of the stage that was current at `at`. Times before the ramp belong to the first stage. If
+    /// `earlier_at` is incomplete, all times before its first entry belong to the last stage that is missing there.
     pub fn stage_at(&self, at: Timestamp) -> usize {
         let starts = self.earlier_at.iter().chain([&self.step_at]);
         self.step.saturating_sub(starts.filter(|start| at < **start).count())
     }
 
-    /// Whether the candidate gets an invocation in a stage. A key that it has stays with it in later stages.
+    /// Whether the candidate gets an invocation in `stage`. The choice depends on a hash of the key, or of the id if
+    /// there is no key. A key that goes to the candidate therefore stays there in later stages.
     pub fn includes(&self, stage: usize, candidate: DeploymentId, id: &InvocationId, key: Option<&str>) -> bool {
         let fold = |wide: u128| (wide >> 64) as u64 ^ wide as u64;
         let subject = match key {

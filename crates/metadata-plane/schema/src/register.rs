@@ -1,5 +1,4 @@
-//! Registers and updates deployments and services. Every change is a function that returns a new
-//! schema: see
+//! Registers and updates deployments and services. Every change is a function that returns a new schema. See
 //! `docs/interfaces/admin-api.md`, "Deployments" and "Services and handlers".
 
 use std::collections::BTreeMap;
@@ -30,11 +29,11 @@ pub struct Discovered {
     pub additional_headers: BTreeMap<String, String>,
     /// Labels of the operator.
     pub metadata: BTreeMap<String, String>,
-    /// The HTTP version that it used at discovery.
+    /// The HTTP version that the endpoint used at discovery.
     pub http_version: HttpVersion,
     /// The version that the SDK reported.
     pub sdk_version: Option<String>,
-    /// The services that it offers.
+    /// The services that the endpoint offers.
     pub manifest: Manifest,
 }
 
@@ -158,7 +157,7 @@ impl UpdateDeploymentError {
 /// Changes to a service by an operator. `None` keeps the current value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ServiceChanges {
-    /// Whether clients can call it through the ingress.
+    /// Whether clients can call the service through the ingress.
     pub public: Option<bool>,
     /// How long the result of an idempotent call is retained.
     pub idempotency_retention: Option<Duration>,
@@ -174,7 +173,7 @@ pub struct ServiceChanges {
     pub state_retention: Option<Option<Duration>>,
     /// The maximum size of an object's state. `Some(None)`: unlimited.
     pub state_size_limit: Option<Option<u64>>,
-    /// Whether it has streams.
+    /// Whether the service has streams.
     pub streams: Option<bool>,
     /// When an unused stream is deleted. Zero: never.
     pub stream_retention: Option<Duration>,
@@ -190,10 +189,10 @@ pub enum UpdateServiceError {
     /// The service does not exist.
     #[error("The requested service '{0}' does not exist")]
     NotFound(String),
-    /// Only workflows have this retention.
+    /// The change sets `workflow_completion_retention`, but the service is not a workflow.
     #[error("modifying retention time for service type {0:?} is unsupported")]
     NotAWorkflow(ServiceKind),
-    /// Only virtual objects have limits for their state.
+    /// The change sets a limit for state, but the service is not a virtual object.
     #[error("'state_retention' and 'state_size_limit' can only be set for virtual objects, but '{0}' is none")]
     NotAnObject(String),
 }
@@ -253,8 +252,8 @@ pub fn register(
     Ok((schema.with_traffic(deployment, traffic), registered))
 }
 
-/// Changes the endpoint of a deployment, for invocations that are pinned to it. Its services are
-/// kept as recorded unless `overwrite` is set.
+/// Changes the endpoint of a deployment in place, so that invocations that are pinned to it use the new endpoint. The
+/// deployment keeps its recorded services unless `overwrite` is set.
 pub fn update_deployment(
     schema: &Schema,
     id: DeploymentId,
@@ -284,7 +283,7 @@ pub fn update_deployment(
         old.services.clone()
     };
     let mut traffic = schema.traffic().clone();
-    // The evidence of a ramp is about the code and the handlers that it began with.
+    // End the deployment's ramp, because its evidence describes the code and the handlers that it began with.
     if overwrite || old.uri != discovered.uri {
         traffic.ramps.remove(&id);
     }
@@ -311,8 +310,8 @@ pub fn update_deployment(
     Ok(schema.with_traffic(updated, traffic))
 }
 
-/// Changes the latest revision of a service. The changes apply until the service is registered
-/// again.
+/// Changes the latest revision of a service. The limits for state and the settings of streams carry over to later
+/// revisions. The other changes apply only until the service is registered again.
 pub fn update_service(schema: &Schema, name: &str, changes: &ServiceChanges) -> Result<Schema, UpdateServiceError> {
     let not_found = || UpdateServiceError::NotFound(name.to_owned());
     let mut deployment = schema.latest_deployment_of(name).ok_or_else(not_found)?.clone();
@@ -344,7 +343,7 @@ pub fn update_service(schema: &Schema, name: &str, changes: &ServiceChanges) -> 
     settings.abort_timeout = changes.abort_timeout.or(settings.abort_timeout);
     if let Some(retention) = changes.workflow_completion_retention {
         settings.workflow_completion_retention = Some(retention);
-        // The SDK sets this on the run handler, which overrides the service.
+        // The SDK sets this retention on the workflow's run handler, where it would override the service's new value.
         for handler in service.handlers.values_mut() {
             handler.overrides.workflow_completion_retention = None;
         }
@@ -431,7 +430,7 @@ fn handler(service: &str, manifest: &HandlerManifest) -> Result<Handler, Registe
         None => OutputRule::default(),
         Some(output) => {
             check_schema("output", &output.json_schema)?;
-            // The header is sent as is, so its meaning is up to the service.
+            // The content type is sent unchanged, so it only has to be a valid header value.
             if let Some(content_type) = &output.content_type
                 && !content_type.bytes().all(|byte| (b' '..=b'~').contains(&byte))
             {

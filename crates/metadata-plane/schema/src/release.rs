@@ -19,13 +19,13 @@ pub enum TrafficError {
     /// The steps of a ramp are invalid.
     #[error("invalid steps: use ascending percentages from 1 to 100, such as 5, 25, 100")]
     Steps,
-    /// A rollback would leave its services without a deployment.
+    /// A rollback would leave all services of the deployment without a deployment to run on.
     #[error("cannot roll back {0}: no earlier deployment has its services")]
     NoEarlier(DeploymentId),
     /// A ramp needs a deployment to take traffic from.
     #[error("cannot ramp {0}: no other deployment receives the invocations of its services")]
     NoOther(DeploymentId),
-    /// One of its services has a ramp.
+    /// One of the deployment's services has a ramp already.
     #[error("service '{service}' has a ramp to {candidate} already: promote that deployment or roll it back")]
     Ramping {
         /// The service.
@@ -84,7 +84,8 @@ fn promote_for(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str) -
     Ok(finish(schema, deployment, traffic, release))
 }
 
-/// Ends the ramp of a deployment, and returns its services to their earlier deployments. Those that have none stay.
+/// Ends the ramp of a deployment, and returns its services to their earlier deployments. A service stays on the
+/// deployment if it has no earlier one, or had another kind there. Fails if no service can return.
 pub fn roll_back(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str) -> Result<Schema, TrafficError> {
     let deployment = known(schema, id)?;
     let mut traffic = schema.traffic().clone();
@@ -105,7 +106,8 @@ pub fn roll_back(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str)
     Ok(finish(schema, deployment.clone(), traffic, release))
 }
 
-/// Begins a ramp. Services that only the candidate has become available at once, because its handlers may call them.
+/// Begins a ramp. Services that only the candidate offers become available at once, because the candidate's handlers
+/// may call them.
 pub fn start_ramp(schema: &Schema, id: DeploymentId, plan: &RampPlan, at: Timestamp) -> Result<Schema, TrafficError> {
     let deployment = known(schema, id)?;
     if !Ramp::are_valid(&plan.steps) {
@@ -159,7 +161,9 @@ pub fn advance_ramp(schema: &Schema, id: DeploymentId, at: Timestamp, evidence: 
     Ok(schema.with_traffic(deployment.clone(), traffic))
 }
 
-/// Keeps the services private that were so `before`, and the settings of their state and streams.
+/// Returns `after` with the restrictions that services had in `before`, so that a change of traffic does not lift them.
+/// Private services stay private. Each service keeps its settings for streams, and also its limits for state unless its
+/// kind has changed.
 pub fn keep_restrictions(before: &Schema, after: &Schema) -> Schema {
     let mut next = after.clone();
     for old in before.services() {

@@ -20,10 +20,16 @@ enum Preference {
 }
 
 impl Schema {
-    /// The deployment for an invocation that is not pinned.
+    /// Chooses the deployment for an invocation that is not pinned. That is the current deployment of its service, or
+    /// the candidate if a ramp includes the invocation.
+    ///
+    /// If the current deployment lacks the handler or has changed its kind, the most suitable other deployment with the
+    /// handler is chosen. If there is none, the result is still the current deployment, or `None` for an unknown
+    /// service.
     pub fn deployment_for(&self, id: &InvocationId, target: &InvocationTarget) -> Option<DeploymentId> {
         let InvocationTarget { service, handler, .. } = target;
-        // Only a shared handler can run without the lock of its key, or outside of a workflow's run.
+        // The offered handler must have the kind that the invocation was accepted with, or be shared. Only a shared
+        // handler can run without the lock of its key, or outside of a workflow's run.
         let fits = |offer: &ResolvedHandler| {
             offer.service_kind == target.service_kind
                 && [target.handler_kind, HandlerKind::Shared].contains(&offer.handler_kind)
@@ -44,8 +50,8 @@ impl Schema {
             .or_else(|error| self.best_offer(service, handler, |_, it| it != Preference::NeverReleased).ok_or(error))
     }
 
-    /// Like [`Self::resolve_retained`], for a call of a handler. It can always reach the handlers of its own
-    /// deployment.
+    /// Like [`Self::resolve_retained`], for a call that a handler at the deployment `caller` makes. A handler can
+    /// always call the handlers of its own deployment, even if that deployment is on standby.
     pub fn resolve_call(
         &self,
         caller: DeploymentId,

@@ -20,7 +20,7 @@ use crate::traffic::{Release, Traffic};
 pub(crate) const PROTOCOL_MIN: u32 = 5;
 pub(crate) const PROTOCOL_MAX: u32 = 8;
 
-/// The direction of invocation streams.
+/// Whether the request and the response of an attempt can be streamed at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProtocolType {
     /// Request and response are streamed at the same time.
@@ -41,7 +41,7 @@ pub enum HttpVersion {
 /// A registered endpoint and the services that it offered at discovery.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Deployment {
-    /// Its id.
+    /// The id of the deployment.
     pub id: DeploymentId,
     /// The URI, which ends with a slash if the path is empty, or the ARN of an AWS Lambda function.
     pub uri: String,
@@ -49,33 +49,33 @@ pub struct Deployment {
     pub role: Option<String>,
     /// The Google ID token for requests to the URI.
     pub id_token: Option<IdToken>,
-    /// The direction of its invocation streams.
+    /// Whether the endpoint supports bidirectional streams.
     pub protocol_type: ProtocolType,
-    /// The HTTP version that it used at discovery, which is also used for invocations.
+    /// The HTTP version that the endpoint used at discovery, which is also used for invocations.
     pub http_version: HttpVersion,
     /// Headers for discovery and for every invocation. Names are in lower case.
     pub additional_headers: BTreeMap<String, String>,
     /// Labels of the operator.
     pub metadata: BTreeMap<String, String>,
-    /// When it was registered.
+    /// When the deployment was registered.
     pub created_at: Timestamp,
-    /// The lowest service protocol version that it supports.
+    /// The lowest service protocol version that the endpoint supports.
     pub min_protocol_version: u32,
-    /// The highest service protocol version that it supports.
+    /// The highest service protocol version that the endpoint supports.
     pub max_protocol_version: u32,
     /// The version that the SDK reported.
     pub sdk_version: Option<String>,
-    /// The services that it offers, by name.
+    /// The services that the endpoint offers, by name.
     pub services: BTreeMap<String, ServiceRevision>,
 }
 
 impl Deployment {
-    /// Whether it is an AWS Lambda function.
+    /// Whether the deployment is an AWS Lambda function.
     pub fn is_function(&self) -> bool {
         FunctionArn::is_arn(&self.uri)
     }
 
-    /// Whether it supports a protocol version of this engine, which new invocations require.
+    /// Whether the deployment supports a protocol version of this engine, which new invocations require.
     pub fn is_supported(&self) -> bool {
         self.min_protocol_version <= PROTOCOL_MAX && self.max_protocol_version >= PROTOCOL_MIN
     }
@@ -84,42 +84,43 @@ impl Deployment {
 /// A service as offered by one deployment.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ServiceRevision {
-    /// Its name.
+    /// The name of the service.
     pub name: String,
-    /// Its kind. It is the same in all revisions unless a breaking change was allowed.
+    /// The kind of the service. It is the same in all revisions unless a breaking change was allowed.
     pub kind: ServiceKind,
-    /// The number of the registration. New invocations use the highest revision that is not on standby.
+    /// The number of this revision, which grows with each registration of the service. New invocations use the highest
+    /// revision that is not on standby.
     pub revision: u32,
-    /// Whether clients can call it through the ingress.
+    /// Whether clients can call the service through the ingress.
     pub public: bool,
     /// The description from the SDK.
     pub documentation: Option<String>,
     /// Labels from the SDK.
     pub metadata: BTreeMap<String, String>,
-    /// Its settings.
+    /// The settings of the service, which override the defaults of the server.
     pub overrides: Overrides,
     /// The limits for the state of its objects.
     pub state_limits: StateLimits,
     /// The settings for its streams.
     pub streams: StreamSettings,
-    /// Its handlers, by name.
+    /// The handlers of the service, by name.
     pub handlers: BTreeMap<String, Handler>,
 }
 
 /// A handler as offered by one deployment.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Handler {
-    /// Its name.
+    /// The name of the handler.
     pub name: String,
-    /// Its kind, which determines what can run concurrently for the same key.
+    /// The kind of the handler, which determines what can run concurrently for the same key.
     pub kind: HandlerKind,
-    /// Whether clients can call it through the ingress. `None`: as set on the service.
+    /// Whether clients can call the handler through the ingress. `None`: as set on the service.
     pub public: Option<bool>,
     /// The description from the SDK.
     pub documentation: Option<String>,
     /// Labels from the SDK.
     pub metadata: BTreeMap<String, String>,
-    /// Its settings.
+    /// The settings of the handler, which override those of its service.
     pub overrides: Overrides,
     /// The accepted input.
     pub input: InputRules,
@@ -148,15 +149,15 @@ pub enum ResolveError {
 /// A service with all defaults applied.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ServiceView {
-    /// Its name.
+    /// The name of the service.
     pub name: String,
-    /// Its kind.
+    /// The kind of the service.
     pub kind: ServiceKind,
     /// The revision.
     pub revision: u32,
     /// The deployment that offers this revision.
     pub deployment: DeploymentId,
-    /// Whether clients can call it through the ingress.
+    /// Whether clients can call the service through the ingress.
     pub public: bool,
     /// Whether its deployment supports a protocol version of this engine.
     pub supported: bool,
@@ -177,7 +178,7 @@ impl ServiceView {
             .ok_or_else(|| ResolveError::HandlerNotFound { service: self.name.clone(), handler: name.to_owned() })
     }
 
-    /// Its handlers, by name.
+    /// The handlers of the service, by name.
     pub fn handlers(&self) -> impl Iterator<Item = &ResolvedHandler> {
         self.handlers.values()
     }
@@ -186,18 +187,18 @@ impl ServiceView {
 /// A handler with all defaults applied.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ResolvedHandler {
-    /// Its service.
+    /// The name of the service.
     pub service: String,
-    /// Its name.
+    /// The name of the handler.
     pub handler: String,
     /// Kind of the service.
     pub service_kind: ServiceKind,
     /// Kind of the handler.
     pub handler_kind: HandlerKind,
-    /// Whether clients can call it through the ingress, which requires that both the handler and
-    /// its service are public.
+    /// Whether clients can call the handler through the ingress, which requires that both the handler and its service
+    /// are public.
     pub public: bool,
-    /// The deployment for new invocations.
+    /// The deployment that offers this revision of the handler.
     pub deployment: DeploymentId,
     /// The revision of the service in this deployment.
     pub revision: u32,
@@ -205,7 +206,7 @@ pub struct ResolvedHandler {
     pub input: InputRules,
     /// The output.
     pub output: OutputRule,
-    /// The settings for running it.
+    /// The settings for running the handler.
     pub settings: HandlerSettings,
 }
 
@@ -279,7 +280,8 @@ impl Schema {
         Self { deployments, kafka, traffic: Arc::new(traffic), defaults, candidates, offered, latest }
     }
 
-    /// Ends the ramps of services whose current revision changes, because their comparison no longer holds.
+    /// Returns this schema with other deployments and traffic. Ends the ramp of each service whose current revision
+    /// changes, because its comparison no longer holds.
     fn changed(&self, deployments: BTreeMap<DeploymentId, Deployment>, traffic: Traffic) -> Self {
         let next = Self::indexed(deployments, self.kafka.clone(), traffic, self.defaults.clone());
         let current = |schema: &Self, name: &str| schema.latest.get(name).map(|it| (it.deployment, it.revision));
@@ -328,8 +330,9 @@ impl Schema {
         self.service(service)?.handler(handler)
     }
 
-    /// The ramp that judges the invocations of a service at a deployment, with its candidate. This includes services
-    /// that only the candidate has.
+    /// The ramp for which invocations of `service` at `deployment` count: its candidate, the ramp, and the deployment's
+    /// side in it. A service that only the candidate has also counts. `None` if the deployment is on neither side of a
+    /// ramp.
     pub fn side_of(&self, deployment: DeploymentId, service: &str) -> Option<(DeploymentId, &Ramp, Side)> {
         let of_service = self.candidate_of(service).filter(|_| self.is_current(deployment, service));
         of_service
@@ -379,7 +382,7 @@ impl Schema {
         !self.traffic.standby.is_empty()
     }
 
-    /// A revision above all of a service.
+    /// A revision number that is higher than all registered revisions of a service.
     pub(crate) fn next_revision(&self, service: &str) -> u32 {
         let offers = self.deployments().filter_map(|it| it.services.get(service));
         1 + offers.map(|offer| offer.revision).max().unwrap_or(0)
@@ -442,7 +445,7 @@ impl Schema {
         self.with_traffic(deployment, self.traffic().clone())
     }
 
-    /// The same, with other traffic.
+    /// Returns this schema with a deployment added or replaced, and with `traffic` instead of its own.
     #[must_use]
     pub(crate) fn with_traffic(&self, deployment: Deployment, traffic: Traffic) -> Self {
         let mut deployments = self.deployments.clone();

@@ -71,7 +71,8 @@ impl RetryPolicy {
     }
 }
 
-/// The retry settings of a handler or service. `None` uses the next level.
+/// The retry settings of a handler or service. With `None`, a handler inherits the value of its service, and a service
+/// the default of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct RetryOverrides {
     /// See [`RetryPolicy::initial`].
@@ -96,7 +97,8 @@ pub enum EagerState {
     Only(BTreeSet<String>),
 }
 
-/// The settings of a handler or service. `None` uses the next level.
+/// The settings of a handler or service. With `None`, a handler inherits the value of its service, and a service the
+/// default of the server.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Overrides {
     /// The time without activity after which the endpoint is asked to suspend.
@@ -111,7 +113,8 @@ pub struct Overrides {
     pub journal_retention: Option<Duration>,
     /// Whether state is loaded on demand instead of being sent with Start.
     pub enable_lazy_state: Option<bool>,
-    /// The keys that are sent with Start nevertheless. If there are any, lazy state is the default.
+    /// The keys that are sent with Start although state is loaded on demand. If there are any, `enable_lazy_state`
+    /// defaults to true.
     pub eager_state_keys: Option<BTreeSet<String>>,
     /// Whether invocations that only wait can be suspended early, to make room for others.
     pub preemptable: Option<bool>,
@@ -120,7 +123,7 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    /// The state entries that are sent with Start, if this level determines them.
+    /// The state entries that are sent with Start. `None` if these settings leave that to the service or the default.
     pub fn eager_state(&self) -> Option<EagerState> {
         let keys = self.eager_state_keys.clone().unwrap_or_default();
         match self.enable_lazy_state {
@@ -244,9 +247,8 @@ impl HandlerSettings {
         }
     }
 
-    /// The retention of an invocation: see `docs/interfaces/ingress-http.md`, "Idempotency and
-    /// retention".
-    /// `idempotent` is set if it has an idempotency key.
+    /// How long an invocation is retained after it has completed. `idempotent` is true if it has an idempotency key.
+    /// See `docs/interfaces/ingress-http.md`, "Idempotency and retention".
     pub fn retention(&self, kind: HandlerKind, idempotent: bool) -> Retention {
         let completion = match kind {
             HandlerKind::Workflow => self.workflow_completion_retention,

@@ -7,11 +7,12 @@ use std::time::Duration;
 /// Whether a service has streams, and their limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamSettings {
-    /// Off by default. Otherwise an upgrade would let each caller store data.
+    /// Whether the service has streams. They are off by default, because an upgrade would otherwise let every caller
+    /// store data.
     pub enabled: bool,
     /// The time after the last use at which a stream without an expiry of its own is deleted. Zero: never.
     pub retention: Duration,
-    /// The most bytes of one stream. Zero: unlimited.
+    /// The maximum size of one stream in bytes. Zero: unlimited.
     pub size_max: u64,
 }
 

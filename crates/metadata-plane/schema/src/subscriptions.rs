@@ -233,8 +233,8 @@ impl Schema {
 }
 
 impl Subscription {
-    /// Whether a request for `wanted` asks for this subscription. Ids and the options that get default values are not
-    /// compared.
+    /// Whether this subscription is the one that a request for `wanted` asks for: it has the same source, sink and
+    /// options. Ids and options that have their default values are not compared.
     pub fn fulfills(&self, wanted: &Self) -> bool {
         self.has_ends_of(wanted) && self.chosen_options_for(self.id).eq(wanted.chosen_options_for(self.id))
     }

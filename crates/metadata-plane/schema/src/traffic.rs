@@ -1,7 +1,8 @@
-//! What decides about the deployment of new invocations, besides the revisions of services.
+//! The *traffic* of a schema: which deployments are on standby, which have a ramp, and the history of such changes.
 //!
-//! The current deployment of a service has its highest revision that is not on standby. A candidate is on standby, and
-//! gets the share of its ramp.
+//! Together with the revisions of services, it decides where new invocations run. The current deployment of a service
+//! is the one with the highest revision that is not on standby. The candidate of a ramp is on standby, but gets the
+//! share of invocations that its ramp allows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +18,9 @@ const RELEASES_MAX: usize = 50;
 pub(crate) struct Traffic {
     /// The services of deployments that are on standby.
     pub(crate) standby: BTreeSet<(DeploymentId, String)>,
-    /// By candidate. Invariant: a service has at most one.
+    /// The ramps, by candidate. Invariant: a service has at most one ramp.
     pub(crate) ramps: BTreeMap<DeploymentId, Ramp>,
-    /// The oldest first.
+    /// The past changes of the traffic, the oldest first.
     pub(crate) releases: Vec<Release>,
 }
 
@@ -30,7 +31,7 @@ pub struct Release {
     pub at: Timestamp,
     /// The deployment that got or lost traffic.
     pub deployment: DeploymentId,
-    /// Its services.
+    /// The services of that deployment.
     pub services: Vec<String>,
     /// What happened.
     pub kind: ReleaseKind,
@@ -43,9 +44,9 @@ pub struct Release {
 pub enum ReleaseKind {
     /// The deployment became the current one.
     Promoted,
-    /// Its ramp began.
+    /// A ramp to the deployment began.
     RampStarted,
-    /// It went to standby.
+    /// The deployment lost its traffic and went to standby.
     RolledBack,
 }
 
@@ -63,7 +64,8 @@ impl Traffic {
     pub(crate) fn remember(&mut self, release: Release) {
         self.releases.push(release);
         let excess = self.releases.len().saturating_sub(RELEASES_MAX);
-        // Routing distinguishes a deployment that was rolled back from one that was never released.
+        // Keep the last release of each deployment on standby. Routing needs it to tell a deployment that was rolled
+        // back from one that was never released.
         let mut kept: BTreeSet<_> = self.standby.iter().map(|(id, _)| *id).collect();
         for index in (0..self.releases.len()).rev() {
             if !kept.remove(&self.releases[index].deployment) && index < excess {

@@ -1,7 +1,8 @@
 //! Advances ramps, and rolls them back when their candidates fail or hang.
 //!
-//! The metadata leader does this by compare-and-set on the schema, so any node can continue a ramp. Start at
-//! [`follow`]. [`monitor`] gathers the evidence of one ramp, and [`pause`] finds the pauses that hold it.
+//! The leader of the metadata plane does this by compare-and-set on the schema, so any node can continue a ramp. Start
+//! at [`follow`]. [`monitor`] gathers the evidence of one ramp, and [`stored`] reads the part of it that the partitions
+//! store. [`pause`] finds the pauses that hold a ramp.
 
 mod monitor;
 mod pause;
@@ -21,7 +22,8 @@ use self::monitor::{Change, INTERVAL, Monitor};
 pub use self::monitor::{Contact, Parts};
 use self::pause::Pauses;
 
-/// Looks after the ramps while `leads` returns true. Ends when the schema is no longer followed.
+/// Judges all ramps periodically, and advances them or rolls them back, whenever `leads` returns true. Returns when the
+/// sender of `schema` is dropped.
 pub async fn follow(parts: Parts, mut schema: watch::Receiver<Arc<Schema>>, leads: impl Fn() -> bool + Send) {
     let up_since = Timestamp::from_system(time_of_day());
     let mut monitors = BTreeMap::<_, Monitor>::new();
@@ -54,8 +56,8 @@ pub async fn follow(parts: Parts, mut schema: watch::Receiver<Arc<Schema>>, lead
     }
 }
 
-/// Changes the stored schema if it still has the ramp in this stage, and if the `preconditions` hold. After a failure,
-/// the next round decides again.
+/// Applies `change` to the stored schema, if the ramp is still in the same stage and the `preconditions` hold. Errors
+/// are ignored, because the next round decides again.
 async fn apply(
     metadata: &Metadata,
     preconditions: Txn,

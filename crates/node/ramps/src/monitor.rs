@@ -1,8 +1,10 @@
 //! Gathers the evidence of one ramp, and decides its next change. Start at [`Monitor::decide`].
 //!
-//! The counts of the nodes are cheap, and suffice to roll back. An *inspection* reads the stored invocations, which can
-//! take long, and contacts the candidate. A ramp advances only directly after an inspection that began after the end of
-//! the stage.
+//! The evidence has two sources. The counts that nodes keep in memory are cheap to collect, and are enough for a
+//! rollback. An *inspection* reads the stored invocations, which can take long. It also contacts the candidate when the
+//! stage is *due*, that is, when its time has passed.
+//!
+//! A ramp advances only directly after an inspection that began when the stage was due.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,20 +31,22 @@ pub type Contact = Box<dyn Fn(DiscoverRequest) -> BoxFuture<'static, Result<(), 
 
 /// The parts of a node that ramps need.
 pub struct Parts {
-    /// Stores the schema.
+    /// The client of the metadata plane, which stores the schema.
     pub metadata: Metadata,
-    /// Reads counts and invocations.
+    /// The client that reads the counts of nodes and the stored invocations.
     pub client: PartitionClient,
-    /// Reports the findings to the admin API of any node.
+    /// The figures of this node, through which the admin API of any node reads the findings about ramps.
     pub figures: Arc<Figures>,
-    /// Reaches candidates.
+    /// Checks that a candidate answers.
     pub contact: Contact,
 }
 
-/// Between inspections, the partitions rest this many times as long as the last one has read them.
+/// Limits the load of inspections. After one has read the partitions, the next one waits this many times as long as the
+/// reading took. A lower factor applies when the stage is due.
 const REST_FACTOR: u32 = 20;
 const REST_FACTOR_WHEN_DUE: u32 = 4;
-/// The time that a candidate has to answer, and for which its answer is valid.
+/// How long a candidate may take to answer. Below, the minimum time between two contacts, for which an answer stays
+/// valid.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
 const CONTACT_INTERVAL: Duration = Duration::from_secs(3);
 /// A candidate that does not answer for this long is rolled back.
@@ -51,7 +55,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 const NOTICE_MAX: Duration = Duration::from_secs(1);
 const UNANSWERED: &str = "the candidate cannot be reached";
 
-/// A decision with its evidence.
+/// A decision about a ramp, with a description of the evidence for it.
 #[derive(Debug)]
 pub(super) enum Change {
     Advance(String),
@@ -64,17 +68,19 @@ pub(super) struct Monitor {
     ramp: Ramp,
     /// When this node started.
     up_since: Timestamp,
-    /// When it first saw the stage. The stored time would count an outage of the cluster as time without failures. A
-    /// pause moves it forward for the same reason.
+    /// When this node first saw the current stage, moved forward by the length of each pause. The stage's stored start
+    /// is not used, because an outage of the cluster or a pause would then count as time without failures.
     stage_since: Instant,
     /// The current pause, and when this node last saw it.
     pause: Option<(Pause, Instant)>,
-    /// The time of day at which this node last saw a pause. Invocations do not age before it.
+    /// The time of day at which this node last saw a pause. The age of invocations counts from this time at the
+    /// earliest.
     paused_until: Timestamp,
-    /// The leaders when the ramp began, if this node saw that and all count by handler. While they remain, no count is
-    /// lost.
+    /// The leaders of the partitions when the ramp began. No count is lost while they stay the same. `None` if this
+    /// node did not see the ramp begin, or if some nodes do not count by handler.
     first_leaders: Option<Leaders>,
-    /// The last judged evidence, and its parts from the nodes and from the last inspection.
+    /// The evidence that was judged last. It merges `counted`, which comes from the nodes, with `stored`, which comes
+    /// from the last inspection.
     evidence: Evidence,
     counted: Evidence,
     stored: Evidence,
@@ -86,7 +92,7 @@ pub(super) struct Monitor {
 #[derive(Default)]
 struct Inspections {
     running: Option<AbortOnDropHandle<Inspection>>,
-    /// The earliest start of the next one, before and after the end of the stage.
+    /// The earliest start of the next inspection: at index 0 while the stage is not due, and at index 1 when it is.
     next_at: [Option<Instant>; 2],
     has_failed: bool,
     contacted_at: Option<Instant>,
@@ -96,9 +102,9 @@ struct Inspections {
 struct Inspection {
     was_due: bool,
     with_completed: bool,
-    /// Whether the candidate has answered, if it was asked.
+    /// Whether the candidate has answered. `None` if it was not contacted.
     has_answered: Option<bool>,
-    /// The evidence and the time for reading it. `None` if a partition did not answer.
+    /// The evidence from the stored invocations, and how long reading it took. `None` if a partition did not answer.
     stored: Option<(Evidence, Duration)>,
 }
 
@@ -122,7 +128,8 @@ impl Monitor {
         }
     }
 
-    /// Follows the ramp into its current stage, and into or out of a pause.
+    /// Updates the monitor with the ramp's current stage and pause. A new stage restarts the time of the stage. It also
+    /// discards the inspections, as the beginning and the end of a pause do.
     pub(super) fn enter(&mut self, ramp: &Ramp, pause: Option<Pause>) {
         if let Some((_, seen_at)) = self.pause {
             self.stage_since += now().saturating_duration_since(seen_at);
@@ -141,7 +148,8 @@ impl Monitor {
         self.ramp.clone_from(ramp);
     }
 
-    /// Forgets the inspections, which will be outdated when they are next needed.
+    /// Aborts the running inspection and forgets the earlier ones, whose results would be outdated when they are next
+    /// needed.
     pub(super) fn rest(&mut self) {
         (self.inspections, self.stored) = Default::default();
     }
@@ -153,10 +161,11 @@ impl Monitor {
         }
         self.begin_inspection(parts, schema);
         let inspection = self.end_inspection().await;
-        // After the rows, so that an invocation that completes in between is in at least one account.
+        // Collect the counts after the inspection has read the rows. An invocation that completes in between is then in
+        // at least one of the two sources.
         let figures = abide_figures::collect(&parts.client, &Query::default()).await;
-        // Counts only grow, so the earlier ones are kept. Otherwise a node that stops answering would take its failures
-        // with it.
+        // Counts only grow, so keep the higher of the old and the new ones. Otherwise the failures that a node has
+        // counted would vanish when it stops answering.
         self.counted.complement(&figures.report.counted(self.candidate, &self.ramp));
         self.evidence.clone_from(&self.counted);
         self.evidence.complement(&self.stored);
@@ -173,8 +182,8 @@ impl Monitor {
         }
     }
 
-    /// What keeps the ramp from advancing even if its candidate looks sound. `depends_on_nodes` tells that leaders have
-    /// changed, and that the stored invocations cannot replace the counts of the former ones.
+    /// Returns what keeps the ramp from advancing even if its candidate looks sound. `depends_on_nodes` is true if
+    /// leaders may have changed, and the stored invocations cannot replace the counts of the former leaders.
     fn find_obstacle(&self, figures: &Collected, depends_on_nodes: bool) -> Option<&'static str> {
         let is_prolonged = self.ramp.next_at().is_some() && !self.is_due();
         if let Some((pause, _)) = self.pause {
@@ -216,9 +225,9 @@ impl Monitor {
         self.first_leaders != Some(leaders(parts))
     }
 
-    /// Whether the partitions still have every invocation of the ramp.
+    /// Whether the partitions still store every invocation of the ramp, because the retention of none has passed.
     fn retains_all(&self, schema: &Schema) -> bool {
-        // The current deployment decides the retention of the handlers that it has.
+        // Check the current deployment too, because it decides the retention of the handlers that it has.
         let services = schema.services_of(self.candidate).flat_map(|it| [Some(it), schema.service(&it.name).ok()]);
         let mut handlers = services.flatten().flat_map(|it| it.handlers());
         handlers.all(|it| age(&self.ramp) < it.retention(false).completion)
@@ -252,7 +261,8 @@ impl Monitor {
         *running = Some(AbortOnDropHandle::new(tokio::spawn(inspect)));
     }
 
-    /// Takes the results of the running inspection, if it ends soon.
+    /// Waits up to [`INTERVAL`] for the running inspection, and stores its results. Returns `None` if there is none, if
+    /// it is still running, or if it has failed.
     async fn end_inspection(&mut self) -> Option<Inspection> {
         let all = &mut self.inspections;
         let ended = timeout(INTERVAL, all.running.as_mut()?).await.ok()?;

@@ -4,12 +4,12 @@ use abide_metadata::{Txn, View, keys};
 use abide_schema::{RuleBook, Schema};
 use abide_types::{DeploymentId, Timestamp};
 
-/// The pause of the cluster and the rules, from one view of the metadata.
+/// What can pause a ramp, from one view of the metadata: whether the cluster is paused, and the rule book.
 #[derive(Default)]
 pub(crate) struct Pauses {
     is_cluster_paused: bool,
     rules_version: u64,
-    /// `None` if the stored rules cannot be decoded.
+    /// The rule book. `None` if the stored rules cannot be decoded.
     rules: Option<RuleBook>,
 }
 
@@ -23,7 +23,7 @@ pub(crate) enum Pause {
 }
 
 impl Pauses {
-    /// Follows a view. Decodes the rules only if they have changed.
+    /// Reads the pause of the cluster and the rules from `view`. Decodes the rules only if they have changed.
     pub(crate) fn update(&mut self, view: &View) {
         self.is_cluster_paused = view.is_paused();
         let stored = view.raw(keys::LIMITS);

@@ -1,7 +1,7 @@
-//! The evidence of a ramp that stored invocations show.
+//! Derives the evidence of a ramp from the invocations that the partitions store. Start at [`stored_evidence`].
 //!
-//! Nodes count attempts and completions in memory. The partitions know which invocations are unfinished, and replace
-//! counts that a node has lost. Start at [`stored_evidence`].
+//! Nodes count attempts and completions in memory. Only the partitions know which invocations are unfinished. Their
+//! completed invocations also replace the counts that a node has lost.
 
 use abide_inspection::dependents::for_each_invocation;
 use abide_partition_client::scan::ScanError;
@@ -10,12 +10,13 @@ use abide_schema::{Deployment, Evidence, Ramp, Schema, Side, Tally};
 use abide_state_machine::proto::{Status, outcome::Outcome};
 use abide_types::{DeploymentId, Timestamp};
 
-/// The failures with which the state machine ends an invocation without its handler.
+/// The code and message of the failures that mean that an invocation was killed or cancelled. They come from the state
+/// machine, not from the handler.
 const INTERRUPTIONS: [(u32, &str); 2] = [(409, "killed"), (409, "canceled")];
 
 /// What [`stored_evidence`] needs to know about a ramp.
 pub(crate) struct Request {
-    /// Tells how long handlers usually take.
+    /// The evidence so far, which tells how long each handler usually takes.
     pub(crate) known: Evidence,
     /// Whether to count the completed invocations that are still stored.
     pub(crate) with_completed: bool,
@@ -91,7 +92,8 @@ fn is_held(Stored { row, attempt, info }: &Stored) -> bool {
     is_blocked || is_paused || attempt.waits_for_rule.is_some()
 }
 
-/// The stage and the side of an invocation, if the ramp of `candidate` has distributed it.
+/// The ramp, the stage and the side for which an invocation counts. `None` if it does not belong to the ramp of
+/// `candidate`.
 fn place_of<'a>(
     schema: &'a Schema,
     candidate: DeploymentId,
@@ -103,13 +105,15 @@ fn place_of<'a>(
     let expected = || schema.deployment_for(id, target).filter(|_| tally.interrupted == 0);
     let (judged, ramp, side) = schema.side_of(stored.deployment().or_else(expected)?, &target.service)?;
     let stage = ramp.stage_at(Timestamp(row.created_at.max(row.execute_at)));
-    // An invocation that is not pinned follows the growing share. It had failed or waited before the candidate got it.
+    // An invocation that is not pinned can move to the candidate when the share grows. If it failed or began to wait in
+    // a stage that did not give it to the candidate, it counts for the current deployment.
     let has_changed_sides = row.pinned.is_none()
         && (0 < tally.failing || stored.deployment().is_none())
         && !ramp.includes(stage, candidate, id, target.key.as_deref())
         && schema.resolve(&target.service, &target.handler).is_ok_and(|it| it.deployment != candidate);
     let side = if has_changed_sides { Side::Current } else { side };
-    // The ramp also distributes older invocations that have not had an attempt yet.
+    // A held invocation that has had no attempt counts even if it is older than the ramp, which will still choose its
+    // deployment.
     let is_ahead = 0 < tally.held && stored.deployment().is_none();
     let is_in_ramp = is_ahead || ramp.started_at.0 <= begun_at(stored);
     (judged == candidate && is_in_ramp).then_some((ramp, stage, side))

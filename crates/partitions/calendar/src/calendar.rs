@@ -1,4 +1,7 @@
 //! The nominal times of a schedule, and when its runs start.
+//!
+//! A *nominal time* is a time that the schedule's cron expressions or its interval define. The run for it starts then,
+//! or later by a random delay if the schedule has a jitter.
 
 use abide_state_machine::proto::ScheduleTimes;
 use abide_types::Timestamp;
@@ -10,13 +13,13 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::local_time::LocalTime;
 
-/// The shortest interval, which is that of cron expressions.
+/// The shortest allowed interval: one second, which is also the resolution of cron expressions.
 const INTERVAL_MIN_MS: u64 = 1_000;
 
-/// Why a definition has no calendar. The names are those of the admin API.
+/// Why the times of a schedule are invalid. The messages use the field names of the admin API.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CalendarError {
-    /// Both kinds of times are set, or none.
+    /// Both cron expressions and an interval are set, or neither.
     #[error("set either `cron` or `interval`")]
     Kind,
     /// An expression is invalid.
@@ -30,13 +33,13 @@ pub enum CalendarError {
     /// The time zone database does not contain the name.
     #[error("unknown time zone '{0}': use a name such as 'Europe/Berlin'")]
     TimeZone(String),
-    /// A time zone or an offset is set for the other kind.
+    /// A time zone is set for an interval, or an offset for cron expressions.
     #[error("`time_zone` applies to `cron`, and `offset` to `interval`")]
     Unrelated,
     /// The interval is too short.
     #[error("the interval must be at least 1s")]
     Interval,
-    /// The offset is too long.
+    /// The offset is not shorter than the interval.
     #[error("the offset must be shorter than the interval")]
     Offset,
 }
@@ -48,7 +51,7 @@ pub struct Calendar {
     start: u64,
     end: u64,
     jitter: u64,
-    /// Distributes schedules with the same times.
+    /// A hash of the schedule's name. It seeds the jitter, so that schedules with the same times get different delays.
     seed: u64,
 }
 
@@ -120,7 +123,8 @@ impl Calendar {
         Some(found)
     }
 
-    /// When the run of a nominal time starts. Every leader comes to the same result.
+    /// When the run for a nominal time starts: that time plus a delay of at most the jitter. The delay is a hash of the
+    /// time and the schedule's name, so every leader computes the same result.
     pub fn due(&self, nominal: Timestamp) -> Timestamp {
         let random = xxh3_64_with_seed(&nominal.0.to_le_bytes(), self.seed);
         let delay = random % self.jitter.saturating_add(1);
@@ -128,8 +132,9 @@ impl Calendar {
     }
 }
 
-/// The first moment between `after` and `found` at which the clocks skip a fixed time of the expression. `croner`
-/// misses it if the skipped hour ends on a day that does not match, as in Greenland.
+/// Finds a run that `croner` misses when the clocks go forward. Returns the first change of the clocks between `after`
+/// and `found` that skips a fixed time of the expression. `croner` misses such a run if the skipped hour ends on a day
+/// that the expression does not match, as in Greenland.
 fn skipped_before(expression: &Cron, after: &LocalTime, found: jiff::Timestamp) -> Option<jiff::Timestamp> {
     if expression.determine_job_type() != JobType::FixedTime {
         return None;

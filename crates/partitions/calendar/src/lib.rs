@@ -1,8 +1,8 @@
-//! Computes when schedules run: [`Calendar::next`]. Start there.
+//! Computes when schedules run. Start at [`Calendar::next`].
 //!
-//! The leader of a schedule evaluates its calendar and writes the results to the log, so that
-//! replicas do not depend on this crate or on its time zone data. The data is part of the program,
-//! because the files of the machines of a cluster can differ.
+//! The leader of a schedule's partition evaluates its calendar and writes the results to the log. Replicas therefore do
+//! not depend on this crate or on its time zone data. That data is compiled into the program, because the time zone
+//! files can differ between the machines of a cluster.
 //!
 //! **Invariant:** no I/O, clock or randomness.
 

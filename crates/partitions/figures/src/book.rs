@@ -1,4 +1,7 @@
-//! The figures of all handlers of a node, and the counts of ramps.
+//! The figures of all handlers on one node, and the node's counts for ramps. Start at [`Figures`].
+//!
+//! A *series* has the figures of one handler at one deployment, and the *book* has all series. Leaders first count in
+//! the shard of their thread, from which the counts later move to the book; see [`crate::recent`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,23 +23,25 @@ use crate::series::{KEPT_MS, Names, Series};
 
 /// The maximum number of series. Further handlers share the series [`OTHER`].
 const SERIES_MAX: usize = 300;
-/// A series without events for this long gives its place to a new one.
+/// When [`SERIES_MAX`] is reached, a series that has had no events for this long is removed to make room for a new one.
 const IDLE_MS: u64 = 10 * 60_000;
-/// No service can have this name.
+/// The service and handler name of the series that adds up the handlers beyond [`SERIES_MAX`]. No real service can have
+/// this name.
 const OTHER: &str = "(other)";
 
-/// What a figure belongs to.
+/// The handler and the deployment for which something is counted.
 #[derive(Debug, Clone, Copy)]
 pub struct Subject<'a> {
     /// The service.
     pub service: &'a str,
     /// The handler.
     pub handler: &'a str,
-    /// `None` before the first attempt.
+    /// The deployment. `None` before the invocation's first attempt.
     pub deployment: Option<DeploymentId>,
 }
 
-/// The bytes of an invocation's attempts. The leader collects them until it has something else to report.
+/// What the attempts of an invocation have sent, and the size of its journal. The leader collects these numbers, and
+/// reports them with the next completion, failure, suspension or pause.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
     /// What the attempts have sent.
@@ -63,21 +68,21 @@ impl Usage {
 #[derive(Debug, Default)]
 pub struct Figures {
     book: Mutex<Book>,
-    /// What the book does not have yet. A shard is locked before the book.
+    /// The counts that have not moved to the book yet. Code that needs both locks takes the shard's first.
     recent: Shards,
 }
 
 #[derive(Debug, Default)]
 struct Book {
-    /// Sorted by their names.
+    /// The series, sorted by service, handler and deployment.
     series: Vec<(Names, Series)>,
-    /// By candidate and start of the ramp.
+    /// This node's counts for each ramp, by candidate and start of the ramp.
     ramps: BTreeMap<(DeploymentId, Timestamp), Evidence>,
     reviews: Vec<Review>,
 }
 
 impl Figures {
-    /// An invocation has ended.
+    /// Counts an invocation that has completed after `took`.
     pub fn completed(&self, subject: Subject<'_>, has_failed: bool, took: Duration, usage: Usage, now: Timestamp) {
         self.count(subject, now, |period| {
             period.add_completion(has_failed, millis(took));
@@ -85,7 +90,7 @@ impl Figures {
         });
     }
 
-    /// An attempt has failed.
+    /// Counts a failed attempt.
     pub fn attempt_failed(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
         self.count(subject, now, |period| {
             period.failed_attempts += 1;
@@ -93,12 +98,13 @@ impl Figures {
         });
     }
 
-    /// An invocation is suspended or paused.
+    /// Counts the usage of an invocation that was suspended or paused.
     pub fn stopped(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
         self.count(subject, now, |period| usage.add_to(period));
     }
 
-    /// Counts an invocation in the stage at `at`, if its deployment is on one side of a ramp.
+    /// Adds `tally` to the counts of a ramp, in the stage that was current at `at`. Does nothing if the subject's
+    /// deployment is on neither side of a ramp.
     pub fn count_for_ramp(&self, schema: &Schema, subject: Subject<'_>, at: Timestamp, tally: Tally) {
         let Some((candidate, ramp, side)) = subject.deployment.and_then(|it| schema.side_of(it, subject.service))
         else {
@@ -118,7 +124,7 @@ impl Figures {
         self.book.lock().reviews = reviews;
     }
 
-    /// The periods of all series and the counts of ramps, for [`Self::restore`].
+    /// Encodes the periods of all series and the counts of ramps, for [`Self::restore`].
     pub fn save(&self) -> Vec<u8> {
         let book = self.book();
         let report = Report { series: book.series(|_| true, 0, 1), ramps: book.ramp_counts(), reviews: Vec::new() };
@@ -176,7 +182,7 @@ impl Figures {
         count(recent.period((subject.service, subject.handler, subject.deployment), now));
     }
 
-    /// The book with everything that was counted so far.
+    /// Moves the counts of all shards to the book, and returns the locked book.
     fn book(&self) -> MutexGuard<'_, Book> {
         for shard in self.recent.iter() {
             let mut recent = shard.lock();

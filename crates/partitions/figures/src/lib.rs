@@ -1,5 +1,5 @@
-//! Counts completions, failures and durations by handler and deployment, in the memory of each node and outside of the
-//! log.
+//! Counts completions, failures and durations by handler and deployment. These *figures* are kept in the memory of each
+//! node, outside of the log.
 //!
 //! Start at [`Figures`] for the counts of one node, and at [`collect`] for those of the cluster. `series` has the
 //! history of one handler, and `prometheus` writes the totals.

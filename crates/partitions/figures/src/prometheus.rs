@@ -1,4 +1,6 @@
-//! Writes the totals of handlers as metrics. The recorder cannot hold them, because it never forgets a series.
+//! Writes the totals of handlers in the text format of Prometheus.
+//!
+//! The recorder of the other metrics cannot hold them, because it never forgets a series.
 
 use crate::report::{BUCKETS_MS, Period};
 use crate::series::Names;
@@ -6,7 +8,7 @@ use crate::series::Names;
 const COMPLETIONS: &str = "abide_handler_completions_total";
 const DURATION: &str = "abide_handler_duration_seconds";
 
-/// A metric with one value for each series: its name, its help and the value.
+/// A metric with one value for each series: its name, its help text, and the function that reads the value.
 type Plain = (&'static str, &'static str, fn(&Period) -> u64);
 
 const PLAIN: [Plain; 7] = [
@@ -21,7 +23,8 @@ const PLAIN: [Plain; 7] = [
     }),
 ];
 
-/// The names of services and handlers have no character that needs an escape.
+/// Writes all metrics, each with the node's labels `of_node`. Label values are not escaped, because the names of
+/// services and handlers have no character that needs it.
 pub(crate) fn write(totals: &[(Names, Period)], of_node: &str) -> String {
     if totals.is_empty() {
         return String::new();

@@ -33,7 +33,8 @@ pub struct RampCount {
     succeeded_ms: u64,
     #[prost(uint64, tag = "13")]
     oldest_ms: u64,
-    /// `Service/handler`. Empty from nodes of an older version, which count only `attempted` and `failing`.
+    /// The handler, as `Service/handler`. It is empty in the counts of older nodes, which count only `attempted` and
+    /// `failing`.
     #[prost(string, tag = "14")]
     handler: String,
     #[prost(uint64, tag = "15")]
@@ -42,7 +43,7 @@ pub struct RampCount {
     queued: u64,
 }
 
-/// What only the node that judges a ramp knows about it.
+/// The findings about a ramp that only the node that judges it knows.
 #[derive(Clone, PartialEq, Message)]
 pub struct Review {
     /// The id of the candidate.
@@ -51,13 +52,13 @@ pub struct Review {
     /// See [`Ramp::started_at`].
     #[prost(uint64, tag = "2")]
     pub started_at: u64,
-    /// The evidence that it has judged last, which includes the stored invocations.
+    /// The evidence that the node judged last, which includes the stored invocations.
     #[prost(message, repeated, tag = "3")]
     pub stored: Vec<RampCount>,
     /// What keeps the ramp from advancing even if its candidate is sound.
     #[prost(string, optional, tag = "4")]
     pub obstacle: Option<String>,
-    /// Whether the obstacle is a pause. It then explains the counts too.
+    /// Whether the obstacle is a pause. A pause then also explains any doubts that the counts raise.
     #[prost(bool, tag = "5")]
     pub is_paused: bool,
 }
@@ -86,12 +87,12 @@ impl RampCount {
         counts.collect()
     }
 
-    /// The candidate and the start of its ramp.
+    /// The candidate and the start of the ramp to which these counts belong. `None` if the candidate's id is invalid.
     pub fn ramp(&self) -> Option<(DeploymentId, Timestamp)> {
         Some((self.candidate.parse().ok()?, Timestamp(self.started_at)))
     }
 
-    /// Adds its numbers, unless they lack a handler.
+    /// Adds these counts to `evidence`. Counts without a handler, which come from older nodes, are ignored.
     pub fn add_to(&self, evidence: &mut Evidence) {
         let tally = Tally {
             attempted: self.attempted,

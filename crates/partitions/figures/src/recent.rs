@@ -1,6 +1,7 @@
-//! The counts of the current minute, apart for each thread, so that leaders share no lock when invocations complete.
+//! The counts of the current minute. Start at [`Shards::of_this_thread`].
 //!
-//! The book takes them over after the minute, and before it is read. Start at [`Shards::of_this_thread`].
+//! Each thread counts in a *shard* of its own, so that leaders do not compete for a lock when invocations complete. The
+//! counts of a shard move to the book at its first count in a later minute, and before the book is read.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,16 +11,16 @@ use parking_lot::Mutex;
 use crate::report::Period;
 use crate::series::{MINUTE_MS, Names};
 
-/// Further threads share the shards.
+/// The number of shards. If there are more threads, some of them share a shard.
 const SHARDS: usize = 32;
-/// A shard with so many periods is emptied early.
+/// The maximum number of periods in a shard. A full shard moves its counts to the book before the minute ends.
 const PERIODS_MAX: usize = 512;
 
 /// The recent counts of all threads.
 #[derive(Debug, Default)]
 pub(crate) struct Shards([Shard; SHARDS]);
 
-/// Has its own cache line.
+/// The counts of one thread, aligned so that no two shards share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Shard(Mutex<Recent>);
@@ -43,12 +44,13 @@ impl Shards {
 pub(crate) struct Recent {
     /// The time of the last count.
     at: Timestamp,
-    /// Sorted by their names.
+    /// The counts of each series, sorted by service, handler and deployment.
     periods: Vec<(Names, Period)>,
 }
 
 impl Recent {
-    /// Whether something can be counted at `now`. Otherwise [`Self::take`] must come first.
+    /// Whether the shard can take a count at `now`. If its minute has ended or it is full, [`Self::take`] must empty it
+    /// first.
     pub(crate) fn has_room(&self, now: Timestamp) -> bool {
         let is_same_minute = self.at.0 / MINUTE_MS == now.0 / MINUTE_MS;
         self.periods.is_empty() || is_same_minute && self.periods.len() < PERIODS_MAX

@@ -1,6 +1,7 @@
-//! The figures of handlers, as nodes exchange and store them. Only add fields.
+//! The figures of handlers, as nodes exchange and store them. Only add fields to these messages.
 //!
-//! Each node counts what its leaders see. Start at [`collect`].
+//! Each node counts what its own leaders see, so the figures of a cluster are the sum over its nodes. Start at
+//! [`collect`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,13 +37,13 @@ pub struct Query {
 /// The figures of one node or of several.
 #[derive(Clone, PartialEq, Message)]
 pub struct Report {
-    /// Several can have the same names.
+    /// The series. In a report of several nodes, more than one can have the same service, handler and deployment.
     #[prost(message, repeated, tag = "1")]
     pub series: Vec<Series>,
     /// The counts of ramps.
     #[prost(message, repeated, tag = "2")]
     pub ramps: Vec<RampCount>,
-    /// From the node that judges the ramps.
+    /// The findings of the node that judges the ramps.
     #[prost(message, repeated, tag = "3")]
     pub reviews: Vec<Review>,
 }
@@ -67,7 +68,7 @@ pub struct Series {
 /// What happened in a period.
 #[derive(Clone, PartialEq, Message)]
 pub struct Period {
-    /// Its start.
+    /// The start of the period, in milliseconds since the epoch.
     #[prost(uint64, tag = "1")]
     pub at: u64,
     /// Invocations that completed with a value.
@@ -82,22 +83,22 @@ pub struct Period {
     /// The sum of the durations of completed invocations.
     #[prost(uint64, tag = "5")]
     pub millis: u64,
-    /// Their number in each of [`BUCKETS_MS`]. Empty buckets at the end are left out.
+    /// The number of completed invocations in each bucket of [`BUCKETS_MS`]. Empty buckets at the end are left out.
     #[prost(uint64, repeated, tag = "6")]
     pub durations: Vec<u64>,
     /// Attempts that have reached their service.
     #[prost(uint64, tag = "7")]
     pub attempts: u64,
-    /// Those of them whose journal had more than the input.
+    /// Replays, which are attempts whose journal had more than the input.
     #[prost(uint64, tag = "8")]
     pub replays: u64,
     /// All bytes that attempts have sent.
     #[prost(uint64, tag = "9")]
     pub sent_bytes: u64,
-    /// The state among them that was sent with the start of an attempt.
+    /// The bytes of state that were sent with the start of attempts.
     #[prost(uint64, tag = "10")]
     pub state_bytes: u64,
-    /// The journals of the replays among them.
+    /// The bytes of the journals that were sent in replays.
     #[prost(uint64, tag = "11")]
     pub replayed_bytes: u64,
     /// The size of the largest journal.
@@ -108,9 +109,9 @@ pub struct Period {
 /// The figures of a cluster.
 #[derive(Debug, Default)]
 pub struct Collected {
-    /// Those of all nodes that answered.
+    /// The figures of all nodes that answered.
     pub report: Report,
-    /// Whether the leaders of all partitions are among these nodes.
+    /// Whether the leaders of all partitions are among the nodes that answered.
     pub has_all_leaders: bool,
     /// Whether all nodes answered.
     pub has_all_nodes: bool,
@@ -122,7 +123,8 @@ impl Report {
         evidence_of(&self.ramps, candidate, ramp)
     }
 
-    /// The same, complemented by the [`Review`] of the ramp, and that review.
+    /// What the nodes have counted for a ramp, merged with the evidence of the ramp's [`Review`]. Also returns that
+    /// review, if there is one.
     pub fn reviewed(&self, candidate: DeploymentId, ramp: &Ramp) -> (Evidence, Option<&Review>) {
         let mut evidence = self.counted(candidate, ramp);
         let review =
@@ -201,7 +203,8 @@ impl Period {
         }
     }
 
-    /// The duration in milliseconds that a share of the invocations did not exceed, interpolated within its bucket.
+    /// The duration in milliseconds that a share of the invocations did not exceed, such as 0.99 for the 99th
+    /// percentile. It is interpolated within its bucket. `None` if no invocation has completed.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let mut rank = share * self.durations.iter().map(|count| *count as f64).sum::<f64>();
         let mut lower = 0.0;

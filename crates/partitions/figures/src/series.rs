@@ -7,7 +7,7 @@ use abide_types::{DeploymentId, Timestamp};
 use crate::report::Period;
 
 pub(crate) const MINUTE_MS: u64 = 60_000;
-/// Older periods are joined into longer ones.
+/// Periods of the last `FINE_MS` are a minute long. Older ones are joined into periods of [`COARSE_PERIOD_MS`].
 const FINE_MS: u64 = 70 * MINUTE_MS;
 const COARSE_PERIOD_MS: u64 = 10 * MINUTE_MS;
 /// How long periods are kept.
@@ -20,7 +20,7 @@ pub(crate) type Names = (String, String, Option<DeploymentId>);
 #[derive(Debug, Default)]
 pub(crate) struct Series {
     pub(crate) total: Period,
-    /// By their start.
+    /// The periods, by their start.
     pub(crate) periods: BTreeMap<u64, Period>,
 }
 
@@ -45,7 +45,8 @@ impl Series {
         joined(self.periods.range(since..).map(|(_, period)| period), period_ms).into_values().collect()
     }
 
-    /// Also drops the periods that a wrong clock has put into the future.
+    /// Joins old periods into longer ones, and drops those that are older than [`KEPT_MS`]. Also drops periods that a
+    /// wrong clock has put equally far into the future.
     fn age(&mut self, now: Timestamp) {
         self.periods.retain(|at, _| now.0.abs_diff(*at) <= KEPT_MS);
         let fine = now.0.saturating_sub(FINE_MS);

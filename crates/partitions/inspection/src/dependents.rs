@@ -16,13 +16,14 @@ use prost::Message as _;
 /// The unfinished invocations that need a deployment.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Dependents {
-    /// Those that have begun there.
+    /// The number of invocations that have begun at the deployment.
     pub started: u64,
-    /// Those that will begin there, by service and handler.
+    /// The numbers of invocations that will begin at the deployment, by service and handler.
     pub waiting: BTreeMap<(String, String), u64>,
 }
 
-/// Counts the invocations that need a deployment, including calls on their way between partitions.
+/// Counts the unfinished invocations that need a deployment. If no stored invocation needs it, this also counts the
+/// calls that are on their way between partitions.
 pub async fn dependents(
     client: &PartitionClient,
     schema: &Schema,
@@ -32,7 +33,8 @@ pub async fn dependents(
     if found != Dependents::default() {
         return Ok(found);
     }
-    // A call moves from its caller through an outbox to its own row. Reading in that order cannot overlook it.
+    // A call moves from its caller through an outbox to its own row. Reading the rows, the outboxes, and then the rows
+    // again cannot overlook it.
     let outbox = keys::table_start(Table::Outbox)..keys::table_end(Table::Outbox);
     for partition in (0..client.partition_count()).map(PartitionId) {
         client
@@ -75,7 +77,8 @@ async fn stored_dependents(
     Ok(found)
 }
 
-/// Visits the invocations of some services, wherever they run. Includes rows whose retention has passed.
+/// Calls `visit` for each invocation of `services` that has one of the `statuses`, in all partitions and at any
+/// deployment. This includes completed invocations whose retention has passed, but whose rows are still stored.
 pub async fn for_each_invocation(
     client: &PartitionClient,
     services: Vec<String>,

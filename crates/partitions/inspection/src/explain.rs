@@ -1,7 +1,7 @@
-//! Finds out what an invocation waits for.
+//! Finds out what an invocation waits for. Start at [`explain`].
 //!
-//! Searches from the invocation to the holder of its key, to each invocation whose result it awaits, and so on. Start
-//! at [`explain`].
+//! The search goes from the invocation to the holder of its key, or to each invocation whose result it awaits, and so
+//! on. The result is a *chain*, in which each *link* is an invocation with the cause of its wait.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +23,15 @@ const READS_MAX: usize = 500;
 /// The most invocations in a queue that are counted.
 const QUEUE_MAX: usize = 100;
 
-/// Invocations that wait for each other.
+/// A sequence of invocations, each of which waits for the next one.
 #[derive(Debug)]
 pub struct Chain {
-    /// Empty if the first invocation does not exist.
+    /// Each invocation with what it waits for. Empty if the first invocation does not exist.
     pub links: Vec<(Arc<Inspected>, Cause)>,
-    /// Why it ends.
+    /// Why the chain ends.
     pub end: ChainEnd,
-    /// False if it awaits more invocations than were read, so that a deadlock can be among the others.
+    /// False if the search stopped reading at its limit, so that a deadlock can be among the invocations that it has
+    /// not read.
     pub is_complete: bool,
 }
 
@@ -41,51 +42,51 @@ pub enum ChainEnd {
     Cause,
     /// The last invocation waits for an earlier one.
     Deadlock,
-    /// The chain is longer.
+    /// The chain continues, but was cut to its maximum length.
     Cut,
 }
 
 /// What an invocation waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
-    /// This invocation holds its key.
+    /// The lock of its key, which this other invocation holds.
     Holder(InvocationId),
-    /// So many others wait for the same key before it.
+    /// The invocation's turn for its key. This many other invocations wait for the same key before it.
     Queue(usize),
-    /// A limit of the rule with this pattern, or what else the scheduler names in
-    /// [`AttemptInfo::blocked`](crate::scan::AttemptInfo).
+    /// A limit of the rule with this pattern. With `None`, the cause is the one that the scheduler names in
+    /// [`AttemptInfo::blocked`](abide_partition_client::scan::AttemptInfo).
     Limit(Option<String>),
-    /// The result of this invocation.
+    /// The result of this other invocation.
     Callee(InvocationId),
     /// The end of a sleep.
     Sleep(Timestamp),
-    /// Its start.
+    /// The time for which its start is scheduled.
     Scheduled,
     /// This promise of a workflow.
     Promise(String),
     /// An awakeable or a signal.
     Signal,
-    /// The result of this other command.
+    /// The result of a command of another kind, with this name.
     Step(String),
-    /// The end of the code in the run with this name.
+    /// The end of the step with this name, whose code is running.
     Working(String),
     /// The next attempt after a failure.
     Retry {
-        /// Whether it can be late, because many invocations of the handler fail.
+        /// Whether the retry can be delayed, because many invocations of the handler fail.
         is_limited: bool,
     },
-    /// An operator.
+    /// An operator, who has to resume the paused invocation.
     Paused,
-    /// Its handler, which computes or waits for something unknown.
+    /// The invocation's own handler, which computes or waits for something unknown.
     Running,
-    /// Nothing that lasts.
+    /// Nothing that takes long: the invocation is about to start.
     Ready,
-    /// Nothing.
+    /// Nothing, because the invocation has completed.
     Completed,
 }
 
 impl Cause {
-    /// The invocation that has to end first.
+    /// The next invocation of the chain, which has to end first. `None` if the cause is not another invocation.
     pub fn next(&self) -> Option<InvocationId> {
         match self {
             Self::Holder(next) | Self::Callee(next) => Some(*next),
@@ -98,10 +99,10 @@ impl Cause {
     }
 }
 
-/// Follows what an invocation waits for. Of several chains, it returns a deadlock, or else one that ends at a failing
-/// or paused invocation, or else the first.
+/// Returns the chain of what an invocation waits for. An invocation that awaits several things has several chains. A
+/// deadlock is then preferred, next a chain that ends at a failing or paused invocation, and otherwise the first chain.
 pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain, ScanError> {
-    // A depth-first search. Each pending link has the length of the path to it.
+    // This is a depth-first search. Each pending link has its depth, which is the length of the path that leads to it.
     let mut pending = links_of(client, id, 0).await?;
     let mut read = BTreeSet::from([id]);
     let (mut path, mut best) = (Vec::new(), Vec::<(_, Cause)>::new());
@@ -131,7 +132,8 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
     Ok(Chain { links: best, end, is_complete })
 }
 
-/// A link for each cause of an invocation, the most likely one last. None if the invocation does not exist.
+/// Returns a link for each cause of an invocation's wait. The most likely cause is last, so that the search takes it
+/// first. The list is empty if the invocation does not exist.
 async fn links_of(
     client: &PartitionClient,
     id: InvocationId,
@@ -141,7 +143,7 @@ async fn links_of(
         return Ok(Vec::new());
     };
     let mut causes = match inspected.stored.info.status {
-        // A handler that waits stays connected until its inactivity timeout.
+        // A running invocation can wait too, because its handler stays connected until its inactivity timeout.
         InvocationStatus::Suspended | InvocationStatus::Running => awaited(&inspected),
         _ => Vec::new(),
     };
@@ -194,8 +196,9 @@ async fn queued(client: &PartitionClient, stored: &Stored) -> Result<Cause, Scan
     Ok(Cause::Queue(ahead.unwrap_or(rows.len())))
 }
 
-/// What a handler awaits, beginning with what most likely holds it up. Calls of keys precede others, because a deadlock
-/// needs a key. A sleep beside something else is its timeout.
+/// Returns what a handler awaits, beginning with what most likely holds it up. Running steps come first. Calls of
+/// objects and workflows precede other waits, because a deadlock needs a key. Sleeps come last, because a sleep beside
+/// another wait is usually its timeout.
 fn awaited(inspected: &Inspected) -> Vec<Cause> {
     let steps = inspected.awaited_steps().filter_map(|(_, step)| {
         Some(match step.clone() {

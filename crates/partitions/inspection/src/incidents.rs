@@ -14,7 +14,7 @@ use abide_types::{DeploymentId, PartitionId};
 /// The incidents of all partitions.
 #[derive(Debug, Default)]
 pub struct Incidents {
-    /// The stuck ones first.
+    /// The incidents by their signatures. Those of stuck invocations come first.
     pub found: BTreeMap<Signature, Incident>,
     /// Whether all leaders have answered and counted all their invocations.
     pub complete: bool,
@@ -23,11 +23,11 @@ pub struct Incidents {
 /// The invocations with one [`Signature`].
 #[derive(Debug)]
 pub struct Incident {
-    /// All of them.
+    /// The count of all invocations of the incident.
     pub tally: Tally,
-    /// Their numbers by what has happened to them.
+    /// The numbers of invocations by what has happened to them.
     pub kinds: BTreeMap<TroubleKind, u64>,
-    /// Their numbers by deployment, as far as that is known.
+    /// The numbers of invocations by deployment, as far as the deployment is known.
     pub deployments: BTreeMap<DeploymentId, u64>,
 }
 
@@ -47,7 +47,7 @@ pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError
     }
     let mut incidents = Incidents { complete: true, ..Incidents::default() };
     for answer in answers {
-        // A leader of an older version answers without them.
+        // A leader of an older version answers without these counts, which makes the result incomplete.
         let troubles = answer.ok().and_then(|it| it.troubles).unwrap_or_default();
         incidents.complete &= troubles.complete;
         for (part, tally) in troubles.counts {

@@ -1,4 +1,5 @@
-//! Reads one invocation with its journal, and changes it on that basis. Start at [`inspect`].
+//! Reads one invocation with its journal, and derives what its handler waits for. Start at [`inspect`]. [`wake`] uses
+//! the result to end a sleep or a delay early.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -17,15 +18,15 @@ use abide_types::{AwakeableId, InvocationId, RunTag, Timestamp};
 
 use crate::outline::{OpenStep, Outline};
 
-/// Larger journals cannot be replayed.
+/// The maximum size of a journal that is read for a replay.
 pub const JOURNAL_BYTES_MAX: usize = 32 << 20;
 
 /// What to keep of a journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
-    /// What an unfinished invocation waits for.
+    /// Only what an unfinished invocation waits for.
     Waits,
-    /// Also the entries, for a replay.
+    /// The entries too, as a replay needs them.
     Entries,
 }
 
@@ -44,15 +45,15 @@ pub struct Inspected {
 /// Why a journal cannot be replayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoRecording {
-    /// It was deleted.
+    /// The invocation has completed, and its journal was deleted.
     #[error("the journal is no longer retained")]
     Purged,
-    /// It exceeds [`JOURNAL_BYTES_MAX`].
+    /// The journal exceeds [`JOURNAL_BYTES_MAX`].
     #[error("the journal is larger than 32 MiB")]
     TooLarge,
 }
 
-/// Reads an invocation and its journal.
+/// Reads an invocation and its journal. Returns `None` if the invocation does not exist.
 pub async fn inspect(
     client: &PartitionClient,
     id: InvocationId,
@@ -65,7 +66,7 @@ pub async fn inspect(
     let Some(Some(stored)) = row.map(|row| Stored::read(partition, row, now)).transpose()? else {
         return Ok(None);
     };
-    // Entries never change, so these belong to the row even if others were added since.
+    // Entries never change, so those up to `journal_length` match the row, even if more were added since it was read.
     let range = keys::journal(&id, 0)..keys::journal(&id, stored.row.journal_length);
     let (mut outline, mut journal, mut bytes) = (Outline::default(), Vec::new(), 0);
     let is_needed = detail == Detail::Entries || stored.row.status() != Status::Completed;
@@ -87,7 +88,7 @@ pub async fn inspect(
     Ok(Some(Inspected { stored, outline, awaited, journal }))
 }
 
-/// Ends the first sleep that an invocation awaits, or its delay. Returns whether it has one.
+/// Ends the earliest sleep that an invocation awaits, or the delay before its start. Returns false if it has neither.
 pub async fn wake(client: &PartitionClient, inspected: &Inspected) -> Result<bool, RouteError> {
     let Some(timer) = inspected.next_timer() else {
         return Ok(false);
@@ -98,7 +99,7 @@ pub async fn wake(client: &PartitionClient, inspected: &Inspected) -> Result<boo
 }
 
 impl Inspected {
-    /// What a replay needs. Requires [`Detail::Entries`].
+    /// The journal with everything else that a replay needs. Requires [`Detail::Entries`].
     pub fn recording(&self) -> Result<Recording, NoRecording> {
         let Stored { info, row, .. } = &self.stored;
         if self.journal.is_empty() && row.status() == Status::Completed {
@@ -126,12 +127,12 @@ impl Inspected {
         })
     }
 
-    /// The tag that distinguishes it from other runs with its id.
+    /// The tag that distinguishes this invocation from earlier and later ones with the same id.
     pub fn run(&self) -> RunTag {
         RunTag(self.stored.row.run)
     }
 
-    /// Whether its journal has a cancellation.
+    /// Whether the invocation's journal has a cancellation.
     pub fn is_cancelled(&self) -> bool {
         self.stored.row.cancelled
     }
@@ -148,8 +149,10 @@ impl Inspected {
         AwakeableId { invocation, run, signal }
     }
 
-    /// Whether the handler may still need the result of an awakeable that it has created. A replay confirms the number
-    /// of an awakeable only if a later command has waited for it. Requires [`Detail::Entries`].
+    /// Whether the handler may still need the result of an awakeable that it has created. Requires [`Detail::Entries`].
+    ///
+    /// Moving such an invocation to other code is unsafe. Awakeables are numbered in the order of their creation, and a
+    /// replay confirms a number only if a later command has waited for that awakeable.
     pub fn may_await_awakeable(&self) -> bool {
         let last = self.stored.row.last_awakeable;
         let mut awaited = (NotificationId::FIRST_AWAKEABLE..=last).map(NotificationId::Signal);
@@ -162,23 +165,24 @@ impl Inspected {
             || self.has_passed_on_awakeable()
     }
 
-    /// Whether its attempt may have ended in a wait that it has not reported.
+    /// Whether the last attempt may have ended while the handler waited for something that the SDK had not reported.
     fn hides_wait(&self) -> bool {
         let Stored { info, row, .. } = &self.stored;
         let has_trees = row.pinned.as_ref().is_some_and(|it| u32::from(ProtocolVersion::V7.number()) <= it.protocol);
         match &info.last_failure {
             _ if self.awaited.is_some() => false,
-            // The handler has thrown an error, so that it did not wait.
+            // The attempt ended because the handler threw an error, so it was not waiting.
             Some((_, _, Some(code))) if code == ErrorCode::Rt0007.as_str() => false,
             Some(_) => !has_trees,
             None => !has_trees || row.status() == Status::Paused && row.paused_by.is_none(),
         }
     }
 
-    /// Whether an entry, such as a call or a value of the state, has the id of one of its open awakeables.
+    /// Whether a journal entry, such as a call or a value of the state, contains the id of one of the invocation's open
+    /// awakeables.
     fn has_passed_on_awakeable(&self) -> bool {
         let example = self.awakeable(0).to_string();
-        // The index changes at most the last seven characters.
+        // The ids of an invocation's awakeables differ only in their last seven characters, which depend on the index.
         let prefix = &example[..example.len() - 7];
         self.journal.iter().any(|entry| {
             let text = String::from_utf8_lossy(&entry.payload);
@@ -187,7 +191,7 @@ impl Inspected {
         })
     }
 
-    /// Whether the journal has a completion, or the result of an awakeable.
+    /// Whether the journal has the notification `id`, which names a completion or an awakeable.
     pub fn has_result(&self, id: &NotificationId) -> bool {
         self.outline.results.contains_key(id)
     }
@@ -198,10 +202,10 @@ impl Inspected {
         awaited.any(|id| !matches!(id, NotificationId::Completion(_)))
     }
 
-    /// The steps that the handler awaits, with their completions.
+    /// The steps that the handler awaits, with their completion ids.
     ///
-    /// If it has not reported them, these are the open steps. A sleep then counts only as the last entry, because a
-    /// timeout stays open after it has lost its race.
+    /// If the handler has not reported what it awaits, all open steps are returned. A sleep then counts only if it is
+    /// the last entry, because a timeout stays open after it has lost its race.
     pub(crate) fn awaited_steps(&self) -> impl Iterator<Item = (&u32, &OpenStep)> {
         let Outline { open, last, .. } = &self.outline;
         open.iter().filter(move |(completion, step)| match &self.awaited {
@@ -210,8 +214,8 @@ impl Inspected {
         })
     }
 
-    /// The end of the first sleep that is enough to continue its handler. Beside another step, such a sleep is a
-    /// timeout.
+    /// When the earliest sleep ends that is enough to let the handler continue. If the handler also awaits another
+    /// step, that sleep is the step's timeout. `None` if there is no such sleep.
     pub fn timeout(&self) -> Option<Timestamp> {
         let tree = await_tree(&self.stored);
         let is_enough = |completion: u32| {
@@ -245,12 +249,12 @@ impl Inspected {
         }
     }
 
-    /// Frees the journal.
+    /// Returns the invocation, and drops its journal.
     pub fn into_stored(self) -> Stored {
         self.stored
     }
 
-    /// Whether it has a sleep or a delay that can be ended.
+    /// Whether the invocation has a sleep or a delay that [`wake`] can end.
     pub fn can_wake(&self) -> bool {
         self.next_timer().is_some()
     }
@@ -263,12 +267,14 @@ fn await_tree(stored: &Stored) -> Option<Await> {
     Await::decode(tree.clone()).ok()
 }
 
-/// The missing notifications of the handler's last wait, other than the cancellation that each wait includes.
+/// The notifications that the handler's last reported wait still lacks, without the cancellation that each wait
+/// includes. `None` if it is unknown what the handler awaits.
 fn awaited(stored: &Stored, outline: &Outline) -> Option<BTreeSet<NotificationId>> {
     let is_invoked = stored.row.status() == Status::Invoked;
     let tree = await_tree(stored)?;
     if tree.is_satisfied(|id| outline.results.get(id).copied()) {
-        // A handler that runs has continued. A paused one waits for nothing else.
+        // The wait is over. A running handler has continued, so what it awaits now is unknown. A paused one waits for
+        // nothing else.
         return (!is_invoked).then(BTreeSet::new);
     }
     let is_missing = |id: &&NotificationId| **id != NotificationId::CANCEL && !outline.results.contains_key(id);

@@ -1,4 +1,5 @@
-//! What is open in a journal, without its payloads, so that a journal of any size can be read whole.
+//! An *outline* of a journal: its open commands and the results that have arrived. An outline keeps no payloads, so it
+//! can cover a journal of any size.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +11,17 @@ use abide_types::{InvocationId, ServiceKeys, Timestamp};
 /// The open steps and the results of a journal.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Outline {
-    /// The commands without a result, by their completions.
+    /// The commands without a result, by their completion ids.
     pub(crate) open: BTreeMap<u32, OpenStep>,
-    /// The notifications that arrive only once.
+    /// The notifications that have arrived, and whether each is a failure. Those that can arrive repeatedly are left
+    /// out.
     pub(crate) results: BTreeMap<NotificationId, IsFailure>,
     /// The awakeables that were completed after the last command.
     pub(crate) late_awakeables: BTreeSet<u32>,
-    /// The completion of the last entry, if that is a command with one.
+    /// The completion id of the last entry, if that entry is a command that expects a result.
     pub(crate) last: Option<u32>,
-    /// The completions of calls, by the completions that bring the ids of their callees.
+    /// The calls whose callee is not known yet. A call has two completions: one for the id of the callee, and one for
+    /// its result. This maps the first to the second.
     unnamed_calls: BTreeMap<u32, u32>,
 }
 
@@ -29,7 +32,8 @@ pub(crate) enum OpenStep {
     Run(String),
     Sleep(Timestamp),
     Promise(String),
-    /// A call or an attachment. The id of a callee is in the entry after its call.
+    /// A call or an attachment. For a call, `callee` is `None` until the entry with the callee's id has been read,
+    /// which follows the call.
     Call {
         callee: Option<InvocationId>,
         is_keyed: bool,
@@ -39,7 +43,8 @@ pub(crate) enum OpenStep {
 }
 
 impl Outline {
-    /// Adds the next entry of a journal in a cluster with `keys`.
+    /// Adds the next entry of the journal. The cluster's `keys` are needed to compute the id of an invocation to which
+    /// the handler attaches.
     pub(crate) fn add(&mut self, entry: &RawEntry, keys: ServiceKeys) {
         self.last = None;
         if entry.is_command() {

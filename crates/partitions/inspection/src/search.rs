@@ -22,9 +22,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::incidents::incident_of;
 
-/// The invocations of one name that are read from the index at a time.
+/// The maximum number of invocations with one name that are read from the index at a time.
 const NAMED_MAX: usize = 250;
-/// The partitions that are searched at a time.
+/// The maximum number of partitions that are searched at a time.
 const PARTITIONS_MAX: usize = 8;
 
 /// What to find. All fields must match.
@@ -33,13 +33,13 @@ pub struct Search {
     /// An id, a key, an idempotency key or the value of a label. Also `name=value`, `Service/key` and
     /// `Service/key/handler`.
     pub name: Option<String>,
-    /// Of this service.
+    /// Only invocations of this service.
     pub service: Option<String>,
-    /// Of this object or workflow key.
+    /// Only invocations of this object or workflow key.
     pub key: Option<String>,
-    /// Of this handler.
+    /// Only invocations of this handler.
     pub handler: Option<String>,
-    /// With such a status.
+    /// Only invocations with a matching status.
     pub status: Option<StatusFilter>,
     /// See [`Stored::deployment`].
     pub deployment: Option<DeploymentId>,
@@ -50,7 +50,7 @@ pub struct Search {
 /// A status, or a group of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StatusFilter {
-    /// This one.
+    /// Exactly this status.
     Is(InvocationStatus),
     /// Not completed.
     Unfinished,
@@ -69,7 +69,7 @@ pub struct Newest {
     pub count: u64,
 }
 
-/// Counts the matches and returns the newest.
+/// Counts the matching invocations that `may_read` allows, and returns the newest `limit` of them.
 pub async fn search_newest(
     client: &PartitionClient,
     search: &Search,
@@ -162,7 +162,11 @@ async fn visit_matches(
     }
 }
 
-/// The rows that may have a name, and the id up to which they are complete. `None` if only a scan can find them.
+/// Looks up `text` in the partition's index of names. Returns the key ranges of the invocations that may have this
+/// name.
+///
+/// If the index has more matches than one page, the second value is the last id up to which the ranges are complete.
+/// Returns `None` if the index is incomplete or does not cover such names, so that all rows must be scanned.
 async fn candidates(
     client: &PartitionClient,
     partition: PartitionId,
@@ -205,7 +209,8 @@ async fn candidates(
     Ok(Some((ranges.collect(), until)))
 }
 
-/// The text itself, and its parts that can be the value of a label or a key.
+/// The names to look up for a search text: the text itself, and its parts that can be a label's value or a key. For
+/// example, `Cart/42/add` also yields `42/add` and `42`.
 fn readings(text: &str) -> BTreeSet<&str> {
     let value = text.split_once('=').map(|(_, value)| value);
     let key = text.split_once('/').map(|(_, key)| key);

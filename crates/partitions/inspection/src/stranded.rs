@@ -1,7 +1,7 @@
-//! Counts the invocations that remain on a deployment after its rollback.
+//! Counts the *stranded* invocations, which remain on a deployment after its rollback. Start at [`stranded`].
 //!
-//! They can look healthy, for example while they sleep, and fail when they continue on the broken code. Start at
-//! [`stranded`].
+//! Such invocations can look healthy, for example while they sleep, and then fail when they continue on the broken
+//! code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,8 @@ pub async fn stranded(
     }
     let statuses = vec![Status::Invoked, Status::Suspended];
     for_each_invocation(client, Vec::from_iter(services), statuses, |stored| {
-        // Without a stored step, the next attempt goes to the current deployment.
+        // An invocation that is not pinned is stranded only while its attempt runs, because its next attempt goes to
+        // the current deployment.
         let running_at = stored.attempt.deployment.filter(|_| stored.attempt.in_flight);
         let target = &stored.info.target;
         if let Some(id) = stored.info.deployment.or(running_at)

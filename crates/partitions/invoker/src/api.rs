@@ -29,7 +29,7 @@ pub struct PinnedDeployment {
     pub protocol: u16,
 }
 
-/// Something that only has to be dropped.
+/// A value whose only purpose is the effect of dropping it.
 pub type Guard = Box<dyn std::any::Any + Send + Sync>;
 
 /// One attempt of one invocation.
@@ -37,9 +37,10 @@ pub type Guard = Box<dyn std::any::Any + Send + Sync>;
 pub struct Attempt {
     /// The invocation.
     pub invocation: InvocationId,
-    /// The invocation for the ids of its awakeables. A restart that has copied steps has that of the original.
+    /// The invocation that the ids of this invocation's awakeables name. Usually that is the invocation itself. For a
+    /// restart that has copied steps, it is the original invocation.
     pub awakeable_owner: InvocationId,
-    /// The tag for the ids of its awakeables.
+    /// The run tag that the ids of the invocation's awakeables contain.
     pub run: RunTag,
     /// This attempt's number.
     pub attempt: AttemptId,
@@ -47,47 +48,50 @@ pub struct Attempt {
     pub target: InvocationTarget,
     /// The idempotency key of the invocation, if it has one.
     pub idempotency_key: Option<String>,
-    /// Where it must run. `None` selects the latest deployment.
+    /// The deployment at which the attempt must run. With `None`, the schema chooses one.
     pub pinned: Option<PinnedDeployment>,
     /// All stored entries in order. The first one is the Input.
     pub journal: Vec<RawEntry>,
-    /// The values that are missing in these entries, by their indexes.
+    /// The large values that were left out of the entries of `journal`, by the index of their entry.
     pub large_values: BTreeMap<usize, LargeValue>,
     /// State entries to send with Start.
     pub state: Vec<(Bytes, Bytes)>,
-    /// Whether `state` lacks entries.
+    /// Whether `state` may lack entries, so that the handler has to ask for those that it does not find.
     pub partial_state: bool,
     /// Number of failed attempts since an entry was last stored.
     pub retry_count: u32,
     /// Time since an entry was last stored.
     pub since_last_entry: Duration,
-    /// The same in all attempts.
+    /// The seed for the handler's random numbers. It is the same in all attempts of the invocation.
     pub random_seed: u64,
     /// The scope whose concurrency limits apply.
     pub scope: Option<String>,
     /// The limit key within the scope.
     pub limit_key: Option<String>,
-    /// Whether its partition has streams. Otherwise their built-in object is an unknown service.
+    /// Whether the invocation's partition supports streams. If not, a call of the built-in object for streams fails
+    /// like a call of an unknown service.
     pub has_streams: bool,
     /// The trace of the attempt, if it is traced.
     pub trace: Option<Box<AttemptTrace>>,
-    /// Dropped when the endpoint begins its response, or cannot be expected to do so soon.
+    /// A guard with which the scheduler counts this attempt as unanswered. The attempt drops it when the endpoint
+    /// begins its response, or cannot be expected to do so soon.
     pub unanswered: Option<Guard>,
 }
 
-/// The value of an entry that is read piece by piece while it is sent. The payload of the entry ends where the value
-/// begins.
+/// The value of a journal entry that is not kept in memory, but read piece by piece while it is sent.
+///
+/// The complete entry consists of the payload of its [`RawEntry`], then `pieces`, and then `tail`.
 pub struct LargeValue {
-    /// The sum of the sizes of its pieces.
+    /// The size of the value in bytes, which is the sum of the sizes of its pieces.
     pub size: usize,
-    /// Reads the next piece, or returns why that has failed.
+    /// Reads the pieces in order. An error says why a piece could not be read.
     pub pieces: Box<dyn Iterator<Item = Result<Bytes, String>> + Send + Sync>,
     /// The fields of the entry that follow the value.
     pub tail: RawEntry,
 }
 
 impl LargeValue {
-    /// The bytes that it adds to its entry.
+    /// The number of bytes that the value and the fields after it add to the payload of the entry.
     pub fn added_bytes(&self) -> usize {
         self.size + self.tail.payload.len()
     }
@@ -119,12 +123,12 @@ pub enum ToAttempt {
         index: u32,
         /// The stored entry.
         entry: RawEntry,
-        /// The value that is missing in the entry.
+        /// The large value that was left out of `entry`, if there is one.
         large_value: Option<Box<LargeValue>>,
     },
     /// A command for which the endpoint requested an ack was stored.
     CommandAck {
-        /// Its index among the commands.
+        /// The index of the command, counting only the commands of the journal.
         command_index: u32,
     },
     /// The response to [`Effect::ReadState`].
@@ -137,18 +141,19 @@ pub enum ToAttempt {
     /// The queue is full, and further messages are lost. The attempt ends its request, so that the handler finishes its
     /// step and suspends. The next attempt finds the notifications in the journal.
     Overflow,
-    /// The attempt has a place under a limit that others may need. It suspends whenever it only waits for a call, a
-    /// promise, an awakeable or a signal.
+    /// The attempt counts against a concurrency limit, which the invocations that it waits for may also need. From now
+    /// on, it suspends whenever its handler waits only for a call, a promise, an awakeable or a signal.
     YieldPlace,
 }
 
 /// Controls a running attempt. Dropping it aborts the attempt and resets its stream.
 #[derive(Debug)]
 pub struct AttemptHandle {
-    /// Aborts on drop. If it is disarmed first, the attempt ends without more effects, but the handler has some time to
-    /// finish its step. Dropped before `sender`, so that the attempt can tell the difference.
+    /// Aborts the attempt when dropped. If the guard is disarmed first, the attempt ends without further effects, but
+    /// the handler has some time to finish its step. This field is dropped before `sender`, so that the attempt can
+    /// tell the two cases apart.
     pub guard: tokio_util::sync::DropGuard,
-    /// Messages to the attempt. The last place in the queue is for [`ToAttempt::Overflow`].
+    /// The queue of messages to the attempt. Its last free position is reserved for [`ToAttempt::Overflow`].
     pub sender: mpsc::Sender<ToAttempt>,
 }
 
@@ -159,9 +164,9 @@ pub struct Effects {
     pub invocation: InvocationId,
     /// The attempt.
     pub attempt: AttemptId,
-    /// Never empty. Nothing follows a terminal effect.
+    /// The effects, at least one. Nothing follows a terminal effect.
     pub effects: Vec<Effect>,
-    /// The memory of large messages, which is released when the effects are dropped.
+    /// The share of the memory budget that large messages among the effects use. Dropping it returns it to the budget.
     pub memory: Option<OwnedSemaphorePermit>,
     /// What the attempt has sent since its previous effects.
     pub sent: Sent,
@@ -172,18 +177,18 @@ pub struct Effects {
 pub struct Sent {
     /// The number of requests.
     pub attempts: u32,
-    /// Those of them whose journal had more than the input.
+    /// The number of replays, which are requests whose journal had more than the input.
     pub replays: u32,
-    /// The size of their bodies.
+    /// The total size of the request bodies.
     pub bytes: u64,
-    /// The state in their Start messages.
+    /// The size of the state that was sent in Start messages.
     pub state_bytes: u64,
-    /// The journals of the replays.
+    /// The size of the journals that were sent in replays.
     pub replayed_bytes: u64,
 }
 
 impl Attempt {
-    /// The size of the entries of its journal.
+    /// The size of the attempt's journal in bytes, including its large values.
     pub fn journal_bytes(&self) -> u64 {
         let entries = self.journal.iter().map(|it| it.payload.len());
         let values = self.large_values.values().map(LargeValue::added_bytes);
@@ -192,7 +197,7 @@ impl Attempt {
 }
 
 impl Sent {
-    /// The beginning of a request. Its bytes are counted when the endpoint reads them.
+    /// The counts for a request that begins. `bytes` starts at 0, and grows as the endpoint reads the body.
     pub(crate) fn starting(attempt: &Attempt) -> Self {
         let is_replay = 1 < attempt.journal.len();
         let state = attempt.state.iter();
@@ -258,13 +263,14 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// Whether it is the last effect of its attempt.
+    /// Whether this effect ends its attempt.
     pub fn is_terminal(&self) -> bool {
         matches!(self, Self::Suspended { .. } | Self::End | Self::Failed(_))
     }
 }
 
-/// Shows that work waits for an unreachable deployment. The leader keeps it while it retries the invocation.
+/// Shows that an invocation waits for an unreachable deployment. The leader keeps the value while it retries the
+/// invocation. The invoker reports the outage and probes the deployment as long as such a value exists.
 #[derive(Debug, Clone, Default)]
 pub struct OutageWaiter(pub(crate) Arc<()>);
 
@@ -273,7 +279,7 @@ pub struct OutageWaiter(pub(crate) Arc<()>);
 pub struct ResolvedTarget {
     /// Service, key, handler and kinds.
     pub target: InvocationTarget,
-    /// How long its result and journal are retained.
+    /// How long the callee's result and journal are retained.
     pub retention: Retention,
 }
 
@@ -328,11 +334,12 @@ pub enum Retry {
     Policy,
     /// Retry after this delay, without counting the attempt.
     After(Duration),
-    /// The handler has not run, or other invocations had the memory for its message. Retry after the intervals of the
-    /// policy, without counting the attempt.
+    /// The handler has not run, or other invocations had used up the memory for its message. Retry after the intervals
+    /// of the policy, without counting the attempt.
     NotStarted,
-    /// Only the stream has failed: it was refused, closed as idle, or had too much state. Retry at once, without
-    /// counting or recording the attempt.
+    /// Only the stream has failed: it was refused or closed as idle, or its request was too large because of the state.
+    /// Retry at once, without counting or recording the attempt. If that happens many times in a row, the leader
+    /// records the failure and delays the retries.
     Resend,
     /// Pause until an operator resumes the invocation.
     Pause,

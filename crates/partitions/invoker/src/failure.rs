@@ -69,13 +69,13 @@ impl AttemptError {
         self
     }
 
-    /// The handler has not run.
+    /// Marks an attempt whose handler has not run, so that it does not count; see [`Retry::NotStarted`].
     pub(crate) fn not_started(mut self) -> Self {
         self.0.retry = Retry::NotStarted;
         self.not_counted()
     }
 
-    /// Only the stream has failed.
+    /// Marks a failure of the stream alone, after which the request is sent again; see [`Retry::Resend`].
     pub(crate) fn resending(mut self) -> Self {
         self.0.retry = Retry::Resend;
         self.not_counted()

@@ -41,8 +41,9 @@ const FOREIGN_HEADERS: &str =
 /// Runs attempts. Cheap to clone; all clones share connections, slots and memory.
 #[derive(Clone)]
 pub struct Invoker {
-    /// The compiler proves `Send` for all fields and futures again in each async trait method that uses an invoker. A
-    /// trait object ends that search, and so do the boxed futures of the public methods.
+    /// The shared state, behind a trait object to save compile time. Otherwise the compiler would prove `Send` for all
+    /// its fields again in each async trait method that uses an invoker. The public methods return boxed futures for
+    /// the same reason.
     shared: Arc<dyn Deref<Target = Shared> + Send + Sync>,
 }
 
@@ -55,11 +56,11 @@ pub struct InvokerLoad {
     pub slots_used: usize,
     /// Memory limit of all attempts.
     pub memory_bytes: usize,
-    /// Size of their journals, states and large messages.
+    /// The memory that attempts use for journals, state and large messages.
     pub memory_bytes_used: usize,
     /// Open HTTP/2 connections to deployments.
     pub connections: usize,
-    /// Number of streams on these connections.
+    /// Number of streams on the open HTTP/2 connections.
     pub streams: usize,
 }
 
@@ -90,12 +91,13 @@ impl Invoker {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Sets where the instances of services are registered. Before, deployments with the scheme `registry` cannot run.
+    /// Sets the source of the registered instances of services. Until this is called, deployments with the scheme
+    /// `registry` cannot run.
     pub fn follow_instances(&self, source: Arc<dyn InstanceSource>) {
         self.shared.balancers.set_source(source);
     }
 
-    /// The URI to which a request for any instance of a deployment goes.
+    /// Resolves a `registry` address to the URI of a random instance. Returns any other address unchanged.
     pub(crate) async fn any_uri<'u>(&self, uri: &'u str) -> Result<Cow<'u, str>, NoInstance> {
         let Some(registry) = RegistryUri::parse(uri) else {
             return Ok(Cow::Borrowed(uri));
@@ -110,8 +112,8 @@ impl Invoker {
         self.shared.slots.try_acquire()
     }
 
-    /// Returns a free slot of those that are reserved for parties with few running attempts, and the part of them that
-    /// was free.
+    /// Returns one of the slots that are reserved for parties with few running attempts, if one is free. Also returns
+    /// the fraction of the reserved slots that was free, from 0 to 1.
     pub fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)> {
         self.shared.slots.try_acquire_reserved()
     }

@@ -6,7 +6,7 @@ use http::StatusCode;
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
 const REQUESTS: &str = "restate_invoker_client_requests_total";
-/// A node has one invoker.
+/// The value of the label `invoker_id`. It is constant, because a node has one invoker.
 const INVOKER: &str = "0";
 
 /// The mode of a request.

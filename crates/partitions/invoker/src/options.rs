@@ -77,19 +77,21 @@ pub struct InvokerOptions {
 }
 
 impl InvokerOptions {
-    /// The part of the memory that is for messages of endpoints. A single attempt can use its limit.
+    /// The part of `memory_bytes_max` that is for messages of endpoints. It is one half, or more if a single attempt
+    /// could otherwise not reach its own limit.
     pub(crate) fn message_memory_bytes(&self) -> usize {
         (self.memory_bytes_max / 2).max(self.attempt_memory_bytes_max).min(self.memory_bytes_max)
     }
 
-    /// Maximum length of a payload. The fields around the value of a message may add a small part to its size.
+    /// The maximum length of the payload of a message or a state entry. It allows 1/128 more than
+    /// `attempt_memory_bytes_max` for the fields around a value, but never more than `message_bytes_max`.
     pub(crate) fn payload_bytes_max(&self) -> usize {
         let value = self.attempt_memory_bytes_max;
         value.saturating_add(value / 128).min(self.message_bytes_max)
     }
 
-    /// The failure of an attempt whose payload exceeds its memory. Another attempt would fail too, so the invocation is
-    /// paused.
+    /// The error for a payload that exceeds the memory limit of one attempt. Another attempt would fail too, so the
+    /// invocation is paused.
     pub(crate) fn exceeds_memory(&self, what: &str) -> AttemptError {
         let max = self.attempt_memory_bytes_max;
         let message = format!("{what}, `worker.invoker.per-invocation-memory-limit` is {max}");

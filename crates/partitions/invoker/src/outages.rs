@@ -1,7 +1,8 @@
-//! The deployments that this node cannot reach while work waits for them. Start at [`Outages::failed`].
+//! Tracks the deployments that this node cannot reach while invocations wait for them. Start at [`Outages::failed`].
 //!
-//! Attempts report what they see. The next one can be a minute away, so a task also probes each of these deployments
-//! until it answers, is removed, or is no longer in demand.
+//! Attempts report whether they have reached their deployment. The next attempt can be a minute away, so a task in
+//! [`crate::probes`] also probes each unreachable deployment. The probes end when the deployment answers, is removed,
+//! or no longer has an [`OutageWaiter`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +22,8 @@ use crate::lambda::LambdaError;
 /// How long a request may be unanswered before its address is probed. A firewall can drop the packets of an open
 /// connection.
 pub(crate) const SUSPECT_AFTER: Duration = Duration::from_secs(2);
-/// A failure shows demand for this time, also if its invocation is not retried.
+/// After a failed attempt, an outage is kept for this time even without a waiter. The invocation may not be retried,
+/// and would then leave no waiter behind.
 const NEEDED_AFTER_FAILURE: Duration = Duration::from_secs(5);
 
 /// A deployment that this node cannot reach.
@@ -29,11 +31,11 @@ const NEEDED_AFTER_FAILURE: Duration = Duration::from_secs(5);
 pub struct Outage {
     /// The deployment.
     pub deployment: DeploymentId,
-    /// Its address, without credentials.
+    /// The address of the deployment, without credentials.
     pub address: String,
     /// The last error.
     pub reason: String,
-    /// How long it has been unreachable.
+    /// How long the deployment has been unreachable.
     pub age: Duration,
 }
 
@@ -45,18 +47,18 @@ pub(crate) struct Cause {
 }
 
 impl Cause {
-    /// There is no connection.
+    /// The cause for an attempt that got no connection to the deployment.
     pub(crate) fn connection(reason: String, since: Instant) -> Self {
         Self { reason, since, probe: Probe::Request }
     }
 
-    /// A proxy has answered instead of the endpoint.
+    /// The cause for a status with which a proxy has answered instead of the endpoint.
     pub(crate) fn status(status: StatusCode) -> Self {
         Self {
             reason: format!("the endpoint answered {status}"),
             since: now(),
             probe: match status {
-                // A slow handler has the same effect, so a successful probe settles it.
+                // A slow handler also causes a gateway timeout, so a successful probe is enough to end this outage.
                 StatusCode::GATEWAY_TIMEOUT => Probe::Request,
                 _ => Probe::ThroughProxy,
             },
@@ -77,19 +79,20 @@ impl Cause {
 /// How to find out whether a deployment is reachable.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Probe {
-    /// Requests are only unanswered. Open a socket, which also works if the endpoint is busy.
+    /// Open a socket, which also works if the endpoint is busy. Used when requests are unanswered, but none has failed.
     Socket,
-    /// Send a request.
+    /// Send a request. If it succeeds, the outage has ended.
     Request,
-    /// Send a request, although the proxy may answer it and still reject invocations.
+    /// Send a request after a proxy has answered 502 or 503. A success proves little, because the proxy may answer the
+    /// probe and still reject invocations.
     ThroughProxy,
-    /// Such a request has succeeded. Only attempts can tell more.
+    /// Send no probes. A `ThroughProxy` probe has succeeded, so only attempts can tell whether the outage continues.
     Attempts,
 }
 
 struct Entry {
     since: Instant,
-    /// `None` while the deployment seems to be reachable.
+    /// The last error. `None` while the deployment seems to be reachable.
     reason: Option<String>,
     probe: Probe,
     outage_waiter: OutageWaiter,
@@ -102,14 +105,15 @@ impl Entry {
     }
 }
 
-/// Starts the probes of a deployment, for the entry with this demand.
+/// Starts the task that probes a deployment. The weak reference to the [`OutageWaiter`] identifies the entry, so that
+/// the task can tell it from a later outage of the same deployment.
 type StartProbes = Box<dyn Fn(DeploymentId, Weak<()>) + Send + Sync>;
 
 /// The deployments that are or may be unreachable.
 pub(crate) struct Outages {
     start_probes: StartProbes,
     entries: Mutex<BTreeMap<DeploymentId, Entry>>,
-    /// Saves successful attempts the lock.
+    /// Whether `entries` has any, so that successful attempts usually need not take the lock.
     has_entries: AtomicBool,
 }
 
@@ -118,7 +122,7 @@ impl Outages {
         Self { start_probes, entries: Mutex::default(), has_entries: AtomicBool::new(false) }
     }
 
-    /// Notes that an attempt has not reached a deployment.
+    /// Notes that an attempt has not reached a deployment. The outage is tracked while the returned waiter exists.
     pub(crate) fn failed(&self, id: DeploymentId, cause: Cause) -> OutageWaiter {
         self.update(id, cause.since, |entry| {
             entry.needed_until = now() + NEEDED_AFTER_FAILURE;
@@ -132,19 +136,20 @@ impl Outages {
         })
     }
 
-    /// Notes that a request is unanswered.
+    /// Notes that a request has been unanswered `since` then, and has the deployment probed. An outage is reported only
+    /// if a probe or an attempt fails.
     pub(crate) fn suspect(&self, id: DeploymentId, since: Instant) -> OutageWaiter {
         self.update(id, since, |_| {})
     }
 
-    /// Notes that a deployment has answered.
+    /// Notes that a deployment has answered, which ends its outage.
     pub(crate) fn reached(&self, id: DeploymentId) {
         if self.has_entries.load(Ordering::Relaxed) {
             self.remove(&mut self.entries.lock(), id);
         }
     }
 
-    /// The outages of registered deployments.
+    /// The outages that invocations wait for. Deployments that are no longer in `schema` are left out.
     pub(crate) fn list(&self, schema: &Schema) -> Vec<Outage> {
         let entries = self.entries.lock();
         let in_demand = entries.iter().filter(|(_, entry)| entry.is_in_demand());
@@ -176,7 +181,8 @@ impl Outages {
         self.has_entries.store(!entries.is_empty(), Ordering::Relaxed);
     }
 
-    /// The next probe for the entry with `outage_waiter`. `None` if that entry is gone.
+    /// The kind of the next probe for the entry that `outage_waiter` identifies. `None` if that entry is gone, so that
+    /// its task must end. Removes the entry if nothing waits for it, or if its deployment was removed.
     pub(crate) fn next_probe(&self, id: DeploymentId, outage_waiter: &Weak<()>, schema: &Schema) -> Option<Probe> {
         let mut entries = self.entries.lock();
         let entry = entries.get(&id)?;

@@ -14,7 +14,7 @@ use crate::outages::{Outages, Probe};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The outages of an invoker, each of which a task probes.
+/// Creates the [`Outages`] of an invoker, which start a probing task for each new entry.
 pub(crate) fn outages(shared: Weak<Shared>) -> Outages {
     Outages::new(Box::new(move |id, outage_waiter| {
         tokio::spawn(watch(shared.clone(), id, outage_waiter));

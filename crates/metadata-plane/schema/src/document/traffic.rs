@@ -1,4 +1,4 @@
-//! The traffic in the schema document.
+//! The part of the schema document that stores standby, ramps and past releases.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::traffic::{Release, ReleaseKind, Traffic};
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct TrafficDoc {
-    /// Pairs of a deployment and a service.
+    /// The services that are on standby, as pairs of a deployment id and a service name.
     standby: Vec<(String, String)>,
     ramps: Vec<RampDoc>,
     releases: Vec<ReleaseDoc>,
@@ -25,10 +25,11 @@ struct RampDoc {
     every_ms: u64,
     started_at_ms: u64,
     step_at_ms: u64,
-    /// Older versions drop this field. Invocations of all earlier stages then count as those of the last one.
+    /// When the earlier stages began. Older versions drop this field when they rewrite the document. The invocations of
+    /// all earlier stages then count for the last of these stages.
     #[serde(default)]
     earlier_at_ms: Vec<u64>,
-    /// 0 until all nodes have `Feature::RampEvidence`.
+    /// The successes that each stage needs. It is 0 until all nodes have `Feature::RampEvidence`.
     #[serde(default)]
     invocations_min: u64,
 }

@@ -11,7 +11,7 @@ use abide_types::{DeploymentId, NameError, check_name};
 /// The maximum number of parts in a pattern for scopes.
 const PARTS_MAX: usize = 3;
 const ANY: &str = "*";
-/// Longer names of services, handlers and keys are errors of the author.
+/// The maximum length of a pattern that begins with a kind, such as `service:`. A longer one is taken for a mistake.
 const SUBJECT_BYTES_MAX: usize = 1024;
 
 /// What a rule applies to: `scope[/level1[/level2]]`, where each part is a name or `*`, or the name of a service,
@@ -22,16 +22,16 @@ pub struct Pattern(String);
 /// Why a pattern is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// It is empty.
+    /// The pattern is empty.
     #[error("pattern cannot be empty")]
     Empty,
-    /// It has too many parts.
+    /// The pattern has more than three parts.
     #[error("too many path components (max {PARTS_MAX})")]
     Parts,
     /// A part is invalid.
     #[error("invalid component: {0}")]
     Part(#[from] NameError),
-    /// It starts with a kind of subject, but its name is invalid.
+    /// The pattern has the form `kind:name`, but the kind is unknown or the name is invalid.
     #[error(
         "invalid subject: use `service:S`, `service:S/handler`, `key:S/k`, `key:S/*`, `deployment:dp_…`, `client:C` or `client:*`"
     )]
@@ -82,7 +82,7 @@ impl Pattern {
         &self.0
     }
 
-    /// What the rule counts.
+    /// The kind of the subjects that the pattern matches.
     pub fn kind(&self) -> SubjectKind {
         SubjectKind::of(&self.0)
     }
@@ -148,7 +148,7 @@ fn is_subject(kind: &str, name: &str) -> bool {
         // A key can contain any character.
         "key" => name.split_once('/').is_some_and(|(service, _)| is_name(service)),
         "deployment" => name.parse::<DeploymentId>().is_ok(),
-        // Identity providers use any characters.
+        // The name of a client comes from an identity provider, and can contain any character.
         "client" => !name.is_empty(),
         _ => false,
     }

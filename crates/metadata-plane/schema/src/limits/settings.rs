@@ -19,7 +19,7 @@ pub struct Limits {
     /// How many attempts can start at once after a quiet time; `None` is [`Rate::default_burst`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub burst: Option<NonZeroU32>,
-    /// A head start over other waiting invocations, in seconds.
+    /// A head start in seconds. An invocation starts before others that have waited for up to this much longer.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub priority: u32,
     /// Whether no attempt starts until an operator resumes the subject.

@@ -1,4 +1,4 @@
-//! What `run` gives to the driver of an attempt, and what it gets back.
+//! The values that `run` passes to the driver of an attempt, and the result that the driver returns.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::attempt::plan::Plan;
 use crate::transport::exchange::Exchange;
 use crate::transport::pool::Remote;
 
-/// An attempt whose request has been sent.
+/// An attempt that has sent the head of its request.
 pub(super) struct Started {
     pub(super) exchange: Exchange,
     pub(super) plan: Plan,

@@ -56,7 +56,7 @@ pub(crate) fn is_timeout(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 504)
 }
 
-/// Whether a status rejects only this request, and says nothing about the instance that sent it.
+/// Whether a status rejects only this request, and says nothing about the health of the instance that sent it.
 pub(crate) fn blames_request(status: StatusCode) -> bool {
     matches!(status.as_u16(), 400 | 413 | 414 | 431)
 }

@@ -1,7 +1,8 @@
-//! How long the streams to each deployment may be idle.
+//! Learns how long the streams to each deployment may be idle.
 //!
-//! Proxies close idle streams without announcing their timeout. It is at least as long as the longest silence before a
-//! cut, so handlers that suspend after half of that time stay within it.
+//! Proxies close idle streams without announcing their timeout. This module calls that a *cut*, and takes the longest
+//! silence before a cut as an estimate of the timeout. Handlers are then asked to suspend after half of that time. For
+//! example, after a cut at 60 seconds, a silent handler suspends after 30 seconds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use abide_clock::Instant;
 use abide_types::DeploymentId;
 use parking_lot::RwLock;
 
-/// A stream that ends after a shorter silence was not closed as idle.
+/// The shortest silence that can cause a cut. A stream that ends sooner was not closed for being idle.
 pub(crate) const IDLE_MIN: Duration = Duration::from_millis(500);
 /// A limit is forgotten after this time, because the cut can have had another cause, such as a restart.
 const REMEMBERED: Duration = Duration::from_secs(600);
@@ -25,7 +26,7 @@ struct Cuts {
 }
 
 impl IdleLimits {
-    /// The silence after which a handler should suspend.
+    /// The silence after which a handler at `deployment` should suspend. `None` if no stream was cut recently.
     pub(crate) fn get(&self, deployment: DeploymentId, now: Instant) -> Option<Duration> {
         let all = self.0.read();
         let cuts = all.get(&deployment).filter(|cuts| now < cuts.until)?;

@@ -15,12 +15,12 @@ use crate::failure::AttemptError;
 use crate::metrics::RequestType;
 use crate::transport::pool::Remote;
 
-/// Longer timeouts could overflow an `Instant`.
+/// The upper bound of timeouts. Longer ones could overflow an `Instant`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
-/// With a shorter abort timeout, attempts would fail before the endpoint can answer.
+/// The lower bound of the abort timeout. With a shorter one, attempts would fail before the endpoint can answer.
 const ABORT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
-/// Headers with a longer value of a caller are left out, because servers and proxies would reject the request. The
-/// handler receives its key in the body.
+/// The maximum size of a header value that a caller has chosen: the key or the trace state. A longer value is left out,
+/// because servers and proxies would reject the request. The handler still receives its key in the body.
 const HEADER_BYTES_MAX: usize = 4096;
 
 /// The deployment, protocol and timeouts of an attempt.

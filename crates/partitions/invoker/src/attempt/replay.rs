@@ -1,4 +1,6 @@
-//! Sends the requests of a replay. Nothing of it reaches a leader. Start at [`replay`].
+//! Replays a stored journal against a deployment, to check whether its code is compatible.
+//!
+//! Nothing is stored, and no effect reaches a leader. Start at [`replay`].
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -18,8 +20,8 @@ use crate::attempt::shared::Shared;
 use crate::transport::exchange::Exchange;
 use crate::transport::outgoing::Outgoing;
 
-/// Replays a journal against a deployment that has its handler and its protocol version. The error is why that has
-/// failed.
+/// Replays a journal against a deployment, which must have the journal's handler and protocol version. Returns the
+/// first verdict other than `Compatible`, if there is one. An error says why no verdict was reached.
 pub(crate) async fn replay(
     shared: &Shared,
     deployment: DeploymentId,
@@ -45,7 +47,7 @@ pub(crate) async fn replay(
     Ok(Verdict::Compatible)
 }
 
-/// What the head of the request needs.
+/// Creates an attempt without a journal, which has just enough to plan the request and create its head.
 fn attempt_of(schema: &Schema, deployment: DeploymentId, recording: &Recording) -> Result<Attempt, String> {
     let handler = schema.resolve_at(deployment, &recording.service, &recording.handler);
     let handler = handler.map_err(|error| error.to_string())?;
@@ -91,7 +93,7 @@ async fn exchange_probe(
             head::check(head.status(), head.headers(), recording.protocol, time_of_day())
                 .map_err(|error| error.failure.message.clone())?;
         }
-        // Reads to the end, because servers close a connection on which many streams are reset.
+        // Read the response to its end, because servers close a connection on which many streams are reset.
         loop {
             let piece = ready!(exchange.poll_data(cx)).transpose();
             let has_ended = !matches!(piece, Ok(Some(_)));

@@ -1,8 +1,10 @@
 //! Keeps requests within the size that the platform of a deployment accepts. Start at [`RequestLimits::fit_state`].
 //!
-//! A handler needs its whole journal, but it can ask for the state that did not come with the start. The state
-//! therefore gets only the room that the journal leaves. The limit of AWS Lambda is known. Other platforms and proxies
-//! show theirs by answering 413, and further requests then have at most half the size of the rejected one.
+//! A handler needs its whole journal, but it can ask later for state that the Start message lacks. The state therefore
+//! gets only the room that the journal leaves.
+//!
+//! The limit of AWS Lambda is known. Other platforms and proxies reveal that they have a limit by answering 413.
+//! Further requests then get only as much state as fits into half the size of the rejected request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,11 +16,12 @@ use parking_lot::RwLock;
 use crate::api::Attempt;
 use crate::transport::function::EVENT_BYTES_MAX;
 
-/// An event contains the body in Base64, and also the headers.
+/// The maximum size of a request body for an AWS Lambda function. It is less than that of an event, which contains the
+/// body in Base64, and also the headers.
 const FUNCTION_BYTES_MAX: usize = EVENT_BYTES_MAX / 4 * 3 - 64 * 1024;
 /// The most bytes that the encoding adds to an entry of the journal or of the state.
 const ENTRY_OVERHEAD: usize = 18;
-/// Less state is not the reason for a rejection.
+/// A request with less state than this is not sent again after a 413, because the state is not the cause.
 const STATE_BYTES_MIN: usize = 4096;
 /// A limit is forgotten after this time, because an operator may have raised it.
 const REMEMBERED: Duration = Duration::from_secs(600);
@@ -49,7 +52,7 @@ impl RequestLimits {
         attempt.partial_state |= attempt.state.len() < entries;
     }
 
-    /// Notes that a request with this size was too large.
+    /// Notes that the deployment has rejected a request of `bytes` as too large, and lowers its limit to half of that.
     pub(crate) fn on_rejected(&self, deployment: DeploymentId, bytes: usize, now: Instant) {
         let mut all = self.0.write();
         all.retain(|_, limit| now < limit.until);
@@ -58,7 +61,7 @@ impl RequestLimits {
     }
 }
 
-/// The size of the request, if it has enough state that a smaller one is worth trying.
+/// The size of the attempt's request. `None` if it has so little state that a smaller request is not worth trying.
 pub(crate) fn reducible_bytes(attempt: &Attempt) -> Option<usize> {
     let entries = attempt.state.iter();
     let state: usize = entries.map(|(name, value)| entry_bytes(name, value)).sum();

@@ -26,7 +26,7 @@ use crate::outages::Cause;
 use crate::registry::balancer::NoInstance;
 use crate::transport::exchange::Exchange;
 
-/// Instances to which an attempt tries to connect before it fails.
+/// The maximum number of instances to which an attempt tries to connect before it fails.
 const INSTANCES_MAX: u32 = 3;
 
 /// Runs an attempt until it has ended or is cancelled.
@@ -83,10 +83,10 @@ pub(crate) async fn run(
     .await;
     drop(slot);
     let unavailable = driver.unavailable.take();
-    // Before the probe, which may need the connection of this attempt.
+    // Close the stream before the probe, which may need the connection of this attempt.
     close(shared, invocation, driver, ended).await;
     if let Some(unavailable) = unavailable {
-        // Boxed, so that it does not enlarge the tasks of all other attempts.
+        // Box the future, so that it does not enlarge the tasks of all other attempts.
         token.run_until_cancelled(Box::pin(unavailable.settle(shared))).await;
     }
 }
@@ -158,7 +158,7 @@ async fn start_exchange(
         }
         shared.metrics.unanswered(plan.request_type());
         instances_left -= 1;
-        // Nothing was sent, so that another instance can run the attempt.
+        // If connecting has failed, nothing was sent, so another registered instance can run the attempt.
         let has_others = remote.uri() != deployment.uri && instances_left > 0;
         if !has_others || !matches!(error, ExchangeError::Connect(_)) {
             let cause = Cause::of_error(&error, since);
@@ -168,7 +168,7 @@ async fn start_exchange(
     }
 }
 
-/// Each state entry must fit into the memory of one attempt, like a message of the endpoint.
+/// Checks that each state entry fits into the memory limit of one attempt, as each message of the endpoint must.
 fn check_state(options: &InvokerOptions, attempt: &Attempt) -> Result<(), AttemptError> {
     let max = options.payload_bytes_max();
     let Some((key, value)) = attempt.state.iter().find(|(_, value)| max < value.len()) else {

@@ -40,16 +40,17 @@ pub(crate) struct Session {
     proposed: BTreeSet<u32>,
     /// Proposed runs for which the endpoint expects an ack instead of the result.
     wants_ack: BTreeSet<u32>,
-    /// Runs without a result.
+    /// The number of runs (steps) that have begun and have no result yet.
     open_runs: usize,
-    /// Whether the endpoint has said what it waits for.
+    /// Whether the endpoint has reported in this attempt what it waits for.
     has_awaited: bool,
     /// Whether the journal has a command that can take long, other than a run.
     has_waits: bool,
     waits: Waits,
-    /// Whether it has to suspend while it waits for others; see [`ToAttempt::YieldPlace`].
+    /// Whether the handler has to suspend while it waits for other invocations or clients; see
+    /// [`ToAttempt::YieldPlace`].
     yields_place: bool,
-    /// The end of the sleep, if that is the last entry of the journal.
+    /// When the handler's sleep ends, if a sleep is the last entry of the journal.
     wakes_up_at: Option<Timestamp>,
 }
 
@@ -64,7 +65,7 @@ pub(crate) struct Limits {
     pub(crate) streams: bool,
 }
 
-/// The result of a proposal.
+/// What to do with a result that the endpoint has proposed for a run.
 pub(crate) enum ProposalResult {
     /// The result must be stored.
     Effect(Effect),
@@ -137,14 +138,16 @@ impl Session {
         !self.is_running_step() && (self.has_awaited || 1 < self.commands)
     }
 
-    /// The end of the handler's sleep, if it waits for no step and no call besides.
+    /// When the handler's sleep ends. `None` unless the sleep is the last entry, and no step or call is open.
     pub(crate) fn sleeps_until(&self) -> Option<Timestamp> {
         self.wakes_up_at.filter(|_| self.open_runs == 0 && self.waits.calls == 0)
     }
 
-    /// Whether the handler only waits for something that an invocation may need its place to do.
+    /// Whether the handler should suspend to make room under a concurrency limit. That is the case after
+    /// [`ToAttempt::YieldPlace`], while it runs no step and waits for another invocation or a client.
     pub(crate) fn blocks_others(&self) -> bool {
-        // An older endpoint does not say what it waits for, and an awakeable leaves no trace in the journal.
+        // Before protocol 7, an endpoint does not report what it waits for, and an awakeable leaves no trace in the
+        // journal. A silent handler that does not sleep may therefore await one.
         let may_await_signal = || !self.version.has_await_trees() && self.may_wait() && self.wakes_up_at.is_none();
         self.yields_place && self.open_runs == 0 && (self.waits.are_for_others() || may_await_signal())
     }
@@ -295,7 +298,8 @@ impl Session {
             _ => return Ok(None),
         };
         if service == STREAMS_SERVICE && self.limits.streams {
-            // The leader checks the call, because its handler has to get a result even if it is invalid.
+            // The leader validates a call to a stream, because the calling handler must get a result even if the call
+            // is invalid.
             return Ok(Some(ResolvedTarget::of_stream(key, handler)));
         }
         self.check_scope(scope)?;
@@ -388,8 +392,8 @@ impl Session {
         AttemptError::protocol(format!("unexpected message {ty} in service protocol {version}"))
     }
 
-    /// Validates a hint about awaited futures. The leader needs none from a handler that only runs steps and reads
-    /// state.
+    /// Validates a message that reports what the handler awaits, and returns the effect for the leader. Returns `None`
+    /// if the handler only runs steps and reads state, because the leader does not need the report then.
     fn on_awaiting(&mut self, frame: Frame) -> Result<Option<Effect>, AttemptError> {
         self.has_awaited = true;
         if !self.version.has_await_trees() {

@@ -26,7 +26,7 @@ pub(crate) struct Shared {
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
     pub(crate) pool: Pool,
     pub(crate) balancers: Balancers,
-    /// For messages of endpoints that are incomplete or not delivered.
+    /// The memory budget for messages of endpoints that are incomplete, or not yet delivered to the leader.
     pub(crate) memory: Arc<Semaphore>,
     pub(crate) slots: Slots,
     pub(crate) unfinished: Unfinished,
@@ -39,7 +39,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Where to send an attempt for a deployment.
+    /// The address and connections for an attempt at `deployment`. For a `registry` address, this chooses an instance.
     pub(crate) async fn remote(&self, schema: &Schema, deployment: &Deployment) -> Result<Arc<Remote>, NoInstance> {
         match RegistryUri::parse(&deployment.uri) {
             None => Ok(self.pool.remote(deployment)?),
@@ -47,7 +47,8 @@ impl Shared {
         }
     }
 
-    /// Counts a failure and returns its effect.
+    /// Converts an error to the terminal effect of its attempt. Counts it in the metrics, unless the attempt is only
+    /// resent.
     pub(crate) fn failed(&self, error: AttemptError, deployment: Option<DeploymentId>) -> Effect {
         if error.retry != Retry::Resend {
             self.metrics.failed();

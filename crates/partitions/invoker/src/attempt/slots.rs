@@ -1,6 +1,6 @@
-//! The slots for concurrent attempts, and the memory that their start needs.
+//! The slots that limit concurrent attempts, and the memory budget for sending their journals and state.
 //!
-//! An attempt keeps its slot while its handler waits for other invocations, which may need one themselves. While a
+//! An attempt keeps its slot while its handler waits for other invocations, which may need a slot themselves. While a
 //! leader waits for a slot, handlers that only wait are therefore asked to suspend. They resume with their journal when
 //! a result arrives. Start at [`Slots::acquire`].
 
@@ -25,19 +25,22 @@ use crate::transport::function::EVENT_BYTES_MAX;
 /// A handler that runs no step counts as waiting after this time without a message. Lower values interrupt handlers
 /// that compute, which costs a replay.
 pub(crate) const QUIET_AFTER: Duration = Duration::from_millis(200);
-/// How long a leader waits for a slot before it asks for one. Most attempts end sooner.
+/// How long a leader waits for a slot before handlers are asked to suspend. Most attempts end sooner.
 const SUSPEND_AFTER: Duration = Duration::from_millis(20);
-/// The number of handlers that are asked to suspend at a time.
+/// The maximum number of handlers that are asked to suspend at a time. The number starts at 1, and doubles each
+/// [`SUSPEND_AFTER`] while the leader still has no slot.
 const SUSPENDED_MAX: usize = 64;
-/// One of this many slots is reserved, so that handlers that hang cannot use all of them. Only from this number of
-/// slots on.
+/// One in this many slots is reserved, so that handlers that hang cannot use all slots. A node with fewer than
+/// [`RESERVED_FROM`] slots reserves none.
 const RESERVED_ONE_OF: usize = 16;
 const RESERVED_FROM: usize = 1024;
-/// The reserved slots have this part of the memory, so that an endpoint that reads no journals cannot use all of it.
+/// The reserved slots get the memory budget divided by this number. An endpoint that does not read its journals then
+/// cannot use up the whole budget.
 const RESERVED_MEMORY_ONE_OF: usize = 3;
-/// From this number of attempts on, handlers that sleep for long are not worth their memory.
+/// With this many running attempts, the node is *crowded*. Handlers in a long sleep are then suspended early, to free
+/// their memory.
 const CROWDED_FROM: usize = 256;
-/// The size of a journal with its state that does not count towards the memory limit.
+/// An attempt whose journal and state need at most this many bytes does not count towards the memory budget.
 const START_FREE_BYTES: usize = 16 * 1024;
 
 /// Bytes per permit of the memory budgets.
@@ -47,13 +50,14 @@ pub(crate) const MEMORY_UNIT: usize = 1024;
 pub(crate) struct Slots {
     common: Share,
     reserved: Share,
-    /// Including the reserved ones.
+    /// The number of all slots, including the reserved ones.
     slots_max: usize,
     long_running: Mutex<LongRunning>,
     begun: Instant,
 }
 
-/// Some slots, and the memory for their journals and states until the endpoints have read them.
+/// The common or the reserved slots, with their memory budget. An attempt holds memory for its journal and state until
+/// the endpoint has read them.
 struct Share {
     slots: Arc<Semaphore>,
     memory: Arc<Semaphore>,
@@ -82,11 +86,11 @@ impl Share {
 /// What an attempt needs to start.
 pub(crate) struct Claim {
     pub(crate) slot: OwnedSemaphorePermit,
-    /// Ready when the attempt has all its memory. `None` if it needs little.
+    /// Resolves when the attempt has all the memory that it needs. `None` if it needs at most [`START_FREE_BYTES`].
     pub(crate) memory: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
 }
 
-/// The attempts that did not end soon.
+/// The attempts that did not end soon after their start. Only these can be asked to suspend.
 #[derive(Default)]
 struct LongRunning {
     next: u64,
@@ -128,7 +132,8 @@ impl Slots {
         self.common.try_acquire()
     }
 
-    /// Like [`Self::try_acquire`], for a reserved slot. Also returns the part of them that was free.
+    /// Like [`Self::try_acquire`], for a reserved slot. Also returns the fraction of the reserved slots that was free
+    /// before the call, from 0 to 1.
     pub(crate) fn try_acquire_reserved(&self) -> Option<(OwnedSemaphorePermit, f64)> {
         let free = self.reserved.slots.available_permits();
         let part = free as f64 / (self.slots_max / RESERVED_ONE_OF) as f64;
@@ -169,26 +174,26 @@ impl Slots {
         }
     }
 
-    /// Claims the memory that the start of an attempt needs. It counts at once, so that a leader stops reading
-    /// journals.
+    /// Claims the memory for sending the journal and state of an attempt. The claim counts against the budget at once,
+    /// so that leaders get no more slots, and read no more journals, when it is exhausted.
     pub(crate) fn claim(&self, slot: OwnedSemaphorePermit, attempt: &Attempt) -> Claim {
         let journal: usize = attempt.journal.iter().map(|entry| entry.payload.len()).sum();
         let state: usize = attempt.state.iter().map(|(key, value)| key.len() + value.len()).sum();
         let values: usize = attempt.large_values.values().map(|it| it.size).sum();
-        // Large values are sent piece by piece, except in the event for a function.
-        // The start message is a second copy of the state.
+        // Large values are sent piece by piece, except to a Lambda function, whose event is built in memory. The state
+        // counts twice, because the Start message is a second copy of it.
         self.claim_bytes(slot, journal + 2 * state + values.min(EVENT_BYTES_MAX))
     }
 
     fn claim_bytes(&self, slot: OwnedSemaphorePermit, bytes: usize) -> Claim {
         let share = if Arc::ptr_eq(slot.semaphore(), &self.reserved.slots) { &self.reserved } else { &self.common };
         let memory = (START_FREE_BYTES < bytes).then(|| {
-            // A single attempt can need more than the memory of all.
+            // An attempt that needs more than the whole budget claims the whole budget.
             let units = bytes.div_ceil(MEMORY_UNIT).min(share.memory_max);
             let units = u32::try_from(units).unwrap_or(u32::MAX);
             let acquire = share.memory.clone().acquire_many_owned(units);
             let mut memory = unconstrained(acquire).map(Result::ok).boxed();
-            // The first poll takes the free permits and a place in the queue for the rest.
+            // The first poll takes the free permits, and joins the semaphore's queue for the rest.
             match memory.as_mut().now_or_never() {
                 Some(all) => ready(all).boxed(),
                 None => memory,
@@ -214,7 +219,7 @@ impl Slots {
         self.slots_max.saturating_sub(free)
     }
 
-    /// Whether many attempts run, or all that can.
+    /// Whether at least [`CROWDED_FROM`] attempts run, or all slots are in use.
     pub(crate) fn is_crowded(&self) -> bool {
         self.slots_max.min(CROWDED_FROM) <= self.used()
     }
@@ -229,7 +234,7 @@ impl Slots {
     }
 }
 
-/// An attempt that can be asked to suspend, until it is dropped.
+/// The registration of an attempt that can be asked to suspend. Dropping the value removes the registration.
 pub(crate) struct LongRunningAttempt<'a> {
     slots: &'a Slots,
     number: u64,

@@ -11,12 +11,12 @@ use crate::api::{Attempt, Effect};
 /// attempt is recorded as aborted.
 pub(crate) struct Recorder {
     tracer: Tracer,
-    /// `None` after it was recorded.
+    /// The span of the attempt. `None` after it was passed to the tracer.
     span: Option<Span>,
 }
 
 impl Recorder {
-    /// `None` if the attempt is not traced.
+    /// Begins the span of an attempt. Returns `None` if the attempt is not traced.
     pub(crate) fn new(tracer: &Tracer, attempt: &Attempt) -> Option<Self> {
         if !tracer.is_on() {
             return None;

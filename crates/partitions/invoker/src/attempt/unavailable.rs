@@ -1,8 +1,9 @@
 //! Decides whether a response with the status 503 counts as a failed attempt. Start at [`Unavailable::settle`].
 //!
-//! A proxy answers 503 while the service is down, and the handler has not run then. Some platforms also answer 503 if a
-//! handler has crashed, possibly after it has sent a mail. A probe tells these cases apart: only a service that is down
-//! fails it too.
+//! A proxy answers 503 while the service is down. The handler has not run then, so the attempt should not count. But
+//! some platforms also answer 503 if a handler has crashed, possibly after a side effect such as sending a mail. A
+//! *probe*, which is a separate request to the deployment, tells these cases apart: it fails only if the service is
+//! down.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -27,10 +28,10 @@ use crate::transport::exchange::Exchange;
 use crate::transport::outgoing::Outgoing;
 use crate::transport::pool::Remote;
 
-/// A deployment that takes longer has failed its probe.
+/// How long a deployment may take to answer a probe. A later answer counts as a failure.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Whether a response is a 503 that does not ask for a later retry.
+/// Whether a response is a 503 without a `retry-after` header, which only a probe can interpret.
 pub(super) fn needs_probe(response: &Result<Response<()>, ExchangeError>) -> bool {
     match response {
         Ok(response) => {
@@ -44,11 +45,11 @@ pub(super) fn needs_probe(response: &Result<Response<()>, ExchangeError>) -> boo
     }
 }
 
-/// An attempt that has received such a response.
+/// An attempt that has received a 503 for which [`needs_probe`] is true, and has not reported its failure yet.
 pub(super) struct Unavailable {
-    /// The failure if the deployment is down.
+    /// The failure to report if the probe shows that the deployment is down.
     pub(super) error: AttemptError,
-    /// What the attempt reports before its failure.
+    /// The effects that precede the failure.
     pub(super) effects: Effects,
     pub(super) leader: mpsc::Sender<Effects>,
     pub(super) remote: Arc<Remote>,
@@ -75,8 +76,10 @@ impl Unavailable {
     }
 }
 
-/// The result of a probe that begins now or later, because an earlier one says nothing about a deployment that has just
-/// gone down. One probe runs at a time, and all attempts that have waited for it share its result.
+/// Returns whether the deployment answers a probe.
+///
+/// Only a probe that begins now or later counts, because an earlier one says nothing about a deployment that has just
+/// gone down. One probe runs at a time, and all attempts that waited for it to begin share its result.
 async fn is_up(remote: &Arc<Remote>, http_version: HttpVersion) -> bool {
     let asked_at = now();
     let mut last = remote.last_probe.lock().await;
@@ -90,7 +93,8 @@ async fn is_up(remote: &Arc<Remote>, http_version: HttpVersion) -> bool {
     is_up
 }
 
-/// Sends one request. Each status of the endpoint itself is a success, so it need not know the path.
+/// Sends one request to the path `health`. An error says why the deployment seems unreachable. Any answer of the
+/// endpoint itself is a success, even 404, so the endpoint need not implement the path.
 pub(crate) async fn probe(remote: &Arc<Remote>, http_version: HttpVersion) -> Result<(), String> {
     let mut request = Request::new(());
     *request.uri_mut() = remote.address.uri(&["health"]);
@@ -98,7 +102,7 @@ pub(crate) async fn probe(remote: &Arc<Remote>, http_version: HttpVersion) -> Re
     let response = async {
         let mut exchange = Exchange::start(remote, http_version, request).await?;
         poll_fn(|cx| {
-            // The response reports the same errors.
+            // Errors of sending can be ignored, because polling the response reports them too.
             let _ = exchange.poll_send(cx, &mut Outgoing::default(), true);
             exchange.poll_head(cx)
         })

@@ -10,7 +10,7 @@ use abide_types::InvocationId;
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The streams that are still open, of all invocations.
+/// The streams that are still open although their attempts have ended, by invocation.
 #[derive(Default)]
 pub(crate) struct Unfinished {
     streams: Mutex<HashMap<InvocationId, Arc<Stream>>>,
@@ -33,7 +33,7 @@ impl Unfinished {
         OpenStream { all: self, invocation, _closed: stream.closed.clone().drop_guard(), stream }
     }
 
-    /// Resets the stream of the former attempt, if it is open.
+    /// Resets the stream of the invocation's former attempt, if it is still open, and waits until it is closed.
     pub(crate) async fn reset(&self, invocation: &InvocationId) {
         let former = self.streams.lock().remove(invocation);
         if let Some(former) = former {

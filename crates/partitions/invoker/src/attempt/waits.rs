@@ -3,17 +3,18 @@
 
 use abide_service_protocol::{Await, Command, MessageType, NotificationId, RawEntry};
 
-/// What an invocation has asked for that can take long, apart from steps.
+/// The commands of an invocation that can take long, apart from steps.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
-    /// Calls and attachments without a result.
+    /// The number of calls and attachments without a result.
     pub(crate) calls: usize,
-    /// Promises without a result.
+    /// The number of requested promises without a result.
     promises: usize,
-    /// The completions of all sleeps, in ascending order.
+    /// The completion ids of all sleeps, in ascending order.
     sleeps: Vec<u32>,
-    /// Whether the endpoint has said since its last command that it awaits more than sleeps. It can have abandoned the
-    /// others.
+    /// Whether the handler awaits anything but sleeps, according to the endpoint's last report. `None` if there was no
+    /// report since the last command. A report overrides the counts, because the handler may have abandoned an open
+    /// call or promise.
     said: Option<bool>,
 }
 
@@ -46,7 +47,7 @@ impl Waits {
         }
     }
 
-    /// The endpoint has said what it awaits.
+    /// Notes the endpoint's report of what the handler awaits.
     pub(crate) fn on_awaiting(&mut self, tree: &Await) {
         self.said = Some(tree.leaves().any(|id| match id {
             NotificationId::Completion(id) => self.sleeps.binary_search(id).is_err(),

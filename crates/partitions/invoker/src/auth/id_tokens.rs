@@ -1,7 +1,8 @@
 //! Google ID tokens for requests to deployments, such as private services of Google Cloud Run.
 //!
-//! The account of the node is that of a key file, or else that of its machine in Google Cloud, for which the metadata
-//! server issues tokens. With the access token of this account, the IAM API issues tokens for other accounts. Start at
+//! The node uses the service account of a key file, if one is configured. Otherwise it uses the account of its machine
+//! in Google Cloud, for which Google's metadata server issues tokens. A deployment can name another account. The node
+//! then requests the ID token from the IAM API, with the access token of its own account. Start at
 //! [`IdTokens::authorize`].
 
 use std::collections::HashMap;
@@ -26,7 +27,7 @@ const METADATA_VARIABLE: &str = "GCE_METADATA_HOST";
 const METADATA_HOST: &str = "metadata.google.internal";
 /// The environment variable with the path of a key file.
 const KEY_VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
-/// The access that the IAM API requires.
+/// The OAuth scope that the IAM API requires.
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 /// The environment variable with another URL of the IAM API, as in Google's own tools.
 const IAM_VARIABLE: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS";
@@ -36,11 +37,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A token is replaced this long before it expires.
 const RENEW_BEFORE: Duration = Duration::from_secs(300);
 
-/// For whom and of whom a token is.
+/// Identifies a token by its audience and by the service account whose identity it proves.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct TokenKey {
     pub(crate) audience: String,
-    /// `None`: the account of the node.
+    /// The service account. `None` stands for the account of the node.
     pub(crate) service_account: Option<String>,
 }
 
@@ -58,18 +59,19 @@ struct IdToken {
     expires_at: SystemTime,
 }
 
-/// A token, once it was requested. Requests that need it wait for the same one.
+/// The cached token for one [`TokenKey`]. The lock is held while a token is requested, so that concurrent requests wait
+/// for the same token.
 type Slot = Arc<tokio::sync::Mutex<Option<IdToken>>>;
 
 /// Requests tokens and keeps them until they expire.
 #[derive(Debug)]
 pub struct IdTokens {
-    /// The account of the node, unless it is that of its machine.
+    /// The account from the key file, or why the file is unusable. `None` if the node uses the account of its machine.
     account: Option<Result<ServiceAccount, String>>,
     metadata_url: String,
-    /// Ends with a slash.
+    /// The URL of the IAM API, which ends with a slash.
     iam_url: String,
-    /// Created with the first token, because most nodes need none.
+    /// The HTTP client. It is created for the first token, because most nodes need none.
     http: Mutex<Option<Client>>,
     tokens: Mutex<HashMap<TokenKey, Slot>>,
 }
@@ -159,7 +161,7 @@ impl IdTokens {
         Ok(parse::<Generated>(&generated)?.token)
     }
 
-    /// Asks the metadata server about the account of the node.
+    /// Asks Google's metadata server about the account of the node's machine.
     async fn metadata(&self, path: &str) -> Result<String, String> {
         let url = format!("{}/computeMetadata/v1/instance/service-accounts/default/{path}", self.metadata_url);
         text(self.http()?.get(url).header("metadata-flavor", "Google")).await
@@ -198,7 +200,7 @@ fn cause(error: &dyn std::error::Error) -> String {
     }
 }
 
-/// The end of a token's validity, which is in its second part.
+/// When a token expires, according to the `exp` claim of the JWT. `None` if the token has another format.
 fn expiry(token: &str) -> Option<SystemTime> {
     #[derive(Deserialize)]
     struct Claims {

@@ -24,7 +24,7 @@ pub enum IdentityError {
     /// The file cannot be read.
     #[error("cannot read the request identity key {path}: {source}")]
     Read {
-        /// Its path.
+        /// The path of the key file.
         path: PathBuf,
         /// The I/O error.
         source: std::io::Error,
@@ -32,7 +32,7 @@ pub enum IdentityError {
     /// The file does not contain exactly one private key.
     #[error("invalid key file {path}: expected one private key in PKCS#8 PEM format: {reason}")]
     Pem {
-        /// Its path.
+        /// The path of the key file.
         path: PathBuf,
         /// The reason.
         reason: String,
@@ -40,7 +40,7 @@ pub enum IdentityError {
     /// The key is not an Ed25519 key.
     #[error("invalid key file {path}: expected an Ed25519 key: {reason}")]
     Key {
-        /// Its path.
+        /// The path of the key file.
         path: PathBuf,
         /// The reason.
         reason: String,

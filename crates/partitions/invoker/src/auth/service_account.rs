@@ -45,8 +45,8 @@ impl ServiceAccount {
         })
     }
 
-    /// The request that exchanges a signed claim for a token: `target_audience` for an ID token, `scope` for an access
-    /// token.
+    /// Creates the request that exchanges a signed JWT for a token. `claim` is `target_audience` for an ID token, and
+    /// `scope` for an access token.
     pub(crate) fn exchange(&self, http: &Client, claim: &str, value: &str) -> Result<RequestBuilder, String> {
         let now = abide_clock::time_of_day()
             .duration_since(SystemTime::UNIX_EPOCH)

@@ -16,13 +16,13 @@ use crate::lambda::Function;
 /// Why an address cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// It is not an absolute URI with a host.
+    /// The address is not an absolute URI with a host.
     #[error("invalid address '{0}': expected an absolute URI with a host")]
     Uri(String),
     /// The scheme is neither `http` nor `https`.
     #[error("invalid address '{0}': the scheme must be http or https")]
     Scheme(String),
-    /// It is not the ARN of an AWS Lambda function.
+    /// The address begins with `arn:`, but is not a valid ARN of an AWS Lambda function.
     #[error("invalid ARN '{0}': {1}")]
     Function(String, FunctionArnError),
     /// A header is invalid.
@@ -35,22 +35,23 @@ pub enum AddressError {
 pub(crate) struct Address {
     pub(crate) scheme: Scheme,
     pub(crate) authority: Authority,
-    /// Without a trailing slash.
+    /// The path of the address, without a trailing slash.
     base_path: String,
     query: Option<String>,
     pub(crate) headers: HeaderMap,
-    /// The proxy for its connections.
+    /// The proxy for connections to this address.
     pub(crate) proxy: Option<Arc<Proxy>>,
     /// Set for an AWS Lambda function, which has no host.
     pub(crate) function: Option<Function>,
-    /// Identifies the ID token of each request.
+    /// Identifies the Google ID token that each request needs, if any.
     pub(crate) id_token: Option<TokenKey>,
-    /// Counts connections, from a random start so that nodes begin with different addresses of the host.
+    /// Counts connections, so that they rotate through the IP addresses of the host. The count starts at a random
+    /// number, so that nodes begin with different IP addresses.
     turn: Arc<AtomicUsize>,
 }
 
 impl Address {
-    /// `headers` override `additional` headers with the same name.
+    /// Parses a URI or the ARN of a function. `headers` override `additional` headers with the same name.
     pub(crate) fn new(
         uri: &str,
         additional: &BTreeMap<String, String>,
@@ -94,7 +95,7 @@ impl Address {
         })
     }
 
-    /// Calls a function with `role`.
+    /// Sets the AWS role with which a function is called. Has no effect on other addresses.
     pub(crate) fn with_role(mut self, role: Option<&str>) -> Self {
         if let Some(function) = &mut self.function {
             function.role = role.map(str::to_owned);
@@ -126,7 +127,7 @@ impl Address {
         authority.rsplit('@').next().unwrap_or_default().to_owned()
     }
 
-    /// The number of the next connection.
+    /// Returns a number for the next connection, which selects the IP address that it tries first.
     pub(crate) fn next_turn(&self) -> usize {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }

@@ -26,7 +26,8 @@ const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 5 * 1024 * 1024;
 /// Maximum number of bytes of one stream that h2 buffers until the peer's window opens.
 const SEND_BUFFER: usize = 256 * 1024;
-/// Endpoints write each frame with a system call, and a message in several frames has to be copied.
+/// The maximum size of an HTTP/2 frame from the endpoint. It is large because endpoints write each frame with a system
+/// call, and a message that spans several frames has to be copied.
 const FRAME_SIZE: u32 = 256 * 1024;
 const HEADER_LIST_SIZE: u32 = 64 * 1024;
 /// How long an address may be silent before the next one is tried as well (RFC 8305).
@@ -49,7 +50,7 @@ pub(crate) async fn connect(address: &Address, versions: &[HttpVersion]) -> Resu
     }
 }
 
-/// Opens a TCP connection or a tunnel.
+/// Opens a TCP connection to the address, or a tunnel through its proxy.
 pub(crate) async fn open_socket(address: &Address) -> Result<QuickAckStream, ConnectError> {
     let failed = |reason: String| ConnectError::Connect { authority: address.shown(), reason };
     let (host, port) = (address.host(), address.port());
@@ -60,7 +61,8 @@ pub(crate) async fn open_socket(address: &Address) -> Result<QuickAckStream, Con
     QuickAckStream::new(stream.map_err(failed)?).map_err(|error| failed(error.to_string()))
 }
 
-/// Connects to an address of a host. Successive turns start with successive addresses.
+/// Resolves a host and connects to one of its IP addresses. `turn` selects the one that is tried first, so that
+/// successive connections begin with different ones.
 async fn connect_tcp(host: &str, port: u16, turn: usize) -> io::Result<TcpStream> {
     let mut addresses: Vec<_> = tokio::net::lookup_host((host, port)).await?.collect();
     let found = addresses.len();
@@ -71,13 +73,14 @@ async fn connect_tcp(host: &str, port: u16, turn: usize) -> io::Result<TcpStream
     connect_to_any(in_turn(addresses, turn)).await
 }
 
-/// The order in which to try addresses: the families alternate, starting with the one that the resolver prefers.
+/// Sorts addresses into the order in which to try them. IPv4 and IPv6 alternate, starting with the family that the
+/// resolver prefers. Within each family, the addresses are rotated by `turn`.
 fn in_turn(addresses: Vec<SocketAddr>, turn: usize) -> Vec<SocketAddr> {
     let prefers_v4 = addresses.first().is_some_and(SocketAddr::is_ipv4);
     let families: (Vec<_>, Vec<_>) = addresses.into_iter().partition(|address| address.is_ipv4() == prefers_v4);
     let mut ordered = Vec::new();
     for mut family in [families.0, families.1] {
-        // Name servers shuffle their answers.
+        // Name servers shuffle their answers, so the rotation needs a sorted list.
         family.sort_unstable();
         let first = turn.checked_rem(family.len()).unwrap_or(0);
         family.rotate_left(first);
@@ -87,7 +90,8 @@ fn in_turn(addresses: Vec<SocketAddr>, turn: usize) -> Vec<SocketAddr> {
     ordered.into_iter().map(|(_, address)| address).collect()
 }
 
-/// Connects to the first address that accepts. One that is silent does not hold up the others.
+/// Connects to the first address that accepts. If an address is silent for [`NEXT_ADDRESS_AFTER`], the next one is
+/// tried in parallel.
 async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut last = io::Error::other("the host has no address");
     let mut addresses = addresses.into_iter();
@@ -103,8 +107,8 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     }
 }
 
-/// Clouds provide credentials of the machine at link-local addresses. Clients that register deployments
-/// must not be able to read them.
+/// Whether an address is link-local. Such addresses are refused, because clouds serve the credentials of the machine
+/// there. Clients that register deployments must not be able to read them.
 fn is_link_local(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(address) => address.is_link_local(),
@@ -120,8 +124,8 @@ where
     builder().handshake(stream).await
 }
 
-/// Starts HTTP/2 and waits for the settings of the endpoint. Earlier streams could exceed its limit, and if the
-/// connection broke, it would be unknown whether their handlers ran.
+/// Starts HTTP/2 and waits for the settings of the endpoint. Streams that began earlier could exceed the endpoint's
+/// limit on streams. If the connection then broke, it would be unknown whether their handlers ran.
 pub(crate) async fn handshake_with_settings<T>(
     stream: T,
 ) -> Result<(SendRequest<Bytes>, h2::client::Connection<T, Bytes>), h2::Error>

@@ -1,7 +1,8 @@
 //! Connects to deployments through an HTTP proxy.
 //!
-//! Always uses a tunnel (`CONNECT`), because proxies forward neither HTTP/2 without TLS nor bidirectional streams. The
-//! tunnel of `hyper-util` hides the proxy's status, and its matcher does not apply `*` to addresses.
+//! Each connection uses a tunnel (`CONNECT`), because proxies forward neither HTTP/2 without TLS nor bidirectional
+//! streams. The proxy support of `hyper-util` is not used: it hides the proxy's status, and does not apply the
+//! exception `*` to IP addresses.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -16,10 +17,10 @@ const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// Why a proxy cannot be used. Does not contain the URI, which may include a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProxyError {
-    /// Not `http://host:port`.
+    /// The address of the proxy does not have the form `http://host:port`.
     #[error("expected an address like http://proxy:3128 or http://user:password@proxy:3128")]
     Uri,
-    /// Not a valid host name.
+    /// An exception is not a valid host name.
     #[error("invalid exception '{0}': expected a host, a domain or '*'")]
     Exception(String),
 }

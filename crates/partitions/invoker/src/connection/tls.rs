@@ -43,7 +43,7 @@ const fn alpn(version: HttpVersion) -> &'static [u8] {
     }
 }
 
-/// Created once, because reading the certificate store is slow.
+/// The TLS configuration. It is created once, because reading the certificate store is slow.
 fn config() -> Result<ClientConfig, String> {
     static CONFIG: OnceLock<Result<ClientConfig, String>> = OnceLock::new();
     CONFIG.get_or_init(load).clone()

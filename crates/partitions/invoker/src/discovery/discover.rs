@@ -35,7 +35,7 @@ const BODY_SHOWN_MAX: usize = 4096;
 /// The endpoint to discover.
 #[derive(Debug, Clone)]
 pub struct DiscoverRequest {
-    /// Its URI, or the ARN of an AWS Lambda function.
+    /// The URI of the endpoint, or the ARN of an AWS Lambda function.
     pub uri: String,
     /// The ARN of the role with which the function is called.
     pub role: Option<String>,
@@ -62,9 +62,9 @@ impl From<&Deployment> for DiscoverRequest {
 /// The result of a discovery.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DiscoveredEndpoint {
-    /// Its services and protocol versions.
+    /// The services and protocol versions of the endpoint.
     pub manifest: Manifest,
-    /// Name and version of its SDK.
+    /// The name and version of the endpoint's SDK.
     pub sdk_version: Option<String>,
     /// The negotiated HTTP version.
     pub http_version: HttpVersion,
@@ -117,7 +117,7 @@ pub enum DiscoverError {
     Redirected {
         /// The address of the endpoint.
         uri: String,
-        /// The target, without the path of the discovery.
+        /// The target of the redirect, without the final `/discover`.
         location: String,
     },
     /// The body exceeds the limit.

@@ -17,7 +17,7 @@ use crate::lambda::environment::{Environment, Service};
 use crate::lambda::error::LambdaError;
 use crate::lambda::event;
 
-/// Set if the function has failed.
+/// The response header that AWS sets if the function has failed.
 const FUNCTION_ERROR: HeaderName = HeaderName::from_static("x-amz-function-error");
 
 /// A function and the role with which it is called.
@@ -32,7 +32,7 @@ pub(crate) struct Function {
 /// Calls functions with the credentials of this node.
 #[derive(Debug, Default)]
 pub struct Lambda {
-    /// Read for the first call, because most clusters have no functions.
+    /// The credentials and addresses. They are read at the first call, because most clusters have no functions.
     environment: OnceLock<Environment>,
     http: OnceLock<Result<HttpClient, String>>,
     credentials: Credentials,

@@ -18,7 +18,7 @@ use crate::lambda::error::LambdaError;
 /// How long the credentials of a role are used. AWS issues them for an hour.
 const ROLE_CREDENTIALS_MAX_AGE: Duration = Duration::from_secs(50 * 60);
 
-/// The credentials of a role, once it was assumed.
+/// The cached credentials of a role, and when they were requested. `None` until the role was assumed.
 type Assumed = Arc<tokio::sync::Mutex<Option<(Instant, Arc<AwsCredential>)>>>;
 
 /// Credentials of this node and of the roles that it has assumed.
@@ -103,7 +103,7 @@ async fn assume(
     }
 }
 
-/// The text of the first element with this name. The texts of credentials have no escapes.
+/// The text of the first XML element with this name. Escapes are not decoded, because credentials contain none.
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     let (text, _) = rest.split_once(&format!("</{name}>"))?;

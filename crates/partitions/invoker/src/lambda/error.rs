@@ -1,4 +1,4 @@
-//! Errors of calls.
+//! Errors of calls to AWS Lambda functions.
 
 use http::StatusCode;
 

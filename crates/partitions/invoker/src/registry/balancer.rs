@@ -25,10 +25,10 @@ use crate::transport::sockets::Sockets;
 /// Why there is no instance for an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoInstance {
-    /// The list is empty.
+    /// The service has no registered instance.
     #[error("no instance of the service '{0}' is registered")]
     Registered(String),
-    /// The list did not arrive in time.
+    /// The list of the service's instances did not arrive in time.
     #[error("cannot read the instances of the service '{0}'")]
     Known(String),
     /// The instances cannot be called with the headers of the deployment.
@@ -36,7 +36,7 @@ pub enum NoInstance {
     Address(#[from] AddressError),
 }
 
-/// The deployments whose instances are registered.
+/// One balancer for each deployment whose address has the scheme `registry`.
 pub(crate) struct Balancers {
     options: Arc<InvokerOptions>,
     metrics: Arc<Metrics>,
@@ -48,18 +48,18 @@ pub(crate) struct Balancers {
 /// The instances for one deployment.
 struct Balancer {
     uri: RegistryUri,
-    /// `None` until the instances are known.
+    /// The current instances. `None` until their first list has arrived.
     targets: watch::Receiver<Option<Targets>>,
     _follow: AbortOnDropHandle<()>,
 }
 
-/// The nearest instances come first.
+/// The instances of a service with their health and connections, the nearest first.
 type Targets = Arc<Vec<Arc<Target>>>;
 
 struct Target {
     instance: Instance,
     health: Arc<Health>,
-    /// Created for the first attempt.
+    /// The connections to the instance. `None` until its first attempt.
     remote: Mutex<Option<Arc<Remote>>>,
 }
 
@@ -70,11 +70,11 @@ impl Balancers {
 
     /// Sets the source of instances, once.
     pub(crate) fn set_source(&self, source: Arc<dyn InstanceSource>) {
-        // A second source would be a mistake of the caller, without effect.
+        // Setting a second source is a mistake of the caller, and has no effect.
         let _ = self.source.set(source);
     }
 
-    /// Any instance of a service.
+    /// Returns a random instance of a service, regardless of its distance and health.
     pub(crate) async fn any(&self, uri: &RegistryUri) -> Result<Instance, NoInstance> {
         let unknown = || NoInstance::Known(uri.service.clone());
         let source = self.source.get().ok_or_else(unknown)?;
@@ -153,14 +153,14 @@ impl Balancer {
 }
 
 impl Target {
-    /// Number of attempts of this node.
+    /// The number of attempts that this node runs at the instance.
     fn load(&self) -> usize {
         let remote = self.remote.lock();
         remote.as_ref().map_or(0, |remote| remote.load())
     }
 }
 
-/// The targets for a new list of instances. Those that have not changed keep their connections.
+/// Creates the targets for a new list of instances. Unchanged instances keep their connections and their health.
 fn update(known: &[Arc<Target>], instances: Vec<Instance>) -> Vec<Arc<Target>> {
     let known = known.iter().map(|target| (&target.instance.id, target));
     let known: HashMap<_, _> = known.collect();
@@ -176,11 +176,13 @@ fn update(known: &[Arc<Target>], instances: Vec<Instance>) -> Vec<Arc<Target>> {
     targets
 }
 
-/// Chooses among the nearest healthy instances. If all are ejected, one of them may have recovered.
+/// Chooses among the nearest instances that are not ejected. If all are ejected, chooses a random one, because it may
+/// have recovered. `None` if there are no instances.
 fn choose(targets: &[Arc<Target>], now: Instant) -> Option<&Arc<Target>> {
     let near = targets.chunk_by(|a, b| a.instance.distance == b.instance.distance);
     let mut healthy = near.filter_map(|group| {
-        // The less loaded one of two: nearly as even as comparing all, and independent of their number.
+        // Take the less loaded of two random instances. That spreads the load nearly as evenly as comparing all, at a
+        // cost that does not depend on their number.
         let one = random(group, now)?;
         let other = random(group, now)?;
         Some(if other.load() < one.load() { other } else { one })

@@ -8,17 +8,19 @@ use http::Uri;
 /// Where an instance of a service listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
-    /// Its id within the service.
+    /// The id of the instance within its service.
     pub id: String,
-    /// Its address.
+    /// The IP address and port of the instance.
     pub address: SocketAddr,
-    /// Nearer instances have a lower number and get all attempts while they are healthy.
+    /// How far the instance is from this node. The instances with the lowest distance get all attempts while they are
+    /// healthy.
     pub distance: u8,
 }
 
 /// Knows the live instances of services.
 pub trait InstanceSource: Send + Sync + 'static {
-    /// All instances of a service, at first and after each change. Never ends.
+    /// Returns a stream that yields all instances of a service, once at the start and again after each change. The
+    /// stream never ends.
     fn follow(&self, service: &str) -> BoxStream<'static, Vec<Instance>>;
 }
 
@@ -26,7 +28,7 @@ pub trait InstanceSource: Send + Sync + 'static {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RegistryUri {
     pub(crate) service: String,
-    /// Empty or with a leading slash.
+    /// The path at each instance. It is empty or has a leading slash.
     path: String,
 }
 

@@ -1,5 +1,6 @@
-//! One exchange over HTTP/2 or HTTP/1.1, with independent request and response bodies, or with an
-//! AWS Lambda function.
+//! An *exchange* is one request with its response, over HTTP/2, over HTTP/1.1, or as a call of an AWS Lambda function.
+//!
+//! Over HTTP, the two bodies are independent, so the response can begin before the request has ended.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -19,10 +20,11 @@ use crate::transport::http2_pool::Lease;
 use crate::transport::outgoing::{Outgoing, PIECE_MAX};
 use crate::transport::pool::Remote;
 
-/// Servers close the whole connection if the headers of one request exceed their limit, which can be 8 KiB. A request
-/// that adds more than this to the headers of its deployment gets a connection of its own.
+/// The most header bytes that a request on a shared connection may add to the headers of its deployment. A request with
+/// more gets a connection of its own. Servers close the whole connection if the headers of one request exceed their
+/// limit, which can be 8 KiB.
 const SHARED_HEADER_BYTES_MAX: usize = 4096;
-/// Connections that a request tries before it fails.
+/// The maximum number of connections that a request tries before it fails.
 const CONNECTIONS_MAX: u32 = 3;
 
 /// A request and its response, which can start before the request has ended. Dropping it resets the
@@ -36,7 +38,7 @@ pub(crate) enum Exchange {
 pub(crate) struct Http2 {
     request: SendStream<Bytes>,
     request_ended: bool,
-    /// `None` once received, because h2 panics if it is polled again.
+    /// Resolves to the head of the response. `None` afterwards, because h2 panics if it is polled again.
     response: Option<ResponseFuture>,
     body: Option<RecvStream>,
     _lease: Lease,
@@ -205,8 +207,9 @@ impl Http2 {
     }
 }
 
-/// Recognizes streams that the endpoint has not processed (RFC 9113, section 8.7). The library reports a GOAWAY only to
-/// the streams after the last one that it names.
+/// Converts an error that precedes the response. A stream that the endpoint has not processed counts as refused, so
+/// that it can be sent again (RFC 9113, section 8.7). That includes a GOAWAY, because h2 reports it only to the streams
+/// after the last one that the endpoint may have processed.
 fn before_response(error: h2::Error) -> ExchangeError {
     let is_refused = error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM);
     if error.is_remote() && is_refused { ExchangeError::Refused(error.to_string()) } else { error.into() }

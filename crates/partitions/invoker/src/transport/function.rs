@@ -18,12 +18,12 @@ pub(crate) const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 type Responding = Pin<Box<dyn Future<Output = Result<Response<Bytes>, LambdaError>> + Send>>;
 
-/// One exchange.
+/// One exchange with a function. It collects the whole body of the request before it makes the call.
 pub(crate) struct FunctionExchange {
     body: BytesMut,
-    /// Starts the call. `None` after the end of the request's body.
+    /// Receives the complete body of the request, which starts the call. `None` after that.
     call: Option<oneshot::Sender<Bytes>>,
-    /// `None` after the head of the response was returned.
+    /// The call of the function. `None` after the head of the response was returned.
     response: Option<Responding>,
     /// The body of the response, empty after it was returned.
     received: Option<Bytes>,

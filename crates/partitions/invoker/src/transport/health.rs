@@ -1,4 +1,6 @@
-//! Whether requests to an instance of a service succeed. Start at [`Health::is_ejected`].
+//! Tracks the failures of a registered instance of a service. Start at [`Health::is_ejected`].
+//!
+//! An instance that keeps failing is *ejected*: for a while, the balancer gives its attempts to other instances.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -10,13 +12,14 @@ use crate::connection::error::ExchangeError;
 
 /// Consecutive failures after which an instance is ejected. A single one can be the fault of a handler.
 const FAILURES_MAX: u32 = 3;
-/// How long an instance is ejected the first time, and at most. Each time doubles it.
+/// The duration of the first ejection, and the maximum duration. Each further ejection without a success in between
+/// lasts twice as long.
 const EJECTED: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 
 /// The recent failures of an instance.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    /// Since the last success.
+    /// The number of failures since the last success. A failure to connect counts as [`FAILURES_MAX`].
     failures: AtomicU32,
     ejection: Mutex<Ejection>,
 }
@@ -44,7 +47,7 @@ impl Health {
 
     pub(crate) fn on_error(&self, error: &ExchangeError, now: Instant) {
         let weight = match error {
-            // Its process has probably ended.
+            // The instance's process has probably ended, so eject it at once.
             ExchangeError::Connect(_) => FAILURES_MAX,
             ExchangeError::Broken(_) | ExchangeError::Refused(_) => 1,
             ExchangeError::Stale(_) | ExchangeError::Function(_) | ExchangeError::IdToken(_) => {
@@ -54,7 +57,7 @@ impl Health {
         self.add_failures(weight, now);
     }
 
-    /// The instance has answered with an error status, or not at all.
+    /// Counts a failure of an instance that has answered with an error status, or not at all.
     pub(crate) fn on_failure(&self, now: Instant) {
         self.add_failures(1, now);
     }
@@ -65,7 +68,7 @@ impl Health {
             return;
         }
         let mut ejection = self.ejection.lock();
-        // Attempts that were running already fail together and count once.
+        // Attempts that were already running fail together, so failures during an ejection do not prolong it.
         if ejection.until.is_none_or(|until| until <= now) {
             let factor = 1 << ejection.times.min(10);
             ejection.until = Some(now + (EJECTED.0 * factor).min(EJECTED.1));

@@ -23,12 +23,12 @@ const KEEP_ALIVE_MARGIN: Duration = Duration::from_secs(1);
 
 type Responding = Pin<Box<dyn Future<Output = Result<(Response<Incoming>, Connection), ExchangeError>> + Send>>;
 
-/// One exchange.
+/// One exchange over HTTP/1.1.
 pub(crate) struct Http1 {
     remote: Arc<Remote>,
-    /// `None` after the end of the request's body.
+    /// Takes the pieces of the request's body. `None` after the body has ended.
     request: Option<mpsc::Sender<Bytes>>,
-    /// `None` after the head of the response. Owns the connection until then.
+    /// Resolves to the head of the response, and owns the connection until then. `None` afterwards.
     response: Option<Responding>,
     body: Option<Incoming>,
     /// Set from the head of the response until the connection is returned to the pool.
@@ -93,7 +93,7 @@ impl Http1 {
                 None => {
                     if self.request.is_none()
                         && let Some(connection) = self.connection.take()
-                        // Otherwise another request may wait for its socket.
+                        // If no socket is free, close the connection, because another request may wait for its socket.
                         && !self.remote.sockets.is_exhausted()
                     {
                         self.remote.idle_http1.put(connection, self.keep);

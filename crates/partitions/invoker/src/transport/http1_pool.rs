@@ -46,7 +46,7 @@ impl IdleConnections {
         idle.is_empty()
     }
 
-    /// The most recently used connection, which the endpoint is least likely to close.
+    /// Takes the most recently used idle connection, which the endpoint is least likely to close.
     pub(crate) fn take(&self) -> Option<Connection> {
         let now = Instant::now();
         let mut idle = self.0.lock();
@@ -70,9 +70,9 @@ impl IdleConnections {
 /// An open connection, which carries one exchange at a time.
 pub(crate) struct Connection {
     pub(crate) sender: SendRequest<RequestBody>,
-    /// Afterwards a new connection is opened, which a load balancer can pass to another process.
+    /// When the connection stops being reused. A load balancer can then pass its replacement to another process.
     expires_at: Instant,
-    /// Sends and receives the bytes. Aborted with the connection.
+    /// The task that sends and receives the bytes. It is aborted when the connection is dropped.
     _driver: AbortOnDropHandle<()>,
 }
 

@@ -23,16 +23,19 @@ use crate::options::InvokerOptions;
 
 /// The number of connections over which a steady load is spread.
 const SPREAD: usize = 8;
-/// Another connection is opened when each one is busy or has had this many streams.
+/// Up to [`SPREAD`], another connection is opened when each open one has a stream or has served this many.
 const SPREAD_AFTER_STREAMS: usize = 4;
-/// A connection gets all new streams for this time, so that their messages share system calls.
+/// The length of a *turn*. One connection gets all new streams for this time, so that their messages share system
+/// calls.
 const TURN: Duration = Duration::from_millis(20);
-/// Its turn ends early when it has this many streams more than another connection.
+/// A turn ends early when its connection has this many streams more than the least used connection.
 const TURN_LEAD_MAX: usize = 32;
-/// Long streams keep replaced connections open. Each time that there are this many more, connections live one
-/// lifetime longer.
+/// Limits the growth of draining connections, which long streams keep open after their replacement. For each this many
+/// draining connections, the open ones stay in use for one more [`lifetime`]. For example, with 64 draining
+/// connections, a connection is replaced after three lifetimes.
 const DRAINING_STEP: usize = 32;
-/// The pause after a failure to open a connection for which no stream waits.
+/// After a failure to connect, no connection is opened for this time merely to spread the load or to replace an old
+/// one.
 const REOPEN_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a new connection is used for new requests.
@@ -44,7 +47,7 @@ pub(crate) fn lifetime() -> Duration {
 #[derive(Default)]
 pub(crate) struct Connections {
     open: Vec<Arc<Connection>>,
-    /// Connections that get no new streams. Each closes after its last one.
+    /// The *draining* connections, which get no new streams. Each closes when its last stream has ended.
     draining: Vec<Weak<Connection>>,
     /// The connection that gets new streams, and until when.
     turn: Option<(Weak<Connection>, Instant)>,
@@ -58,7 +61,7 @@ impl Connections {
         loop {
             self.drain(Connection::is_closed);
             let lease = self.choose(now)?.lease();
-            // It may have been closed as idle before the stream was counted.
+            // The connection may have been closed as idle before the new stream was counted.
             if !lease.0.is_closed() {
                 return Some(lease);
             }
@@ -83,7 +86,9 @@ impl Connections {
         Some(Arc::clone(least_used))
     }
 
-    /// Reserves a stream above the limit if there are `max` connections. It starts when another one has ended.
+    /// Reserves a stream on the least used connection, above its limit. The stream waits for another one to end if the
+    /// endpoint allows no more. Returns `None` if no connection is open, or fewer than `max`, so that the caller opens
+    /// another.
     pub(crate) fn queue(&self, max: usize) -> Option<Lease> {
         let least_used = self.open.iter().min_by_key(|open| open.streams())?;
         (max <= self.open.len()).then(|| Arc::clone(least_used).lease())
@@ -105,8 +110,8 @@ impl Connections {
         self.open.push(connection);
     }
 
-    /// Gives old connections no more streams. They stay in use until a new one is open, in case that none can be
-    /// opened.
+    /// Gives old connections no more streams. Unless sockets are scarce, this is called only when a new connection is
+    /// open, because opening one can fail.
     pub(crate) fn retire_old(&mut self, now: Instant) {
         let lifetimes = self.lifetimes();
         self.drain(|open| open.is_old(lifetimes, now));
@@ -145,17 +150,17 @@ impl Connections {
 
 /// An open connection. It closes when the pool and all its streams have dropped it.
 pub(crate) struct Connection {
-    /// Cloned for every stream.
+    /// The handle that opens streams. It is cloned for every stream.
     sender: Mutex<SendRequest<Bytes>>,
     streams: AtomicUsize,
-    /// The limit of this node.
+    /// The maximum number of concurrent streams that this node's options allow.
     streams_max: usize,
-    /// The limit of the endpoint when the last stream started.
+    /// The maximum number of concurrent streams that the endpoint allowed when the last stream started.
     streams_allowed: AtomicUsize,
-    /// The number of streams so far.
+    /// The number of streams that were ever reserved on this connection.
     served: AtomicUsize,
     last_turn: AtomicU64,
-    /// Whether it takes no new streams.
+    /// Whether the connection takes no new streams.
     closed: AtomicBool,
     opened_at: Instant,
     lifetime: Duration,

@@ -19,7 +19,7 @@ pub(crate) struct Outgoing {
     finished: VecDeque<Bytes>,
     finished_length: usize,
     open: BytesMut,
-    /// The rest of the last frame. Invariant: no frame is added meanwhile.
+    /// The part of the last frame that is not in memory yet. Invariant: no frame is added while this is set.
     unread: Option<Box<LargeValue>>,
 }
 
@@ -62,7 +62,8 @@ impl Outgoing {
         self.unread.is_some()
     }
 
-    /// Reads more of the last frame, until it is complete or `bytes` are unsent.
+    /// Reads more pieces of the last frame's large value, until the frame is complete or at least `bytes` wait to be
+    /// sent. An error says why a piece could not be read.
     pub(crate) fn read_value(&mut self, bytes: usize) -> Result<(), String> {
         while self.len() < bytes
             && let Some(mut value) = self.unread.take()
@@ -88,7 +89,7 @@ impl Outgoing {
         }
     }
 
-    /// The next piece, of at most `length` bytes.
+    /// Removes and returns the next piece to send, of at most `length` bytes. `None` if nothing is buffered.
     pub(crate) fn take(&mut self, length: usize) -> Option<Bytes> {
         if self.finished.is_empty() {
             self.finish_chunk();

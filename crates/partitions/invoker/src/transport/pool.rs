@@ -43,13 +43,14 @@ pub(crate) struct Remote {
     options: Arc<InvokerOptions>,
     metrics: Arc<Metrics>,
     pub(crate) sockets: Arc<Sockets>,
-    /// Set if the address is that of a registered instance.
+    /// The recent failures, if the address is that of a registered instance.
     pub(crate) health: Option<Arc<Health>>,
     /// When the last probe after a 503 began, and whether it succeeded. Locked while a probe runs.
     pub(crate) last_probe: tokio::sync::Mutex<Option<(Instant, bool)>>,
     http2: Mutex<Http2Pool>,
     pub(crate) idle_http1: IdleConnections,
-    /// One permit per exchange that needs a connection of its own, as each over HTTP/1.1 does.
+    /// One permit for each exchange that needs a connection of its own. These are all exchanges over HTTP/1.1, and
+    /// those over HTTP/2 with large headers.
     own_connections: Arc<Semaphore>,
 }
 
@@ -78,7 +79,7 @@ impl Pool {
         counts
     }
 
-    /// The remote of a deployment with its current registration.
+    /// Returns the remote of a deployment. Creates a new one if there is none, or if the registration has changed.
     pub(crate) fn remote(&self, deployment: &Deployment) -> Result<Arc<Remote>, AddressError> {
         let mut remotes = self.remotes.lock();
         if let Some(remote) = remotes.get(&deployment.id)
@@ -141,7 +142,7 @@ impl Remote {
         Ok(remote)
     }
 
-    /// Whether it has this address and the current registration of the deployment.
+    /// Whether this remote has the address `uri`, and the current role, ID token and headers of `deployment`.
     pub(crate) fn is_for(&self, uri: &str, deployment: &Deployment) -> bool {
         self.uri == uri
             && self.role() == deployment.role.as_deref()
@@ -156,7 +157,8 @@ impl Remote {
         own + self.http2.lock().connections.counts().1
     }
 
-    /// Whether the address can stand for several processes, so that each connection may reach another one.
+    /// Whether the address can stand for several processes behind a load balancer, so that each connection may reach
+    /// another one. The address of a registered instance cannot.
     fn is_shared(&self) -> bool {
         self.health.is_none()
     }
@@ -270,7 +272,7 @@ impl Remote {
         connected
     }
 
-    /// Connects within a simulation. `None` in a server.
+    /// Connects through the network of a simulation. Returns `None` outside of simulations.
     async fn dial(&self) -> Option<Result<impl AsyncRead + AsyncWrite + Unpin + Send + use<>, ConnectError>> {
         let dialer = self.options.dialer.as_ref()?;
         let authority = self.address.shown();

@@ -14,13 +14,13 @@ use crate::connection::error::ConnectError;
 /// How often unused connections are closed while requests wait for a socket.
 const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Has connections that no request needs.
+/// An owner of connections, which can close those that no request needs.
 pub(crate) trait HoldsSockets: Send + Sync {
     /// Closes idle connections, and old ones after their last stream.
     fn release_sockets(&self, now: Instant);
 }
 
-/// One permit per open connection.
+/// The node's budget of sockets for deployments, with one permit for each open connection.
 pub(crate) struct Sockets {
     permits: Arc<Semaphore>,
     max: usize,
@@ -58,7 +58,7 @@ impl Sockets {
         self.permits.available_permits() == 0
     }
 
-    /// Whether there are enough for connections that no request needs.
+    /// Whether more than half of the sockets are free. Only then are connections opened that no request waits for.
     pub(crate) fn has_plenty(&self) -> bool {
         self.max / 2 < self.permits.available_permits()
     }
