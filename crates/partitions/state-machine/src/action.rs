@@ -20,7 +20,7 @@ use crate::values::outcomes::StoredOutcome;
 pub struct Queue {
     /// The scope and the limit key.
     pub concurrency_scope: Option<ConcurrencyScope>,
-    /// The subjects whose rules apply, as far as they are known.
+    /// The subjects, such as a service, whose rules are known to apply to the invocation.
     pub subjects: Vec<String>,
 }
 
@@ -43,9 +43,9 @@ pub enum Action {
     Start {
         /// The invocation.
         id: InvocationId,
-        /// Its incarnation, which the effects of the attempt have to carry.
+        /// The incarnation of the invocation. The effects of the attempt must carry it.
         incarnation: u64,
-        /// The number of this start, which they have to carry as well.
+        /// How often the invocation has been started or resumed. The effects of the attempt must carry this number too.
         start: u32,
         /// Its service and handler, as `service/handler`.
         handler: String,
@@ -98,7 +98,7 @@ pub enum Action {
         /// The invocation.
         id: InvocationId,
     },
-    /// Retry the invocation immediately, with a new retry budget, if it is backing off.
+    /// Retry the invocation immediately if it is backing off, and reset the count of its failed attempts.
     RetryNow {
         /// The invocation.
         id: InvocationId,
@@ -115,10 +115,10 @@ pub enum Action {
         trace: Option<Box<proto::TraceContext>>,
         /// The id of the deployment to which it is pinned.
         deployment: Option<Bytes>,
-        /// The time since it was accepted or, if it was delayed, due.
+        /// The time from its acceptance to its completion. For a delayed invocation, it counts from the start time.
         took: Duration,
     },
-    /// The invocation is listed under another status.
+    /// The status under which the invocation is counted and listed has changed.
     StatusChanged {
         /// The invocation.
         id: InvocationId,
@@ -133,13 +133,13 @@ pub enum Action {
         /// The new status; `None` if it is no longer listed.
         to: Option<proto::Status>,
     },
-    /// The invocation has got into trouble, has another one, or has left it.
+    /// The [`Trouble`] of the invocation has begun, changed or ended.
     TroubleChanged {
         /// The invocation.
         id: InvocationId,
-        /// The former trouble.
+        /// The former trouble; `None` if it had none.
         from: Option<Box<Trouble>>,
-        /// The new trouble.
+        /// The new trouble; `None` if it has none now, or was deleted.
         to: Option<Box<Trouble>>,
     },
     /// The state of an unused object was deleted.
@@ -164,19 +164,19 @@ pub enum Action {
         to: PartitionId,
         /// Its position.
         position: OutboxPosition,
-        /// Its row; see [`crate::whole_message`].
+        /// Its row in the outbox. [`crate::whole_message`] turns the row into the message to send.
         message: Bytes,
     },
     /// Instances of a service have registered or were removed.
     InstancesChanged {
         /// The service.
         service: String,
-        /// The new instance.
+        /// The instance that has registered, if any.
         registered: Option<Box<proto::Instance>>,
-        /// The ids of the others.
+        /// The ids of the removed instances.
         removed: Vec<String>,
     },
-    /// A stream has grown, was closed or is gone: answer those that wait for it.
+    /// A stream has grown, was closed or was deleted: answer the readers that wait for it.
     StreamChanged {
         /// The stream.
         id: StreamId,
@@ -217,13 +217,13 @@ pub enum Reply {
 /// The result of an `Invoke`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Invoked {
-    /// Whether this request created it, possibly in an earlier try.
+    /// Whether this request created the invocation, possibly in an earlier try whose reply was lost.
     pub new: bool,
-    /// Whether this try created it.
+    /// Whether this very command created the invocation. `false` for a retry of the request.
     pub is_created: bool,
-    /// When it starts, if it is delayed.
+    /// When the invocation starts, if it is delayed.
     pub execute_at: Option<Timestamp>,
-    /// Its result, if it was already completed.
+    /// The result of the invocation, if it was already completed.
     pub finished: Option<Finished>,
 }
 
@@ -249,7 +249,7 @@ pub enum OperateOutcome {
     AlreadyCompleted,
     /// The invocation is not completed yet.
     NotCompleted,
-    /// Its status does not allow the operation.
+    /// The status of the invocation does not allow the operation.
     WrongState,
     /// The invocation is running or not bound to a deployment yet, so it cannot move to another
     /// one.
@@ -269,14 +269,14 @@ pub enum RestartOutcome {
     StillRunning,
     /// The invocation has not started yet.
     NotStarted,
-    /// Its journal has been deleted.
+    /// The journal of the invocation has been deleted, and its input with it.
     NoInput,
     /// The invocation is a workflow, or the journal to copy is not bound to a deployment.
     Unsupported,
     /// The journal is shorter than the requested prefix, or commands in the prefix have no completion.
     Incomplete,
-    /// This awakeable was answered after the prefix, and the journal does not show whether the prefix has asked for
-    /// that answer.
+    /// This awakeable was answered after the entries to copy. The journal does not show whether a copied step or a
+    /// later step asked for the answer.
     UnclearAnswer(AwakeableId),
 }
 
@@ -291,11 +291,11 @@ pub enum ScheduleOutcome {
     Conflict(u64),
     /// A node of the cluster does not support schedules.
     Unsupported,
-    /// Too many backfills wait already.
+    /// Too many backfills are already queued.
     Busy,
 }
 
-/// Why an invocation may need an operator.
+/// Describes an invocation that may need an operator, because it is retrying, is paused or has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trouble {
     /// Its service.
@@ -306,23 +306,24 @@ pub struct Trouble {
     pub kind: TroubleKind,
     /// The code and the first line of its failure. `None` if an operator has paused it.
     pub failure: Option<(u32, String)>,
-    /// Such as `RT0007`. Can be empty.
+    /// The documented error code, such as `RT0007`. Can be empty.
     pub documented_code: String,
     /// The deployment to which it is pinned, or else that of its last attempt.
     pub deployment: Option<DeploymentId>,
-    /// When it last made progress, or else when it was paused or has ended.
+    /// When the invocation last made progress, was paused, or failed, depending on `kind`.
     pub since: Timestamp,
-    /// When it no longer counts, because its retention ends.
+    /// When the trouble stops being counted, because the retention of the failed invocation ends. The largest time for
+    /// an unfinished invocation.
     pub until: Timestamp,
 }
 
 /// What has happened to an invocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TroubleKind {
-    /// Its last attempt has failed, and none has stored an entry since.
+    /// The last attempt has failed, and no attempt has stored a journal entry since.
     Retrying,
-    /// It waits until it is resumed.
+    /// The invocation is paused until an operator resumes it.
     Paused,
-    /// It has completed with a failure other than a cancellation or a kill.
+    /// The invocation has completed with a failure other than a cancellation or a kill.
     Failed,
 }

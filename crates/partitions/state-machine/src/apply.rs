@@ -1,14 +1,14 @@
 //! Applies one committed record. Start at [`StateMachine::apply`].
 //!
-//! Every replica applies the same records and must reach the same rows, so there is no clock, no
-//! randomness, and no I/O except for the store. Apply is total: a command that is invalid in the
-//! current state changes nothing, because a replica cannot reject a record that a quorum has
-//! committed. The effects of single commands are in [`crate::invocations::lifecycle`], [`crate::journal::notifications`],
-//! [`crate::journal::commands`] and [`crate::invocations::operations`].
+//! Every replica applies the same records and must reach the same rows. There is therefore no clock, no randomness, and
+//! no I/O except for the store. A replica cannot reject a record that a quorum has committed, so a command that is
+//! invalid in the current state changes nothing. The effects of single commands are in
+//! [`crate::invocations::lifecycle`], [`crate::journal::notifications`], [`crate::journal::commands`] and
+//! [`crate::invocations::operations`].
 //!
 //! Each replica applies a record, and does so again after a restart. A record that needs too much memory would
-//! therefore stop its partition for good. Since version 8, commands pass large values as references, and share
-//! [`JOURNAL_ROWS_MAX`].
+//! therefore stop its partition permanently. Since version 8, commands pass large values as references, and all
+//! commands of a record together process at most [`JOURNAL_ROWS_MAX`] rows of journals.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -26,7 +26,8 @@ use crate::record::{RecordError, decode_record};
 use crate::store::{Counting, Reads, Store, StoreError};
 use crate::term::{Term, VERSION};
 
-/// The rows of journals that the commands of one record delete, search for callees or copy. Later records do the rest.
+/// The most journal rows that the commands of one record delete, copy, or search for callees. Later records do the
+/// rest.
 pub const JOURNAL_ROWS_MAX: usize = 2048;
 
 /// Why a record could not be applied. The partition stops at this record; other partitions
@@ -68,45 +69,47 @@ pub struct Applied {
     pub actions: Vec<Action>,
     /// One reply per command of the record.
     pub replies: Vec<Reply>,
-    /// What it has deleted besides.
+    /// What the upkeep has deleted after the commands.
     pub expired: Expired,
 }
 
-/// The upkeep that the commands of a record have earned or ordered.
+/// How much [upkeep](crate::deletion::upkeep) a record may do after its commands.
 #[derive(Default)]
 pub(crate) struct Allowance {
+    /// The number of rows that each kind of upkeep may process.
     pub(crate) rows: usize,
-    /// The last record that their leader had applied when it proposed them, if one of them says so.
+    /// The last record that the leader had applied when it proposed the commands. `None` if no command states it; no
+    /// garbage is collected then.
     pub(crate) seen: Option<Lsn>,
 }
 
-/// The upkeep that a partition has ahead.
+/// The upkeep that remains to be done in a partition. The leader uses it to decide whether to propose a `Cleanup`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Upkeep {
-    /// When the next invocations expire.
+    /// When the next invocations or journals expire. `None` if none are indexed.
     pub expires_at: Option<Timestamp>,
-    /// When the next rows of streams can be deleted.
+    /// When the next rows of streams are due. `None` if there are none.
     pub streams_due: Option<Timestamp>,
-    /// Whether it has garbage, or invocations to index.
+    /// Whether there are unused pieces to delete, or invocations of earlier versions to index.
     pub has_other_work: bool,
 }
 
 /// What the upkeep of a record has deleted.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Expired {
-    /// Completed invocations.
+    /// The number of completed invocations that were deleted.
     pub invocations: u64,
-    /// The rows that it has read for this.
+    /// The number of rows that were read to delete expired invocations.
     pub rows_read: u64,
 }
 
-/// The state machine of one partition. All state is in the store; this remembers some of it. Create
-/// a new one when the content of the store is replaced.
+/// The state machine of one partition. All state is in the store, and this struct only caches parts of it. Create a new
+/// state machine when the content of the store is replaced.
 #[derive(Debug, Clone)]
 pub struct StateMachine {
     partition: PartitionId,
     partitions: u16,
-    /// `None` until it is read.
+    /// The current term and the progress of the index. `None` until the first record is applied.
     term: Option<(Term, Indexed)>,
     waits: Waits,
     heads: Heads,
@@ -118,17 +121,18 @@ impl StateMachine {
         Self { partition, partitions, term: None, waits: Waits::default(), heads: Heads::default() }
     }
 
-    /// The version that was announced last, as of the last record that this has applied. 0 before the first one.
+    /// The version that was announced last. 0 until this state machine has applied a record.
     pub fn version(&self) -> u32 {
         self.term.map_or(0, |(term, _)| term.version)
     }
 
-    /// The leases that the keeper has announced, as of the last record that this has applied.
+    /// The leases that the keeper announced last. `None` if there are none, or until this state machine has applied a
+    /// record.
     pub fn keeper_leases(&self) -> Option<proto::KeeperLeases> {
         self.term?.0.keeper_leases
     }
 
-    /// What a `Cleanup` would find to do in `store`.
+    /// Returns the upkeep that is pending in `store`, without doing any of it.
     ///
     /// # Errors
     /// A row cannot be read.
@@ -190,7 +194,7 @@ impl StateMachine {
         let batch = proto::Batch { at: at.0, ..proto::Batch::default() };
         let reads = Reads::default();
         let mut transaction = self.begin(store, &reads, lsn, &batch)?;
-        // Above all numbers that the record has used, so that other partitions accept the new messages.
+        // Start above all indexes that the record has used, so that other partitions accept the new messages.
         transaction.next_index = 1 << 31;
         change(&mut transaction)?;
         transaction.deliver_local()
@@ -237,11 +241,11 @@ impl StateMachine {
 /// A message to an invocation of the same partition.
 pub(crate) struct LocalMessage {
     pub(crate) kind: proto::message::Kind,
-    /// The value that the input of a call lacks.
+    /// For a call with a large input: the shared value that was cut out of the input.
     pub(crate) shared_input: Option<Box<proto::SharedValue>>,
 }
 
-/// The application of one record.
+/// The state of applying one record. The other modules implement the commands as methods of this type.
 pub(crate) struct Transaction<'a> {
     pub(crate) partition: PartitionId,
     pub(crate) partitions: u16,
@@ -250,12 +254,12 @@ pub(crate) struct Transaction<'a> {
     pub(crate) waits: &'a mut Waits,
     pub(crate) heads: &'a mut Heads,
     pub(crate) store: &'a mut dyn Store,
-    /// What was read from it.
+    /// Counts the reads from `store`.
     pub(crate) reads: &'a Reads,
     pub(crate) allowance: Allowance,
-    /// What is left of [`JOURNAL_ROWS_MAX`].
+    /// The part of [`JOURNAL_ROWS_MAX`] that the commands have not used yet.
     journal_rows_left: usize,
-    /// Whether a restart has exceeded that limit.
+    /// Whether a restart has exceeded [`JOURNAL_ROWS_MAX`]. Only one restart in a record may do so.
     has_exceeded: bool,
     pub(crate) lsn: Lsn,
     pub(crate) at: Timestamp,
@@ -266,9 +270,10 @@ pub(crate) struct Transaction<'a> {
     pub(crate) span: u64,
     /// The limits for the state that the attempt can change.
     pub(crate) state_limits: proto::StateLimits,
-    /// The size that the last command would have given to the state, if it is too large.
+    /// Set if the handler's last command was refused because of the size limit: the size that the state would have had.
     pub(crate) state_excess: Option<u64>,
-    /// Those of the rows that were loaded or saved.
+    /// The last known trouble of each invocation that this record has loaded or saved; see
+    /// [`crate::invocations::trouble`].
     pub(crate) troubles: RefCell<BTreeMap<InvocationId, Trouble>>,
     pub(crate) actions: Vec<Action>,
     /// Messages to this partition. They are delivered after the command that sent them, so that no
@@ -320,12 +325,13 @@ impl Transaction<'_> {
         self.begin_index()
     }
 
-    /// Whether a feature is in force.
+    /// Whether the announced version of the state machine has `feature`.
     pub(crate) fn has(&self, feature: Feature) -> bool {
         feature.is_in(self.term.version)
     }
 
-    /// Lets `work` use the rows of journals that this record has left.
+    /// Calls `work` with the budget of journal rows that this record has left. `work` subtracts the rows that it uses.
+    /// Before version 8, the budget is unlimited.
     pub(crate) fn with_journal_rows<T>(&mut self, work: impl FnOnce(&mut Self, &mut usize) -> T) -> T {
         if !self.has(Feature::BoundedRecords) {
             return work(self, &mut { usize::MAX });
@@ -336,7 +342,9 @@ impl Transaction<'_> {
         result
     }
 
-    /// Whether the record has room for work on `rows` rows that cannot be divided. One command may exceed the limit.
+    /// Takes `rows` rows from the budget for work that cannot be divided among records. Returns `false` if the work
+    /// must wait for a later record. The first claim that exceeds the budget succeeds, or such work could never be
+    /// done.
     pub(crate) fn claim_journal_rows(&mut self, rows: usize) -> bool {
         let fits = self.with_journal_rows(|_, left| {
             let fits = rows <= *left;
@@ -346,27 +354,30 @@ impl Transaction<'_> {
         fits || !std::mem::replace(&mut self.has_exceeded, true)
     }
 
-    /// The time by which retention is measured. Earlier than `at` while the clock is in doubt.
+    /// The time to compare with the end of a retention, to decide whether something has expired. It is `at`, or an
+    /// earlier time while the clock is in doubt, so that a wrong clock deletes nothing early.
     pub(crate) fn expiry(&self) -> Timestamp {
         self.expiry.filter(|_| self.has(Feature::WrongClocks)).unwrap_or(self.at)
     }
 
-    /// When the retention of what is written now starts, if that is after `at` because the clock is in doubt.
+    /// While the clock is in doubt, a time after `at` from which the retention of new data is counted. `None` if the
+    /// retention starts `at` the time of the record.
     pub(crate) fn latest(&self) -> Option<Timestamp> {
         self.latest.filter(|_| self.has(Feature::WrongClocks))
     }
 
-    /// Returns a number that is unique within this partition, except among rows that a recovery of
-    /// the log discarded.
+    /// Returns the LSN of this record and a new index within it. The pair is unique in this partition, but a recovery
+    /// of the log can reuse the pairs of discarded records.
     pub(crate) fn unique(&mut self) -> (Lsn, u32) {
         let index = self.next_index;
         self.next_index += 1;
         (self.lsn, index)
     }
 
-    /// Returns the incarnation of a new invocation. It increases, and is not reused after a recovery
-    /// of the log either: a result for a lost invocation must not reach its successor with the same
-    /// id.
+    /// Returns the incarnation for a new invocation: a number that distinguishes it from earlier ones with the same id.
+    ///
+    /// Incarnations increase with the records, and are not reused even after a recovery of the log. Otherwise the
+    /// result for a lost invocation could reach its successor with the same id.
     pub(crate) fn incarnation(&mut self) -> u64 {
         let (lsn, _) = self.unique();
         self.term.incarnation(lsn)

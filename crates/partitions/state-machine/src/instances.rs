@@ -1,7 +1,7 @@
 //! Instances of services that clients discover by name.
 //!
 //! The state machine only stores which instances exist. Their leases are in the memory of the leader, which proposes to
-//! remove those that are silent. Start at [`Transaction::change_instances`].
+//! remove an instance when its heartbeats stop. Start at [`Transaction::change_instances`].
 
 use bytes::Bytes;
 use prost::Message as _;

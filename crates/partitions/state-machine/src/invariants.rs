@@ -52,21 +52,21 @@ use ensure;
 /// Checks that the tables agree with each other, and that each unfinished invocation can continue. Returns the number
 /// of rows that it has read.
 ///
-/// - Each invoked invocation is in the invoked table or in the backlog, and lanes count theirs. A completed one has a
-///   result and no waiters.
-/// - Journals, events and waiters belong to an invocation, and it has as many as its row says.
+/// - Each invoked invocation is in the invoked table or in the backlog, and each lane has the right length. A completed
+///   invocation has a result and no waiters.
+/// - Journals, events and waiters belong to an invocation, which has as many of them as its row says.
 /// - No command is completed twice. Each sleep is completed or has a timer. A suspended handler lacks what it awaits.
 /// - A lock belongs to a started and unfinished invocation of its object, and each such invocation holds its lock.
-/// - Each entry of an inbox waits for a holder, and each inboxed invocation has an entry.
+/// - Each entry of an inbox waits for an invocation that holds the key, and each inboxed invocation has an entry.
 /// - Delayed invocations and schedules have one timer, for their time. A kill that has not reached all callees has one
 ///   too.
 /// - The index of notifications agrees with the journals.
 /// - No handler waits for a completed promise.
-/// - Answers reach exactly the restarts that use the awakeables of an earlier run.
-/// - An unfinished invocation that an operator has interrupted has its cancellation.
+/// - The table of restarts lists exactly the restarts that use the awakeables of an earlier run.
+/// - An unfinished invocation that an operator has interrupted is marked as cancelled.
 /// - Each invocation is listed as unfinished, or is counted in its tally and will expire.
 /// - Each reference to a shared value has all its pieces. Each piece counts its references, or is garbage.
-/// - Each stream has all its appends, and will expire. The rows of a stream that is gone wait for their deletion.
+/// - Each stream has all its appends, and will expire. The rows of a deleted stream are queued for deletion.
 ///
 /// # Errors
 /// The first invariant that does not hold, or a failure of the store.
@@ -274,7 +274,7 @@ impl Check<'_> {
 
     fn locks_and_inboxes(&mut self) -> Result<(), CheckError> {
         let (locks, mut inboxes) = (self.rows(Table::Lock)?, self.rows(Table::Inbox)?);
-        // By the prefix of each inbox that will be served: the key after which its holder looks for the next entry.
+        // Maps the prefix of each inbox that will be served to the key at which its holder will begin to search.
         let mut served = BTreeMap::new();
         let mut held = 0;
         let mut queued = Vec::new();
@@ -351,7 +351,7 @@ impl Check<'_> {
         for key in self.timers.keys() {
             let timer = keys::parse_timer(key);
             let has_owner = timer.is_some_and(|timer| match timer.kind {
-                // These can outlive their invocations, and then fire without an effect.
+                // These timers can outlive their invocations, and then fire without an effect.
                 TimerKind::Sleep | TimerKind::Kill => true,
                 TimerKind::Start | TimerKind::Schedule => expected.contains(key),
                 TimerKind::Expire => {

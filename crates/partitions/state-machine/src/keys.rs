@@ -1,8 +1,11 @@
 //! The layout of the store: all tables and their keys.
 //!
-//! A key is the number of its table, followed by big-endian fields, so that rows sort in scan
-//! order. Strings inside a key are prefixed with their length (u32), so that no key is a prefix of
-//! an unrelated one.
+//! A key is the number of its table, followed by big-endian fields, so that rows sort in scan order. Strings inside a
+//! key are prefixed with their length (u32), so that no key is a prefix of an unrelated one.
+//!
+//! Each [`Table`] is described as `key` → value, with the size of each field in bytes. `key service` stands for the key
+//! and the service of an object or workflow. The *empty key* is the table's number alone; some tables store their own
+//! status there.
 
 use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, RunTag, Timestamp};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -22,13 +25,13 @@ pub enum Table {
     Journal = 2,
     /// `id(24)` → empty: the invoked invocations that are not in the backlog. A new leader starts them.
     Invoked = 3,
-    /// `key service state-key` → value. Empty if [`Table::StateValue`] has it.
+    /// `key service state-key` → the value of a state entry. Empty if [`Table::StateValue`] has a reference instead.
     State = 4,
     /// `key service` → id(24) of the invocation that holds the lock of the object; since version 3
     /// followed by lsn(8) index(4), its former position in the inbox.
     Lock = 5,
-    /// `key service lsn(8) index(4)` → id(24) of an invocation that waits for the lock; or 24 zeros
-    /// and a `MutateState` that waits for it; or 24 ones and a `MutateEntry`.
+    /// `key service lsn(8) index(4)` → what waits for the lock of the object, in order of arrival. The value is the
+    /// id(24) of an invocation, or 24 bytes of 0 and a `MutateState`, or 24 bytes of 1 and a `MutateEntry`.
     Inbox = 6,
     /// `key service name` → `Promise`.
     Promise = 7,
@@ -46,12 +49,13 @@ pub enum Table {
     Producer = 12,
     /// `queue(24)` → empty: the paused queues.
     Queue = 13,
-    /// Empty key → version(4) term(8) epoch(8): what the leader announced. Since version 3.
+    /// Empty key → version(4) term(8) epoch(8): what the leader announced. Since version 3. The keeper's leases(8) can
+    /// follow, and then a 1 if plain services have many partition keys.
     Term = 14,
     /// `key service name lsn(8) index(4)` → `Sink` that waits for the promise. Since version 3.
     PromiseWaiter = 15,
-    /// `id(24) lsn(8) index(4)` → `Sink` that waits for the result, if the row of the invocation has
-    /// many. Since version 3.
+    /// `id(24) lsn(8) index(4)` → `Sink` that waits for the result, for the waiters that do not fit into the row of the
+    /// invocation. Since version 3.
     Sink = 16,
     /// `id(24)` → `Schedule`. The id is derived from the name. Since version 4.
     Schedule = 17,
@@ -65,23 +69,28 @@ pub enum Table {
     Backlog = 20,
     /// `lane(16)` → `StoredLane`: the lanes of the backlog that are not empty. Since version 6.
     Lane = 21,
-    /// `hash(8) id(24)` → empty: the invocations by the hash of a name. Empty key → 1 if none is
-    /// missing, otherwise 0. Since version 6.
+    /// `hash(8) id(24)` → empty: the invocations by the hash of a name, such as an idempotency key or a label's value.
+    /// Empty key → 1 if the table has all invocations, otherwise 0. Since version 6.
     Name = 22,
-    /// `id(24)` → empty: the invocations that are not completed. Empty key → the id(24) from which on this table and
-    /// the next two lack invocations, or empty. This table and the following ones exist since version 7.
+    /// `id(24)` → empty: the invocations that are not completed. This table and the following ones exist since version
+    /// 7.
+    ///
+    /// Empty key → the first id(24) that this table, `Tally` and `Expiry` do not cover yet. That value is empty when
+    /// they cover all invocations.
     Unfinished = 23,
-    /// `until(8) hash(16)` → `Tally`.
+    /// `until(8) hash(16)` → `Tally`: counts the completed invocations whose retention ends by `until`.
     Tally = 24,
-    /// `due(8) hash(16) number(4)` → `ExpiryPage` of the tally with this hash.
+    /// `due(8) hash(16) number(4)` → `ExpiryPage`: ids of invocations that expire at `due`. The hash is that of their
+    /// tally, with all bits inverted if only their journals expire.
     Expiry = 25,
-    /// `key service state-key` → `SharedValue`.
+    /// `key service state-key` → `SharedValue`: the reference to the value of a large state entry.
     StateValue = 26,
     /// `piece(24)` → bytes of a value, or the names of other pieces.
     Piece = 27,
-    /// `piece(24)` → references(8); followed by since(8) if there are none.
+    /// `piece(24)` → references(8): the number of references to the piece. If it is 0, since(8) follows, the
+    /// incarnation of the record that removed the last one.
     PieceUse = 28,
-    /// `since(8) piece(24)` → empty: the pieces without references.
+    /// `since(8) piece(24)` → empty: the pieces without references, in the order in which they lost the last one.
     Garbage = 29,
     /// `id(24)` → `Stream`. The id is derived from the path. This table and the next four exist since version 8.
     Stream = 30,
@@ -92,8 +101,8 @@ pub enum Table {
     StreamData = 32,
     /// `deadline(8) request` → `StreamReply`.
     StreamRequest = 33,
-    /// `due(8) id(24) incarnation(8)` → empty: when to look whether a stream has expired. With the time 0, the stream
-    /// is gone, and the value is the key at which the deletion of its parts continues.
+    /// `due(8) id(24) incarnation(8)` → empty: when to check whether a stream has expired. If `due` is 0, the stream is
+    /// deleted but its parts remain. The value is then the key at which their deletion continues.
     StreamExpiry = 34,
     /// `owner(24) run(4) id(24)` → empty: the restarts that use the ids of awakeables of an earlier run. Since version
     /// 8.
@@ -136,9 +145,10 @@ pub struct TimerKey {
 /// The fields of a tally's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TallyId {
-    /// See [`crate::counted_until`]. 0 for invocations without a retention, which are not listed.
+    /// The rounded end of the retention; see [`crate::counted_until`]. 0 for invocations without a retention, which are
+    /// not listed.
     pub until: Timestamp,
-    /// Of that time, the service, and what the failures have in common.
+    /// A hash of `until` and the service. For failures, it also covers the handler and usually their cause.
     pub(crate) hash: u128,
 }
 
@@ -287,7 +297,7 @@ fn with_number(table: Table, number: u64, extra: usize) -> BytesMut {
     key
 }
 
-/// The number with which a key of a queue begins, such as [`Table::Tally`] or [`Table::Expiry`].
+/// Returns the number with which a key begins, in tables such as [`Table::Tally`] or [`Table::Expiry`].
 pub fn number_in(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(*key.get(1..)?.first_chunk()?))
 }
@@ -322,10 +332,10 @@ pub(crate) fn piece(table: Table, id: &[u8]) -> Bytes {
     [&[table as u8], id].concat().into()
 }
 
-/// The first byte in the name of a piece that has bytes of a value.
+/// The first byte in the name of a leaf, which is a piece that contains bytes of a value.
 pub(crate) const LEAF: u8 = 0;
 
-/// Whether the row with this key has bytes of a value.
+/// Whether `key` is the key of a leaf in [`Table::Piece`].
 pub(crate) fn is_leaf_row(key: &[u8]) -> bool {
     key.starts_with(&[Table::Piece as u8, LEAF])
 }
@@ -570,7 +580,8 @@ pub fn parse_timer(key: &[u8]) -> Option<TimerKey> {
     })
 }
 
-/// Follows the partition in the keys of messages with a term. No LSN begins with this byte.
+/// A marker that follows the partition in an outbox key if the key contains a term. Older keys have an LSN there, and
+/// no LSN begins with this byte.
 const WITH_TERM: u8 = u8::MAX;
 
 /// Key of [`Table::Outbox`].

@@ -13,7 +13,7 @@ use crate::proto::Batch;
 
 const COMPRESSED: u8 = 0;
 const HEAD_BYTES: usize = 5;
-/// A smaller batch has one call, and little that repeats.
+/// A smaller batch is not compressed. It usually has only one call, so little in it repeats.
 const BATCH_BYTES_MIN: usize = 256;
 /// A larger batch is not compressed. This limits the memory that a small record can need.
 const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -21,15 +21,16 @@ const BATCH_BYTES_MAX: usize = 256 << 10;
 /// Why a record is not a batch of commands.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    /// It begins like a compressed record, but is none.
+    /// The record begins like a compressed one, but its size or its block is invalid.
     #[error("its compressed content is invalid")]
     Compression,
-    /// Its content is not a valid message.
+    /// The content of the record is not a valid protobuf message.
     #[error(transparent)]
     Message(#[from] prost::DecodeError),
 }
 
-/// Encodes a batch for replicas that know this `version` of the state machine.
+/// Encodes a batch as a record. Compresses it if this `version` of the state machine allows that and it saves at least
+/// an eighth.
 pub fn encode_record(batch: &Batch, version: u32) -> Bytes {
     let plain = batch.encode_to_vec();
     if !Feature::CompressedRecords.is_in(version) || !(BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&plain.len()) {
@@ -44,7 +45,7 @@ pub fn encode_record(batch: &Batch, version: u32) -> Bytes {
     [&[COMPRESSED], &size[..], &block].concat().into()
 }
 
-/// The size of the batch in a record.
+/// Returns the uncompressed size of the batch in a record.
 pub fn batch_bytes(record: &[u8]) -> usize {
     compressed(record).map_or(record.len(), |(size, _)| size)
 }
@@ -58,7 +59,7 @@ pub(crate) fn decode_record(record: Bytes) -> Result<Batch, RecordError> {
     Ok(Batch::decode(Bytes::from(plain.ok_or(RecordError::Compression)?))?)
 }
 
-/// The size of the batch and the block of a compressed record.
+/// Splits a compressed record into the size of its batch and its LZ4 block. Returns `None` for other records.
 fn compressed(record: &[u8]) -> Option<(usize, &[u8])> {
     let (size, block) = record.strip_prefix(&[COMPRESSED])?.split_first_chunk()?;
     Some((u32::from_le_bytes(*size) as usize, block))

@@ -1,14 +1,15 @@
-//! Schedules: commands that create invocations at times that the leader has computed.
+//! Schedules, which create invocations at recurring times.
 //!
-//! A schedule belongs to the partition of its name. Its leader is the clock: when the timer of the
-//! schedule is due, it computes what follows and proposes a `StepSchedule`, which moves the schedule
-//! forward and creates the invocation. Start at [`Transaction::step_schedule`].
+//! A schedule belongs to the partition of its name. Only the leader evaluates expressions and time zones. When the
+//! timer of the schedule is due, the leader computes the next times and proposes a `StepSchedule`. That command moves
+//! the schedule forward and creates the invocation. Start at [`Transaction::step_schedule`].
 //!
-//! `history` has the latest runs.
+//! The *nominal time* of a run is the time for which it is scheduled, although it may start later. A *backfill* runs
+//! past nominal times on request. The module `history` keeps the latest runs.
 //!
-//! **Invariant:** `done_until` only increases while a schedule runs, and a step applies only to the
-//! position that its leader has read. Therefore each nominal time runs at most once. The exception is
-//! a step that rewinds the schedule after a clock was corrected; then the id of a run detects a repetition.
+//! **Invariant:** `done_until` only increases while a schedule runs, and a step applies only to the position that its
+//! leader has read. Therefore each nominal time runs at most once. The exception is a step that rewinds the schedule
+//! after a clock was corrected. The id of the run then prevents a repetition.
 
 mod history;
 
@@ -25,7 +26,7 @@ use crate::proto::change_schedule::Change;
 use crate::proto::{self, Backfill, Operation, Overlap, Schedule, ScheduleRun, SkipReason, StepSchedule};
 use crate::store::{StoreError, decode_row};
 
-/// The number of backfills that wait behind the one that runs. They are part of the row of the schedule.
+/// The most backfills that can wait behind the running one. They are stored in the row of the schedule.
 const QUEUED_BACKFILLS_MAX: usize = 100;
 
 /// The id of the schedule with this name. Its partition key determines the partition.
@@ -41,7 +42,7 @@ pub fn schedule_id(name: &str) -> InvocationId {
 const TIME_HEADER: &str = "x-abide-scheduled-at";
 
 impl proto::ScheduleDefinition {
-    /// The headers of the schedule, and the `time` of one of its runs.
+    /// Returns the headers for a run: those of the schedule, and one with the nominal `time` if that is given.
     pub fn headers_of_run(&self, time: Option<String>) -> Vec<(String, String)> {
         let is_replaced = |name: &str| time.is_some() && name.eq_ignore_ascii_case(TIME_HEADER);
         let own = self.headers.iter().filter(|it| !is_replaced(&it.key));
@@ -132,11 +133,11 @@ impl Transaction<'_> {
         self.save_schedule(id, &schedule);
     }
 
-    /// The last nominal time that a new definition does not run. A time that is due and has not run
-    /// yet is not lost, if the new definition contains it as well.
+    /// Returns the `done_until` for a schedule whose definition is replaced. A time that is due and has not run yet
+    /// stays after it. That time is therefore not lost if the new definition contains it too.
     fn done_before_change(&self, schedule: &Schedule) -> u64 {
         match (schedule.due, schedule.next) {
-            // Paused, at its end, or new.
+            // The schedule has no timer, because it is paused, has ended or is new.
             (0, _) => self.at.0,
             (_, 0) => schedule.done_until,
             (_, next) => self.at.0.min(next - 1).max(schedule.done_until),
@@ -160,7 +161,7 @@ impl Transaction<'_> {
         schedule.done_until = step.done_until.max(schedule.done_until);
         schedule.problem = step.problem;
         match step.run {
-            // A backfill wakes the leader even if the schedule has ended.
+            // A schedule that has ended starts no regular run. It still gets steps for its backfills.
             _ if schedule.has_ended() => {}
             Some(run) => self.run_schedule(&id, &mut schedule, step.nominal, run),
             None if step.nominal > 0 => {
@@ -188,7 +189,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Starts a run, if the previous one allows it.
+    /// Starts a regular run, if the overlap policy allows it.
     fn run_schedule(&mut self, id: &InvocationId, schedule: &mut Schedule, nominal: u64, run: proto::ScheduledRun) {
         if !self.may_start(schedule, nominal) {
             return;
@@ -200,7 +201,7 @@ impl Transaction<'_> {
         schedule.runs += 1;
     }
 
-    /// Starts the next run of a backfill, or ends it and begins the next one.
+    /// Starts the next run of the current backfill. If it has no run left, the next queued backfill takes its place.
     fn continue_backfill(&mut self, id: &InvocationId, schedule: &mut Schedule, step: proto::BackfillStep) {
         match (schedule.backfill.as_mut(), step.run) {
             (Some(backfill), Some(run)) => {
@@ -253,7 +254,8 @@ impl Transaction<'_> {
         });
     }
 
-    /// Applies the overlap policy if the previous run has not ended.
+    /// Returns whether the run for `nominal` may start now. If the previous run has not ended, applies the overlap
+    /// policy, which can cancel that run, or queue or skip the new one.
     fn may_start(&mut self, schedule: &mut Schedule, nominal: u64) -> bool {
         let last = schedule.last_run().filter(|last| last.running);
         let Some(previous) = last.and_then(|last| InvocationId::from_bytes(&last.invocation)) else {
@@ -266,7 +268,8 @@ impl Transaction<'_> {
                 let cancel = proto::Operate {
                     id: Bytes::from(previous),
                     operation: Operation::Cancel as i32,
-                    // An operator may have cancelled the run already, and it must finish its compensation.
+                    // An operator may have cancelled the run already. A bulk cancellation lets it finish its
+                    // compensation.
                     is_bulk: self.has(Feature::Compensations),
                     ..Default::default()
                 };
@@ -284,7 +287,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Records the end of a run, and wakes the leader if another one waits for it.
+    /// Records the end of a run. If a queued run or a backfill waits for that, makes the timer of the schedule due now.
     pub(crate) fn scheduled_run_ended(
         &mut self,
         id: &InvocationId,
@@ -314,7 +317,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Replaces the timer. A step that was computed before does not apply any more.
+    /// Replaces the timer of the schedule by one for `due`, or by none if that is 0. Also changes the position, so that
+    /// steps computed earlier no longer apply.
     fn arm_schedule(&mut self, id: &InvocationId, schedule: &mut Schedule, due: u64) {
         self.disarm_schedule(id, schedule);
         schedule.position = self.incarnation();

@@ -33,9 +33,9 @@ impl StoreError {
     }
 }
 
-/// Single rows of one state of a partition.
+/// Reads single rows of a partition, without scans or writes.
 pub trait Lookup {
-    /// The value of `key`.
+    /// Returns the value of `key`, or `None` if the row does not exist.
     fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 }
 
@@ -47,13 +47,14 @@ impl<S: Store + ?Sized> Lookup for S {
 
 /// The ordered rows of one partition. Reads see all earlier writes.
 pub trait Store {
-    /// The value of `key`.
+    /// Returns the value of `key`, or `None` if the row does not exist.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
     /// Sets `key` to `value`, which must not be a slice of a record: the store would keep the whole record in memory.
     fn put(&mut self, key: Bytes, value: Bytes);
 
-    /// Like [`Self::put`] for a key that is absent. The store can forget a row that is deleted soon.
+    /// Like [`Self::put`], for a key that is known to be absent. If the row is deleted soon, the store then need not
+    /// write either change to the disk.
     fn create(&mut self, key: Bytes, value: Bytes) {
         self.put(key, value);
     }
@@ -70,16 +71,16 @@ pub trait Store {
     ) -> Result<(), StoreError>;
 }
 
-/// What a record has read.
+/// Statistics of the reads of one record.
 #[derive(Default)]
 pub(crate) struct Reads {
     pub(crate) rows: Cell<u64>,
-    /// Whether bytes of a shared value were among them.
+    /// Whether the record has read bytes of a shared value. Since version 8, a debug assertion forbids that.
     pub(crate) has_value: Cell<bool>,
 }
 
 impl Reads {
-    /// Runs one of the few reads that need the bytes of a value.
+    /// Runs `read` and exempts it from `has_value`. This is for the few commands that need the bytes of a value.
     pub(crate) fn allowing_values<T>(&self, read: impl FnOnce() -> T) -> T {
         let (before, result) = (self.has_value.get(), read());
         self.has_value.set(before);
@@ -87,7 +88,7 @@ impl Reads {
     }
 }
 
-/// Counts what is read from a store.
+/// Wraps a store, and counts its reads in [`Reads`].
 pub(crate) struct Counting<'a> {
     pub(crate) store: &'a mut dyn Store,
     pub(crate) reads: &'a Reads,
@@ -125,7 +126,7 @@ impl Store for Counting<'_> {
     }
 }
 
-/// Decodes a stored row. An invalid row is damage, so it is an error that the operator sees.
+/// Decodes a stored row. An invalid row means damage, so the error names `what` failed and the `id` for the operator.
 pub(crate) fn decode_row<M: prost::Message + Default>(
     what: &'static str,
     id: &InvocationId,

@@ -11,10 +11,10 @@ use crate::store::{Store, StoreError};
 /// stops the partition. The leader announces a version when all nodes support it.
 pub const VERSION: u32 = 8;
 
-/// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
-/// more records.
+/// Each term adds 2^20 to the incarnations. They therefore keep increasing if a recovery of the log discards fewer than
+/// 2^20 records and reuses their LSNs.
 const LSNS_BITS: u32 = 20;
-/// A partition has fewer terms than this power of two in a range of epochs.
+/// Incarnations have room for 2^20 terms in each range of epochs.
 const TERMS_BITS: u32 = 20;
 
 /// The announcement of the leader whose commands are applied.
@@ -27,7 +27,7 @@ pub(crate) struct Term {
     epoch: u64,
     /// The last leases that this leader or a former one has announced.
     pub(crate) keeper_leases: Option<KeeperLeases>,
-    /// The partition keys of plain services in this cluster.
+    /// Whether each plain service has few or many partition keys in this cluster.
     pub(crate) service_keys: ServiceKeys,
 }
 
@@ -44,11 +44,12 @@ impl Term {
         })
     }
 
-    /// The term that follows from an announcement. `None` if its version does not store terms.
+    /// Returns the term that begins with an announcement. Returns `None` before version 3, which stores no terms.
     pub(crate) fn after(self, announce: &AnnounceLeader) -> Option<Self> {
         let version = announce.state_machine_version.max(self.version);
-        // The number follows the epoch, also across terms whose records were lost. Only the epochs
-        // of a cluster that was restored from a backup start again, while its rows have old terms.
+        // The number grows by as much as the epoch has grown, so it also skips the terms whose records were lost. In a
+        // cluster that was restored from a backup, the epochs start again, while the rows have the old terms. The
+        // number then grows by the whole new epoch.
         let passed = announce.epoch.checked_sub(self.epoch).unwrap_or(announce.epoch);
         Feature::Terms.is_in(version).then_some(Self {
             version,
@@ -66,8 +67,8 @@ impl Term {
         })
     }
 
-    /// The incarnation of an invocation that a record of this term creates. It increases with the
-    /// records, also across terms and ranges of epochs that reuse their LSNs.
+    /// Returns the incarnation for an invocation that the record `lsn` creates in this term. Later records get higher
+    /// incarnations, even if a recovery has made a later term reuse LSNs.
     pub(crate) fn incarnation(self, lsn: Lsn) -> u64 {
         let range = self.number >> Epoch::RANGE_BITS;
         let number = self.number - (range << Epoch::RANGE_BITS);

@@ -1,12 +1,18 @@
-//! The index of completed invocations by the time when they expire.
+//! The index of completed invocations by the time at which they expire.
 //!
-//! A row costs more than its bytes, so a *page* has the ids of many invocations: those of one [tally](crate::deletion::tallies)
-//! that expire in the same second. An id stays on its page if the invocation is deleted earlier, so each is checked
-//! when it is due.
+//! One index row for each invocation would be expensive, because each row has a fixed cost. A row of this index is
+//! therefore a *page*: it lists invocations of one [tally](crate::deletion::tallies) that expire in the same second.
+//! Pages are sorted by that time. A purge does not remove an id from its page, so the invocation is checked again when
+//! the page is due.
 //!
-//! The pages of a tally link to each other in the order of their completions, so that a new leader finds the latest
-//! invocations. An invocation whose journal expires first is on a second page for that time, which is outside of this
-//! order. Start at [`Transaction::enqueue`] and [`Transaction::expire_due`].
+//! The journal of an invocation can expire before its result. The id is then on two pages: a *journal page* for the
+//! earlier time, and an ordinary page for the later time. For example, an invocation completes at 12:00:00.3, and
+//! retains its journal for an hour and its result for a day. Its journal page is due at 13:00:01, and its ordinary page
+//! at 12:00:01 on the next day.
+//!
+//! Each ordinary page links to the previous page of its tally. A new leader follows these links to find the invocations
+//! that completed last. Journal pages are not linked. Start at [`Transaction::enqueue`], which adds an id, and
+//! [`Transaction::expire_due`], which deletes what is due.
 
 use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
@@ -19,15 +25,15 @@ use crate::keys::{self, TallyId};
 use crate::proto::{ExpiryPage, Invocation, PageLink, Status, Tally};
 use crate::store::{Store, StoreError};
 
-/// The size up to which a page grows. Each append copies it.
+/// A page of this size is full. Pages are kept small, because adding an id copies the whole page.
 const PAGE_BYTES_MAX: usize = 1500;
 
-/// The time of the pages for what expires `at`.
+/// Returns the due time of the pages for rows that expire `at`: that time, rounded up to a whole second.
 pub(crate) fn page_time(at: Timestamp) -> u64 {
     at.0.div_ceil(1000).saturating_mul(1000)
 }
 
-/// Reads a page of a tally, unless it has expired.
+/// Reads the page of `tally` to which `link` points. Returns `None` if the page has expired and was deleted.
 ///
 /// # Errors
 /// The row cannot be read.
@@ -41,8 +47,11 @@ pub(crate) fn decode_page(key: &[u8], row: Bytes) -> Result<ExpiryPage, StoreErr
 }
 
 impl Transaction<'_> {
-    /// Adds a completed invocation to the pages of its tally, for the times when its rows expire. The caller saves the
-    /// tally.
+    /// Adds the id of a completed invocation to the pages for the times at which its rows expire. Updates the links in
+    /// `tally`, which the caller must save.
+    ///
+    /// Version 7 has no journal pages. It adds the id only for the earlier time, and [`Self::enqueue_again`] adds it
+    /// for the later time after the journal is deleted.
     pub(crate) fn enqueue(
         &mut self,
         id: &InvocationId,
@@ -63,8 +72,10 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Adds an invocation to the page `previous` or to a later one, and returns that page. A new page begins as
-    /// `first`.
+    /// Adds an id to a page with the time `due`, and returns the link to that page.
+    ///
+    /// `previous` is the page that the tally has used last. It gets the id if it has the same time and is not full.
+    /// Otherwise the next page with room does. If that page has to be created, its other fields are taken from `first`.
     fn add_to_page(
         &mut self,
         id: &InvocationId,
@@ -83,7 +94,7 @@ impl Transaction<'_> {
             let key = keys::expiry(tally_id, &link);
             match self.store.get(&key)? {
                 Some(page) if PAGE_BYTES_MAX <= page.len() => link.number = link.number.wrapping_add(1),
-                // Concatenated messages decode as one.
+                // Protobuf decodes concatenated messages as one, so appending the bytes appends the id.
                 Some(page) => {
                     break self.store.put(key, [&page[..], &addition.encode_to_vec()].concat().into());
                 }
@@ -97,7 +108,10 @@ impl Transaction<'_> {
         Ok(link)
     }
 
-    /// Deletes up to `rows` rows that have expired. Returns the number of deleted invocations.
+    /// Deletes up to `rows` rows of the invocations on the pages that are due, beginning with the earliest page.
+    /// Returns the number of invocations that are now deleted completely.
+    ///
+    /// An id leaves its page when nothing remains to be done for it, and a page is deleted with its last id.
     pub(crate) fn expire_due(&mut self, mut rows: usize) -> Result<u64, StoreError> {
         let (time, mut deleted) = (self.expiry(), 0);
         while 0 < rows
@@ -121,7 +135,11 @@ impl Transaction<'_> {
         Ok(deleted)
     }
 
-    /// Deletes the expired rows of an invocation on a page with the time `due`, or `rows` of them.
+    /// Processes one id of a page with the time `due`. Deletes the whole invocation if it has expired, or else its
+    /// journal if the page is for that time.
+    ///
+    /// Deletes at most `rows` rows, and subtracts them from `rows`. An id for which there is nothing to delete counts
+    /// as one row.
     fn expire(
         &mut self,
         id: &InvocationId,
@@ -145,7 +163,7 @@ impl Transaction<'_> {
                 }
                 Ok(Step::Passed)
             }
-            // It was deleted earlier. Another invocation with its id is on another page.
+            // The invocation was deleted earlier. If a new one has taken its id, that one gets its own page.
             _ => {
                 *rows -= 1;
                 Ok(Step::Passed)
@@ -154,13 +172,13 @@ impl Transaction<'_> {
     }
 }
 
-/// What has become of an id on a page.
+/// The result of processing one id of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// Its invocation is deleted.
+    /// The invocation is deleted completely. The id leaves the page.
     Deleted,
-    /// Nothing else of it has expired.
+    /// Only the journal had expired and is deleted, or there was nothing to delete. The id leaves the page.
     Passed,
-    /// The next record continues with it.
+    /// The allowance has run out. The id stays on the page, and a later record continues with it.
     Unfinished,
 }

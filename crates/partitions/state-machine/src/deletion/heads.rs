@@ -1,6 +1,8 @@
-//! Where the queues of the [upkeep](crate::deletion::upkeep) begin.
+//! Remembers where the first row is in each table that the [upkeep](crate::deletion::upkeep) uses as a queue.
 //!
-//! Remembering that only saves stepping over deleted rows, so a new state machine starts without it.
+//! The upkeep deletes rows from the front of these tables. A scan from the start of a table would have to step over the
+//! deleted rows each time, so it starts at the remembered *head* instead. The heads are only a cache in memory. A new
+//! state machine begins at the start of each table, and finds the same rows.
 
 use std::ops::ControlFlow;
 
@@ -9,7 +11,7 @@ use bytes::Bytes;
 use crate::keys::{self, Table};
 use crate::store::{Store, StoreError};
 
-/// The head of each queue.
+/// The heads of all four queues.
 #[derive(Debug, Clone)]
 pub(crate) struct Heads {
     pub(crate) expiry: Head,
@@ -29,7 +31,7 @@ impl Default for Heads {
     }
 }
 
-/// The beginning of a table whose keys start with a number.
+/// The head of one queue. The keys of its table begin with a number, such as a due time, by which the rows are sorted.
 #[derive(Debug, Clone)]
 pub(crate) struct Head {
     table: Table,
@@ -42,14 +44,15 @@ impl Head {
         Self { table, from: keys::table_start(table) }
     }
 
-    /// Takes note of a new row.
+    /// Moves the head back if `key` is before it. Must be called for each row that is added to the table.
     pub(crate) fn note(&mut self, key: &Bytes) {
         if *key < self.from {
             self.from = key.clone();
         }
     }
 
-    /// The first row, if its number is at most `until`.
+    /// Returns the key and the value of the first row. Returns `None` if the table is empty, or if the number in that
+    /// key is greater than `until`.
     pub(crate) fn first(&mut self, store: &dyn Store, until: u64) -> Result<Option<(Bytes, Bytes)>, StoreError> {
         if self.is_later(&self.from, until) {
             return Ok(None);
@@ -66,7 +69,7 @@ impl Head {
         Ok(first.filter(|_| !self.is_later(&self.from, until)).map(|value| (self.from.clone(), value)))
     }
 
-    /// Deletes up to `rows` rows whose numbers are at most `until`.
+    /// Deletes up to `rows` rows from the front of the table, as long as the numbers in their keys are at most `until`.
     pub(crate) fn delete(&mut self, store: &mut dyn Store, until: u64, rows: usize) -> Result<(), StoreError> {
         if self.is_later(&self.from, until) {
             return Ok(());
@@ -86,6 +89,7 @@ impl Head {
         Ok(())
     }
 
+    /// Whether `key` is beyond the table, or has a number greater than `until`.
     fn is_later(&self, key: &[u8], until: u64) -> bool {
         key[0] != self.table as u8 || keys::number_in(key).is_some_and(|it| until < it)
     }

@@ -1,9 +1,18 @@
 //! Deletes completed invocations when their retention has passed. See `docs/internals/storage.md`.
 //!
-//! 1. `tallies` counts an invocation when it completes, and `expiry` lists it under the time at which it expires.
-//! 2. After the commands of each record, `upkeep` deletes a few more rows than the record has written.
-//! 3. It finds the invocations that are due through `expiry`. `heads` remembers where that index begins.
-//! 4. `retention` deletes the rows of each such invocation.
+//! A partition can store millions of completed invocations, so it cannot search them for the expired ones. Instead,
+//! each invocation is indexed by its time of expiry, and ordinary records delete from the front of that index:
+//!
+//! 1. When an invocation completes, `tallies` counts it in a *tally*, a row that it shares with similar invocations.
+//! 2. At the same time, `expiry` adds its id to a *page*, a row with the ids that expire in the same second. The pages
+//!    are sorted by time.
+//! 3. Each record that writes journal entries earns an *allowance*, a number of rows that it may delete. `upkeep`
+//!    spends the allowance after the last command of the record.
+//! 4. To do so, `expiry` takes ids from the first pages that are due. `heads` remembers where the first page is.
+//! 5. `retention` deletes the rows of each such invocation: first its journal, and last the row of the invocation.
+//!
+//! For example, a record that writes three journal entries may delete six expired rows. If the first expired invocation
+//! has ten rows, the record deletes six of them and leaves the id on its page. A later record deletes the other four.
 
 pub(crate) mod expiry;
 pub(crate) mod heads;

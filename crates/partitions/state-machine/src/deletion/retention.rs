@@ -1,8 +1,12 @@
-//! Deletes completed invocations, and the state and promises of workflows, when their retention has
-//! passed.
+//! Deletes the rows of a completed invocation, and the state and promises of a completed workflow.
 //!
-//! A command deletes a limited number of rows, because the partition does nothing else meanwhile.
-//! [`crate::deletion::expiry`] knows which are due. Start at [`Transaction::forget_within`].
+//! The partition does nothing else while it deletes, so the functions here take a budget, `rows`. They subtract each
+//! deleted row from it and stop at zero. The row of the invocation is deleted last and records the progress, so that a
+//! later record can continue.
+//!
+//! [`crate::deletion::expiry`] decides which invocations are due. An operator's purge uses the same functions. The
+//! state and promises of a workflow also have a timer, which deletes them as soon as the retention ends. Start at
+//! [`Transaction::forget_within`].
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -16,14 +20,17 @@ use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::proto::{self, Invocation, Status};
 use crate::store::StoreError;
 
-/// The number of rows that a timer or an effect deletes. Another one deletes the rest.
+/// The most rows that one timer or one effect of an attempt deletes. A later timer or effect deletes the rest.
 pub(crate) const EXPIRED_ROWS_MAX: usize = 10_000;
-/// No limit.
+/// A budget without a limit.
 const ALL: usize = usize::MAX;
 
 impl Transaction<'_> {
-    /// Orders upkeep, or deletes the invocations that a leader before version 7 has found. It read an earlier state, so
-    /// each one is checked again.
+    /// Applies a `Cleanup`, which has two forms.
+    ///
+    /// Without a list of invocations, the command adds `rows_max` to the allowance of this record's upkeep. Before
+    /// version 7, the leader lists the expired invocations that it has found, and they are deleted here. The leader has
+    /// read an earlier state, so each of them is checked again.
     pub(crate) fn clean_up(&mut self, cleanup: &proto::Cleanup) -> Result<(), StoreError> {
         if cleanup.completes_names {
             self.complete_names();
@@ -63,12 +70,15 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Deletes all rows of a completed invocation, because a new one takes its id.
+    /// Deletes all rows of a completed invocation at once, because a new invocation takes its id.
     pub(crate) fn forget(&mut self, id: &InvocationId, invocation: Invocation) -> Result<(), StoreError> {
         self.forget_within(id, invocation, &mut { ALL }).map(drop)
     }
 
-    /// Deletes up to `rows` rows of a completed invocation, its own row last. Returns whether all are deleted.
+    /// Deletes up to `rows` rows of a completed invocation: its journal, then the rows of its workflow, and last its
+    /// own row and index entries.
+    ///
+    /// Returns `true` if the invocation is gone. Returns `false` if the budget has run out; the progress is saved then.
     pub(crate) fn forget_within(
         &mut self,
         id: &InvocationId,
@@ -94,20 +104,22 @@ impl Transaction<'_> {
         Ok(true)
     }
 
-    /// Deletes the journal and the events, as far as the record has room. The caller saves the invocation.
+    /// Deletes as much of the journal as [`crate::JOURNAL_ROWS_MAX`] still allows in this record. The events are
+    /// deleted with the last row. The caller saves the invocation.
     pub(crate) fn delete_journal(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
         self.with_journal_rows(|this, rows| this.shorten_journal(id, invocation, rows))
     }
 
-    /// Deletes the state and promises of a workflow when its retention has passed.
+    /// Sets the timer that deletes the state and promises of a completed workflow at the end of its retention. Does
+    /// nothing for other invocations.
     pub(crate) fn expire_workflow_later(&mut self, id: &InvocationId, invocation: &Invocation) {
         if let Some(timer) = self.expiry_of_workflow(id, invocation) {
             self.arm_timer(timer, invocation);
         }
     }
 
-    /// The timer that deletes the state and promises of a completed workflow, if they still belong to
-    /// it.
+    /// Returns the timer that deletes the state and promises of a completed workflow. Returns `None` if the invocation
+    /// is not the run of a workflow, if these rows are deleted already, or before version 3.
     fn expiry_of_workflow(&self, id: &InvocationId, invocation: &Invocation) -> Option<TimerKey> {
         workflow_of(invocation).filter(|_| self.has(Feature::Terms))?;
         Some(TimerKey {
@@ -118,9 +130,11 @@ impl Transaction<'_> {
         })
     }
 
-    /// Deletes the state and promises of a workflow. What follows belongs to its next run.
+    /// Deletes the state and promises of a workflow when its timer fires. If there are too many rows, the timer is set
+    /// again. After the deletion, new state and promises under the same key belong to the next run.
     pub(crate) fn expire_workflow(&mut self, timer: TimerKey, mut invocation: Invocation) -> Result<(), StoreError> {
-        // If the clock is in doubt, the rows remain until the invocation is purged.
+        // While the clock is in doubt, the timer may have fired too early. The rows then remain until the invocation
+        // itself is deleted.
         let is_early = self.has(Feature::WrongClocks) && self.expiry() < timer.due;
         if invocation.status() != Status::Completed || is_early {
             return Ok(());
@@ -134,7 +148,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Deletes up to `rows` rows of the invocation's workflow. Returns whether all are deleted.
+    /// Deletes up to `rows` rows of the state, promises and promise waiters of the workflow that the invocation has
+    /// run. Returns `true` if none remain, or if the invocation has no such rows.
     fn delete_workflow(&mut self, invocation: &Invocation, rows: &mut usize) -> Result<bool, StoreError> {
         let Some((service, key)) = workflow_of(invocation) else {
             return Ok(true);
@@ -147,12 +162,13 @@ impl Transaction<'_> {
         Ok(true)
     }
 
-    /// Deletes all rows with a prefix.
+    /// Deletes all rows whose keys begin with `prefix`.
     pub(crate) fn delete_prefix(&mut self, prefix: &Bytes) -> Result<(), StoreError> {
         self.delete_some(prefix, &mut { ALL }).map(drop)
     }
 
-    /// Deletes up to `rows` rows with a prefix. Returns whether all are deleted.
+    /// Deletes up to `rows` rows whose keys begin with `prefix`, and releases the shared values of state entries and
+    /// promises among them. Returns `true` if no such row remains.
     pub(crate) fn delete_some(&mut self, prefix: &Bytes, rows: &mut usize) -> Result<bool, StoreError> {
         let mut found = Vec::new();
         let mut complete = true;
@@ -176,8 +192,8 @@ impl Transaction<'_> {
     }
 }
 
-/// The service and key of the workflow that this invocation has run, if its rows still belong to
-/// it.
+/// Returns the service and the key of the workflow that the invocation has run. Returns `None` if it is not the run of
+/// a workflow, or if the state and promises of this run are deleted already.
 fn workflow_of(invocation: &Invocation) -> Option<(Cow<'_, str>, &str)> {
     let target = invocation.target.as_ref()?;
     if target.handler_kind() != proto::HandlerKind::Run || invocation.workflow_deleted {

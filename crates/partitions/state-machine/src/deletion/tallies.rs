@@ -1,12 +1,13 @@
-//! What a new leader reads instead of all invocations: the ids of the unfinished ones, and counts of the completed
-//! ones.
+//! Counts completed invocations and lists unfinished ones, so that a new leader need not read all invocations.
 //!
-//! A *tally* counts the completed invocations of a service whose retention ends at the same time, and which have
-//! succeeded or failed for the same cause. A retention has a thousand such times. The tally also points to the pages on
-//! which its invocations wait for their [expiry](crate::deletion::expiry), the latest first.
+//! A *tally* is a row that counts the completed invocations of one service whose retention ends at about the same time.
+//! That time is rounded up to a thousandth of the retention, and to at least a second. With a retention of one day, a
+//! service thus begins a new tally every 86.4 seconds. The tally also points to the latest of the pages on which its
+//! invocations wait for their [expiry](crate::deletion::expiry).
 //!
-//! Messages can contain names, which would give each failure a cause of its own. A handler therefore has at most
-//! [`CAUSES_MAX`] causes for each time, and one more tally counts its other failures.
+//! Failed invocations have separate tallies for each handler, deployment, code and [cause](crate::cause_of). Error
+//! messages can contain names, which would give each failure a tally of its own. A handler therefore has at most
+//! [`CAUSES_MAX`] such tallies for each time, and one more tally counts its other failures.
 //!
 //! Start at [`Transaction::index_completion`]. `legacy::backfill` adds the invocations of earlier versions.
 
@@ -25,10 +26,11 @@ use crate::keys::{self, TallyId};
 use crate::proto::{Failures, Invocation, Tally, TallyKind};
 use crate::store::StoreError;
 
-/// The causes of one handler's failures that are counted apart.
+/// The most causes of failure that get their own tallies, for one handler and one rounded end of the retention.
 pub const CAUSES_MAX: usize = 32;
 
 impl TallyId {
+    /// Returns the id of the tally that counts a completed invocation. `trouble` is the [`Trouble::of`] its row.
     pub(crate) fn of(row: &Invocation, trouble: Option<&Trouble>) -> Self {
         let until = listed_status(row).map_or(Timestamp(0), |_| counted_until(row));
         let service = row.target.as_ref().map_or("", |target| &target.service);
@@ -38,7 +40,8 @@ impl TallyId {
             return Self { until, hash };
         };
         group.extend(format!("\n{}", trouble.handler).bytes());
-        // The tallies of a handler are neighbours, so that a scan can count them.
+        // The upper half of the hash depends only on the time, the service and the handler. The tallies of a handler
+        // are thus adjacent, and `choose_tally` can count them with one scan.
         let of_handler = xxh3_128(&group) << 64;
         let deployment = trouble.deployment.map_or(0, |id| id.0);
         group.extend(format!("\n{deployment}\n{code}\n{}", cause_of(message)).bytes());
@@ -83,12 +86,14 @@ impl Failures {
 }
 
 impl Transaction<'_> {
+    /// Lists a new invocation as unfinished, unless the index does not cover its id yet.
     pub(crate) fn index_creation(&mut self, id: &InvocationId) {
         if self.indexed.contains(id) {
             self.store.create(keys::unfinished(id), Bytes::new());
         }
     }
 
+    /// Moves an invocation that has just completed from the list of unfinished invocations to its tally.
     pub(crate) fn index_completion(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         if self.indexed.contains(id) {
             self.store.delete(keys::unfinished(id));
@@ -96,7 +101,9 @@ impl Transaction<'_> {
         self.count(id, row)
     }
 
-    /// Decides whether the failure of an invocation that has just completed is counted with its own cause.
+    /// Sets `tally_kind` for an invocation that has just failed. The failure gets the tally of its own cause if that
+    /// exists, or if the handler has fewer than [`CAUSES_MAX`] tallies for this time. Otherwise it is counted with the
+    /// other causes.
     pub(crate) fn choose_tally(&self, row: &mut Invocation) -> Result<(), StoreError> {
         let Some(trouble) = Trouble::of(row).filter(|_| self.has(Feature::BoundedHistory)) else {
             return Ok(());
@@ -117,7 +124,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Adds a completed invocation to its tally.
+    /// Adds a completed invocation to its tally and to the pages of that tally. Does nothing if the index does not
+    /// cover its id yet.
     pub(crate) fn count(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         if !self.indexed.contains(id) {
             return Ok(());
@@ -139,7 +147,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Removes a completed invocation from its tally.
+    /// Subtracts a completed invocation from its tally, which is deleted when it reaches zero. The id stays on its
+    /// page.
     pub(crate) fn uncount(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         if self.indexed.contains(id) {
             let (tally_id, mut tally) = self.tally_with(id, row)?;
@@ -149,7 +158,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Lets an invocation that version 7 has counted wait for the expiry of the rest, after its journal has expired.
+    /// Adds an invocation whose journal has expired to the page for the end of its retention. Only invocations that
+    /// version 7 has counted need this, because that version adds an id to one page at a time.
     pub(crate) fn enqueue_again(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         let (tally_id, mut tally) = self.tally_with(id, row)?;
         self.enqueue(id, row, (tally_id, &mut tally))?;
@@ -157,6 +167,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
+    /// Loads the tally that counts the invocation. A missing tally is an error.
     fn tally_with(&self, id: &InvocationId, row: &Invocation) -> Result<(TallyId, Tally), StoreError> {
         let tally_id = TallyId::of(row, Trouble::of(row).as_ref());
         let tally = self.load_tally(tally_id)?;

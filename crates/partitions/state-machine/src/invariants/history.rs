@@ -1,4 +1,4 @@
-//! The index and the tallies agree with the invocations.
+//! Checks that the list of unfinished invocations, the tallies and the expiry pages agree with the invocations.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! No reference is without its value, and no value is without a reference.
+//! Checks that each reference has all pieces of its value, and that each piece has the right count or is garbage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +64,7 @@ impl Check<'_> {
                 );
                 values.push(SharedValue::clone(value));
             }
-            // References that the flag hides would be missing from the counts.
+            // Journals without `shares_values` are skipped. If the flag were wrong, the counts would not match.
             for index in journal_rows(row).filter(|_| row.shares_values) {
                 let entries = self.store.get(&keys::journal(id, index))?;
                 values
@@ -75,7 +75,7 @@ impl Check<'_> {
     }
 }
 
-/// `None` if a piece is missing.
+/// Returns the size of the value below the piece `id`, or `None` if a piece is missing.
 fn size_of(pieces: &BTreeMap<Bytes, Bytes>, id: &[u8]) -> Option<u64> {
     let content = pieces.get(&keys::piece(Table::Piece, id))?;
     match children(id, content) {

@@ -1,12 +1,13 @@
 //! How the answers to awakeables reach the restarts of an invocation.
 //!
 //! A restart that copies steps does not repeat them. If such a step has sent the id of an awakeable to another system,
-//! the answer names the old invocation. The restart therefore uses the same ids for its awakeables, and the run in
-//! these ids is their *owner*. An answer can arrive at three times:
+//! the answer is addressed to the old invocation. The restart therefore uses the same ids for its awakeables. The run
+//! that these ids name is called their *owner*. An answer can arrive at three times:
 //!
-//! - Before the owner has completed. It is in the journal, and [`answers_to_copy`] decides whether the restart gets it.
-//! - Between the completion and the restart. It is appended to the journal as long as that is retained.
-//! - After the restart. [`keys::Table::Restart`] leads from the owner to its restarts, also after the owner is deleted.
+//! - Before the owner has completed. The answer is in the owner's journal, and [`answers_to_copy`] decides whether the
+//!   restart gets it.
+//! - Between the completion and the restart. The answer is appended to the owner's journal, if that is still retained.
+//! - After the restart. [`keys::Table::Restart`] leads from the owner to its restarts, even after the owner is deleted.
 //!
 //! Start at [`Transaction::answer_awakeable`].
 
@@ -26,7 +27,8 @@ use crate::keys;
 use crate::proto::{self, Invocation, ServiceKind, Status};
 use crate::store::StoreError;
 
-/// The invocation and the run that the ids of an invocation's awakeables name.
+/// Returns the invocation id and the run tag that appear in the ids of an invocation's awakeables. They are its own,
+/// unless it is a restart that has copied steps.
 pub fn awakeable_owner(id: &InvocationId, invocation: &Invocation) -> (InvocationId, RunTag) {
     inherited_owner(invocation).unwrap_or((*id, RunTag(invocation.run)))
 }
@@ -36,7 +38,8 @@ fn inherited_owner(invocation: &Invocation) -> Option<(InvocationId, RunTag)> {
     Some((InvocationId::from_bytes(&owner.id)?, RunTag(owner.run)))
 }
 
-/// The key that leads from the owner of its awakeables to a restart.
+/// Returns the invocation's key in [`keys::Table::Restart`], or `None` if it does not use the awakeables of another
+/// run.
 pub(crate) fn restart_key(id: &InvocationId, invocation: &Invocation) -> Option<Bytes> {
     inherited_owner(invocation).map(|(owner, run)| keys::restart(&owner, run, id))
 }
@@ -120,12 +123,13 @@ impl Transaction<'_> {
     }
 }
 
-/// The answers that follow the copied entries of a journal.
+/// The decision about the answers to awakeables that are in a journal after the entries that a restart copies.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
-    /// The positions of those that the restart gets.
+    /// The journal positions of the answers that the restart gets.
     pub(crate) copied: BTreeSet<usize>,
-    /// The first awakeable for which the journal allows no decision. Its answer is not among the copied ones.
+    /// The first awakeable for which the journal does not show whether the restart needs the answer. That answer is not
+    /// in `copied`.
     pub(crate) unclear: Option<AwakeableId>,
 }
 
@@ -153,7 +157,8 @@ pub(crate) fn answers_to_copy(
     for (position, signal) in later {
         let precedes = |other: Option<usize>| other.is_some_and(|other| other < position);
         let mention = mentions.get(&signal).copied();
-        // If no command follows the answer, the handler has not acted on it. It is as good as one that arrives now.
+        // If no command follows the answer, the handler has not acted on it. It is then copied, like an answer that
+        // arrives now.
         let is_copied = precedes(last_command)
             || mention.is_some_and(|mention| mention < length)
             || !precedes(mention) && !precedes(repeated_run);
@@ -166,7 +171,8 @@ pub(crate) fn answers_to_copy(
     answers
 }
 
-/// The position and the index of the first answer to each awakeable, unless it is among the first `length` entries.
+/// Returns the journal position and the signal index of the first answer to each awakeable. Leaves out the awakeables
+/// that were answered within the first `length` entries.
 fn first_answers(journal: &[StoredEntry], length: usize) -> Vec<(usize, u32)> {
     let mut answered = BTreeSet::new();
     let answers = journal.iter().enumerate().filter_map(|(position, entry)| {
@@ -176,11 +182,12 @@ fn first_answers(journal: &[StoredEntry], length: usize) -> Vec<(usize, u32)> {
     answers.collect()
 }
 
-/// The first entry that contains the id of each awakeable with the same owner as `example`. Of the entries from
-/// `length` on, only commands count that can pass the id on again.
+/// Finds the first entry whose payload contains the id of each awakeable with the same owner as `example`. Returns the
+/// journal positions by signal index. From `length` on, only commands count that would pass the id on again when they
+/// are repeated.
 fn first_mentions(journal: &[StoredEntry], length: usize, example: AwakeableId) -> BTreeMap<u32, usize> {
     let example = example.to_string();
-    // The index changes at most the last seven characters.
+    // The ids of one owner differ only in the signal index, which affects at most the last seven characters.
     let start = &example.as_bytes()[..example.len() - 7];
     let mut mentions = BTreeMap::new();
     for (position, entry) in journal.iter().enumerate() {
@@ -198,7 +205,8 @@ fn first_mentions(journal: &[StoredEntry], length: usize, example: AwakeableId) 
     mentions
 }
 
-/// The position of the first run from `length` on that has not failed.
+/// Returns the position of the first [opaque](is_opaque) command from `length` on that has not failed. The restart
+/// executes that command again.
 fn first_repeated_run(journal: &[StoredEntry], length: usize) -> Option<usize> {
     let results = journal.iter().skip(length);
     let failed: BTreeSet<NotificationId> = results
@@ -212,8 +220,8 @@ fn first_repeated_run(journal: &[StoredEntry], length: usize) -> Option<usize> {
     (length..journal.len()).find(|at| is_opaque(&journal[*at]) && !has_failed(&journal[*at]))
 }
 
-/// Whether a command can have passed on an id that its row does not show. A command with a large value counts like a
-/// run, because a restart does not read values.
+/// Whether a command may have passed on the id of an awakeable without its row showing that. This is true of a `Run`,
+/// whose effects are unknown. It is also true of a command with a large value, because a restart does not read values.
 fn is_opaque(entry: &StoredEntry) -> bool {
     use MessageType::{GetEagerState, GetEagerStateKeys, Input, Output, Run};
     match entry.rest.message_type() {

@@ -1,7 +1,8 @@
 //! The backlog: invoked invocations that wait on disk, because the leader has no room for them.
 //!
-//! It consists of lanes. The leader reads the head of a lane and starts attempts without a command. An invocation
-//! leaves its lane with the first effect of an attempt. Start at [`Transaction::defer`].
+//! The backlog consists of lanes, which are queues of invocations that wait for the same thing. The leader reads the
+//! head of a lane and starts attempts without proposing a command. An invocation leaves its lane with the first effect
+//! of an attempt. Start at [`Transaction::defer`].
 
 use std::ops::ControlFlow;
 
@@ -79,7 +80,8 @@ impl Transaction<'_> {
         Ok(stored.lane)
     }
 
-    /// Moves an invocation from the backlog to the invoked table, if it is there. Returns its lane.
+    /// Moves an invocation from the backlog to the invoked table, and returns its former lane. Returns `None` and
+    /// changes nothing if it is not in the backlog.
     pub(crate) fn undefer(
         &mut self,
         id: &InvocationId,
@@ -96,7 +98,8 @@ impl Transaction<'_> {
         self.unlist(id, invocation)
     }
 
-    /// Like [`Self::undefer`], for an invocation that the leader may not have in memory.
+    /// Like [`Self::undefer`], but also asks the leader for an attempt, because the leader may not have the invocation
+    /// in memory.
     pub(crate) fn recall(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
         if let Some(lane) = self.undefer(id, invocation)? {
             self.ask_for_attempt(id, invocation, lane.subjects);

@@ -1,11 +1,13 @@
 //! Cancels and kills invocations: see `docs/interfaces/service-protocol.md`, "Cancel and kill".
 //!
-//! A second cancellation signal interrupts the compensation of the first one. An invocation therefore gets it only if
-//! it is named for the second time. Start at [`Transaction::cancel`].
+//! A handler reacts to a cancellation by undoing its work, which is called its *compensation*. A second cancellation
+//! signal would interrupt that. An invocation therefore gets a second signal only if it was cancelled directly before,
+//! and an operator or a handler now cancels it by its id. Start at [`Transaction::cancel`].
 //!
-//! A compensation can span several invocations, which have no cancellation of their own. For example, a cancelled
-//! booking calls a refund, or a trip calls a refund because its booking was cancelled. Their rows record this, and a
-//! bulk cancellation spares them, also if a caller passes it on. A kill ends them like all others.
+//! A compensation can span several invocations that were not cancelled themselves. For example, a cancelled booking
+//! calls a refund, or a trip calls a refund because its booking was cancelled. The rows of these invocations record
+//! that they are part of a compensation. A bulk cancellation spares them, even if it reaches them through a caller. A
+//! kill ends them like all others.
 
 use abide_service_protocol::{MessageType, Notification, NotificationResult, RawEntry};
 use abide_types::{Feature, InvocationId, Timestamp};
@@ -20,18 +22,18 @@ use crate::keys::{TimerKey, TimerKind};
 use crate::proto::{self, Interruption, Invocation, Operation, Status};
 use crate::store::StoreError;
 
-/// How a cancellation has selected its invocation.
+/// Where a cancellation comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin<'a> {
-    /// An operator has named it.
+    /// An operator has cancelled the invocation by its id.
     Operator,
-    /// A handler has named it.
+    /// A handler that is not cancelled itself has cancelled the invocation by its id.
     Handler,
-    /// An operator has selected many, or a schedule replaces its previous run.
+    /// An operator has cancelled many invocations at once, or a schedule replaces its previous run.
     Bulk,
     /// A cancelled handler passes its cancellation on.
     Inherited,
-    /// The same, if that cancellation goes back to a bulk one. Contains the id of the sender.
+    /// Like `Inherited`, but the sender's own cancellation goes back to a bulk one. Contains the id of the sender.
     InheritedFromBulk(&'a [u8]),
 }
 
@@ -45,13 +47,14 @@ impl<'a> Origin<'a> {
         }
     }
 
-    /// Whether it leaves an invocation alone that has no cancellation yet.
+    /// Whether a cancellation with this origin skips the invocation, which has not been cancelled before.
     fn spares(self, invocation: &Invocation) -> bool {
         match self {
             Self::Operator | Self::Handler | Self::Inherited => false,
             Self::Bulk => is_compensation(invocation),
-            // A handler can make calls between the arrival of its cancellation and the moment when it notices that.
-            // They look like a compensation, and only the handler knows better: it cancels them.
+            // A handler can make calls after its cancellation has arrived, but before it notices that. These calls are
+            // marked as a compensation although they are ordinary work. If that same handler cancels them, the mark is
+            // therefore ignored.
             Self::InheritedFromBulk(sender) if sender == &invocation.compensating_caller[..] => {
                 invocation.has_interrupted_callee
             }
@@ -70,7 +73,7 @@ impl<'a> Origin<'a> {
 
 impl Transaction<'_> {
     /// Sends the cancellation signal to the handler. An invocation that has not started completes immediately. A
-    /// repeated request only gets its answer again.
+    /// repeated request changes nothing and gets the same answer again.
     pub(crate) fn cancel(
         &mut self,
         id: &InvocationId,
@@ -83,7 +86,7 @@ impl Transaction<'_> {
         };
         let is_completed = invocation.status() == Status::Completed;
         let was_cancelled = invocation.cancelled && self.has(Feature::SingleCancellation);
-        // In a bulk cancellation, its caller can have been faster.
+        // In a bulk cancellation, the invocation may have ended already, because its caller passed the cancellation on.
         if has_request(&invocation, &request) || is_completed && was_cancelled && origin == Origin::Bulk {
             return Ok(if is_completed { OperateOutcome::Done } else { OperateOutcome::Appended });
         }
@@ -116,7 +119,7 @@ impl Transaction<'_> {
             self.recall(id, &mut invocation)?;
             self.notify(id, &mut invocation, Notification::cancel())?;
         } else if invocation.status() == Status::Paused {
-            // As after a signal, it continues toward its end.
+            // No second signal is sent, but the invocation resumes as if one were, so that it can finish.
             self.start(id, &mut invocation);
         }
         self.save(id, &mut invocation);
@@ -138,15 +141,15 @@ impl Transaction<'_> {
         Ok(OperateOutcome::Done)
     }
 
-    /// Completes the invocation and its callees without notifying the handlers. `caller` is empty unless this is such a
-    /// callee.
+    /// Completes the invocation with a failure and kills its callees, without notifying the handlers. If the invocation
+    /// is killed as a callee, `caller` is the id of its killed caller. Otherwise `caller` is empty.
     pub(crate) fn kill(
         &mut self,
         id: &InvocationId,
         waits: bool,
         caller: &Bytes,
     ) -> Result<OperateOutcome, StoreError> {
-        // The id in the caller's journal can belong to a later run by now.
+        // The id in the caller's journal may have been reused by a later run, which must not be killed.
         let is_meant =
             |row: &Invocation| caller.is_empty() || !self.has(Feature::SingleCancellation) || works_for(row, caller);
         let Some(mut invocation) = self.load_retained(id)?.filter(is_meant) else {
@@ -168,8 +171,8 @@ impl Transaction<'_> {
         Ok(OperateOutcome::Done)
     }
 
-    /// Kills as many callees as the record has room for, and leaves the others to a timer. The caller saves the
-    /// invocation.
+    /// Kills as many callees as the record's budget of journal rows allows, and sets a timer for the others. The caller
+    /// saves the invocation.
     pub(crate) fn continue_kill(
         &mut self,
         id: &InvocationId,
@@ -230,10 +233,11 @@ fn callee_in(entry: &RawEntry) -> Option<InvocationId> {
     }
 }
 
-/// Whether a call that `caller` makes now is part of a compensation.
+/// Whether a call that `caller` makes now is part of a compensation. That is so if the caller is cancelled, is part of
+/// a compensation, or has a callee that an operator interrupted.
 ///
-/// A loop that starts its own handler again has tolerated the failure of its callee and continues its work. Otherwise
-/// one killed callee would protect all later rounds from bulk cancellations.
+/// The last case does not apply if the caller calls its own handler again. Such a loop has tolerated the failure of its
+/// callee and continues its work. Otherwise one killed callee would protect all later rounds from bulk cancellations.
 pub(crate) fn calls_compensation(caller: &Invocation, callee: Option<&proto::Target>) -> bool {
     let is_next_round = caller
         .target
@@ -248,12 +252,13 @@ fn is_compensation(invocation: &Invocation) -> bool {
     invocation.cancelled || invocation.has_interrupted_callee || !invocation.compensating_caller.is_empty()
 }
 
-/// Whether `caller` has created the invocation, or is among the first that wait for its result.
+/// Whether `caller` has created the invocation or waits for its result. Only the waiters in the row of the invocation
+/// are checked.
 fn works_for(invocation: &Invocation, caller: &Bytes) -> bool {
     invocation.invoked_by == caller || invocation.sinks.iter().any(|sink| sink.invocation == caller)
 }
 
-/// An invocation that is ended before it started is not retained.
+/// Sets both retentions to zero. An invocation that is cancelled or killed before it starts is not retained.
 fn disable_retention(invocation: &mut Invocation) {
     invocation.completion_retention_ms = 0;
     invocation.journal_retention_ms = 0;

@@ -1,16 +1,17 @@
-//! Reduces a message to its cause, which is the same for messages that differ only in ids and numbers. Start at
-//! [`cause_of`].
+//! Reduces an error message to its *cause*, which is the same for messages that differ only in ids and numbers. For
+//! example, "order 12 not found" becomes "order * not found". Start at [`cause_of`].
 //!
-//! The keys of tallies depend on it, so a change needs a new version of the state machine.
+//! The keys of tallies depend on the cause, so any change to these rules needs a new version of the state machine.
 
-/// The characters of a cause that are kept.
+/// The maximum length of a cause in characters. The rest is cut off.
 pub const CAUSE_CHARS_MAX: usize = 200;
 
 /// The first line of a message, with `*` for each id, number or list of them.
 pub fn cause_of(message: &str) -> String {
     let mut rest = message.trim().lines().next().unwrap_or_default();
     let mut cause = String::new();
-    // The end of the last `*`, while only separators have followed it.
+    // The length of `cause` after its last `*`, as long as only separators have followed. A further value then merges
+    // into that `*`.
     let mut after_value = None;
     while let Some(first) = rest.chars().next() {
         let word = word_length(rest);
@@ -30,7 +31,8 @@ pub fn cause_of(message: &str) -> String {
     cause.chars().take(CAUSE_CHARS_MAX).collect()
 }
 
-/// The length of the word at the start. Only ASCII counts, because other scripts have no spaces around a number.
+/// Returns the length of the word at the start of `text`. Only ASCII forms words, because other scripts may have no
+/// spaces around a number.
 fn word_length(text: &str) -> usize {
     let length = |more: &str| {
         let is_end = |c: char| !c.is_ascii_alphanumeric() && !more.contains(c);
@@ -42,8 +44,8 @@ fn word_length(text: &str) -> usize {
     if 0 < local && text[local..].starts_with('@') { length("_-.+@") } else { length("_-") }
 }
 
-/// Whether a word is a number or an id. Random ids can lack digits: they are hexadecimal, or mix the cases unlike a
-/// name.
+/// Whether a word is a number, an id or an email address. A random id can lack digits. Long words therefore also count
+/// if they are hexadecimal, or mix upper and lower case more than a name does.
 fn is_value(word: &str) -> bool {
     let count = |is_kind: fn(&u8) -> bool| word.bytes().filter(is_kind).count();
     let (upper, lower) = (count(u8::is_ascii_uppercase), count(u8::is_ascii_lowercase));

@@ -14,7 +14,7 @@ use crate::store::{StoreError, decode_row};
 /// with a new message every minute would fill the disk.
 pub const EVENTS_MAX: u32 = 256;
 
-/// Since this version, a suspension contains its await tree.
+/// The first version of the service protocol in which a suspension contains its await tree.
 const PROTOCOL_WITH_TREES: u32 = 7;
 
 impl Transaction<'_> {
@@ -49,8 +49,8 @@ impl Transaction<'_> {
         decode_row::<JournalEvent>("decode journal event", id, row).map(|event| event.kind)
     }
 
-    /// Records a suspension for protocol versions without await trees, whose journal does not show
-    /// how the awaited notifications are combined.
+    /// Records a suspension as an event with its await tree. Does nothing if the invocation uses a protocol version
+    /// without await trees.
     pub(crate) fn record_suspension(
         &mut self,
         id: &InvocationId,

@@ -1,7 +1,8 @@
-//! Distinguishes a new invocation from all others, also from earlier ones with the same id.
+//! Distinguishes a new invocation from all others, including earlier ones with the same id.
 //!
 //! The id of a workflow's run follows from its key, and that of an idempotent request from its idempotency key. Both
-//! keys can be used again when their retention has passed.
+//! keys can be used again when their retention has passed. Each run therefore gets its own random seed, and a *run tag*
+//! that is part of the ids of its awakeables.
 
 use abide_types::{Feature, InvocationId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -10,7 +11,8 @@ use crate::apply::Transaction;
 use crate::proto::{HandlerKind, Invocation};
 
 impl Transaction<'_> {
-    /// Sets the random seed and the tag of a new invocation. The seed is never 0, which older SDKs read as absent.
+    /// Sets the random seed of a new invocation, and its run tag if its id can be reused. The seed is never 0, which
+    /// older SDKs read as absent.
     pub(crate) fn identify(&self, id: &InvocationId, invocation: &mut Invocation) {
         if !self.has(Feature::DistinctRuns) {
             invocation.random_seed = seed_of_id(id, self.term.version).max(1);
@@ -32,7 +34,7 @@ impl Transaction<'_> {
 
 /// The seed before version 7.
 fn seed_of_id(id: &InvocationId, version: u32) -> u64 {
-    // The first bytes of a UUID can be a time.
+    // The first bytes of the UUID can be a time, which is not random, so the whole id is hashed.
     if Feature::OrderedIds.is_in(version) {
         return xxh3_64(&id.to_bytes());
     }

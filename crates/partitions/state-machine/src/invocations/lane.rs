@@ -15,7 +15,8 @@ impl Lane {
         LaneId(xxh3_128(&self.encode_to_vec()))
     }
 
-    /// Whether its invocations wait in a queue of the rules.
+    /// Whether the invocations of the lane have a scope or are subject to rules, so that they wait in a queue for
+    /// capacity.
     pub fn has_queue(&self) -> bool {
         self.concurrency_scope.is_some() || !self.subjects.is_empty()
     }

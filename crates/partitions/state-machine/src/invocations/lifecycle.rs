@@ -24,7 +24,7 @@ const WORKFLOW_ALREADY_INVOKED: (u32, &str) = (409, "the workflow method was alr
 /// still receives the result.
 const COMPLETION_RETENTION_MIN_MS: u64 = 60_000;
 
-/// The number of waiters in the row of an invocation. Most have one, the caller.
+/// The most waiters that are stored in the row of an invocation. Most invocations have only one, the caller.
 const SINKS_MAX: usize = 16;
 
 impl Transaction<'_> {
@@ -37,7 +37,8 @@ impl Transaction<'_> {
         Ok(Some(invocation))
     }
 
-    /// Like [`Self::load`], but ignores rows that are only kept to detect retries.
+    /// Like [`Self::load`], but returns `None` for a completed invocation whose retention has passed; see
+    /// [`is_forgotten`].
     pub(crate) fn load_retained(&self, id: &InvocationId) -> Result<Option<Invocation>, StoreError> {
         let row = self.load(id)?;
         Ok(row.filter(|invocation| !is_forgotten(invocation, self.expiry())))
@@ -48,7 +49,7 @@ impl Transaction<'_> {
         self.save_unmodified(id, invocation);
     }
 
-    /// Saves a change that users do not see as one, so that `modified_at` stays.
+    /// Saves the invocation without updating `modified_at`. This is for changes that users do not see.
     pub(crate) fn save_unmodified(&mut self, id: &InvocationId, invocation: &Invocation) {
         self.report_trouble(id, Some(invocation));
         self.store.put(keys::invocation(id), invocation.encode_to_vec().into());
@@ -58,12 +59,13 @@ impl Transaction<'_> {
         // A new invocation was never saved, and is not listed yet.
         let from = listed_status(invocation).filter(|_| invocation.modified_at > 0);
         invocation.set_status(status);
-        // Each start has the full number of attempts.
+        // Forget the failed attempts, so that each start has the full number of attempts.
         invocation.retry = None;
         self.report_status(id, invocation, from, listed_status(invocation));
     }
 
-    /// Lets the leader count invocations by status, which the store could only do by reading all of them.
+    /// Tells the leader that the listed status has changed, so that it can count invocations by status without reading
+    /// all rows. `None` means that the invocation is not listed.
     pub(crate) fn report_status(
         &mut self,
         id: &InvocationId,
@@ -90,7 +92,7 @@ impl Transaction<'_> {
         self.invoke_with(invoke, None)
     }
 
-    /// Like [`Self::invoke`]. With `shared`, the input lacks that value, which is stored already.
+    /// Like [`Self::invoke`]. `shared` is a stored value that was cut out of the input.
     pub(crate) fn invoke_with(
         &mut self,
         invoke: proto::Invoke,
@@ -164,7 +166,7 @@ impl Transaction<'_> {
         self.append_shared(id, invocation, &input, &[]).map(drop)
     }
 
-    /// The caller, if it is part of a compensation.
+    /// Returns the id of the caller if the call is part of a compensation.
     fn compensating_caller(&self, invoke: &proto::Invoke) -> Option<Bytes> {
         (invoke.is_compensation && self.has(Feature::Compensations)).then(|| invoke.invoked_by.clone())
     }
@@ -213,7 +215,7 @@ impl Transaction<'_> {
         }
         if let Some(sink) = invoke.sink {
             let is_run = invoke.target.as_ref().is_some_and(|target| target.handler_kind() == proto::HandlerKind::Run);
-            // A schedule asks for the result of a nominal time, also if that has run before.
+            // A schedule needs the result for its nominal time, even if the workflow for that time was started before.
             let is_schedule = sink.kind() == proto::SinkKind::Schedule && self.has(Feature::DistinctRuns);
             if is_run && !is_schedule {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
@@ -277,7 +279,8 @@ impl Transaction<'_> {
         self.ask_for_attempt(id, invocation, Vec::new());
     }
 
-    /// Asks the leader for an attempt of the last start. `subjects` are those whose rules are known to apply.
+    /// Asks the leader for an attempt, without counting a new start. `subjects` are the subjects whose rules are known
+    /// to apply to the invocation.
     pub(crate) fn ask_for_attempt(&mut self, id: &InvocationId, invocation: &Invocation, subjects: Vec<String>) {
         let concurrency_scope = invocation.concurrency_scope.as_deref().map(|it| it.clone().into());
         let has_queue = concurrency_scope.is_some() || !subjects.is_empty();
@@ -291,7 +294,8 @@ impl Transaction<'_> {
         });
     }
 
-    /// Moves the invocation from running to `status`.
+    /// Sets the status of the invocation. If it was invoked, also removes it from the invoked table or the backlog, and
+    /// tells the leader to end its attempt.
     pub(crate) fn stop(
         &mut self,
         id: &InvocationId,
@@ -306,7 +310,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Completes the invocation with another result than its output.
+    /// Completes the invocation with `outcome` instead of the output of its handler, as after a kill.
     pub(crate) fn complete(
         &mut self,
         id: &InvocationId,
@@ -317,8 +321,8 @@ impl Transaction<'_> {
         self.complete_with(id, invocation, outcome)
     }
 
-    /// Completes the invocation with the result in its row: replies to its waiters, releases its key, applies the
-    /// retention, and saves it.
+    /// Completes the invocation with `outcome`, which must already be in its row. Replies to its waiters, releases its
+    /// key, registers it for expiry, and saves it.
     pub(crate) fn complete_with(
         &mut self,
         id: &InvocationId,
@@ -408,8 +412,8 @@ impl Transaction<'_> {
         };
         let mut holder = next_id.to_bytes().to_vec();
         if self.has(Feature::Terms) {
-            // The next search begins here. Otherwise it would step over all entries that were
-            // deleted before.
+            // Store the new holder's position in the inbox, so that the next search begins there. Otherwise that search
+            // would step over all entries that were deleted before.
             holder.extend_from_slice(&place);
         }
         self.store.put(lock, holder.into());
@@ -473,8 +477,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Adds a waiter for the result. Only the first ones are in the row of the invocation, so that a
-    /// further one does not rewrite all others.
+    /// Adds a waiter for the result. The first [`SINKS_MAX`] waiters are in the row of the invocation. Later ones get
+    /// their own rows, so that adding one does not rewrite all others.
     pub(crate) fn add_sink(&mut self, id: &InvocationId, invocation: &mut Invocation, sink: proto::Sink) {
         if invocation.sinks.len() < SINKS_MAX || !self.has(Feature::Terms) {
             invocation.sinks.push(sink);
@@ -493,7 +497,7 @@ impl Transaction<'_> {
         Ok(sinks)
     }
 
-    /// Removes the sinks in the rows with this prefix. `id` is for errors.
+    /// Deletes the rows with this prefix, and returns the sinks that they contain. `id` is only used in errors.
     pub(crate) fn take_rows(&mut self, id: &InvocationId, prefix: &Bytes) -> Result<Vec<proto::Sink>, StoreError> {
         let mut rows = Vec::new();
         self.store.scan(prefix, &keys::prefix_end(prefix), &mut |key, value| {
@@ -555,8 +559,8 @@ impl Transaction<'_> {
     }
 }
 
-/// The status under which an invocation is listed. `None` for a completed one without retention, which is only kept to
-/// recognize repetitions of its request.
+/// Returns the status under which an invocation is counted and listed. Returns `None` for a completed invocation
+/// without a retention, whose row is only kept to recognize retries of its request.
 pub fn listed_status(invocation: &Invocation) -> Option<Status> {
     let status = invocation.status();
     let is_kept = status != Status::Completed || invocation.completion_retention_ms > 0;
@@ -567,8 +571,10 @@ pub fn listed_status(invocation: &Invocation) -> Option<Status> {
 pub const STATUSES: [Status; 6] =
     [Status::Scheduled, Status::Inboxed, Status::Invoked, Status::Suspended, Status::Paused, Status::Completed];
 
-/// The end of the retention of a completed invocation, rounded up to a second or a thousandth of the retention. There
-/// is a count for each such time.
+/// Returns the end of a completed invocation's retention, rounded up so that many invocations share one tally.
+///
+/// The time is rounded to a multiple of a thousandth of the retention, or of a second if that is more. For example, a
+/// retention of one day is rounded to a multiple of 86.4 seconds.
 pub fn counted_until(invocation: &Invocation) -> Timestamp {
     let retention = invocation.completion_retention_ms;
     let step = (retention / 1000).max(1000);
@@ -576,20 +582,25 @@ pub fn counted_until(invocation: &Invocation) -> Timestamp {
     Timestamp(steps.saturating_mul(step))
 }
 
-/// When a completed invocation can be deleted.
+/// When the row of a completed invocation can be deleted: at the end of its retention, but at least a minute after its
+/// completion.
 pub fn expires_at(invocation: &Invocation) -> Timestamp {
     let retention = invocation.completion_retention_ms;
     retained_until(invocation, retention.max(COMPLETION_RETENTION_MIN_MS))
 }
 
-/// When the next rows of a completed invocation can be deleted: its journal, or all.
+/// When the next rows of a completed invocation can be deleted. That is when its journal expires, if it still has one
+/// that expires first, and otherwise [`expires_at`].
 pub(crate) fn first_deletion_at(invocation: &Invocation) -> Timestamp {
     let journal = (0 < invocation.journal_length).then(|| retained_until(invocation, invocation.journal_retention_ms));
     let whole = expires_at(invocation);
     journal.map_or(whole, |journal| journal.min(whole))
 }
 
-/// The end of a retention of a completed invocation. Without one, nothing is kept, whatever the time is.
+/// Returns when a retention of `retention_ms` ends for a completed invocation.
+///
+/// A retention starts at the completion, or at the later `retained_from` if the clock was in doubt then. A retention of
+/// 0 always ends at the completion, because there is nothing to protect from a wrong clock.
 pub(crate) fn retained_until(invocation: &Invocation, retention_ms: u64) -> Timestamp {
     let from = match retention_ms {
         0 => invocation.completed_at,
@@ -598,9 +609,8 @@ pub(crate) fn retained_until(invocation: &Invocation, retention_ms: u64) -> Time
     Timestamp(from.saturating_add(retention_ms))
 }
 
-/// Whether the retention of a completed invocation has passed. The row is kept for some time to
-/// answer retries of the request that created it. For all other requests the invocation no longer
-/// exists.
+/// Whether the invocation is completed and its retention has passed `at` this time. Its row is kept a little longer, to
+/// answer retries of the request that created it. For all other requests, the invocation no longer exists.
 pub fn is_forgotten(invocation: &Invocation, at: Timestamp) -> bool {
     invocation.status() == Status::Completed && retained_until(invocation, invocation.completion_retention_ms) <= at
 }

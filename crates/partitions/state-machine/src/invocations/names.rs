@@ -1,9 +1,9 @@
-//! The index of invocations by their idempotency keys, the values of their labels, and their keys within scopes. Other
-//! keys need none, because they determine the partition key.
+//! The index of invocations by their *names*: their idempotency keys, the values of their labels, and their keys within
+//! scopes. A key without a scope needs no index, because it determines the partition key.
 //!
-//! It leaves out the keys that an ingress generates, so that a call without a key costs nothing.
-//! Invocations from before the index are missing too, until [`crate::deletion::tallies`] has passed them. A search scans the
-//! partition until then. Start at [`Transaction::add_names`].
+//! The index leaves out the idempotency keys that an ingress generates, so that a call without a key costs nothing.
+//! Invocations that are older than the index are missing until `legacy::backfill` has added them. Until then, a search
+//! scans the partition. Start at [`Transaction::add_names`].
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -17,17 +17,17 @@ use crate::keys::{self, Table};
 use crate::proto::{Invocation, Pair};
 use crate::store::StoreError;
 
-/// The first row of the table while it has all names, and while it does not.
+/// The value under the empty key of [`Table::Name`] when the table has the names of all invocations.
 pub const NAMES_COMPLETE: &[u8] = &[1];
-/// See [`NAMES_COMPLETE`].
+/// The value under the empty key of [`Table::Name`] while older invocations may be missing.
 pub const NAMES_INCOMPLETE: &[u8] = &[0];
 
-/// Whether the table has the invocations with this name.
+/// Whether invocations are indexed under `key`. Returns `false` for a key that an ingress has generated.
 pub fn is_name(key: &str) -> bool {
     parse_generated_key(key).is_none()
 }
 
-/// Whether the table should have an invocation, and does not.
+/// Whether the invocation has names that are not in the index yet.
 pub(crate) fn lacks_name(invocation: &Invocation) -> bool {
     !invocation.is_named && !names_of(invocation).is_empty()
 }
@@ -51,7 +51,7 @@ impl Transaction<'_> {
         self.store_names(id, invocation);
     }
 
-    /// Adds an invocation from before the table.
+    /// Adds an invocation that is older than the index, if it has names, and saves it.
     pub(crate) fn add_missing_names(&mut self, id: &InvocationId, mut invocation: Invocation) {
         if lacks_name(&invocation) {
             self.note_trouble(id, &invocation);
@@ -93,7 +93,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Notes that no invocation [lacks its name](lacks_name).
+    /// Marks the index as complete: no invocation [lacks its name](lacks_name) any more.
     pub(crate) fn complete_names(&mut self) {
         if self.has(Feature::Names) {
             let key = keys::table_start(Table::Name);

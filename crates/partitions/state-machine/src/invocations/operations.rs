@@ -66,7 +66,8 @@ impl Transaction<'_> {
         Ok(OperateOutcome::Done)
     }
 
-    /// Pins the invocation to another deployment. Answers `WrongState` if it has changed since its check.
+    /// Pins the invocation to another deployment. Returns `WrongState` if the invocation has changed since the move was
+    /// checked.
     pub(crate) fn move_to(&mut self, order: proto::Move) -> Result<OperateOutcome, StoreError> {
         let id = InvocationId::from_bytes(&order.id).filter(|_| self.has(Feature::Moves));
         let Some(id) = id else {
@@ -162,8 +163,11 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Loads the invocation if it is running and an attempt of its last start reports this. Entries of
-    /// an earlier attempt would be missing in the journal that the current one has read.
+    /// Loads the invocation for a command that reports on one of its attempts. Returns `None` unless the invocation is
+    /// invoked and still has this `incarnation` and `start`.
+    ///
+    /// An attempt of an earlier start must have no effect. The current attempt has already read the journal, and would
+    /// miss its entries.
     pub(crate) fn invoked(
         &self,
         id: &[u8],
@@ -183,7 +187,8 @@ impl Transaction<'_> {
             .map(|invocation| (id, invocation)))
     }
 
-    /// Deletes a completed invocation, or only its journal. The operator gets the answer when the last row is gone.
+    /// Deletes a completed invocation, or only its journal. If the record has no room for all rows, the reply is
+    /// `Repeat`, so that the operator gets an answer only when the last row is gone.
     fn purge(&mut self, id: &InvocationId, purge: proto::Operate) -> Result<Reply, StoreError> {
         let Some(mut invocation) = self.load_retained(id)? else {
             return Ok(Reply::OperateOutcome(OperateOutcome::NotFound));
@@ -205,9 +210,11 @@ impl Transaction<'_> {
         })
     }
 
-    /// Whether no attempt was started yet. Invocations that wait under the rules are stored as
-    /// invoked; only the leader knows that they still wait and states it in `waits`. A journal that
-    /// shows an attempt takes precedence.
+    /// Whether no attempt of the invocation has started yet.
+    ///
+    /// An invocation that waits for capacity is stored as invoked. Only the leader knows that it still waits, and
+    /// passes that as `waits`. If the invocation is pinned to a deployment, an attempt has started regardless of
+    /// `waits`.
     pub(crate) fn has_not_started(&self, invocation: &Invocation, waits: bool) -> bool {
         match invocation.status() {
             Status::Scheduled | Status::Inboxed => true,

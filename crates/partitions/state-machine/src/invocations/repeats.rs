@@ -14,7 +14,8 @@ pub(crate) fn has_request(invocation: &Invocation, request: &Bytes) -> bool {
     !request.is_empty() && invocation.recent_requests.contains(request)
 }
 
-/// Whether the request is new. Remembers it if so.
+/// Remembers a request and returns `true`, or returns `false` if it was applied before. A request without an id always
+/// counts as new.
 pub(crate) fn remember_request(invocation: &mut Invocation, request: Bytes) -> bool {
     if request.is_empty() {
         return true;

@@ -1,8 +1,8 @@
 //! Restarts a completed invocation as a new one, with the same input and optionally with a prefix
 //! of its journal.
 //!
-//! The effects of copied commands are not repeated: their completions are copied too, and the
-//! handler replays them. State is not reset. [`crate::invocations::awakeables`] explains what happens to awakeables.
+//! The effects of copied commands are not repeated: their completions are copied too, and the handler replays them.
+//! State is not reset. [`crate::invocations::awakeables`] explains what happens to awakeables.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,8 @@ impl Transaction<'_> {
             return Ok(RestartOutcome::UnclearAnswer(awakeable));
         }
         if self.has(Feature::MarkedRestarts) && !old.is_restarted {
-            // It leaves its incident, so that a second repair does not repeat it.
+            // Move the old invocation out of the tally of its failure. It thereby leaves its incident, so that a second
+            // repair of the incident does not restart it again.
             self.uncount(id, &old)?;
             old.is_restarted = true;
             self.count(id, &old)?;
@@ -119,7 +120,8 @@ impl Transaction<'_> {
             new.command_count += u32::from(entry.rest.is_command());
             let is_output = entry.rest.ty == MessageType::Output.code();
             if entry.shared.is_some() && self.has(Feature::BoundedRecords) {
-                // A successful result is the value of the output. Any other output has to be read.
+                // The successful result of the old invocation is the value of its output entry, so the reference can be
+                // copied. Any other large output has to be read.
                 let outcome = shared_outcome.take_if(|_| is_output);
                 if !is_output || outcome.is_some() {
                     outcome.map_or(Ok(()), |it| self.refer_to_outcome(new, it))?;
@@ -137,7 +139,8 @@ impl Transaction<'_> {
     }
 }
 
-/// The restart of a failed refund is a refund too, and a handler that replays its cancellation compensates again.
+/// Copies the marks of a compensation to a restart. For example, the restart of a failed refund is a refund too.
+/// Likewise, a handler that replays its cancellation compensates again.
 fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[StoredEntry]) {
     new.compensating_caller = old.compensating_caller.clone();
     if !old.cancelled && !old.has_interrupted_callee {
@@ -152,14 +155,14 @@ fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[Store
     }
 }
 
-/// Why the invocation cannot be restarted, as far as its row shows.
+/// Returns why the invocation cannot be restarted, or `None` if its row shows no obstacle.
 fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOutcome> {
     let is_workflow = old.target.as_ref().is_some_and(|target| target.service_kind() == proto::ServiceKind::Workflow);
     match old.status() {
         Status::Scheduled | Status::Inboxed => Some(RestartOutcome::NotStarted),
         Status::Invoked | Status::Suspended | Status::Paused => Some(RestartOutcome::StillRunning),
         Status::Completed if is_workflow => Some(RestartOutcome::Unsupported),
-        // A long journal without a retention is deleted over several records.
+        // A long journal without a retention is deleted over several records, so a part of it may still exist.
         Status::Completed if old.journal_length == 0 || old.journal_retention_ms == 0 => Some(RestartOutcome::NoInput),
         Status::Completed if restart.from > 0 && old.pinned.is_none() => Some(RestartOutcome::Unsupported),
         Status::Completed => None,

@@ -9,7 +9,8 @@ use crate::proto::{Invocation, Retry};
 use crate::store::StoreError;
 
 impl Transaction<'_> {
-    /// Stores a back-off that passes in the memory of the leader. The caller saves the invocation.
+    /// Stores the failed attempts and the delay of an invocation that backs off in the leader's memory, and not in the
+    /// backlog. The caller saves the invocation.
     pub(crate) fn back_off(
         &mut self,
         id: &InvocationId,
@@ -22,8 +23,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// An attempt has stored an entry. The failures still count toward the maximum of the handler, but not toward that
-    /// of the next step.
+    /// Notes that an attempt has stored a journal entry, which resets the counts of failures since the last entry.
+    /// Earlier failures still count toward the handler's maximum of attempts, but not toward that of the next step.
     pub(crate) fn note_progress(&self, invocation: &mut Invocation) {
         let Some(retry) = &mut invocation.retry else {
             return;
@@ -32,7 +33,7 @@ impl Transaction<'_> {
         if let Some(past) = &mut retry.attempts {
             (past.retry_count, past.streak) = (0, 0);
             past.last_entry_at = self.at.0;
-            // Each further step would write its texts again.
+            // Drop the failure, or each further step would write its message and stack trace again.
             past.last_failure = None;
         }
     }

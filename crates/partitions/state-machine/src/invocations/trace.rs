@@ -1,4 +1,4 @@
-//! The position of invocations in the traces of their callers.
+//! Derives the trace context of a callee from that of its caller.
 
 use abide_types::{InvocationId, TraceContext};
 

@@ -10,12 +10,14 @@ use crate::apply::Transaction;
 use crate::invocations::lifecycle::{counted_until, listed_status};
 use crate::proto::{AttemptFailure, Failure, Invocation, Status, Tally, outcome::Outcome};
 
-/// The part of a message that is kept.
+/// The most bytes of a failure's message that a [`Trouble`] contains.
 const MESSAGE_BYTES_MAX: usize = 1000;
 
 impl Trouble {
-    /// The trouble that a row shows. A retry counts only in the backlog: the leader knows the others better than their
-    /// rows.
+    /// Returns the trouble that the row of an invocation shows, or `None` if it has none.
+    ///
+    /// A retrying invocation is reported only while it is in the backlog. The leader has the other retrying invocations
+    /// in memory, where it knows more than their rows show.
     pub fn of(row: &Invocation) -> Option<Self> {
         match listed_status(row)? {
             Status::Invoked => {
@@ -29,7 +31,7 @@ impl Trouble {
                 let trouble = Self::new(row, TroubleKind::Paused, failure);
                 Some(Self {
                     documented_code: last.map(|it| it.documented_code.clone()).unwrap_or_default(),
-                    // An invocation is pinned only with its first step.
+                    // An invocation that fails before its first step is not pinned, so use the attempt's deployment.
                     deployment: trouble.deployment.or_else(|| DeploymentId::from_bytes(&last?.deployment)),
                     ..trouble
                 })
@@ -47,7 +49,8 @@ impl Trouble {
         }
     }
 
-    /// The trouble of the first invocation that a tally has counted, if they have failed.
+    /// Returns the trouble of the first invocation that a tally has counted, or `None` if the tally does not count
+    /// failures.
     pub fn of_tally(until: Timestamp, tally: &Tally) -> Option<Self> {
         let failures = tally.failures.as_ref()?;
         Some(Self {
@@ -95,7 +98,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Reports if the trouble of a row has changed since it was loaded or saved. `None` is a deleted row.
+    /// Reports an action if the trouble of an invocation has changed since its row was last loaded or saved. `row` is
+    /// `None` if the invocation is being deleted.
     pub(crate) fn report_trouble(&mut self, id: &InvocationId, row: Option<&Invocation>) {
         let (known, to) = (self.troubles.get_mut(), row.and_then(Trouble::of));
         let from = match &to {
@@ -108,7 +112,8 @@ impl Transaction<'_> {
     }
 }
 
-/// Whether an operator or a caller has ended the invocation. SDKs spell a cancellation in several ways.
+/// Whether the failure is the result of a cancellation or a kill. SDKs spell the message of a cancellation in several
+/// ways.
 fn is_interruption(row: &Invocation, failure: &Failure) -> bool {
     let is_message = |word: &str| failure.message.eq_ignore_ascii_case(word);
     failure.code == 409 && (row.cancelled || ["killed", "canceled", "cancelled"].into_iter().any(is_message))

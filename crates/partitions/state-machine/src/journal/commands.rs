@@ -25,8 +25,8 @@ use crate::store::StoreError;
 use crate::term::Term;
 use crate::values::outcomes::StoredOutcome;
 
-/// The first calls of a handler to plain services stay in the caller's partition, which avoids the
-/// outbox and a commit in another partition. Further calls are distributed over the cluster.
+/// A call of a plain service stays in the caller's partition if its journal index is below this number. That avoids the
+/// outbox and a commit in another partition. Later calls are distributed over the cluster.
 const LOCAL_CALLS_MAX: u32 = 64;
 
 /// The object whose state a handler accesses: the service as named in its rows, and the key.
@@ -38,7 +38,7 @@ pub(crate) struct Object {
 /// A command that was just added to a journal.
 struct Appended {
     index: u32,
-    /// Its value, if that is large.
+    /// The reference to the value of the command, if that is large.
     shared: Option<Box<proto::SharedValue>>,
 }
 
@@ -64,7 +64,8 @@ impl Transaction<'_> {
                         Some(sharing) if self.can_share(&sharing)? => {
                             self.shared_entry(&id, &mut invocation, entry, *sharing)?;
                         }
-                        // No leader proposes this. A new start discards the later effects, as a crash would.
+                        // A piece of the value is missing, which a correct leader never proposes. Start the invocation
+                        // again, which discards the later effects as a crash would.
                         Some(_) => {
                             self.stop(&id, &mut invocation, Status::Paused)?;
                             self.start(&id, &mut invocation);
@@ -142,7 +143,8 @@ impl Transaction<'_> {
         value.map_or(Ok(false), |value| self.is_available(value, &sharing.pieces))
     }
 
-    /// Like [`Self::command_entry`], for a payload that lacks its value and cannot be decoded.
+    /// Like [`Self::command_entry`], for an entry whose large value the leader has cut out. Its payload cannot be
+    /// decoded.
     fn shared_entry(
         &mut self,
         id: &InvocationId,
@@ -177,7 +179,7 @@ impl Transaction<'_> {
         callee: Option<proto::Callee>,
     ) -> Result<(), StoreError> {
         match command {
-            // Their results are in the entry, or arrive as a proposal.
+            // These commands need no effect. Their results are in the entry, or arrive later as a `RunProposal`.
             Command::Input { .. } | Command::GetEagerState | Command::GetEagerStateKeys | Command::Run { .. } => Ok(()),
             // The last output takes effect.
             Command::Output(outcome) => self.set_outcome(invocation, outcome_to_stored(outcome)).map(drop),
@@ -401,7 +403,7 @@ struct Request {
     reply: Reply,
 }
 
-/// Whether the caller waits for the callee.
+/// Whether the caller waits for the result of the callee.
 enum Reply {
     /// The caller waits for the result under this completion id.
     Under(u32),
@@ -469,12 +471,12 @@ fn callee_id(
         return InvocationId::new(id.partition_key(), random.to_be_bytes());
     }
     let scope = concurrency_scope.map(|it| it.scope.as_str());
-    // Without an idempotency key, only this journal has to find the callee again.
+    // Without an idempotency key, the id is never derived again, so the callee can have any of the many partition keys.
     let keys = idempotency_key.map_or(ServiceKeys::Many, |_| term.service_keys);
     id_in((term.version, keys), &target, scope, idempotency_key, random)
 }
 
-/// The id that all replicas of a version derive.
+/// Derives the id of an invocation by the rules of `version`, so that all replicas compute the same id.
 fn id_in(
     (version, keys): (u32, ServiceKeys),
     target: &InvocationTarget,
@@ -491,7 +493,8 @@ fn id_in(
     }
 }
 
-/// The id of the described invocation, which need not exist, in a version of the state machine.
+/// Returns the id of the invocation that `target` describes, by the rules of this `version` of the state machine. The
+/// invocation need not exist.
 pub fn attach_target_id(target: &AttachTarget, version: u32, keys: ServiceKeys) -> InvocationId {
     match target {
         AttachTarget::Invocation(id) => *id,

@@ -16,7 +16,7 @@ use crate::journal::reads::StoredEntry;
 use crate::keys;
 use crate::store::{Store, StoreError};
 
-/// The index of the first entry that gets a row. Shorter journals are read quickly, and most journals are shorter.
+/// The first journal index from which notifications are indexed. Most journals are shorter, and reading them is cheap.
 pub(crate) const INDEXED_FROM: u32 = 128;
 
 fn hash_of(id: &NotificationId) -> u128 {
@@ -27,7 +27,7 @@ fn hash_of(id: &NotificationId) -> u128 {
     }
 }
 
-/// The row for the entry at `index`, if it is a notification.
+/// Returns the key and the value of the index row for the entry at `index`, or `None` if it is not a notification.
 pub(crate) fn row_of(id: &InvocationId, index: u32, entry: &StoredEntry) -> Option<(Bytes, Bytes)> {
     let outline = entry.rest.is_notification().then(|| entry.outline())?;
     let notification = Notification::decode(&outline).ok()?;
@@ -36,7 +36,8 @@ pub(crate) fn row_of(id: &InvocationId, index: u32, entry: &StoredEntry) -> Opti
     Some((key, Bytes::from_static(value)))
 }
 
-/// The first notification with this id in the indexed part of a journal, from the index `from` on.
+/// Finds the first notification with this id in the indexed part of a journal, from the index `from` on. Returns its
+/// journal index and whether it is a failure.
 pub(crate) fn first_arrival(
     store: &dyn Store,
     id: &InvocationId,

@@ -44,7 +44,8 @@ impl Transaction<'_> {
         self.pass_on(id, invocation, index, entry, notification_id)
     }
 
-    /// Like [`Self::notify`]. If the result is `shared`, the notification only tells whether it is a failure.
+    /// Like [`Self::notify`], for a result that may be a shared value. If `shared` is set, it replaces the result in
+    /// `notification`, which then only tells a success from a failure.
     pub(crate) fn notify_shared(
         &mut self,
         id: &InvocationId,
@@ -123,8 +124,10 @@ impl Transaction<'_> {
         self.record_suspension(id, invocation, &awaiting)
     }
 
-    /// Whether the wait of a handler has ended. `newest` is the notification that was just appended, if
-    /// the wait was already evaluated before it.
+    /// Whether the journal has what the handler awaits.
+    ///
+    /// `newest` is the notification that was just appended to the journal of a suspended handler. If the handler does
+    /// not await it, the journal is not read. `None` means that the handler is just suspending.
     fn should_resume(
         &mut self,
         id: &InvocationId,
@@ -159,9 +162,11 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Appends a signal to an invocation. It is ignored if the invocation is unknown or completed,
-    /// if it is for an awakeable of another run, or if the same request was already applied (clients
-    /// retry when a reply was lost in a failover). See [`crate::invocations::awakeables`] for the answers that restarts need.
+    /// Appends a signal to the journal of an invocation.
+    ///
+    /// The signal is ignored if the invocation is unknown or completed, or if it is for an awakeable of another run. It
+    /// is also ignored if the same request was already applied, because clients retry when a failover loses a reply.
+    /// See [`crate::invocations::awakeables`] for the answers that restarts need.
     pub(crate) fn signal(&mut self, signal: proto::Signal) -> Result<(), StoreError> {
         use proto::signal::Signal;
         let Some(id) = InvocationId::from_bytes(&signal.id) else {
@@ -173,7 +178,7 @@ impl Transaction<'_> {
             None => return Ok(()),
         };
         if name == NotificationId::CANCEL {
-            // Earlier versions ignored the id.
+            // Versions before 3 ignored the request id of a cancellation.
             let request = if self.has(Feature::Terms) { signal.request_id.clone() } else { Bytes::new() };
             return self.cancel(&id, Origin::of(&signal), false, request).map(drop);
         }
@@ -197,7 +202,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Completes a wait for a result from outside the invocation.
+    /// Delivers a result to the waiter that its sink names: a handler, a schedule or a stream.
     pub(crate) fn response(&mut self, response: proto::Response) -> Result<(), StoreError> {
         let Some(sink) = response.sink else {
             return Ok(());

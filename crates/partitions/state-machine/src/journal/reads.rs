@@ -11,7 +11,7 @@ use crate::proto::{Invocation, JournalEntry, SharedValue};
 use crate::store::{Lookup, Store, StoreError, decode_row};
 use crate::values::pieces::splice_value;
 
-/// An entry as its row has it.
+/// A journal entry in the form in which its row stores it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StoredEntry {
     /// The entry. If it has a `shared` value, the payload lacks that value and cannot be decoded.
@@ -27,7 +27,7 @@ impl From<JournalEntry> for StoredEntry {
 }
 
 impl StoredEntry {
-    /// The entry with an empty value instead of a shared one.
+    /// Returns the entry with an empty value in place of its shared value. Unlike `rest`, the result can be decoded.
     pub fn outline(&self) -> RawEntry {
         match &self.shared {
             Some(value) => self.rest.outline(value.offset as usize, value.size as usize),
@@ -35,7 +35,7 @@ impl StoredEntry {
         }
     }
 
-    /// The entry that the SDK has sent or received.
+    /// Returns the whole entry as the SDK has sent or received it, with the bytes of its shared value.
     ///
     /// # Errors
     /// A piece of its value cannot be read.
@@ -62,7 +62,7 @@ pub fn read_journal(
     Ok(entries)
 }
 
-/// The entries in a row of a journal.
+/// Decodes a row of a journal into its entries. Only row 0 can contain more than one.
 pub fn unpack_entries(id: &InvocationId, row: Bytes) -> Result<impl Iterator<Item = JournalEntry> + use<>, StoreError> {
     let mut first: JournalEntry = decode_row("decode journal entry", id, row)?;
     let packed = std::mem::take(&mut first.packed);
@@ -104,12 +104,12 @@ pub(crate) fn visit_journal(
     result
 }
 
-/// The indexes of the rows of a journal.
+/// Returns the indexes of all rows of a journal. Entries that are packed into row 0 have no rows of their own.
 pub(crate) fn journal_rows(invocation: &Invocation) -> impl Iterator<Item = u32> + use<> {
     (0..invocation.journal_length.min(1)).chain(later_rows(invocation))
 }
 
-/// Those after row 0.
+/// Returns the indexes of the rows after row 0, each of which has one entry.
 pub(crate) fn later_rows(invocation: &Invocation) -> Range<u32> {
     let length = invocation.journal_length;
     length.min(invocation.packed_entries + 1)..length

@@ -1,8 +1,8 @@
 //! How the entries of a journal are stored.
 //!
-//! Most journals are short, and a row costs more than its bytes. The first entries therefore share
-//! row 0 while it is small, and each later entry has its own row. A large value is [stored apart](crate::values::references), so
-//! that all rows are small. Start at [`Transaction::append`].
+//! Most journals are short, and each row has a fixed cost. The first entries are therefore *packed* into row 0 while
+//! that row is small, and each later entry has its own row. A large value is [stored
+//! separately](crate::values::references), so that all rows are small. Start at [`Transaction::append`].
 
 use abide_service_protocol::{MessageType, RawEntry};
 use abide_types::{Feature, InvocationId};
@@ -23,7 +23,8 @@ const PACKED_BYTES_MAX: usize = 2048;
 const COLD_AFTER_MS: u64 = 10_000;
 
 impl Transaction<'_> {
-    /// Appends an entry. Returns its index, and what its row has.
+    /// Appends an entry, and moves a large value in it into a shared value. Returns the index and the stored form of
+    /// the entry.
     pub(crate) fn append(
         &mut self,
         id: &InvocationId,
@@ -42,7 +43,8 @@ impl Transaction<'_> {
         Ok((self.write_entry(id, invocation, &entry)?, entry))
     }
 
-    /// Appends an entry whose value is stored or among `pieces`, and returns its index.
+    /// Appends an entry whose shared value has been cut out already, and returns its index. Each piece of the value
+    /// must be stored or among `pieces`.
     pub(crate) fn append_shared(
         &mut self,
         id: &InvocationId,
@@ -74,7 +76,7 @@ impl Transaction<'_> {
             packed: Vec::new(),
             shared: stored.shared.clone(),
         };
-        // For a single last entry, reading row 0 from disk costs more than another row.
+        // After a long wait, packing the output would read row 0 from the disk, which costs more than another row.
         let is_cold_end = stored.rest.ty == MessageType::Output.code()
             && invocation.modified_at.saturating_add(COLD_AFTER_MS) <= self.at.0;
         let may_pack = self.has(Feature::Packed)
@@ -88,7 +90,7 @@ impl Transaction<'_> {
             && let Some(row) = self.store.get(&key)?
             && row.len() + entry.payload.len() <= PACKED_BYTES_MAX
         {
-            // Concatenated messages decode as one.
+            // Protobuf decodes concatenated messages as one, so appending the bytes appends the entry.
             let more = JournalEntry { packed: vec![entry], ..JournalEntry::default() };
             let mut longer = Vec::with_capacity(row.len() + more.encoded_len());
             longer.extend_from_slice(&row);
@@ -101,14 +103,16 @@ impl Transaction<'_> {
         Ok(index)
     }
 
-    /// Deletes up to `rows` rows of a journal, the last ones first, and finally the events.
+    /// Deletes up to `rows` rows of a journal, from its end, and subtracts them from `rows`. The journal is gone when
+    /// `journal_length` is 0, and the events are then deleted too. The caller saves the invocation.
     pub(crate) fn shorten_journal(
         &mut self,
         id: &InvocationId,
         invocation: &mut Invocation,
         rows: &mut usize,
     ) -> Result<(), StoreError> {
-        // Each step uses up the rows unless it ends.
+        // An unfinished kill needs the journal to find its callees, so it goes first. Each step either finishes or uses
+        // up `rows`, so a later step never overtakes an earlier one.
         self.kill_callees(id, invocation, rows)?;
         self.delete_notification_index(id, invocation, rows)?;
         while 0 < *rows && 0 < invocation.journal_length {
@@ -132,7 +136,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Adds the last entry of a journal to the index, if the journal is long.
+    /// Adds a new entry to the index of notifications, if it is a notification and the journal is long.
     fn index_notification(&mut self, id: &InvocationId, invocation: &mut Invocation, index: u32, entry: &StoredEntry) {
         if index < INDEXED_FROM || !self.has(Feature::BoundedRecords) {
             return;
@@ -146,7 +150,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Deletes up to `rows` rows of the index of a journal. The caller saves the invocation.
+    /// Deletes up to `rows` rows of a journal's index of notifications. The caller saves the invocation.
     pub(crate) fn delete_notification_index(
         &mut self,
         id: &InvocationId,

@@ -1,7 +1,10 @@
-//! Evaluates the waits of suspended handlers, and remembers how far they are, so that a further
-//! notification does not read the whole journal again.
+//! Decides whether a suspended handler has received what it awaits.
 //!
-//! Remembering only saves time: each entry follows from rows, and can be dropped at any time.
+//! A handler awaits a combination of notifications, which its *await tree* describes. A [`Wait`] evaluates that tree
+//! against the journal. [`Waits`] caches the evaluations, so that a further notification does not read the whole
+//! journal again.
+//!
+//! The cache only saves time. Each wait can be computed again from the rows, so it can be dropped at any time.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +18,12 @@ use crate::journal::reads::visit_journal;
 use crate::proto::Invocation;
 use crate::store::{Store, StoreError};
 
-/// Waits with shorter journals are evaluated quickly.
+/// The waits of shorter journals are not cached, because evaluating them again is cheap.
 const JOURNAL_LENGTH_MIN: u32 = 64;
-/// The number of notifications that all waits together may name. A single wait may exceed it.
+/// The most notifications that all cached waits together may await. A single wait may exceed this limit.
 const LEAVES_MAX: usize = 32 * 1024;
 
-/// A wait, and the part of the journal that it has seen.
+/// The await tree of a suspended handler, evaluated against the journal up to the entry `next`.
 #[derive(Debug, Clone)]
 pub(crate) struct Wait {
     incarnation: u64,
@@ -31,15 +34,15 @@ pub(crate) struct Wait {
     pub(crate) progress: Progress,
     /// The first entry of the journal that is not evaluated.
     next: u32,
-    /// Whether the tree has a named signal that the handler has seen. It may need another one, or only the rest of the
-    /// tree.
+    /// Whether the tree awaits a named signal that the handler has already seen. The handler may be waiting for another
+    /// signal of that name, or only for the rest of the tree. Any other awaited notification therefore resumes it.
     is_ambiguous: bool,
-    /// Whether any other awaited notification has arrived.
+    /// Whether an awaited notification has arrived, apart from the seen signals and cancellations that are skipped.
     has_news: bool,
 }
 
 impl Wait {
-    /// The stored wait of an invocation. `None` if it is invalid.
+    /// Creates the wait from the await tree in the row of an invocation. Returns `None` if the tree cannot be decoded.
     pub(crate) fn of(invocation: &Invocation) -> Option<Self> {
         Some(Self {
             incarnation: invocation.incarnation,
@@ -52,8 +55,9 @@ impl Wait {
         })
     }
 
-    /// Evaluates the entries of the journal that it has not seen. Reading them and looking the awaited ones up in the
-    /// [index](crate::journal::notification_index) have the same result, so it does whichever costs less.
+    /// Evaluates the journal entries from `next` on. It either reads these entries, or looks up the awaited
+    /// notifications in the [index](crate::journal::notification_index). Both give the same result, so it does
+    /// whichever costs less.
     pub(crate) fn catch_up(
         &mut self,
         store: &dyn Store,
@@ -81,7 +85,8 @@ impl Wait {
             return Ok(());
         }
         for awaited in Vec::from_iter(self.progress.awaited().cloned()) {
-            // A signal can arrive often. Only the first one that the handler has seen and the first later one matter.
+            // The same signal can arrive many times. Only two arrivals matter: the first one, and the first one that
+            // the handler has not seen.
             for from in [read_until, self.replayed.max(read_until)] {
                 let Some((index, is_failure)) = first_arrival(store, id, &awaited, from)? else {
                     break;
@@ -97,7 +102,8 @@ impl Wait {
         let is_seen = index < self.replayed;
         match id {
             id if !self.progress.awaits(id) => {}
-            // These can arrive repeatedly. If one that the handler has consumed counted, it could never suspend again.
+            // Cancellations and named signals can arrive repeatedly. Those that the handler has consumed must not
+            // count, or it could never suspend again.
             id if is_seen && *id == NotificationId::CANCEL => {}
             NotificationId::NamedSignal(_) if is_seen => self.is_ambiguous = true,
             id => {
@@ -113,7 +119,7 @@ impl Wait {
     }
 }
 
-/// The waits of the last notified handlers.
+/// A cache of the waits of suspended handlers with long journals.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Waits {
     waits: BTreeMap<InvocationId, Wait>,
@@ -121,7 +127,7 @@ pub(crate) struct Waits {
 }
 
 impl Waits {
-    /// Removes the wait of an invocation, if it is the stored one.
+    /// Removes the cached wait of an invocation. Returns it only if it still matches the row of the invocation.
     pub(crate) fn take(&mut self, id: &InvocationId, invocation: &Invocation) -> Option<Wait> {
         let wait = self.waits.remove(id)?;
         self.leaves -= wait.progress.len();
@@ -132,7 +138,7 @@ impl Waits {
         })
     }
 
-    /// Remembers a wait that is not satisfied.
+    /// Caches a wait that has not ended, unless its journal is short. Evicts other waits to make room.
     pub(crate) fn put(&mut self, id: InvocationId, wait: Wait) {
         if wait.next < JOURNAL_LENGTH_MIN {
             return;

@@ -1,7 +1,7 @@
 //! Adds the invocations that versions before 7 have stored to the index of unfinished invocations and to the tallies.
 //!
-//! A partition can have millions of them, which one record must not read. Each record therefore adds some, in the order
-//! of their ids, and [`Indexed`] says how far that has come. Start at [`Transaction::index_earlier`].
+//! A partition can have millions of them, which one record must not read. The upkeep of each record therefore adds a
+//! few, in the order of their ids, and [`Indexed`] stores the progress. Start at [`Transaction::index_earlier`].
 
 use std::ops::ControlFlow;
 
@@ -14,11 +14,13 @@ use crate::keys::{self, Table};
 use crate::proto::{Invocation, Status};
 use crate::store::{StoreError, decode_row};
 
-/// One record reads at most this many bytes of earlier invocations, which contain their results.
+/// One record stops reading earlier invocations after this many bytes. Their rows can be large, because they contain
+/// their results.
 const EARLIER_BYTES_MAX: usize = 1 << 20;
 
 impl Transaction<'_> {
-    /// Creates the index when its version is announced for the first time.
+    /// Creates the index when version 7 or later is announced for the first time. In a partition without invocations,
+    /// the index is complete at once.
     pub(crate) fn begin_index(&mut self) -> Result<(), StoreError> {
         if self.has(Feature::History) && self.indexed == Indexed::None {
             self.indexed = Indexed::Below(InvocationId::new(PartitionKey(0), [0; 16]));

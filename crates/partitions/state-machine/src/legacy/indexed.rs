@@ -1,16 +1,17 @@
-//! How far the invocations of earlier versions are in the [history](crate::deletion::tallies).
+//! The progress of adding the invocations of earlier versions to the [index and the tallies](crate::deletion::tallies).
 
 use abide_types::InvocationId;
 
 use crate::keys::{self, Table};
 use crate::store::{Store, StoreError};
 
-/// Which invocations are in the index and the tallies. The first row of [`Table::Unfinished`] has this.
+/// Which invocations the index of unfinished invocations and the tallies cover. Stored under the empty key of
+/// [`Table::Unfinished`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Indexed {
-    /// The version has no index.
+    /// There is no index, because version 7 has not been announced yet.
     None,
-    /// Those with lower ids.
+    /// The invocations with lower ids than this one are covered. The others are still to be added.
     Below(InvocationId),
     All,
 }

@@ -1,9 +1,9 @@
-//! Messages between invocations. Those for another partition wait in the outbox until their receiver has acknowledged
-//! them.
+//! Messages between invocations. A message for another partition waits in the outbox until the receiver has
+//! acknowledged it. Start at [`Transaction::send`].
 //!
-//! Start at [`Transaction::send`]. The row of a large message refers to a [shared value](crate::values::references): to the input
-//! of a call, to the result of a response, or else to the whole message. The leader reads the value with
-//! [`whole_message`].
+//! The row of a large message refers to a [shared value](crate::values::references). That value is the input of a call,
+//! the result in a response, or else the whole encoded message. The leader puts the message together with
+//! [`whole_message`] before it sends it.
 
 use abide_types::{InvocationId, PartitionId, partition_of};
 use bytes::Bytes;
@@ -24,15 +24,15 @@ const RESPONSE_TAG: u8 = 3 << 3 | 2;
 /// The first byte of a row that begins with a [`proto::LargeMessage`].
 const LARGE_TAG: u8 = 6 << 3 | 2;
 
-/// The value of a row that begins with a [`proto::LargeMessage`].
+/// Returns the reference in a row that begins with a [`proto::LargeMessage`], or `None` for any other row.
 fn large_message(row: &Bytes) -> Option<proto::SharedValue> {
     let row = (row.first() == Some(&LARGE_TAG)).then(|| row.clone())?;
     proto::LargeMessage::decode(row).ok()?.value
 }
 
-/// The response in a row of the outbox, if it refers to a value.
+/// Decodes a row of the outbox if it is a response whose result is a shared value.
 fn response_with_value(row: &Bytes) -> Option<proto::Response> {
-    // Most messages are calls, which cost more to decode.
+    // Check the first byte before decoding, because most messages are calls, which are expensive to decode.
     let row = (row.first() == Some(&RESPONSE_TAG)).then(|| row.clone())?;
     match proto::Message::decode(row).ok()?.kind? {
         Kind::Response(response) if response.shared_outcome.is_some() => Some(response),
@@ -40,12 +40,12 @@ fn response_with_value(row: &Bytes) -> Option<proto::Response> {
     }
 }
 
-/// The value that a row of the outbox refers to.
+/// Returns the shared value to which a row of the outbox refers, if any.
 pub fn value_of_message(row: &Bytes) -> Option<proto::SharedValue> {
     large_message(row).or_else(|| Some(*response_with_value(row)?.shared_outcome?))
 }
 
-/// The message to send for a row of the outbox.
+/// Returns the encoded message for a row of the outbox, with the bytes of its shared value inserted.
 ///
 /// # Errors
 /// A piece of its value cannot be read.
@@ -75,7 +75,7 @@ impl Transaction<'_> {
         let Some(partition) = self.other_partition(to) else {
             return self.local.push_back(LocalMessage { kind: message, shared_input: None });
         };
-        // Calls and responses refer to their values already.
+        // The large values of calls and responses have been replaced by references before.
         let can_be_large = !matches!(message, Kind::Invoke(_) | Kind::Response(_));
         let mut row = encode(message);
         if can_be_large && self.is_large(row.len()) {
@@ -85,8 +85,8 @@ impl Transaction<'_> {
         self.add_to_outbox(partition, row.into());
     }
 
-    /// Like [`Self::send`], for a call whose input can lack a stored value. The outbox keeps the value until the call
-    /// is acknowledged.
+    /// Like [`Self::send`], for a call. `shared_input` is a stored value that was cut out of the input. A row in the
+    /// outbox holds a reference to that value until the call is acknowledged.
     pub(crate) fn send_call(
         &mut self,
         to: &InvocationId,
@@ -109,8 +109,8 @@ impl Transaction<'_> {
     fn add_to_outbox(&mut self, partition: PartitionId, message: Bytes) {
         let (lsn, index) = self.unique();
         let position = OutboxPosition {
-            // Receivers ignore positions that are not above the last one. After a recovery of the
-            // log, only the term is.
+            // Receivers ignore positions that are not above the last one. A recovery of the log can reuse LSNs, so only
+            // the term keeps the positions increasing.
             term: self.term.number,
             lsn: lsn.0,
             index,
@@ -119,7 +119,8 @@ impl Transaction<'_> {
         self.actions.push(Action::Send { to: partition, position, message });
     }
 
-    /// Like [`Self::send`]. A response in the outbox keeps its value until it is acknowledged.
+    /// Like [`Self::send`], for a response. A row in the outbox holds a reference to a shared result until the response
+    /// is acknowledged.
     pub(crate) fn send_response(&mut self, to: &InvocationId, response: proto::Response) -> Result<(), StoreError> {
         if let (Some(value), Some(_)) = (&response.shared_outcome, self.other_partition(to)) {
             self.retain(value, &[])?;
@@ -167,7 +168,7 @@ impl Transaction<'_> {
             self.store.put(key, position.to_bytes());
             let mut message = delivery.message.unwrap_or_default();
             if let Some(Kind::Response(response)) = &mut message.kind {
-                // No leader sends a reference, because the value is in another store.
+                // A reference would point into the sender's store. Leaders never send one, so ignore it.
                 response.shared_outcome = None;
             }
             self.message(message)?;

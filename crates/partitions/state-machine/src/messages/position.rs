@@ -7,7 +7,7 @@ use crate::proto;
 /// The position of a message in an outbox. Positions are ordered and never reused.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OutboxPosition {
-    /// The term of the leader that sent it; 0 before version 3 of the state machine.
+    /// The term of the leader that sent the message; 0 before version 3 of the state machine.
     pub term: u64,
     /// The record.
     pub lsn: u64,
@@ -16,7 +16,7 @@ pub struct OutboxPosition {
 }
 
 impl OutboxPosition {
-    /// The value of [`crate::keys::Table::Inbound`].
+    /// Encodes the position as a value of [`crate::keys::Table::Inbound`].
     pub fn to_bytes(self) -> Bytes {
         let mut value = BytesMut::with_capacity(20);
         value.put_u64(self.lsn);

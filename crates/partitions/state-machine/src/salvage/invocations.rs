@@ -1,4 +1,4 @@
-//! Checks what is left of each invocation, and creates the rows again that follow from it.
+//! Checks what is left of each invocation, and rebuilds the rows that can be derived from it, such as locks and timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,14 +32,15 @@ pub(super) struct Findings {
     pub(super) references: References,
     /// The unfinished invocations that cannot continue.
     pub(super) doomed: Vec<InvocationId>,
-    /// The service and the key of each workflow that will serve its inbox, although it has no lock.
+    /// The service and the key of each running workflow for which mutations wait. Its completion applies them, although
+    /// a workflow has no lock.
     pub(super) serving_workflows: BTreeSet<(String, String)>,
     /// The number of invocations in each lane of the backlog, by the key of the lane.
     lanes: BTreeMap<Bytes, u64>,
 }
 
 impl Findings {
-    /// Passes over all invocations. The tables that follow from them must be empty.
+    /// Checks each invocation and rebuilds its derived rows. The derived tables must be empty.
     pub(super) fn add_invocations(&mut self, store: &mut dyn Store) -> Result<(), StoreError> {
         for_each_row(store, Table::Invocation, |store, key, value| {
             let Some(id) = keys::parse_invocation(&key) else {
@@ -87,7 +88,8 @@ impl Findings {
             (row.journal_length, row.packed_entries, row.shares_values) = (0, 0, false);
             row.next_callee = 0;
         }
-        // Without the index, a wait reads the journal. Further entries begin a new index.
+        // The index of notifications was cleared. A wait reads the journal instead, and further entries begin a new
+        // index.
         row.indexed_from = 0;
         if 0 < row.next_callee {
             arm(store, id, row, (TimerKind::Kill, Timestamp(row.completed_at), 0));

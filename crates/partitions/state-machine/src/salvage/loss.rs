@@ -8,9 +8,9 @@ use crate::proto::{Invocation, Target};
 /// Something that users had stored, and that is gone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Loss {
-    /// What it is.
+    /// The kind of thing that is lost.
     pub kind: LossKind,
-    /// Which one it is, such as `Cart/ada: items` or the id of an invocation.
+    /// Identifies the lost thing, such as `Cart/ada: items` or the id of an invocation.
     pub name: String,
 }
 
@@ -35,7 +35,7 @@ pub enum LossKind {
 }
 
 impl LossKind {
-    /// Its name in the output of commands.
+    /// The name of the kind in the output of commands.
     pub fn name(self) -> &'static str {
         match self {
             Self::State => "state",
@@ -84,8 +84,8 @@ impl Loss {
         Self { kind, name }
     }
 
-    /// What is lost with the row that had this key. `None` if other rows determine it, or if it is only a part of
-    /// something.
+    /// Describes what is lost with the row that had this key. Returns `None` if the row can be derived from others.
+    /// Also returns `None` for a part of something, such as a journal, whose loss is reported for the whole.
     pub(super) fn of_row(key: &[u8]) -> Option<Self> {
         let is = |table: Table| key.first() == Some(&(table as u8));
         let id = || Some(InvocationId::from_bytes(key.get(1..=InvocationId::LENGTH)?)?.to_string());

@@ -9,7 +9,7 @@
 //! - A stream that lacks an append is deleted, because its readers must not miss one.
 //! - Indexes, locks, timers and counts are computed again from the rows that remain, so their loss costs nothing.
 //!
-//! It runs on one replica and outside of the log. The other replicas have to copy the result. Start at [`salvage`].
+//! A salvage runs on one replica, outside of the log. The other replicas have to copy the result. Start at [`salvage`].
 
 mod invocations;
 mod loss;

@@ -10,7 +10,7 @@ use crate::proto::SharedValue;
 use crate::store::{Store, StoreError};
 use crate::values::pieces::{Use, children};
 
-/// The references of the rows that remain.
+/// The number of references to each piece, from the rows that remain.
 ///
 /// **Invariant:** each piece that is counted is stored, and so are all pieces below it.
 #[derive(Default)]
@@ -58,7 +58,8 @@ impl References {
         Ok(true)
     }
 
-    /// A node refers to its children once, however many references it has itself.
+    /// Counts a reference to a piece. The children of a node are counted only with its first reference, because the
+    /// node refers to them only once.
     fn add(&mut self, store: &dyn Store, id: &[u8]) -> Result<(), StoreError> {
         let count = self.0.entry(Bytes::copy_from_slice(id)).or_default();
         *count += 1;

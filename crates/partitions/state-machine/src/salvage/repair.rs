@@ -18,8 +18,8 @@ use crate::store::{Store, StoreError, decode_row};
 use crate::streams::{check, decode_stream};
 use crate::term::Term;
 
-/// The tables whose rows all follow from those of invocations. The next leader fills the last three again, in the same
-/// way as after an upgrade from a version without them; see [`crate::deletion::tallies`].
+/// The tables that can be derived from the invocations. After the next leader's announcement, the upkeep fills the last
+/// three again, as after an upgrade from a version without them; see `legacy::backfill`.
 const DERIVED: [Table; 8] = [
     Table::Notification,
     Table::Invoked,
@@ -38,9 +38,9 @@ pub struct Salvage<'a> {
     pub unreadable: &'a BTreeSet<Bytes>,
     /// The last record that the rows contain.
     pub applied: Lsn,
-    /// The time at which invocations fail.
+    /// The time of completion for the invocations that the salvage fails.
     pub now: Timestamp,
-    /// Takes the place of the last leader's announcement, if that is lost. Its epoch must be the number of that
+    /// A substitute for the last leader's announcement, used if that row is lost. Its epoch must be the number of that
     /// leader's term or higher, because other partitions ignore the messages of earlier terms.
     pub announcement: Option<AnnounceLeader>,
 }
@@ -66,7 +66,7 @@ pub fn salvage(
     check_streams(store, &mut findings)?;
     std::mem::take(&mut findings.references).store(store)?;
     for key in salvage.unreadable {
-        // The places of invocations in inboxes exist again.
+        // A row that was rebuilt, such as the inbox entry of an invocation, is not lost.
         if store.get(key)?.is_none() {
             findings.losses.extend(Loss::of_row(key));
         }
@@ -212,7 +212,8 @@ fn check_streams(store: &mut dyn Store, findings: &mut Findings) -> Result<(), S
     Ok(())
 }
 
-/// The service and the key of each inbox whose holder is lost.
+/// Returns the service and the key of each inbox that nothing would serve, because the invocation that held its key is
+/// lost.
 fn unserved_inboxes(
     store: &mut dyn Store,
     serving_workflows: &BTreeSet<(String, String)>,

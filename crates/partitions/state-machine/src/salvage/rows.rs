@@ -1,4 +1,4 @@
-//! Passes over whole tables, which can be larger than the memory.
+//! Iterates over whole tables, which can be larger than the memory.
 
 use std::ops::ControlFlow;
 

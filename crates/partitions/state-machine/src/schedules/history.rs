@@ -4,16 +4,16 @@ use crate::proto::{Failure, Schedule, ScheduleRun, SkipReason};
 
 /// The length of the history, which is part of the row of the schedule.
 const RUNS_MAX: usize = 20;
-/// Characters of a failure. Its invocation has the rest.
+/// The most characters of a failure's message that the history keeps. The invocation has the whole message.
 const FAILURE_MAX: usize = 500;
 
 impl Schedule {
-    /// The last run that was due by itself.
+    /// The latest regular run, which is neither part of a backfill nor a skipped time.
     pub fn last_run(&self) -> Option<&ScheduleRun> {
         self.history.iter().rev().find(|run| run.is_regular())
     }
 
-    /// The times that were skipped last.
+    /// The latest entry of the history that records skipped times.
     pub fn last_skipped(&self) -> Option<&ScheduleRun> {
         self.history.iter().rev().find(|run| run.is_skipped())
     }
@@ -27,7 +27,7 @@ impl Schedule {
     pub(super) fn remember(&mut self, run: ScheduleRun) {
         self.history.push(run);
         if self.history.len() > RUNS_MAX {
-            // The last run decides about the next one.
+            // Never drop the latest regular run, because the overlap policy needs it.
             let is_last = self.history.iter().filter(|run| run.is_regular()).count() == 1
                 && self.history.first().is_some_and(ScheduleRun::is_regular);
             self.history.remove(usize::from(is_last));
@@ -73,7 +73,7 @@ impl Schedule {
 }
 
 impl ScheduleRun {
-    /// Whether this is not a run, but skipped times.
+    /// Whether this entry records skipped times instead of a run.
     pub fn is_skipped(&self) -> bool {
         self.invocation.is_empty()
     }

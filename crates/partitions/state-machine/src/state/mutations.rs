@@ -19,7 +19,8 @@ use crate::proto::{self, MutateEntry, MutateState, SharedValue, Status};
 use crate::state::rows::{StateValue, read_state, visit_state};
 use crate::store::StoreError;
 
-/// What an inbox value has instead of an id, for each kind of mutation.
+/// The prefixes that mark an inbox value as a `MutateState` or a `MutateEntry`. They take the place of an invocation
+/// id.
 const STATE_TAG: [u8; InvocationId::LENGTH] = [0; InvocationId::LENGTH];
 const ENTRY_TAG: [u8; InvocationId::LENGTH] = [1; InvocationId::LENGTH];
 
@@ -43,7 +44,7 @@ impl Waiting {
         }
     }
 
-    /// The shared values that it refers to.
+    /// Returns the shared values to which the entry refers.
     pub(crate) fn values(self) -> Vec<SharedValue> {
         match self {
             Self::Invocation(_) => Vec::new(),
@@ -53,7 +54,7 @@ impl Waiting {
     }
 }
 
-/// The inbox value of a mutation. It is always longer than an id, which distinguishes the two.
+/// Encodes a mutation as an inbox value. The value is always longer than an invocation id, which distinguishes the two.
 fn waiting_value(tag: &[u8], mutation: &impl prost::Message) -> Bytes {
     let mut value = tag.to_vec();
     // The value must be longer than an id. This holds because the service is never empty.
@@ -67,7 +68,7 @@ impl Transaction<'_> {
         if mutation.service.is_empty() {
             return Ok(());
         }
-        // Only an inbox has references.
+        // Only a mutation that waits in an inbox refers to shared values. Ignore references in a command.
         mutation.entries.iter_mut().for_each(|it| it.shared_value = None);
         if let Some(scope) = &mutation.scope {
             let concurrency_scope = proto::ConcurrencyScope { scope: scope.clone(), limit_key: None };
@@ -87,10 +88,10 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Changes an entry now (`Done`), or queues the change if an invocation holds the key
-    /// (`Appended`). `WrongState`: the entry has another version.
+    /// Sets or deletes one entry. Returns `Done` if the entry was changed, and `Appended` if the change was queued
+    /// because an invocation holds the key. Returns `WrongState` if the entry does not have the expected version.
     pub(crate) fn mutate_entry(&mut self, mut change: MutateEntry) -> Result<OperateOutcome, StoreError> {
-        // Only an inbox has references.
+        // Only a mutation that waits in an inbox refers to a shared value. Ignore a reference in a command.
         change.shared_value = None;
         let (kind, service, key) = (change.service_kind(), &change.service, &change.key);
         if !self.has(Feature::EntryChanges) || service.is_empty() || kind == proto::ServiceKind::Service {
@@ -146,9 +147,11 @@ impl Transaction<'_> {
         Ok(true)
     }
 
-    /// Applies the mutations at the head of the key's inbox. Removes and returns the invocation
-    /// behind them, and its place: the end of its key in the inbox. All entries up to the place
-    /// `after` are known to be deleted.
+    /// Applies the mutations at the head of the key's inbox, and removes the first invocation behind them. Returns
+    /// `None` if no invocation waits. Otherwise returns its id and its position, which is the `lsn index` part of its
+    /// inbox key.
+    ///
+    /// The search begins at the position `after`, up to which all entries are known to be deleted.
     pub(crate) fn next_in_inbox(
         &mut self,
         service: &str,
@@ -209,8 +212,10 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// The outcome of a change whose entry has another version. A request that is repeated after a
-    /// change of leader finds its own value.
+    /// Checks the expected version of a change. Returns `None` if the change is to be applied.
+    ///
+    /// If the entry has another version, the outcome is `WrongState`, or `Done` if the entry already has the new value.
+    /// That happens when a request is repeated after a change of leader.
     fn settled(&self, change: &MutateEntry) -> Result<Option<OperateOutcome>, StoreError> {
         let Some(expected) = &change.version else {
             return Ok(None);
@@ -240,7 +245,8 @@ fn state_value(inline: &Bytes, shared: Option<&SharedValue>) -> StateValue {
     shared.map_or_else(|| StateValue::Inline(inline.clone()), |it| StateValue::Shared(it.clone()))
 }
 
-/// The version of one entry, which is that of a state with no other one. Without a value, it is `none`.
+/// Computes the version of one entry, which equals the version of a state with only this entry. A missing entry has the
+/// version `none`.
 pub fn entry_version(name: &[u8], value: Option<&[u8]>) -> String {
     let Some(value) = value else {
         return "none".to_owned();

@@ -53,8 +53,8 @@ impl Transaction<'_> {
         self.delete_prefix(&keys::state_of(&object.service, &object.key))
     }
 
-    /// Whether the size of the object's state allows this change, which it counts. Changes that do not enlarge the
-    /// state are always allowed.
+    /// Returns whether the size limit allows a change of one entry, and updates `invocation.state_size`. A change that
+    /// does not enlarge the state is always allowed. A refused change sets `state_excess`.
     fn has_room(
         &mut self,
         invocation: &mut Invocation,
@@ -82,7 +82,8 @@ impl Transaction<'_> {
         Ok(has_room)
     }
 
-    /// The failure of a handler that has just tried to exceed the limit.
+    /// Returns the failure for a handler whose last command would have exceeded the size limit, or `None` if it did
+    /// not.
     pub(crate) fn take_state_excess(&mut self, invocation: &Invocation) -> Option<proto::Outcome> {
         let size = self.state_excess.take()?;
         let object = object(invocation)?;
@@ -143,7 +144,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Deletes expired state that the first attempt of an invocation would otherwise read.
+    /// Deletes the expired state of an invocation's object, so that the first attempt of the invocation does not read
+    /// it.
     pub(crate) fn expire_state_of(
         &mut self,
         id: &InvocationId,
@@ -170,8 +172,10 @@ impl Transaction<'_> {
     }
 }
 
-/// Whether the object of an invocation has state that was not used after `used_before`. State never expires under a
-/// handler that may have read it: this one, or another one that holds the key.
+/// Whether the object of an invocation has state that has expired, because it was not used after `used_before`.
+///
+/// State never expires while a handler may have read it. The result is therefore `false` if this invocation is pinned
+/// to a deployment, or if another invocation holds the key.
 pub fn has_expired_state(
     store: &dyn Store,
     id: &InvocationId,

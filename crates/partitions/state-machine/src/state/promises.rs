@@ -1,7 +1,6 @@
 //! The promises of workflows.
 //!
-//! Each handler that waits for a promise has a row of its own, so that a further one does not
-//! rewrite the others.
+//! Each handler that waits for a promise has a row of its own, so that adding a waiter does not rewrite the others.
 
 use abide_service_protocol::{Failure, Notification, Outcome};
 use abide_types::{Feature, InvocationId};
@@ -81,7 +80,7 @@ impl Transaction<'_> {
         self.store.put(key, waiter.encode_to_vec().into());
     }
 
-    /// Removes the handlers that wait for a promise.
+    /// Deletes the rows of the handlers that wait for a promise, and returns their sinks.
     fn take_waiters(
         &mut self,
         id: &InvocationId,
@@ -95,7 +94,7 @@ impl Transaction<'_> {
         self.take_rows(id, &prefix)
     }
 
-    /// Deletes the row of a promise.
+    /// Deletes the row of a promise, and releases its shared result.
     pub(crate) fn delete_promise(&mut self, key: Bytes) -> Result<(), StoreError> {
         if let Some(row) = self.store.get(&key)? {
             let promise = Promise::decode(row);

@@ -1,8 +1,8 @@
 //! How the entries of a state are stored.
 //!
-//! The row of an entry has its value. For a [shared value](crate::values::references) that row is empty, and one in
-//! [`Table::StateValue`](keys::Table::StateValue) has the reference, so that no bytes of a handler can pass for one.
-//! Start at [`StateValue::read`] and [`Transaction::put_state`].
+//! The row of an entry normally contains its value. For a [shared value](crate::values::references), that row is empty,
+//! and the reference is in [`Table::StateValue`](keys::Table::StateValue). With a separate table, the bytes that a
+//! handler stores can never be mistaken for a reference. Start at [`StateValue::read`] and [`Transaction::put_state`].
 
 use std::ops::ControlFlow;
 
@@ -19,9 +19,9 @@ use crate::values::pieces::{SHARED_BYTES_MIN, read_value};
 /// The value of a state entry.
 #[derive(Debug, Clone, PartialEq)]
 pub enum StateValue {
-    /// It is in its row.
+    /// The value is in the row of the entry.
     Inline(Bytes),
-    /// It is stored in pieces.
+    /// The value is stored in pieces.
     Shared(SharedValue),
 }
 
@@ -34,13 +34,13 @@ impl StateValue {
         rows.row(key)?.map(|row| Self::of(rows, key, row)).transpose()
     }
 
-    /// The entry that has this key and row.
+    /// Returns the value of the entry with this key and row. If the row is empty, looks for a reference.
     fn of(rows: &(impl Lookup + ?Sized), key: &[u8], row: Bytes) -> Result<Self, StoreError> {
         let shared = if row.is_empty() { reference_of(rows, key)? } else { None };
         Ok(shared.map_or(Self::Inline(row), Self::Shared))
     }
 
-    /// Its size in bytes.
+    /// The size of the value in bytes.
     pub fn size(&self) -> u64 {
         match self {
             Self::Inline(value) => value.len() as u64,
@@ -48,7 +48,7 @@ impl StateValue {
         }
     }
 
-    /// Its bytes.
+    /// Returns the bytes of the value, and reads its pieces if it is shared.
     ///
     /// # Errors
     /// A piece cannot be read.
@@ -68,7 +68,7 @@ pub fn read_state(rows: &(impl Lookup + ?Sized), key: &[u8]) -> Result<Option<By
     StateValue::read(rows, key)?.map(|value| value.into_bytes(rows)).transpose()
 }
 
-/// What [`visit_state`] passes the name and the value of each entry to.
+/// The callback of [`visit_state`], which receives the name and the value of each entry.
 pub type VisitState<'a> = dyn FnMut(&[u8], StateValue) -> Result<ControlFlow<()>, StoreError> + 'a;
 
 /// Visits the entries of the object with this [prefix](keys::state_of) in order, until `visit` breaks.
@@ -114,8 +114,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Reads an entry for a journal. A large value that an earlier version has left in its row becomes shared, so that
-    /// not each read copies it.
+    /// Reads an entry whose value is about to be added to a journal. If an earlier version has left a large value in
+    /// the row, it becomes a shared value, so that later reads do not copy it.
     pub(crate) fn share_state(&mut self, key: Bytes) -> Result<Option<StateValue>, StoreError> {
         match StateValue::read(self.store, &key)? {
             Some(StateValue::Inline(value)) if SHARED_BYTES_MIN <= value.len() && self.has(Feature::SharedValues) => {

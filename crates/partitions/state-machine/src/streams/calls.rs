@@ -1,8 +1,10 @@
 //! Lets handlers write to streams between their steps. Start at [`Transaction::call_stream`].
 //!
-//! A call of the built-in object is an entry of the caller's journal, so it happens once. It creates no invocation, and
-//! becomes a message to the stream's partition instead. The end of an owner follows its appends through the same
-//! outbox.
+//! A handler writes to a stream by calling a built-in object. The call is an entry of the caller's journal, so it takes
+//! effect once. It creates no invocation, but becomes a message to the stream's partition.
+//!
+//! A handler can also *own* a stream, which is then closed when the invocation ends. That message passes through the
+//! same outbox, so it arrives after the handler's appends.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -64,8 +66,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Applies a handler's call in the stream's partition. The result of an awaited one is the end of the stream, as
-    /// JSON.
+    /// Applies a handler's call in the stream's partition. If the handler awaits the call, its result is the offset of
+    /// the stream's end, as a JSON string.
     pub(crate) fn on_stream_message(&mut self, mut change: ChangeStream) -> Result<(), StoreError> {
         let sink = change.sink.take();
         let reply = self.change_stream(change)?;
@@ -90,7 +92,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// An invocation has ended that has called `own`. Another one can have taken the stream over since.
+    /// Closes a stream because the invocation that has called `own` with this `token` has ended. Does nothing if
+    /// another invocation has become the owner since.
     pub(crate) fn close_for_owner(&mut self, id: &StreamId, token: u64) -> Result<(), StoreError> {
         if let Some(mut stream) = self.load_stream(id)?
             && !stream.is_closed

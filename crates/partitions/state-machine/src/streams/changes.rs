@@ -1,8 +1,8 @@
 //! Creates, extends, closes and deletes streams. Start at [`Transaction::change_stream`].
 //!
-//! An ingress repeats a command after a failover, and the first try may have been committed. The sequence numbers of a
-//! producer expose such a retry. Other commands carry the id of their request, and its reply is stored until the
-//! ingress has given up.
+//! An ingress repeats a command after a failover, although the first try may have been committed. If the command has a
+//! producer, its sequence number reveals the retry. Other commands carry the id of their request. Their reply is stored
+//! under that id until a deadline, by which the ingress has stopped retrying.
 
 use abide_types::Feature;
 use bytes::Bytes;
@@ -35,7 +35,7 @@ impl Transaction<'_> {
         if let Some(row) = self.store.get(&key)? {
             return decode_row("decode the reply of a stream", &id, row);
         }
-        // The reply of an earlier try can be deleted by now.
+        // After the deadline, the reply to an earlier try may have been deleted, so a retry could not be recognized.
         if request.deadline <= self.at.0 {
             return Ok(reply(StreamStatus::Late, None));
         }
@@ -78,7 +78,7 @@ impl Transaction<'_> {
     fn create_stream(&mut self, id: &StreamId, change: &ChangeStream) -> Result<StreamReply, StoreError> {
         let (id, number) = (*id, self.incarnation());
         let mut incarnation = Incarnation { id, number };
-        // One record can delete a stream and create it again.
+        // One record can delete a stream and create it again. Skip the incarnations whose parts still await deletion.
         while self.store.get(&incarnation.expiry(0))?.is_some() {
             incarnation.number += 1;
         }
@@ -99,7 +99,7 @@ impl Transaction<'_> {
         self.append_to_stream(&id, stream, change)
     }
 
-    /// Stores nothing unless the whole command is accepted, not even a new `stream`.
+    /// Applies an append to `stream`. If the command is not accepted, nothing is stored, even if `stream` is new.
     fn append_to_stream(
         &mut self,
         id: &StreamId,
@@ -146,7 +146,7 @@ impl Transaction<'_> {
             data: change.data.clone(),
         };
         if PAGE_BYTES < chunk.data.len() {
-            // Neither the leader nor a deletion reads this row.
+            // Large data gets its own row, which neither the leader's read of a page nor a deletion has to load.
             let data = Bytes::copy_from_slice(&std::mem::take(&mut chunk.data));
             self.store.create(rows::data_of(&key), data);
         }
@@ -156,7 +156,7 @@ impl Transaction<'_> {
         stream.size += u64::from(chunk.size);
     }
 
-    /// Stores a stream whose readers have to learn something.
+    /// Saves a stream that has changed, and tells the leader to answer its waiting readers.
     pub(super) fn save_changed_stream(&mut self, id: &StreamId, stream: &mut Stream) {
         stream.modified_at = self.at.0;
         self.save_used_stream(id, stream);
@@ -164,9 +164,10 @@ impl Transaction<'_> {
     }
 }
 
-/// Whether to accept an append. `last` is the last accepted one of its producer.
+/// Decides whether to accept an append, and returns `Done` if so. `last` is the last accepted append of its producer.
 ///
-/// A repeated append is recognized first, also after a close. Its writer must not hear that it has failed.
+/// A repeated append is recognized first, even if the stream was closed since. Otherwise its writer would be told that
+/// an accepted append has failed.
 fn judge(stream: &Stream, change: &ChangeStream, last: Option<&StreamProducer>) -> StreamStatus {
     let of_producer = change.producer.as_ref().map_or(StreamStatus::Done, |it| judge_producer(it, last, stream));
     let only_closes = change.closes && change.data.is_empty();

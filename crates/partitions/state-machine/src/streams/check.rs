@@ -1,4 +1,5 @@
-//! Checks whether the rows of streams agree with each other. Tests assert that, and a salvage restores it.
+//! Checks whether the rows of streams agree with each other. Tests assert this, and a salvage uses it to find the rows
+//! to delete.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +15,7 @@ use crate::store::{Store, StoreError};
 /// The tables whose rows belong to a stream.
 pub(crate) const PARTS: [Table; 3] = [Table::StreamPart, Table::StreamData, Table::StreamExpiry];
 
-/// Whether a stream has all its appends, each beginning where the former one ends, and all its producers.
+/// Whether a stream has the rows of all its producers and appends, and each append begins where the previous one ends.
 pub(crate) fn is_whole(store: &dyn Store, id: &StreamId, stream: &Stream) -> Result<bool, StoreError> {
     let parts = Incarnation::of(id, stream).parts();
     let (mut end, mut size, mut producers) = (None, 0, 0);
@@ -41,7 +42,8 @@ pub(crate) fn expiry_key(id: &StreamId, stream: &Stream) -> Bytes {
     Incarnation::of(id, stream).expiry(stream.due)
 }
 
-/// Whether a row of one of the [`PARTS`] belongs to a stream, or is waiting for the upkeep.
+/// Whether a row in one of the [`PARTS`] tables belongs to an existing stream, or to a deleted one that the upkeep will
+/// still remove.
 pub(crate) fn has_owner(store: &dyn Store, key: &[u8]) -> Result<bool, StoreError> {
     let is_expiry = key.first() == Some(&(Table::StreamExpiry as u8));
     let incarnation = if is_expiry { Incarnation::of_expiry(key) } else { Incarnation::of_part(key) };
@@ -53,7 +55,7 @@ pub(crate) fn has_owner(store: &dyn Store, key: &[u8]) -> Result<bool, StoreErro
     Ok(match stream.filter(|it| Incarnation::of(&incarnation.id, it) == incarnation) {
         Some(stream) => !is_expiry || key == incarnation.expiry(stream.due),
         None if is_expiry => key == incarnation.expiry(0),
-        // The upkeep finds large data through its chunk.
+        // The upkeep finds large data only through its chunk, so the chunk must exist too.
         None => store.get(&incarnation.expiry(0))?.is_some() && store.get(&part)?.is_some(),
     })
 }

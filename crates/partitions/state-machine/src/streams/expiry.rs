@@ -1,9 +1,13 @@
-//! Decides when a stream expires, and deletes the rows of those that are gone. Start at
+//! Decides when a stream expires, and deletes the rows of expired and deleted streams. Start at
 //! [`Transaction::expire_streams`].
 //!
-//! Each use of a stream postpones its expiry, but moving its row in the queue each time would double the cost of an
-//! append. The row therefore stays until it is due, and moves only then. For example, a stream that is used all day
-//! long moves once a day.
+//! Each stream has a row in the *queue*, the table `StreamExpiry`, which is sorted by time. Each use of a stream
+//! postpones its expiry, but moving that row each time would double the cost of an append. The row therefore stays
+//! until it is due, and only then moves to the current time of expiry. For example, if a stream expires after one idle
+//! day and is used constantly, its row moves about once a day.
+//!
+//! A stream is deleted in two steps. First its own row is deleted, and its row in the queue moves to the time 0. The
+//! upkeep of this and later records then deletes its *parts*, which are its chunks and producers.
 
 use std::ops::ControlFlow;
 
@@ -19,9 +23,11 @@ use crate::keys;
 use crate::proto::{Stream, StreamChunk, stream_expiry};
 use crate::store::StoreError;
 
-/// A stream gets this part of its idle time in addition. Reads then need a record only once in that part.
+/// A stream expires a tenth of its idle time later than it has to. Reads then need a record to postpone the expiry only
+/// once in each tenth.
 const MARGIN_ONE_OF: u64 = 10;
-/// A deletion has to read its row, so a row counts once more for each multiple of this size.
+/// Deleting a part also reads it. A large row therefore counts as one more row of the allowance for each multiple of
+/// this size.
 const BYTES_A_ROW: usize = 4 << 10;
 
 impl Stream {
@@ -30,12 +36,12 @@ impl Stream {
         self.idle_ms().is_some_and(|idle| self.expires_at < now.0.saturating_add(idle))
     }
 
-    /// For how long it may be unused, if it expires in that way.
+    /// How long the stream may be unused before it expires. `None` if it expires at a fixed time, or not at all.
     fn idle_ms(&self) -> Option<u64> {
         match self.expiry.and_then(|it| it.kind) {
             Some(stream_expiry::Kind::IdleMs(idle)) => Some(idle),
             Some(stream_expiry::Kind::At(_)) => None,
-            // Its owner can wait for days between two appends.
+            // An open stream with an owner does not expire, because the owner can wait for days between appends.
             None if self.owner.is_some() && !self.is_closed => None,
             None => self.limits.map(|it| it.retention_ms).filter(|idle| 0 < *idle),
         }
@@ -51,7 +57,7 @@ impl Stream {
 }
 
 impl Transaction<'_> {
-    /// The stream with this id. One that has expired is gone from now on, although the upkeep has not reached it.
+    /// Loads a stream. If it has expired but the upkeep has not reached it yet, deletes it now and returns `None`.
     pub(super) fn load_stream(&mut self, id: &StreamId) -> Result<Option<Stream>, StoreError> {
         let mut stream = rows::load(self.store, id)?;
         if let Some(expired) = stream.take_if(|it| it.expires_at <= self.expiry().0) {
@@ -60,18 +66,18 @@ impl Transaction<'_> {
         Ok(stream)
     }
 
-    /// Takes note of a read.
+    /// Postpones the expiry of a stream that was read, unless the margin still covers this read.
     pub(super) fn renew_stream(&mut self, id: &StreamId, stream: &mut Stream) {
         if stream.needs_renewal(self.at) {
             self.save_used_stream(id, stream);
         }
     }
 
-    /// Stores a stream, with the expiry that follows from its use by this record.
+    /// Saves a stream, and computes its expiry from the time of this record.
     pub(super) fn save_used_stream(&mut self, id: &StreamId, stream: &mut Stream) {
         stream.expires_at = stream.expiry_after_use(self.latest().unwrap_or(self.at));
         if stream.due == 0 {
-            // The row of the stream, and its row in the queue.
+            // A new stream adds two rows to delete later: its own, and its row in the queue.
             self.earn_upkeep();
             self.earn_upkeep();
         }
@@ -81,7 +87,7 @@ impl Transaction<'_> {
         self.store.put(rows::stream_key(id), stream.encode_to_vec().into());
     }
 
-    /// Moves the stream's row in the queue to its expiry. The caller stores the stream.
+    /// Moves the stream's row in the queue to the time `expires_at`. The caller saves the stream.
     fn queue_stream(&mut self, id: &StreamId, stream: &mut Stream) {
         let due = stream.expires_at.max(1);
         self.move_in_queue(Incarnation::of(id, stream), std::mem::replace(&mut stream.due, due), due);
@@ -94,7 +100,8 @@ impl Transaction<'_> {
         self.actions.push(Action::StreamChanged { id: *id });
     }
 
-    /// `from` is 0 for a new stream.
+    /// Moves a row in the queue from the time `from` to the time `to`. `from` is 0 for a new stream, which has no row
+    /// yet.
     fn move_in_queue(&mut self, incarnation: Incarnation, from: u64, to: u64) {
         if 0 < from {
             self.store.delete(incarnation.expiry(from));
@@ -104,12 +111,13 @@ impl Transaction<'_> {
         self.store.put(key, Bytes::new());
     }
 
-    /// Takes note of a chunk with this much data in its row.
+    /// Earns the allowance for the later deletion of a chunk that has `bytes` of data in its row.
     pub(super) fn earn_stream_upkeep(&mut self, bytes: usize) {
         (0..=bytes / BYTES_A_ROW).for_each(|_| self.earn_upkeep());
     }
 
-    /// Deletes up to `rows` replies to requests, and as many rows of streams that have expired or were deleted.
+    /// Deletes up to `rows` stored replies whose deadlines have passed. Then processes up to `rows` rows of the streams
+    /// that are due in the queue. A stream that was used in the meantime is only moved to its new time.
     pub(crate) fn expire_streams(&mut self, mut rows: usize) -> Result<(), StoreError> {
         let time = self.expiry().0;
         self.heads.stream_requests.delete(self.store, time, rows)?;
@@ -133,7 +141,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Deletes at least one part from `position` on. Returns the next position, unless all are deleted.
+    /// Deletes parts of a stream from the key `position` on, until `rows` is used up, but at least one. Returns the key
+    /// at which to continue, or `None` if all parts are deleted.
     fn delete_parts(
         &mut self,
         incarnation: Incarnation,

@@ -9,9 +9,10 @@ use super::rows::{self, Incarnation};
 use crate::proto::{ReadStream, Stream, StreamChunk, StreamOffset, StreamPage, StreamStatus, read_stream::From};
 use crate::store::{Store, StoreError, decode_row};
 
-/// The size of a page. A larger append is alone on its page, without its data; see [`super::data_key`].
+/// The maximum size of a page. A larger append is alone on its page, and its data must be read separately; see
+/// [`super::data_key`].
 pub const PAGE_BYTES: usize = 64 << 10;
-/// What a chunk costs besides its data.
+/// The bytes that each chunk counts toward the size of a page, in addition to its data.
 const CHUNK_BYTES: usize = 64;
 
 /// The result of a read.
@@ -23,14 +24,15 @@ pub struct Read {
     pub stream: Option<Stream>,
 }
 
-/// Whether a chunk fits on a page that has `bytes` already, to which this adds it. The first one always does.
+/// Adds the size of `chunk` to `bytes`, the size of a page so far, and returns whether the chunk fits. The first chunk
+/// always fits.
 pub fn fits_page(bytes: &mut usize, chunk: &StreamChunk) -> bool {
     let is_first = *bytes == 0;
     *bytes += CHUNK_BYTES + chunk.size as usize;
     is_first || *bytes <= PAGE_BYTES
 }
 
-/// Reads a page. Streams that expire until `time` do not exist.
+/// Reads one page of a stream. A stream that has expired by `time` is treated as unknown.
 ///
 /// # Errors
 /// A row cannot be read.
@@ -69,7 +71,7 @@ fn page_of(store: &dyn Store, id: &StreamId, stream: &Stream, from: Option<From>
     })
 }
 
-/// A page of chunks. The first one contains the message with this index.
+/// Reads as many chunks as fit on a page, beginning with the one that contains the message with the index `message`.
 fn chunks_from(store: &dyn Store, incarnation: Incarnation, message: u64) -> Result<Vec<StreamChunk>, StoreError> {
     let (mut chunks, mut bytes) = (Vec::new(), 0);
     store.scan(&incarnation.chunk(message + 1), &incarnation.producer(""), &mut |_, row| {
@@ -94,7 +96,8 @@ impl StreamPage {
         self.chunks.last().map_or(self.start, |it| it.end).unwrap_or_default()
     }
 
-    /// Whether a reader at its start learns nothing from it, and can wait for more.
+    /// Whether the page has nothing new for its reader: the stream is open and has no further appends. The reader can
+    /// then wait for more.
     pub fn is_idle(&self) -> bool {
         self.status() == StreamStatus::Done && self.chunks.is_empty() && !self.is_closed
     }

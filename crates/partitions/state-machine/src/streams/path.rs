@@ -9,13 +9,14 @@ use sha2::{Digest as _, Sha256};
 
 use crate::proto::{StreamOffset, StreamPath};
 
-/// Identifies a path. It has the form of an invocation's id, so that messages find its partition in the same way.
+/// Identifies the path of a stream. It has the form of an invocation id, so that messages find its partition in the
+/// same way.
 pub type StreamId = InvocationId;
 
 /// The most bytes of a service, a key and a name together.
 pub const PATH_BYTES_MAX: usize = 1024;
 
-/// The characters that a segment of a URL encodes.
+/// The characters that are percent-encoded in a segment of a URL.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const SEGMENTS: &AsciiSet = &SEGMENT.remove(b'/');
 
@@ -25,25 +26,25 @@ pub enum PathError {
     /// A part is missing.
     #[error("invalid path of a stream: use SERVICE/KEY/NAME, such as 'Chat/ada/answer'")]
     Incomplete,
-    /// It exceeds [`PATH_BYTES_MAX`].
+    /// The path exceeds [`PATH_BYTES_MAX`].
     #[error("invalid path of a stream: it is longer than {PATH_BYTES_MAX} bytes")]
     TooLong,
-    /// Its percent-encoded bytes are not text.
+    /// The percent-encoded bytes are not UTF-8.
     #[error("invalid path of a stream: it is not UTF-8")]
     Encoding,
-    /// Clients would remove the segment `.` or `..` from its URL.
+    /// The path has the segment `.` or `..`, which clients would remove from a URL.
     #[error("invalid path of a stream: a URL cannot have the segment '.' or '..'")]
     Dots,
     /// The protocol reserves the segment `__ds` for subscriptions.
     #[error("invalid path of a stream: the segment '__ds' is reserved")]
     Reserved,
-    /// Its scope is invalid.
+    /// The scope is invalid.
     #[error("invalid scope of a stream: {0}")]
     Scope(NameError),
 }
 
 impl StreamPath {
-    /// Reads `service/key/name` as a URL has it. The name can contain slashes.
+    /// Parses the percent-encoded `service/key/name` of a URL. The name can contain slashes.
     ///
     /// # Errors
     /// The path or the scope is invalid.
@@ -71,12 +72,13 @@ impl StreamPath {
         Ok(path)
     }
 
-    /// The scope selects the partition, or else the key, as for a workflow.
+    /// Returns the partition key of the stream. As for a workflow, it is derived from the scope, or else from the key.
     pub fn partition_key(&self) -> PartitionKey {
         self.scope.as_deref().map_or_else(|| PartitionKey::of_key(&self.key), PartitionKey::of_scope)
     }
 
-    /// The id. Its hash is cryptographic, because one tenant must not be able to find a path with the id of another's.
+    /// Returns the id of the stream. The hash is cryptographic, so that a tenant cannot find a path with the same id as
+    /// another tenant's stream.
     pub fn id(&self) -> StreamId {
         let hash = Sha256::digest(self.encode_to_vec());
         StreamId::new(self.partition_key(), std::array::from_fn(|index| hash[index]))

@@ -10,10 +10,10 @@ use crate::store::{Store, StoreError, decode_row};
 /// The kinds of rows in [`Table::StreamPart`].
 const CHUNK: u8 = 0;
 const PRODUCER: u8 = 1;
-/// The bytes of a key of that table before the kind.
+/// The length of a key of [`Table::StreamPart`] up to the byte with its kind.
 const PARTS_PREFIX_BYTES: usize = 1 + StreamId::LENGTH + 8;
 
-/// One of the streams that a path has had.
+/// Identifies one of the successive streams with the same path, and builds the keys of its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Incarnation {
     pub(super) id: StreamId,
@@ -44,7 +44,7 @@ impl Incarnation {
         [start, &self.id.to_bytes(), &self.number.to_be_bytes(), kind, end].concat().into()
     }
 
-    /// The prefix of its chunks and producers.
+    /// The prefix of the keys of the stream's chunks and producers.
     pub(super) fn parts(self) -> Bytes {
         self.key(&[Table::StreamPart as u8], &[], &[])
     }
@@ -54,7 +54,7 @@ impl Incarnation {
         self.key(&[Table::StreamPart as u8], &[CHUNK], &messages.to_be_bytes())
     }
 
-    /// The key of a producer. That of an empty id is the first one after the chunks.
+    /// The key of a producer. With an empty `id`, it is the first key after all chunks.
     pub(super) fn producer(self, id: &str) -> Bytes {
         self.key(&[Table::StreamPart as u8], &[PRODUCER], id.as_bytes())
     }
@@ -87,7 +87,7 @@ pub(super) fn request_key(request: &StreamRequest) -> Bytes {
     [&[Table::StreamRequest as u8][..], &request.deadline.to_be_bytes(), &request.id].concat().into()
 }
 
-/// The row of a stream, also if it has expired.
+/// Loads the row of a stream, even if the stream has expired.
 pub(super) fn load(store: &dyn Store, id: &StreamId) -> Result<Option<Stream>, StoreError> {
     store.get(&stream_key(id))?.map(|row| decode_stream(id, row)).transpose()
 }

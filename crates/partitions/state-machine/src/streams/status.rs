@@ -4,7 +4,7 @@ use super::changes::PRODUCERS_MAX;
 use crate::proto::StreamStatus;
 
 impl StreamStatus {
-    /// The HTTP status and the message, unless the request has succeeded.
+    /// Returns the HTTP status and the message of the error, or `None` if the request has succeeded.
     pub fn error(self) -> Option<(u16, &'static str)> {
         const _: () = assert!(PRODUCERS_MAX == 10_000, "a message states the limit");
         Some(match self {

@@ -9,7 +9,8 @@ use crate::store::StoreError;
 use crate::values::outcomes::{HasOutcome, MESSAGE_BYTES_KEPT, StoredOutcome};
 
 impl Transaction<'_> {
-    /// Replaces the result of a row that the caller saves, and returns it.
+    /// Replaces the result in `row`, and returns it in its stored form. A large result moves into a shared value. The
+    /// caller saves the row.
     pub(crate) fn set_outcome(
         &mut self,
         row: &mut impl HasOutcome,
@@ -35,14 +36,16 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Removes the result of a row.
+    /// Removes the result from `row`, and releases its shared value if it has one.
     pub(crate) fn release_outcome(&mut self, row: &mut impl HasOutcome) -> Result<(), StoreError> {
         let shared = row.take_outcome().and_then(|outcome| outcome.shared);
         shared.map_or(Ok(()), |value| self.release(&value.root))
     }
 
-    /// The result of a row, for one more waiter. If an earlier version has left a large value in the row, the value
-    /// moves out and `save` stores the row, so that the next waiter does not read it again.
+    /// Returns the result in `row` for another waiter, or `None` if it has none yet.
+    ///
+    /// An earlier version may have left a large value in the row. That value moves into a shared value and `save`
+    /// stores the smaller row, so that the next waiter does not read it again.
     pub(crate) fn outcome_for_waiter<Row: HasOutcome>(
         &mut self,
         row: &mut Row,
@@ -52,7 +55,7 @@ impl Transaction<'_> {
             return Ok(None);
         };
         match &stored.inline.outcome {
-            // The tally of a failure depends on its message, which therefore stays.
+            // A large failure stays in the row, because its message determines which tally counts it.
             Some(outcome::Outcome::Success(value)) if self.is_large(value.len()) => {
                 let moved = self.set_outcome(row, stored.inline)?;
                 save(self, row);
@@ -65,7 +68,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Moves a large result into a new value.
+    /// Converts a result to its stored form. A large result moves into a new shared value.
     fn store_outcome(&mut self, mut inline: Outcome) -> StoredOutcome {
         let shared = match &mut inline.outcome {
             Some(outcome::Outcome::Success(value)) => self.store_if_large(value),
@@ -75,7 +78,8 @@ impl Transaction<'_> {
         StoredOutcome { inline, shared: shared.map(Box::new) }
     }
 
-    /// The value has no stack trace, so that it is also the failure of a notification.
+    /// Stores a large failure as a shared value, and shortens `failure` to the part that stays in the row. Returns
+    /// `None` for a small failure. The value leaves out the stack trace, so that a notification can use it unchanged.
     fn store_failure(&mut self, failure: &mut Failure) -> Option<SharedValue> {
         let stacktrace = failure.stacktrace.take();
         let value = self.is_large(failure.encoded_len()).then(|| {

@@ -9,16 +9,16 @@ use crate::proto::{Failure, Invocation, Outcome, Promise, Response, SharedValue,
 use crate::store::{Lookup, StoreError};
 use crate::values::pieces::read_value;
 
-/// The bytes of a large failure's message that stay in its row, up to the last whole character. Incidents and schedules
-/// show less.
+/// How many bytes of a large failure's message stay in the row, rounded down to a whole character. Incidents and
+/// schedules show less than this.
 pub const MESSAGE_BYTES_KEPT: usize = 2048;
 
-/// A result as a row has it.
+/// A result in the form in which a row stores it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StoredOutcome {
-    /// The whole result, unless it is `shared`. In that case an empty success, or the beginning of the failure.
+    /// The whole result if `shared` is `None`. Otherwise an empty success, or the failure with a shortened message.
     pub inline: Outcome,
-    /// The value of a large success, or an encoded large failure.
+    /// The reference to the value of a large success, or to an encoded large failure.
     pub shared: Option<Box<SharedValue>>,
 }
 
@@ -29,17 +29,17 @@ impl From<Outcome> for StoredOutcome {
 }
 
 impl StoredOutcome {
-    /// Whether it is a failure.
+    /// Whether the result is a failure.
     pub fn is_failure(&self) -> bool {
         matches!(self.inline.outcome, Some(outcome::Outcome::Failure(_)))
     }
 
-    /// The bytes that [`Self::read`] reads.
+    /// The size of the shared value, which [`Self::read`] has to read. 0 if there is none.
     pub fn shared_size(&self) -> usize {
         self.shared.as_ref().map_or(0, |it| it.size as usize)
     }
 
-    /// The whole result.
+    /// Returns the whole result, and reads its shared value if it has one.
     ///
     /// # Errors
     /// A piece of the value cannot be read.
@@ -60,18 +60,19 @@ impl StoredOutcome {
     }
 }
 
-/// A stored message with a result. The result is in two fields, because released versions have defined them one by one.
+/// A protobuf message that contains a result. The result is spread over two fields, because released versions have
+/// added them one after the other.
 pub trait HasOutcome {
     /// The fields `outcome` and `shared_outcome`.
     fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>);
 
-    /// Removes the result.
+    /// Takes the result out of the message. The caller is responsible for its reference.
     fn take_outcome(&mut self) -> Option<StoredOutcome> {
         let (inline, shared) = self.outcome_fields();
         Some(StoredOutcome { inline: inline.take()?, shared: shared.take() })
     }
 
-    /// Replaces the result. The caller counts the references.
+    /// Replaces the result. The caller must update the counts of references.
     fn put_outcome(&mut self, outcome: StoredOutcome) {
         let (inline, shared) = self.outcome_fields();
         (*inline, *shared) = (Some(outcome.inline), outcome.shared);

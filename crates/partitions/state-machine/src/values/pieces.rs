@@ -13,9 +13,10 @@ pub const SHARED_BYTES_MIN: usize = 4096;
 /// The size of the leaves of a value that is not split by its content. A reader holds one leaf at a time.
 pub const LEAF_BYTES_MAX: usize = 1 << 20;
 
-/// The name of a piece: whether it is a node (1), and the beginning of the SHA-256 of its content (23). Clients choose
-/// the content, so the hash has to resist collisions. Instead of the hash, it can have incarnation(8) number(4) and
-/// zeros.
+/// The name of a piece. The first byte is 1 for a node and 0 for a leaf. The other 23 bytes have one of two forms:
+///
+/// - The beginning of the SHA-256 of the content. Clients choose the content, so the hash has to resist collisions.
+/// - incarnation(8) number(4) and zeros, for a piece that is named by the record that has stored it.
 pub(crate) type PieceId = [u8; 24];
 
 pub(crate) const NODE: u8 = 1;
@@ -39,7 +40,7 @@ pub(crate) fn is_node(id: &[u8]) -> bool {
     id.first() == Some(&NODE)
 }
 
-/// The names in a piece. A leaf has none.
+/// Returns the names of the pieces to which a node refers. A leaf has none.
 pub(crate) fn children<'a>(id: &[u8], content: &'a [u8]) -> &'a [PieceId] {
     if is_node(id) { content.as_chunks().0 } else { &[] }
 }
@@ -49,12 +50,12 @@ pub(crate) fn children<'a>(id: &[u8], content: &'a [u8]) -> &'a [PieceId] {
 pub(crate) enum Use {
     /// This many rows and nodes refer to the piece.
     References(u64),
-    /// None has since the record with this incarnation.
+    /// Nothing refers to the piece. The record with this incarnation has removed the last reference.
     GarbageSince(u64),
 }
 
 impl Use {
-    /// `None` if the piece is not stored.
+    /// Reads the use of the piece `id`. Returns `None` if the piece is not stored.
     pub(crate) fn read(rows: &(impl Lookup + ?Sized), id: &[u8]) -> Result<Option<Self>, StoreError> {
         let Some(mut row) = rows.row(&keys::piece(Table::PieceUse, id))? else {
             return Ok(None);
@@ -79,11 +80,11 @@ pub(crate) fn read_piece(rows: &(impl Lookup + ?Sized), id: &[u8]) -> Result<Byt
     piece.ok_or_else(|| StoreError::contradiction("find a piece of a value", id))
 }
 
-/// Reads a value leaf by leaf. Pieces never change, so the rows can be of a later state each time.
+/// Reads a value leaf by leaf. Pieces never change, so each call may read from a later state of the store.
 #[derive(Debug)]
 pub struct ValueReader {
     root: Bytes,
-    /// The pieces that are not read yet, the next one last.
+    /// A stack of the pieces that are not read yet.
     open: Vec<Bytes>,
     bytes_left: u64,
 }
@@ -94,7 +95,7 @@ impl ValueReader {
         Self { root: value.root.clone(), open: vec![value.root.clone()], bytes_left: value.size }
     }
 
-    /// The next bytes. `None` after the last ones.
+    /// Returns the next leaf of the value, or `None` after the last one.
     ///
     /// # Errors
     /// A piece cannot be read, or the pieces do not have the size of the value.
@@ -122,7 +123,7 @@ pub(crate) fn read_value(rows: &(impl Lookup + ?Sized), value: &SharedValue) -> 
     splice_value(rows, value, &[])
 }
 
-/// Reads a value, and inserts it into the bytes from which it was cut.
+/// Reads a value, and inserts it at its offset into `rest`, the bytes from which it was cut.
 pub(crate) fn splice_value(
     rows: &(impl Lookup + ?Sized),
     value: &SharedValue,

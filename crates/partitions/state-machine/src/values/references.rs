@@ -5,10 +5,17 @@
 //! hashes, so that versions of a value share the pieces that they have in common. Other values rarely repeat, and their
 //! pieces are named by the record that has stored them.
 //!
-//! A command leaves out the pieces that its leader has seen in use (see [`crate::values::sharing`]). An earlier command can
-//! remove their last reference meanwhile. Such a piece therefore becomes *garbage* first, and is deleted only after a
-//! command whose leader has seen that. For the same reason, the leader can still read the values in the actions of the
-//! last record. Start at [`Transaction::store_value`], [`Transaction::retain`] and [`crate::ValueReader`].
+//! The leader omits from a command the pieces that are in use when it proposes the command (see
+//! [`crate::values::sharing`]). But an earlier command that is not applied yet can remove the last reference to such a
+//! piece. A piece without references is therefore not deleted at once. It becomes *garbage*, and a new reference can
+//! revive it.
+//!
+//! Commands state the last record that their leader had applied, as `seen`. For example, record 100 removes the last
+//! reference to a piece. The piece may be deleted after a command with a `seen` of 100 or more. The leader then knew
+//! that the piece was garbage, so no later command omits it.
+//!
+//! The delay also lets the leader read the values in the actions of the last record. Start at
+//! [`Transaction::store_value`], [`Transaction::retain`] and [`crate::ValueReader`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +30,7 @@ use crate::values::pieces::{
     LEAF_BYTES_MAX, NODE, PieceId, SHARED_BYTES_MIN, Use, children, is_node, leaf_id, read_piece,
 };
 
-/// The pieces that a command brings, by their names.
+/// Maps the names of the pieces in a command to their contents.
 fn by_id(pieces: &[Piece]) -> BTreeMap<&[u8], &[u8]> {
     pieces.iter().map(|piece| (&piece.id[..], &piece.content[..])).collect()
 }
@@ -45,8 +52,8 @@ impl Transaction<'_> {
         Ok(true)
     }
 
-    /// Counts a new reference to a value that [is available](Self::is_available), and stores the `pieces` that it
-    /// needs.
+    /// Adds a reference to a value, which must be [available](Self::is_available). Pieces of the value that are not
+    /// stored yet are taken from `pieces`.
     pub(crate) fn retain(&mut self, value: &SharedValue, pieces: &[Piece]) -> Result<(), StoreError> {
         let pieces = by_id(pieces);
         let mut open = vec![&value.root[..]];
@@ -70,12 +77,13 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Whether bytes of this size belong into a shared value instead of a row.
+    /// Whether `size` bytes are stored as a shared value instead of in a row. Always `false` before version 8.
     pub(crate) fn is_large(&self, size: usize) -> bool {
         SHARED_BYTES_MIN <= size && self.has(Feature::BoundedRecords)
     }
 
-    /// Stores a new value with one reference. It is not hashed, because each replica would have to do that.
+    /// Stores a new value with one reference. Its pieces are named by this record, because hashing them would cost time
+    /// on each replica.
     pub(crate) fn store_value(&mut self, content: &[u8]) -> SharedValue {
         let leaves = content.chunks(LEAF_BYTES_MAX);
         let leaves: Vec<PieceId> = leaves.map(|leaf| self.store_piece(LEAF, leaf)).collect();
@@ -86,7 +94,7 @@ impl Transaction<'_> {
         SharedValue { root: Bytes::copy_from_slice(&root), size: content.len() as u64, offset: 0 }
     }
 
-    /// Moves a large value out of a message, and leaves it empty there.
+    /// If `value` is large, stores it as a shared value, leaves it empty, and returns the reference.
     pub(crate) fn store_if_large(&mut self, value: &mut Bytes) -> Option<SharedValue> {
         self.is_large(value.len()).then(|| self.store_value(&std::mem::take(value)))
     }
@@ -108,7 +116,8 @@ impl Transaction<'_> {
         self.earn_upkeep();
     }
 
-    /// Stores a value as one piece that is named by its hash, with one reference. Version 7 does so.
+    /// Stores a value as a single piece that is named by its hash, and adds a reference to it. Only version 7 stores
+    /// values in this way.
     pub(crate) fn retain_whole(&mut self, content: Bytes) -> Result<SharedValue, StoreError> {
         let value =
             SharedValue { root: Bytes::copy_from_slice(&leaf_id(&content)), size: content.len() as u64, offset: 0 };
@@ -117,7 +126,7 @@ impl Transaction<'_> {
         Ok(value)
     }
 
-    /// Removes a reference to a piece.
+    /// Removes a reference to a piece. Without references, the piece becomes garbage.
     pub(crate) fn release(&mut self, id: &[u8]) -> Result<(), StoreError> {
         let remaining = match Use::read(self.store, id)? {
             Some(Use::References(1)) => {
@@ -134,7 +143,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Deletes up to `count` pieces that were garbage after the record `seen`.
+    /// Deletes up to `count` pieces that became garbage in the record `seen` or earlier. Deleting a node releases its
+    /// children, which can become garbage in turn.
     pub(crate) fn collect_garbage(&mut self, seen: Lsn, count: usize) -> Result<(), StoreError> {
         let until = self.term.incarnation(seen);
         for _ in 0..count {

@@ -1,8 +1,9 @@
-//! What a leader does before it proposes a large value: it cuts the value out of its entry, splits it into pieces, and
-//! leaves out those that the partition has.
+//! Prepares a large value on the leader, before the command with it is proposed. The leader cuts the value out of its
+//! journal entry, splits it into pieces, and omits the pieces that the partition already has.
 //!
-//! The content decides where pieces end, so that an edit changes only the pieces around it. Replicas store what the
-//! command says, so the way of splitting can change without a new version. Start at [`Sharer::share`].
+//! The content decides where pieces end, so that an edit changes only the pieces around it. Replicas store the pieces
+//! as the command has them, so the splitting can change without a new version of the state machine. Start at
+//! [`Sharer::share`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,25 +17,29 @@ use crate::proto::{AttemptEffect, Entry, Piece, SharedValue, Sharing, attempt_ef
 use crate::store::{Store, StoreError};
 use crate::values::pieces::{LEAF_BYTES_MAX, PieceId, SHARED_BYTES_MIN, Use, children, leaf_id, node_id};
 
-/// The least, the usual and the largest size of a leaf. An edit writes a leaf or two again, and each leaf costs two
-/// rows.
+/// The minimum, average and maximum size of a leaf. Small leaves make an edit cheap, because it rewrites one or two of
+/// them. But each leaf costs two rows.
 const LEAF_BYTES: [usize; 3] = [1 << 10, 4 << 10, 16 << 10];
 /// The usual and the largest number of names in a node.
 const CHILDREN: u8 = 16;
 const CHILDREN_MAX: usize = 64;
 
-/// Replaces the large values in the effects of one attempt.
+/// Replaces the large values in the effects of one attempt by references and pieces.
 pub struct Sharer<'a> {
     store: &'a dyn Store,
     applied: Lsn,
     is_keyed: bool,
-    /// The pieces in earlier effects. The journal keeps them while later effects can apply.
+    /// The pieces that earlier effects contain, which need not be sent again. The journal refers to them for as long as
+    /// later effects of the same start can be applied.
     sent: BTreeSet<Bytes>,
 }
 
 impl<'a> Sharer<'a> {
-    /// For a `store` after the record `applied`. `earlier` are the effects of the same start that are not applied. A
-    /// handler without a key has no state that its result could resemble, so the result gets few large leaves.
+    /// Creates a sharer for a `store` that contains the records up to `applied`. `earlier` are the effects of the same
+    /// start that are not applied yet.
+    ///
+    /// `is_keyed` is `false` for a handler without a key. It has no state with which its result could share pieces, so
+    /// the result is cut into a few large leaves.
     pub fn new<'e>(
         store: &'a dyn Store,
         applied: Lsn,
@@ -50,8 +55,8 @@ impl<'a> Sharer<'a> {
         matches!(&effect.kind, Some(Kind::Command(entry)) if SHARED_BYTES_MIN <= entry.payload.len())
     }
 
-    /// Cuts the value out of an effect that reads or sets a large state value, or returns a large result. Returns
-    /// whether it has left out pieces.
+    /// Cuts the value out of an effect that reads or sets a large state value, or returns a large result. Other effects
+    /// stay unchanged. Returns `true` if pieces were omitted, because the partition or an earlier effect has them.
     ///
     /// # Errors
     /// A row cannot be read.
@@ -62,7 +67,7 @@ impl<'a> Sharer<'a> {
         let Some((name, value)) = value_in(entry).filter(|(_, it)| SHARED_BYTES_MIN <= it.len()) else {
             return Ok(false);
         };
-        // The decoder returns slices of its input.
+        // The decoder returns slices of its input, so the address of the value gives its offset in the payload.
         let Some(offset) = value.first().and_then(|first| entry.payload.element_offset(first)) else {
             return Ok(false);
         };
@@ -94,7 +99,8 @@ impl<'a> Sharer<'a> {
     }
 }
 
-/// The value in an entry that can share it, and the name of the state entry if it sets one.
+/// Returns the name of the state entry and the value in a journal entry, or `None` if the entry has no value to share.
+/// The name is empty unless the entry sets state.
 fn value_in(entry: &Entry) -> Option<(Bytes, Bytes)> {
     use wire::{get_eager_state_command, output_command};
     let payload = entry.payload.clone();
@@ -115,7 +121,7 @@ fn value_in(entry: &Entry) -> Option<(Bytes, Bytes)> {
     }
 }
 
-/// The root of a value's tree, and all its pieces.
+/// Splits a value into a tree of pieces. Returns the name of the root, and all pieces by their names.
 fn split(value: &Bytes, by_content: bool) -> (PieceId, BTreeMap<PieceId, Bytes>) {
     let [least, usual, most] = LEAF_BYTES;
     let leaves: Vec<Bytes> = if by_content {
@@ -133,7 +139,8 @@ fn split(value: &Bytes, by_content: bool) -> (PieceId, BTreeMap<PieceId, Bytes>)
         let mut rest = &level[..];
         let mut nodes = Vec::new();
         while !rest.is_empty() {
-            // With at least two names in a node, each level is shorter.
+            // The hash of a child decides whether it ends its node. A node gets at least two children unless only one
+            // is left, so each level is shorter than the one below.
             let is_last = |length: &usize| rest[length - 1][1].is_multiple_of(CHILDREN);
             let most = rest.len().min(CHILDREN_MAX);
             let (names, following) = rest.split_at((2..most).find(is_last).unwrap_or(most));
