@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use abide_clock::{random, sleep};
 
-/// Pauses that double up to a limit. Each is shortened by up to a half.
+/// Exponential back-off: pauses that double up to a limit. Each pause is shortened at random by up to a half.
 #[derive(Debug, Clone)]
 pub struct Backoff {
     first: Duration,
@@ -14,12 +14,12 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Pauses from `first` up to `longest`.
+    /// Creates a back-off whose pauses grow from `first` to `longest`.
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self { first, longest, next: first }
     }
 
-    /// Waits for the next pause. If the wait is cancelled, the following pause is not longer.
+    /// Sleeps for the next pause. If the future is dropped before the pause ends, the following pause does not double.
     pub async fn wait(&mut self) {
         sleep(self.pause()).await;
         self.grow();
@@ -46,7 +46,7 @@ impl Backoff {
     }
 }
 
-/// Multiplies `pause` by a random one of `factors`.
+/// Multiplies `pause` by a random factor in the range `factors`.
 pub fn jittered(pause: Duration, factors: Range<f64>) -> Duration {
     pause.mul_f64(factors.start + random::fraction() * (factors.end - factors.start))
 }

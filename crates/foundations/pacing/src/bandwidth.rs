@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 
-/// A transfer can make up for this much time in which it did something else, such as writing the last piece.
+/// A transfer may run ahead of the rate by this much. It thus makes up for time in which it did something else, such as
+/// writing the last piece.
 const CREDIT: Duration = Duration::from_millis(250);
 
-/// A rate of bytes. A transfer moves a piece first and waits afterwards, so it need not know the size in advance.
+/// A limit on bytes per second that transfers share. A transfer moves a piece of its data first and waits afterwards,
+/// so it need not know the size in advance.
 #[derive(Debug)]
 pub struct Bandwidth {
     bytes_per_second: u64,
@@ -17,12 +19,13 @@ pub struct Bandwidth {
 }
 
 impl Bandwidth {
-    /// A limit of `bytes_per_second`, and at least one.
+    /// Creates a limit of `bytes_per_second`. Zero counts as one.
     pub fn new(bytes_per_second: u64) -> Self {
         Self { bytes_per_second: bytes_per_second.max(1), paid_at: Mutex::new(None) }
     }
 
-    /// Counts a piece. Returns when its transfer may move the next one.
+    /// Counts a piece that was moved, and returns the time at which its transfer may move the next one. For example, at
+    /// 1,000 bytes a second, a first piece of 1,000 bytes waits for 750 ms: one second less the credit.
     pub fn spend(&self, bytes: u64, now: Instant) -> Instant {
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
@@ -31,7 +34,8 @@ impl Bandwidth {
         now + (begins + cost - now).saturating_sub(CREDIT)
     }
 
-    /// The time since the last piece was paid for; `None` before the first one.
+    /// The time since all pieces so far would have been moved at exactly the rate. Zero while that moment is in the
+    /// future, and `None` before the first piece.
     pub fn idle_for(&self, now: Instant) -> Option<Duration> {
         let paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
         paid_at.map(|at| now.saturating_duration_since(at))

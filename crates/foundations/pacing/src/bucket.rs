@@ -1,8 +1,10 @@
-//! Limits how often something starts, with one point in time instead of a list of starts.
+//! A token bucket, which limits how often something starts. It needs no timers, and stores a single point in time.
 //!
-//! This is the generic cell rate algorithm: each start moves [`TokenBucket::full_at`] by one interval, and a start may come
-//! up to the burst before that time. In any period, at most the starts of one burst come on top of the rate. It needs
-//! no timers.
+//! This is the generic cell rate algorithm. Each start moves [`TokenBucket::full_at`] one interval later. A start is
+//! allowed if that leaves this time at most one burst ahead of now. No period therefore has more starts than the rate
+//! allows plus one burst.
+//!
+//! For example, with 10 starts a second and a burst of 3, a full bucket allows three at once, then one every 100 ms.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -13,19 +15,20 @@ use abide_clock::Instant;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RefillRate {
     interval: Duration,
-    /// The starts of this time can come at once. At least one interval.
+    /// The size of the bucket, as the time that the rate needs to fill it. At least one interval.
     burst: Duration,
 }
 
 impl RefillRate {
-    /// One start per `interval`. The starts of `burst` can come at once, and at least one.
+    /// A rate of one start per `interval`. The bucket holds the starts that accumulate during `burst`, and at least
+    /// one.
     pub fn new(interval: Duration, burst: Duration) -> Self {
         let interval = interval.max(Duration::from_nanos(1));
         let burst = burst.max(interval);
         Self { interval, burst }
     }
 
-    /// One start per `interval`. `starts` can come at once.
+    /// A rate of one start per `interval`, with a bucket that holds this number of `starts`.
     pub fn with_starts(interval: Duration, starts: NonZeroU32) -> Self {
         let interval = interval.max(Duration::from_nanos(1));
         Self::new(interval, interval * starts.get())
@@ -37,21 +40,21 @@ impl RefillRate {
     }
 }
 
-/// The starts that a rate allows.
+/// A token bucket, in which each token allows one start.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TokenBucket {
     refill: RefillRate,
-    /// When the next start is due if starts are evenly spaced. In the past if the full burst is available.
+    /// When the bucket will be full again. In the past if it is full.
     next: Instant,
 }
 
 impl TokenBucket {
-    /// A bucket without starts at `at`. It fills from then on.
+    /// A bucket that is empty at `at`, and fills from then on.
     pub fn empty(refill: RefillRate, at: Instant) -> Self {
         Self::full(refill, at + refill.burst)
     }
 
-    /// A bucket with the whole burst at `at`.
+    /// A bucket that is full at `at`.
     pub fn full(refill: RefillRate, at: Instant) -> Self {
         Self { refill, next: at }
     }
@@ -73,7 +76,7 @@ impl TokenBucket {
         more.saturating_add(1).min(self.refill.starts())
     }
 
-    /// When `starts` starts have become possible, if each is used at once.
+    /// The time by which this number of further `starts` is possible, if each is used as soon as it is available.
     pub fn available_at(&self, starts: u32) -> Instant {
         self.opens_at() + self.refill.interval * starts.saturating_sub(1)
     }
@@ -100,7 +103,7 @@ impl TokenBucket {
         self.next = earlier.unwrap_or(self.next);
     }
 
-    /// Continues with another rate. What is available stays available, up to the new burst.
+    /// Returns a bucket with another rate. The starts that are available now stay available, up to the new burst.
     #[must_use]
     pub fn adjusted(&self, refill: RefillRate, now: Instant) -> Self {
         let missing = self.next.saturating_duration_since(now).as_nanos();

@@ -1,5 +1,5 @@
-//! Spreads work over time: [`Backoff`] spaces retries, [`TokenBucket`] limits rates of starts, and [`Bandwidth`] those of
-//! bytes.
+//! Spreads work over time. [`Backoff`] spaces retries, [`TokenBucket`] limits how often something starts, and
+//! [`Bandwidth`] limits bytes per second.
 
 mod backoff;
 mod bandwidth;

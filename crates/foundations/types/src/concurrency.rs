@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::{ConcurrencyScope, InvocationId, PartitionId, QueueId};
 
-/// The scopes of one partition.
+/// The counters of rules and the queues of scopes in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConcurrencyState {
     /// The partition.
     pub partition: PartitionId,
-    /// Subjects of rules that have running or waiting invocations.
+    /// The subjects that the leader counts, because they have running or waiting invocations or recently had some.
     pub levels: Vec<LevelState>,
     /// Queues that are not empty.
     pub queues: Vec<QueueState>,
@@ -24,22 +24,22 @@ pub struct LevelState {
     pub name: String,
     /// Number of running attempts.
     pub running: u32,
-    /// The maximum number of running attempts.
+    /// The maximum number of running attempts, if a rule limits it.
     pub limit: Option<u32>,
     /// The pattern of the rule that applies.
     pub rule: Option<String>,
-    /// Number of queues whose head waits for this level.
+    /// Number of lanes whose first invocation waits for this level.
     pub blocked: u32,
-    /// Number of invocations in these queues.
+    /// Number of invocations that wait in the blocked lanes.
     pub waiting: u64,
-    /// How long the first of them has been waiting.
+    /// The longest time for which one of the blocked lanes has been waiting at this level.
     pub since: Option<Duration>,
 }
 
-/// One queue.
+/// The waiting invocations of one service that have the same scope and limit key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueState {
-    /// Its id.
+    /// The id of the queue.
     pub id: QueueId,
     /// The service.
     pub service: String,
@@ -49,7 +49,7 @@ pub struct QueueState {
     pub waiting: u64,
     /// The invocation that starts next.
     pub head: Option<InvocationId>,
-    /// The level that the head waits for.
+    /// The level at which the first invocation waits, if it waits for a rule.
     pub blocked: Option<FullLevel>,
 }
 
@@ -60,6 +60,6 @@ pub struct FullLevel {
     pub level: String,
     /// The pattern of the rule.
     pub rule: Option<String>,
-    /// How long it has been waiting.
+    /// How long the queue has been waiting at this level.
     pub since: Duration,
 }

@@ -1,11 +1,11 @@
-//! Behaviour and formats that a cluster uses only when the programs of all its nodes know them.
+//! Behaviour and formats that a cluster uses only when the programs on all its nodes support them.
 //!
-//! Until then, an older program can still be started, and replicas in a rolling upgrade compute the same state. Start
-//! at [`Feature::is_in`].
+//! Until then, a node can return to an older program, and all replicas compute the same state during a rolling upgrade.
+//! Start at [`Feature::is_in`].
 
 /// How a cluster learns that all its nodes know a feature.
 enum Since {
-    /// It is part of this version of the state machine. Leaders write the version to their logs.
+    /// The feature is part of this version of the state machine. Leaders write the version to their logs.
     Version(u32),
     /// Each node announces this name in the metadata.
     Announced(&'static str),
@@ -13,7 +13,7 @@ enum Since {
 
 macro_rules! features {
     ($($(#[$doc:meta])+ $feature:ident = $since:ident($value:literal),)+) => {
-        /// Something that older programs do not know. A released one never changes its meaning.
+        /// A behaviour or format that older programs do not support. A released feature never changes its meaning.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Feature {
             $($(#[$doc])+ $feature,)+
@@ -32,14 +32,15 @@ macro_rules! features {
 }
 
 features! {
-    /// Commands can state that an invocation waits for capacity in its scope
-    /// (`waits`).
+    /// Commands can state in their field `waits` that an invocation still waits for its first attempt in its scope.
     Waits = Version(2),
-    /// The announcement is stored, so that the behaviour can depend on it. Positions
-    /// in the outbox have a term, starts have numbers, cancellations have request ids, waiters of
-    /// promises have rows, and expired rows are deleted in steps.
+    /// The state machine stores a leader's announcement of its term and version, so that behaviour can depend on the
+    /// version.
     ///
-    /// Leaders need not know whether it is in force: older versions ignore the new fields of commands.
+    /// With this feature, positions in the outbox have a term, the starts of an invocation are numbered, and
+    /// cancellations have request ids. The waiters of promises have rows, and expired rows are deleted in steps.
+    ///
+    /// Leaders need not know whether the feature is in force, because older versions ignore the new fields of commands.
     Terms = Version(3),
     /// A partition has schedules.
     Schedules = Version(4),
@@ -47,8 +48,8 @@ features! {
     Instances = Version(5),
     /// The state of objects can have limits.
     StateLimits = Version(5),
-    /// Rules can limit invocations without a scope. Rows contain what the leader needs
-    /// for this, and `waits` applies to these invocations too.
+    /// Rules can limit invocations without a scope. The rows of invocations contain what the leader needs for this, and
+    /// the field `waits` of commands applies to these invocations too.
     Rules = Version(5),
     /// A wrong clock deletes nothing early: retention is measured by `Batch.expiry`, and schedules can be rewound.
     /// Expired state is deleted before a handler can read it.
@@ -88,7 +89,7 @@ features! {
     Spread = Version(7),
     /// Bulk cancellations spare compensations and the invocations that they have called.
     Compensations = Version(8),
-    /// A restart that copies steps keeps the ids of awakeables, and receives their answers.
+    /// A restart that copies steps keeps the ids of awakeables, and the new invocation receives their answers.
     RestartedAwakeables = Version(8),
     /// Rows refer to all large values instead of containing them, and work on a long journal spans several records.
     BoundedRecords = Version(8),
@@ -108,7 +109,8 @@ features! {
     SealedWalFiles = Announced("log-journal-3"),
     /// Secret headers are encrypted. Older nodes would send the encrypted values to handlers.
     EncryptedHeaders = Announced("sealed-headers"),
-    /// The secret headers of calls between handlers are encrypted too. Older nodes do not decrypt them, so that a replay would differ.
+    /// The secret headers of calls between handlers are encrypted too. Older nodes do not decrypt them, so a replay
+    /// there would differ.
     EncryptedCalls = Announced("sealed-calls"),
     /// Rules can have other subjects than scopes, and other limits than concurrency.
     ExtendedRules = Announced("extended-rules"),
@@ -118,19 +120,20 @@ features! {
     RatePeriods = Announced("rate-periods"),
     /// Deployments can be on standby or in a ramp.
     Traffic = Announced("traffic"),
-    /// A ramp is judged by handler, and keeps its minimum of invocations.
+    /// A ramp is judged separately for each handler, and can have a minimum number of invocations.
     RampEvidence = Announced("ramp-evidence"),
     /// A new replica copies its partition as a learner, without a vote. Older nodes run only the replicas that vote.
     Learners = Announced("learners"),
 }
 
 impl Feature {
-    /// Whether it is part of a version of the state machine. An announced feature is part of none.
+    /// Whether the feature is part of this version of the state machine. Always false for a feature that nodes
+    /// announce.
     pub const fn is_in(self, version: u32) -> bool {
         matches!(self.since(), Since::Version(since) if since <= version)
     }
 
-    /// The first version of the state machine that has it.
+    /// The first version of the state machine that has the feature. `None` for a feature that nodes announce.
     pub const fn version(self) -> Option<u32> {
         match self.since() {
             Since::Version(since) => Some(since),
@@ -138,7 +141,7 @@ impl Feature {
         }
     }
 
-    /// The name by which nodes announce it, unless it belongs to the state machine.
+    /// The name by which nodes announce the feature. `None` for a feature of the state machine.
     pub const fn name(self) -> Option<&'static str> {
         match self.since() {
             Since::Announced(name) => Some(name),

@@ -1,25 +1,27 @@
-//! Why an invocation waits, or why a call was refused. The scheduler decides, and clients and operators read it.
+//! The reasons why an invocation waits or a call was refused. The scheduler determines them, and clients and operators
+//! read them.
 
 /// What keeps the next attempt of an invocation from starting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Blocked {
     /// The whole cluster is paused.
     ClusterPaused,
-    /// An operator has paused the queue of its scope and limit key.
+    /// An operator has paused the queue of the invocation's scope and limit key.
     QueuePaused,
-    /// A pause, a concurrency or a rate of a rule.
+    /// A rule pauses the invocation, or its limit on concurrency or its rate is reached.
     Rule,
-    /// The delay of its retry policy.
+    /// The delay that the retry policy prescribes has not passed.
     BackOff,
-    /// Many invocations of its handler fail, so that their retries have a budget.
+    /// Many invocations of the handler fail, so the rate of their retries is limited.
     RetryBudget,
-    /// Its service is slow to begin the attempts that it has.
+    /// The service is slow to begin its responses to the attempts that it already has.
     Service,
-    /// Commits are slow because the node is at its capacity, or the calls of its overloaded handler come first.
+    /// Commits are slow because the node is at its capacity. Or the invocation is a send, and the calls of its
+    /// overloaded handler come first.
     Capacity,
     /// The node runs as many attempts as it may, or has no memory for their journals.
     Slots,
-    /// Nothing but a commit that is on its way.
+    /// The invocation waits only for a commit that is in progress.
     Commit,
 }
 
@@ -37,7 +39,7 @@ impl Blocked {
         Self::Commit,
     ];
 
-    /// Its name in the admin API, in SQL, in metrics and between nodes.
+    /// The name of the reason in the admin API, in SQL, in metrics and between nodes.
     pub const fn name(self) -> &'static str {
         match self {
             Self::ClusterPaused => "cluster-paused",
@@ -56,13 +58,14 @@ impl Blocked {
 /// Why a call was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Its key has too long a queue.
+    /// The queue of the call's key is too long.
     #[error("too many calls wait for this key")]
     Key,
-    /// Its handler has too long a queue, in the scope of the call.
+    /// The queue of the call's handler in its scope is too long.
     #[error("calls of this handler arrive faster than they can start")]
     Handler,
-    /// One of its parties holds too much of the ingress, which decides that. So do the leaders of earlier releases.
+    /// One of the call's parties holds too many of the ingress's connections or too much of its memory. The ingress
+    /// decides this, but leaders of earlier releases also refuse calls with this reason.
     #[error("the node has no room for more waiting calls")]
     Room,
 }
@@ -71,7 +74,7 @@ impl Refusal {
     /// All variants, in their order.
     pub const ALL: [Self; 3] = [Self::Key, Self::Handler, Self::Room];
 
-    /// Its name in metrics and between nodes.
+    /// The name of the reason in metrics and between nodes.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Key => "key",

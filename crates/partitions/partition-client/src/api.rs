@@ -14,7 +14,7 @@ use abide_types::{
 };
 use bytes::Bytes;
 
-/// A new invocation. It joins the existing one if its id is known.
+/// A request for a new invocation. If an invocation with this id exists, the request joins it instead.
 #[derive(Debug, Clone)]
 pub struct NewInvocation {
     /// Chosen before the request is first sent, so that a retry joins the existing invocation.
@@ -29,13 +29,14 @@ pub struct NewInvocation {
     pub input: Bytes,
     /// The client's idempotency key.
     pub idempotency_key: Option<String>,
-    /// When it starts; `None` is now.
+    /// When the invocation starts; `None` means at once.
     pub execute_at: Option<Timestamp>,
-    /// How long its result and journal are retained.
+    /// How long the result and the journal are retained.
     pub retention: Retention,
     /// The caller's span, if it is traced.
     pub trace: Option<Box<TraceContext>>,
-    /// The client that sent the request, if access control knows it. Rules can limit it.
+    /// The client that sent the request, if access control has identified it. Rules can limit the invocations of a
+    /// client.
     pub client: Option<String>,
 }
 
@@ -44,11 +45,12 @@ pub struct NewInvocation {
 pub struct Finished {
     /// How it ended.
     pub outcome: Outcome,
-    /// When the result expires. Only set for one that was retained.
+    /// When the result expires. Set only if the answer comes from a retained result.
     pub expires_at: Option<Timestamp>,
     /// Service and handler, for the content type of the answer.
     pub target: InvocationTarget,
-    /// The reservation for a large failure. A large value keeps its own, as part of its bytes.
+    /// The memory that is reserved for a large failure. A large value carries its reservation in its bytes instead (see
+    /// [`HeldMemory::attach_to`]).
     pub memory: HeldMemory,
 }
 
@@ -62,7 +64,8 @@ impl HeldMemory {
         Self(Some(Arc::new(reservation)))
     }
 
-    /// The same bytes, which keep the memory reserved as long as a part of them exists.
+    /// Returns `bytes` with the reservation attached. The memory stays reserved until the last clone or slice of them
+    /// is dropped.
     pub fn attach_to(self, bytes: Bytes) -> Bytes {
         struct Reserved(Bytes, #[expect(dead_code, reason = "only dropped")] HeldMemory);
         impl AsRef<[u8]> for Reserved {
@@ -77,7 +80,7 @@ impl HeldMemory {
     }
 }
 
-/// A reservation is not part of a result.
+/// All reservations are equal, so that they do not affect the comparison of results.
 impl PartialEq for HeldMemory {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -89,7 +92,7 @@ impl PartialEq for HeldMemory {
 pub struct Accepted {
     /// `false` if the id was known before.
     pub new: bool,
-    /// When it is due, for a delayed one.
+    /// When the invocation is due, if it is delayed.
     pub execute_at: Option<Timestamp>,
 }
 
@@ -97,7 +100,7 @@ pub struct Accepted {
 /// creates.
 #[derive(Debug, Clone)]
 pub struct Produced {
-    /// Its position in the source. Positions ascend.
+    /// The position of the message in its source. Positions ascend.
     pub position: u64,
     /// The invocation.
     pub invocation: NewInvocation,
@@ -110,23 +113,23 @@ pub struct Produced {
 pub struct Producer {
     /// Identifies the source forever: each of its positions is accepted once.
     pub id: Bytes,
-    /// The subscription that reads it, if there is one.
+    /// The subscription that reads the source, if there is one.
     pub subscription: Option<SubscriptionId>,
 }
 
 /// The result of ingesting messages. All of them are durably accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct IngestOutcome {
-    /// Number of messages without a new invocation, because the message or its workflow was known.
+    /// Number of messages that created no invocation, because they were duplicates or their workflow already existed.
     pub known: u32,
 }
 
 /// The result of an attach or output request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum AttachOutcome {
-    /// It has ended.
+    /// The invocation has ended.
     Finished(Finished),
-    /// It has not ended yet (output only).
+    /// The invocation has not ended yet. Only a request for the output returns this.
     NotReady,
     /// The invocation is unknown, or its result has expired.
     NotFound,
@@ -135,7 +138,7 @@ pub enum AttachOutcome {
 /// The deployment at which an invocation continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeploymentChoice {
-    /// The deployment that it is bound to.
+    /// The deployment to which the invocation is pinned.
     Keep,
     /// The latest deployment of its service.
     Latest,
@@ -168,7 +171,7 @@ pub enum Unsuitable {
 pub struct StateChange {
     /// The service.
     pub service: String,
-    /// Its kind: objects and workflows have state.
+    /// The kind of the service. Only objects and workflows have state.
     pub service_kind: ServiceKind,
     /// The key that owns the state.
     pub key: String,
@@ -185,11 +188,11 @@ pub enum Operation {
     Cancel,
     /// Like `Cancel`, but it interrupts neither a compensation nor an invocation that a compensation has called.
     CancelInBulk,
-    /// End it and the invocations that it called at once.
+    /// End the invocation at once, together with the invocations that it called.
     Kill,
     /// Continue an invocation that is paused, backing off or suspended.
     Resume,
-    /// Start no more attempts until it is resumed.
+    /// Start no more attempts until the invocation is resumed.
     Pause,
     /// Delete a completed invocation.
     Purge,
@@ -230,7 +233,7 @@ pub enum InvocationStatus {
 }
 
 impl InvocationStatus {
-    /// All of them, in the order of their numbers in messages.
+    /// All statuses, in the order of their numbers in messages.
     pub const ALL: [Self; 8] = [
         Self::Scheduled,
         Self::Pending,
@@ -242,7 +245,8 @@ impl InvocationStatus {
         Self::Completed,
     ];
 
-    /// The status under which a stored one is counted.
+    /// The status under which an invocation with this stored status is counted. Each invoked one counts as running,
+    /// because its row does not show whether an attempt runs.
     pub const fn of_stored(status: state::Status) -> Self {
         match status {
             state::Status::Scheduled => Self::Scheduled,
@@ -272,25 +276,25 @@ impl InvocationStatus {
 /// One invocation in a listing.
 #[derive(Debug, Clone)]
 pub struct InvocationInfo {
-    /// Its id.
+    /// The id of the invocation.
     pub id: InvocationId,
-    /// The partition that owns it.
+    /// The partition that owns the invocation.
     pub partition: PartitionId,
     /// The handler.
     pub target: InvocationTarget,
-    /// Its status.
+    /// The status of the invocation.
     pub status: InvocationStatus,
     /// The client's idempotency key.
     pub idempotency_key: Option<String>,
-    /// The invocation that called it.
+    /// The invocation that called this one.
     pub invoked_by: Option<InvocationId>,
-    /// When it was accepted.
+    /// When the invocation was accepted.
     pub created_at: Timestamp,
-    /// When its record last changed.
+    /// When the row of the invocation last changed.
     pub modified_at: Timestamp,
-    /// When it is due, if scheduled.
+    /// When the invocation is due, if it is scheduled.
     pub execute_at: Option<Timestamp>,
-    /// The deployment that it is bound to.
+    /// The deployment to which the invocation is pinned.
     pub deployment: Option<DeploymentId>,
     /// Number of entries in its journal.
     pub journal_length: u32,
@@ -300,13 +304,13 @@ pub struct InvocationInfo {
     pub next_retry_at: Option<Timestamp>,
     /// The last failure of an attempt: code, message, documented code.
     pub last_failure: Option<(u16, String, Option<String>)>,
-    /// How it ended. A large failure has only the beginning of its message, and no metadata: see
-    /// [`PartitionClient::whole_failure`](crate::PartitionClient::whole_failure).
+    /// How the invocation ended. Of a large failure, this has only the beginning of the message and no metadata.
+    /// [`PartitionClient::whole_failure`](crate::PartitionClient::whole_failure) returns all of it.
     pub outcome: Option<Outcome>,
 }
 
 impl InvocationInfo {
-    /// Whether the message of its failure can be the beginning of a longer one.
+    /// Whether the message of the failure in `outcome` may have been truncated.
     pub fn may_lack_failure_text(&self) -> bool {
         let kept = abide_state_machine::MESSAGE_BYTES_KEPT;
         let lengths = kept - (char::MAX_LEN_UTF8 - 1)..=kept;
@@ -317,23 +321,23 @@ impl InvocationInfo {
 /// Which invocations to list. Empty fields do not filter.
 #[derive(Debug, Clone, Default)]
 pub struct InvocationFilter {
-    /// Of this service.
+    /// Only invocations of this service.
     pub service: Option<String>,
-    /// Of this key.
+    /// Only invocations of this key.
     pub key: Option<String>,
-    /// In this status.
+    /// Only invocations in this status.
     pub status: Option<InvocationStatus>,
-    /// Maximum number over all partitions [default: 1000].
+    /// The maximum number of invocations from all partitions together. 0 means 1,000.
     pub limit: usize,
 }
 
-/// Whether the client may read an invocation.
+/// A function that tells whether the client may read an invocation.
 pub type MayRead<'a> = &'a (dyn Fn(&InvocationInfo) -> bool + Sync);
 
 /// Why a partition did not answer a request.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum RouteError {
-    /// Not done: no leader accepted it in time.
+    /// No leader answered the request in time. An attempt that was not answered may still have an effect.
     #[error("partition {partition} has no leader that answers after {waited:?}")]
     NoLeader {
         /// The partition.
@@ -347,7 +351,7 @@ pub enum RouteError {
         /// The partition.
         partition: PartitionId,
     },
-    /// Not done: too many calls wait.
+    /// The leader has refused the call, because too many calls wait. The call has no effect.
     #[error(transparent)]
     Refused(crate::Refusal),
     /// The partition has stopped and needs an operator.
@@ -366,10 +370,10 @@ pub enum RouteError {
 /// Why an invocation was not resumed or restarted.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ResumeError {
-    /// Its partition did not answer.
+    /// The partition of the invocation did not answer.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// Not done: it cannot run at the chosen deployment.
+    /// The invocation cannot run at the chosen deployment, and nothing was changed.
     #[error(transparent)]
     Unsuitable(#[from] Unsuitable),
 }

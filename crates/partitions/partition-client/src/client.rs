@@ -42,11 +42,12 @@ const REDELIVER_AFTER: Backoff = Backoff::new(Duration::from_millis(200), Durati
 
 /// The partitions of this process. Requests to them do not use the network.
 pub trait LocalPartitions: Send + Sync + 'static {
-    /// Passes a request to the partition's task. Answers [`Response::NotLeader`] if it does not run
-    /// here. Never blocks.
+    /// Passes a request to the partition's task. Answers [`Response::NotLeader`] if the partition does not run on this
+    /// node. Never blocks.
     fn ask(&self, partition: PartitionId, request: Request, responder: Responder);
 
-    /// Tells the partition's task that a client no longer waits for an invocation. It may ignore that.
+    /// Tells the partition's task that a client no longer waits for an invocation. This is a hint, which the task may
+    /// ignore.
     fn depart(&self, _partition: PartitionId, _id: InvocationId) {}
 }
 
@@ -65,7 +66,8 @@ struct Inner {
     local: Arc<dyn LocalPartitions>,
     partitions: u16,
     metrics: ClientMetrics,
-    /// For each partition, the latest time after which it is known to have committed a record.
+    /// For each partition, when the last successful query of `commits_after` was sent. The partition has committed a
+    /// record since then.
     committed_after: Vec<Mutex<Option<Instant>>>,
 }
 
@@ -119,7 +121,7 @@ impl PartitionClient {
         self.inner.partitions
     }
 
-    /// Follows the leaders of the partitions.
+    /// Returns a receiver that follows the leaders of the partitions.
     pub fn leaders(&self) -> watch::Receiver<Leaders> {
         self.inner.leaders.clone()
     }
@@ -138,7 +140,7 @@ impl PartitionClient {
         let request = Request::Invoke { invoke: into_command(invocation), mode: Mode::Call };
         match self.wait_for_result(id, request).await? {
             Response::Finished(finished) => Ok(finished),
-            // It completed, and its result expired before the client attached again.
+            // The invocation completed, and its result expired before the client attached again.
             Response::NotFound => Ok(Finished {
                 outcome: Outcome::Failure(Failure::new(410, "the result is no longer retained")),
                 expires_at: None,
@@ -163,8 +165,8 @@ impl PartitionClient {
         }
     }
 
-    /// Like [`call`](Self::call), but drops `held` as soon as the invocation is durably accepted and
-    /// its input is no longer in memory here. Takes one request more.
+    /// Like [`call`](Self::call), but drops `held` as soon as the invocation is durably accepted and its input has left
+    /// this node's memory. This costs one more request.
     pub async fn call_and_free<T>(&self, invocation: NewInvocation, held: T) -> Result<Finished, RouteError> {
         let (id, target) = (invocation.id, invocation.target.clone());
         let accepted = self.create(invocation, Mode::CallInTwoSteps).await?;
@@ -235,7 +237,7 @@ impl PartitionClient {
         }
     }
 
-    /// Sends a batch of messages until it is durably accepted.
+    /// Repeats [`ingest`](Self::ingest) for a batch of messages until the batch is durably accepted. Never gives up.
     pub async fn deliver(&self, producer: Option<&Producer>, batch: &Batch<Produced>) -> IngestOutcome {
         let mut backoff = REDELIVER_AFTER;
         loop {
@@ -412,7 +414,7 @@ impl PartitionClient {
         self.propose(partition, command).await
     }
 
-    /// Describes one invocation.
+    /// Describes one invocation. `None` if it does not exist.
     pub async fn get(&self, id: InvocationId) -> Result<Option<InvocationInfo>, RouteError> {
         let partition = self.partition_of(&id);
         match self.ask(partition, Request::Get(id)).await? {
@@ -431,7 +433,7 @@ impl PartitionClient {
         }
     }
 
-    /// Proposes a command without a reply. Returns when it is applied.
+    /// Proposes a command for which the state machine has no reply. Returns when the command is applied.
     pub async fn propose(&self, partition: PartitionId, command: Kind) -> Result<(), RouteError> {
         match self.ask(partition, Request::Propose(command)).await? {
             Response::Done => Ok(()),
@@ -444,7 +446,8 @@ pub(crate) fn unexpected(partition: PartitionId, response: &Response) -> RouteEr
     RouteError::Stopped { partition, reason: format!("unexpected response {response:?}") }
 }
 
-/// Random, and the same when the request is retried, so that the state machine ignores duplicates.
+/// Returns a random id for a command. Retries of the request keep the id, so that the state machine can ignore
+/// duplicates.
 pub(crate) fn request_id() -> Bytes {
     Bytes::copy_from_slice(&random::bytes::<16>())
 }

@@ -61,10 +61,10 @@ impl Request {
         wire::Request { partition: partition.0.into(), kind: Some(kind) }.encode_to_vec().into()
     }
 
-    /// Decodes a request from another node. Also returns its partition.
+    /// Decodes a request from another node, and returns it with its partition.
     ///
     /// # Errors
-    /// It is malformed, of a later version, or not for a leader.
+    /// The request is malformed, comes from a later version, or is not meant for a leader.
     pub fn from_wire(request: wire::Request) -> Result<(PartitionId, Self), Malformed> {
         use wire::request::Kind;
         let partition = PartitionId(u16::try_from(request.partition).map_err(|_| Malformed("partition"))?);
@@ -116,8 +116,9 @@ impl Request {
     }
 }
 
-/// Older leaders accept their commands only in the fields that they know. A later command needs no field: a client
-/// sends it when the version of the state machine shows that all nodes support it.
+/// Encodes a proposed command. The oldest commands have their own fields, because older leaders accept them only there.
+/// Later commands share the field `Propose`. A client sends those only when the version of the state machine shows that
+/// all nodes support them.
 fn command_to_wire(command: Command) -> wire::request::Kind {
     use wire::request::Kind;
     match command {
@@ -181,7 +182,7 @@ impl Response {
     /// Decodes the response of the leader of `partition`.
     ///
     /// # Errors
-    /// It is malformed or of a later version.
+    /// The response is malformed or comes from a later version.
     pub fn decode(payload: Bytes, partition: PartitionId) -> Result<Self, Malformed> {
         use wire::response::Kind;
         let response = wire::Response::decode(payload).map_err(|_| Malformed("response"))?;

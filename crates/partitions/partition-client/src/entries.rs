@@ -1,6 +1,6 @@
-//! Reads the state of a key in pages, and changes one entry of it.
+//! Reads the state of a key in pages, and changes single entries of it.
 //!
-//! The cost of neither depends on the size of the state. Start at [`PartitionClient::state_page`] and
+//! The cost of both operations is independent of the size of the state. Start at [`PartitionClient::state_page`] and
 //! [`PartitionClient::change_entry`].
 
 use std::ops::ControlFlow;
@@ -25,7 +25,7 @@ const PAGE_BYTES: usize = 1 << 20;
 pub struct EntryRange<'a> {
     /// Only names that begin with this text.
     pub prefix: &'a str,
-    /// The first possible name.
+    /// The name at which the page begins, inclusive.
     pub from: &'a [u8],
     /// The maximum number of entries.
     pub limit: usize,
@@ -45,13 +45,13 @@ pub struct StatePage {
 pub struct EntryChange {
     /// The service.
     pub service: String,
-    /// Its kind: objects and workflows have state.
+    /// The kind of the service. Only objects and workflows have state.
     pub service_kind: ServiceKind,
     /// The key that owns the state.
     pub key: String,
     /// The name of the entry.
     pub name: String,
-    /// `None` deletes the entry.
+    /// The new value. `None` deletes the entry.
     pub value: Option<Bytes>,
     /// If set, the change applies only to an entry with this [version](crate::entry_version).
     pub version: Option<String>,

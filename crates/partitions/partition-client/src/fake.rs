@@ -151,7 +151,7 @@ impl FakePartitions {
         state.messages.iter().map(|(_, input)| input.clone()).collect()
     }
 
-    /// The headers of these invocations.
+    /// The headers of every message that created an invocation, in order.
     pub fn headers(&self) -> Vec<Headers> {
         let state = self.state();
         state.messages.iter().map(|(headers, _)| headers.clone()).collect()

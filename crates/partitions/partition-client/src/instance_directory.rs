@@ -19,7 +19,7 @@ use crate::PartitionClient;
 use crate::instances::Instance;
 use crate::scan::ScanError;
 
-/// Updates that a subscriber can be behind. It then receives all instances again.
+/// The number of updates by which a subscriber may fall behind. Beyond that, it receives all instances again.
 const UPDATES_MAX: usize = 64;
 /// The shortest time between two updates. When many instances register at once, each subscriber would otherwise receive
 /// a message about each of them.
@@ -34,12 +34,12 @@ pub struct InstanceDirectory {
     services: Arc<Mutex<HashMap<String, Weak<Service>>>>,
 }
 
-/// A text that is created once for all subscribers.
+/// A serialized message that is created once and shared by all subscribers.
 #[derive(Debug, Default)]
 pub struct SharedText(OnceLock<Bytes>);
 
 impl SharedText {
-    /// The text. Created by the first call.
+    /// Returns the text. Only the first call runs `create`.
     pub fn get_or_create(&self, create: impl FnOnce() -> Bytes) -> Bytes {
         self.0.get_or_init(create).clone()
     }
@@ -54,12 +54,12 @@ pub struct InstanceList {
     pub text: SharedText,
 }
 
-/// What has changed.
+/// The changes among the instances of a service.
 #[derive(Debug, Default)]
 pub struct InstanceUpdate {
     /// New instances, and those that have registered again.
     pub registered: Vec<Arc<Instance>>,
-    /// The ids of the others.
+    /// The ids of the instances that were removed.
     pub removed: Vec<String>,
     /// The message for subscribers.
     pub text: SharedText,
@@ -114,8 +114,8 @@ impl InstanceDirectory {
 }
 
 impl Subscription {
-    /// Waits for the next event. The first one has all instances, and so has the next one after the subscriber was too
-    /// slow.
+    /// Waits for the next event. The first event has all instances. So does the next event after the subscriber has
+    /// fallen too far behind.
     pub async fn next(&mut self) -> Event {
         loop {
             let Some(updates) = &mut self.updates else {
@@ -173,7 +173,7 @@ impl Service {
         for (id, instance) in last {
             let place = instances.binary_search_by(|known| known.id.cmp(&id));
             match (instance, place) {
-                // The list that was read after this change has it already.
+                // The list was read after this change, and already contains it.
                 (Some(instance), Ok(place)) if instance.position <= instances[place].position => {}
                 (Some(instance), place) => {
                     match place {
@@ -217,7 +217,7 @@ fn difference(before: &[Arc<Instance>], after: &[Arc<Instance>]) -> InstanceUpda
     InstanceUpdate { registered: registered.collect(), removed: removed.collect(), text: SharedText::default() }
 }
 
-/// Keeps a service up to date until it is dropped, which aborts this.
+/// Keeps the instances of a service up to date. Dropping the service aborts this task.
 async fn follow(partitions: PartitionClient, name: String, service: Weak<Service>) {
     let mut known = InstancesPosition::default();
     let mut backoff = RETRY_AFTER;
@@ -226,7 +226,7 @@ async fn follow(partitions: PartitionClient, name: String, service: Weak<Service
             Ok(position) => {
                 known = position;
                 backoff.reset();
-                // The changes of this time arrive together.
+                // The changes during this pause arrive together in the next update.
                 abide_clock::sleep(UPDATE_INTERVAL).await;
             }
             Err(error) => {
@@ -255,7 +255,7 @@ async fn update(
             reason: format!("an instance is damaged: {error}"),
         })?;
     } else {
-        // Read after the position, so that the list has at least the changes up to it.
+        // The list is read after the position was returned, so it contains at least the changes up to that position.
         let instances = partitions.instances(name).await?;
         if let Some(service) = service.upgrade() {
             service.load(instances.into_iter().map(Arc::new).collect());

@@ -55,7 +55,8 @@ impl PartitionClient {
         }
     }
 
-    /// Waits for changes of the instances of a service. Returns after a while without any, too.
+    /// Waits for changes of the instances of a service after the position `known`. If nothing changes for a while, it
+    /// returns without changes.
     pub(crate) async fn follow_instances(
         &self,
         service: &str,

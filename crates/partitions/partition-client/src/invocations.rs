@@ -1,6 +1,7 @@
-//! Lists and describes invocations without the leader's task, however many there are.
+//! Lists and describes invocations with scans, so that even long lists do not occupy the leader's task.
 //!
-//! Start at [`PartitionClient::list`]. The leader's task only tells what it knows of the attempts on each page.
+//! That task only adds what it knows about the attempts of the invocations on each page. Start at
+//! [`PartitionClient::list`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
@@ -25,11 +26,11 @@ use crate::protocol::{Request, Response};
 use crate::rows::{described_page_of, only_key};
 use crate::scan::{AttemptInfo, ScanError, ScanRequest, ScanRow};
 
-/// Invocations that a listing returns by default.
+/// The number of invocations that a listing returns by default.
 const LIST_DEFAULT: usize = 1000;
 
 impl PartitionClient {
-    /// Invocations of all partitions.
+    /// Lists the invocations of all partitions that match `filter` and that the client may read.
     pub async fn list(
         &self,
         filter: InvocationFilter,
@@ -61,8 +62,8 @@ impl PartitionClient {
         Ok(found)
     }
 
-    /// Describes `ids` as far as their partitions answer within `timeout`. `None` means that an invocation does not
-    /// exist.
+    /// Describes invocations. The result has `None` for an invocation that does not exist, and omits those whose
+    /// partitions do not answer within `timeout`.
     pub async fn describe(
         &self,
         ids: &[InvocationId],
@@ -71,7 +72,7 @@ impl PartitionClient {
         let client = &self.clone().with_leader_timeout(timeout);
         let partitions = self.by_partition(ids).into_iter();
         let described = partitions.map(|(partition, ids)| async move {
-            // A node that hangs does not answer at all.
+            // The leader timeout is not enough, because a node that hangs does not answer at all.
             let described = client.describe_in(partition, ids.clone());
             let found = abide_clock::timeout(timeout, described).await;
             (ids, found)
@@ -86,8 +87,8 @@ impl PartitionClient {
         known
     }
 
-    /// The failure with which an invocation has ended, and the memory that is reserved for it. `None` if it has none,
-    /// or if its result has expired.
+    /// Returns the complete failure with which an invocation has ended, and the memory that is reserved for it. `None`
+    /// if the invocation has not failed, or if its result has expired.
     pub async fn whole_failure(&self, id: InvocationId) -> Result<Option<(Failure, HeldMemory)>, RouteError> {
         let AttachOutcome::Finished(finished) = self.output(id).await? else {
             return Ok(None);
@@ -98,7 +99,8 @@ impl PartitionClient {
         })
     }
 
-    /// Pins an invocation to another deployment, unless it runs or its journal has changed.
+    /// Pins an invocation to another deployment, unless it is running or its journal has changed since `stored` was
+    /// read.
     pub async fn move_to(&self, stored: &Stored, to: DeploymentId) -> Result<OperateOutcome, RouteError> {
         let (info, row) = (&stored.info, &stored.row);
         let command = Kind::Move(state::Move {
@@ -153,16 +155,16 @@ fn read(partition: PartitionId, row: ScanRow, now: Timestamp) -> Result<Option<I
 /// An invocation with its row.
 #[derive(Debug, Clone)]
 pub struct Stored {
-    /// Its description.
+    /// The description of the invocation.
     pub info: InvocationInfo,
-    /// Its row.
+    /// The row in the partition store.
     pub row: state::Invocation,
-    /// What its leader knows about its attempts.
+    /// What the leader knows about the attempts of the invocation.
     pub attempt: AttemptInfo,
 }
 
 impl Stored {
-    /// `None` if its retention has passed.
+    /// Decodes the scanned row of an invocation. `None` if the retention of the invocation has passed.
     pub fn read(partition: PartitionId, row: ScanRow, now: Timestamp) -> Result<Option<Self>, ScanError> {
         let damaged =
             |what: &str| ScanError::Unreadable { partition, reason: format!("the {what} of an invocation is damaged") };
@@ -176,12 +178,12 @@ impl Stored {
         }))
     }
 
-    /// The names and values of its labels.
+    /// The names and values of the invocation's labels.
     pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
         self.row.labels.iter().map(|label| (label.key.as_str(), label.value.as_str()))
     }
 
-    /// The deployment to which it is pinned, or else that of its last attempt.
+    /// The deployment to which the invocation is pinned, or else that of its last attempt.
     pub fn deployment(&self) -> Option<DeploymentId> {
         self.info.deployment.or(self.attempt.deployment)
     }
@@ -208,7 +210,7 @@ fn status(invocation: &state::Invocation, attempt: &AttemptInfo) -> InvocationSt
     match invocation.status() {
         Status::Invoked if attempt.in_flight => InvocationStatus::Running,
         Status::Invoked if attempt.next_retry_at.is_some() => InvocationStatus::BackingOff,
-        // It waits for its first turn in its scope.
+        // The invocation waits for its first attempt in its scope.
         Status::Invoked
             if invocation.concurrency_scope.is_some() && invocation.pinned.is_none() && attempt.started == 0 =>
         {
@@ -227,11 +229,11 @@ fn last_failure(failure: &state::AttemptFailure) -> Option<(u16, String, Option<
 }
 
 impl InvocationStatus {
-    /// The stored statuses behind it.
+    /// The statuses that the row of an invocation with this status can have.
     pub fn stored(self) -> Vec<Status> {
         match self {
             Self::Scheduled => vec![Status::Scheduled],
-            // With a scope, its row says that it is invoked.
+            // An invocation that waits in its scope is stored as invoked.
             Self::Pending => vec![Status::Inboxed, Status::Invoked],
             Self::Ready | Self::Running | Self::BackingOff => {
                 vec![Status::Invoked]

@@ -13,8 +13,7 @@ pub struct Leaders(BTreeMap<PartitionId, Leader>);
 pub struct Leader {
     /// The node.
     pub node: NodeId,
-    /// Its epoch. Clients are notified when the same node is elected again, because the epoch
-    /// differs.
+    /// The epoch of the leader. When the same node is elected again, the epoch changes, so that clients are notified.
     pub epoch: Epoch,
 }
 

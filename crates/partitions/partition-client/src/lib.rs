@@ -1,13 +1,17 @@
 //! Client for the leaders of partitions, on this node and on others.
 //!
-//! [`PartitionClient`] looks up the leader in [`Leaders`] and retries a request until a leader answers it. Start there.
-//! [`api`], [`scan`], [`summary`] and [`concurrency`] define what callers use, [`protocol`] defines what a leader
-//! receives and returns. [`rows`], [`entries`] and `invocations` read rows without the leader's task. [`schedules`] and
-//! [`instances`] change and read schedules and instances of services, and [`instance_directory`] follows the latter.
-//! [`streams`] changes, reads and follows streams. [`source`] keeps the order of messages from other systems. The
-//! processor implements [`LocalPartitions`] for the partitions of its node.
+//! [`PartitionClient`] looks up the leader in [`Leaders`], and retries a request until a leader answers it. Start
+//! there. The processor implements [`LocalPartitions`] for the partitions of its node.
 //!
-//! Must not depend on the partition store, the invoker or the metadata plane.
+//! - [`api`], [`scan`], [`summary`], [`troubles`] and [`concurrency`] define the types that callers use.
+//! - [`protocol`] defines what a leader receives and returns.
+//! - [`rows`], [`entries`] and `invocations` read rows with scans, which do not occupy the leader's task.
+//! - [`schedules`] changes and reads schedules.
+//! - [`instances`] changes and reads the instances of services, and [`instance_directory`] follows their changes.
+//! - [`streams`] changes, reads and follows streams.
+//! - [`source`] keeps the order of messages from other systems.
+//!
+//! This crate must not depend on the partition store, the invoker or the metadata plane.
 
 pub mod api;
 mod client;

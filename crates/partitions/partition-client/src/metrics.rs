@@ -1,4 +1,4 @@
-//! Counts requests to partitions by result, and new invocations by the place of their leader.
+//! Counts requests to partitions by their result, and new invocations by whether their leader is on this node.
 
 use abide_types::PartitionId;
 use metrics::{Counter, counter};

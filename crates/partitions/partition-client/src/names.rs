@@ -11,11 +11,12 @@ use crate::PartitionClient;
 use crate::rows::{only_key, page_of};
 use crate::scan::ScanError;
 
-/// More keys are not looked up.
+/// The largest number of keys that are looked up in the index. More keys need a scan.
 const KEYS_MAX: usize = 256;
 
 impl PartitionClient {
-    /// The invocations of a partition that may have one of these idempotency keys. `None` if only a scan can find them.
+    /// Returns the invocations of a partition that may have one of these idempotency keys. `None` if only a scan can
+    /// find them: the keys are too many, one is a generated key, or the index is incomplete.
     pub async fn find_by_keys(
         &self,
         partition: PartitionId,

@@ -16,8 +16,8 @@ use crate::concurrency::ConcurrencyState;
 use crate::scan::{ScanPage, ScanRequest};
 use crate::summary::{PartitionSummary, SummaryFilter};
 
-/// How long a leader holds a waiting request before it answers [`Response::Pending`]. Bounds the
-/// cost of clients that disappeared without notice.
+/// How long a leader holds a request for a result before it answers [`Response::Pending`]. This bounds the cost of
+/// clients that have disappeared without notice.
 pub const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// How long a leader holds a read that waits for a stream. It then confirms that it still leads, and answers with an
@@ -27,11 +27,11 @@ pub const STREAM_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How the client of a new invocation waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Until it is accepted.
+    /// The client waits until the invocation is accepted.
     Send,
-    /// For the result.
+    /// The client waits for the result.
     Call,
-    /// Until it is accepted, and with another request for the result.
+    /// The client waits until the invocation is accepted, and then waits for the result with a second request.
     CallInTwoSteps,
 }
 
@@ -42,7 +42,7 @@ pub enum Request {
     Invoke {
         /// The command.
         invoke: state::Invoke,
-        /// How its client waits.
+        /// What the client waits for.
         mode: Mode,
     },
     /// Create the invocations of one producer, in order. Answer when the last one is applied.
@@ -64,9 +64,9 @@ pub enum Request {
     ReadStream(Box<state::ReadStream>),
     /// Describe the queues and counters of concurrency scopes.
     ConcurrencyState,
-    /// Count invocations by service and status, and name the latest.
+    /// Count the invocations by service and status, and list the latest ones.
     Summarize(SummaryFilter),
-    /// Snapshots and backups. Not queued behind other requests.
+    /// A request about snapshots or a backup. It is not queued behind other requests.
     SnapshotRepository(wire::ArchiveRequest),
     /// Describe one invocation.
     Get(InvocationId),
@@ -79,7 +79,7 @@ pub enum Request {
 pub struct Restart {
     /// The invocation that has ended.
     pub id: InvocationId,
-    /// The id of the new one.
+    /// The id of the new invocation.
     pub new_id: InvocationId,
     /// Number of journal entries to copy besides the input.
     pub from: u32,
@@ -94,7 +94,7 @@ pub struct Restart {
 pub enum Response {
     /// Not done: this node does not lead the partition.
     NotLeader,
-    /// Not done: the queue is full.
+    /// Not done: the leader's queue is full.
     Overloaded,
     /// Not done: too many calls wait.
     Refused(Refusal),
@@ -112,7 +112,7 @@ pub enum Response {
     NotFound,
     /// The invocation is still running: attach again.
     Pending,
-    /// Durably done.
+    /// The change is committed and applied.
     Done,
     /// The result of an operation on an invocation.
     OperateOutcome(OperateOutcome),
@@ -136,9 +136,9 @@ pub enum Response {
     StreamReply(Box<state::StreamReply>),
     /// The result of [`Request::ReadStream`].
     StreamPage(Box<state::StreamPage>),
-    /// The number of invocations and the latest.
+    /// The counts of invocations, and the latest ones.
     Summary(PartitionSummary),
-    /// Snapshots and backups.
+    /// The result of [`Request::SnapshotRepository`].
     SnapshotRepository(wire::ArchiveReply),
 }
 

@@ -14,7 +14,7 @@ pub enum Responder {
 }
 
 impl Responder {
-    /// Whether the client has left. Only that of this node shows it.
+    /// Whether the client is known to have stopped waiting. Always false for a client on another node.
     pub fn is_known_to_be_gone(&self) -> bool {
         matches!(self, Self::Local(client) if client.is_closed())
     }

@@ -16,7 +16,7 @@ use prost::Message as _;
 use crate::PartitionClient;
 use crate::scan::{ScanError, ScanRequest, ScanRow};
 
-/// Rows and bytes of one page. A single row may be larger.
+/// The maximum numbers of rows and bytes in one page. A single row may be larger.
 const PAGE_ROWS_MAX: usize = 1000;
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
@@ -25,22 +25,22 @@ const PAGE_BYTES_MAX: usize = 1 << 20;
 pub enum JournalPayload {
     /// What the entry passes on, such as the argument of a call.
     Input,
-    /// The result. That of a command is in the notification that completes it.
+    /// The result of the entry. For a command, it is read from the notification that completes the command.
     Output,
 }
 
 /// The state of a key, without the values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateSummary {
-    /// Names this state in a [`StateChange`](crate::api::StateChange). If the state changes while it is read, it names
-    /// none.
+    /// The version of the state, for a [`StateChange`](crate::api::StateChange). If the state changes while it is read,
+    /// the version matches no state, so that a change with it is not applied.
     pub version: String,
     /// The name and the size of each value in bytes, in the order of the names.
     pub entries: Vec<(String, usize)>,
 }
 
 impl PartitionClient {
-    /// A payload of the journal entry at `index`. `None` if the entry does not exist or does not have it.
+    /// Reads a payload of the journal entry at `index`. `None` if the entry does not exist or has no such payload.
     pub async fn journal_payload(
         &self,
         id: InvocationId,
@@ -110,7 +110,7 @@ impl PartitionClient {
         partition_of(PartitionKey::of_key(key), self.partition_count())
     }
 
-    /// The value of one row.
+    /// Reads the value of one row. `None` if the row does not exist.
     pub async fn row(&self, partition: PartitionId, key: Bytes) -> Result<Option<Bytes>, ScanError> {
         let mut page = self.scan(partition, page_of(vec![only_key(key)])).await?;
         Ok(page.rows.pop().map(|row| row.value))
@@ -143,12 +143,12 @@ pub fn page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
     ScanRequest { ranges, rows_max: PAGE_ROWS_MAX, bytes_max: PAGE_BYTES_MAX, ..ScanRequest::default() }
 }
 
-/// Like [`page_of`], for rows of invocations that are described with their attempts.
+/// Like [`page_of`], for describing invocations: it also asks for their attempts, and leaves out large values.
 pub fn described_page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
     ScanRequest { attempts: true, value_bytes_max: Some(0), ..page_of(ranges) }
 }
 
-/// The range with one key.
+/// The range that contains only `key`.
 pub fn only_key(key: Bytes) -> Range<Bytes> {
     // The next possible key.
     let end = [&key[..], &[0]].concat();

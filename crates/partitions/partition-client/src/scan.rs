@@ -22,8 +22,8 @@ pub struct ScanRequest {
     pub statuses: Vec<Status>,
     /// Only invocations with a scope. A leader of an older version returns the others as well.
     pub scoped: bool,
-    /// Larger values can be left out, which saves reading them. The value of a journal entry, a state or a promise is
-    /// then empty, and a failure has only its beginning.
+    /// The leader may leave out values above this size, which saves reading them. The value of a journal entry, a state
+    /// or a promise is then empty, and a failure has only its beginning.
     pub value_bytes_max: Option<u64>,
     /// Maximum number of rows of a page.
     pub rows_max: usize,
@@ -57,7 +57,8 @@ pub struct ScanRow {
     pub key: Bytes,
     /// The value in the store, without large results of invocations.
     pub value: Bytes,
-    /// By how much a journal entry or a state value is shorter because of [`ScanRequest::value_bytes_max`].
+    /// The number of bytes of a journal entry or a state value that were left out because of
+    /// [`ScanRequest::value_bytes_max`].
     pub omitted_bytes: u64,
     /// The attempts of an invocation in the state `invoked`, if the leader knows them.
     pub attempt: Option<AttemptInfo>,
@@ -70,7 +71,7 @@ pub struct ScanRow {
 pub struct AttemptInfo {
     /// Whether an attempt is running.
     pub in_flight: bool,
-    /// Number of attempts since the leader started or resumed it.
+    /// Number of attempts since the leader started or resumed the invocation.
     pub started: u64,
     /// Number of failed attempts that count for the retry policy.
     pub failures: u32,
@@ -84,7 +85,7 @@ pub struct AttemptInfo {
     pub failure: Option<state::AttemptFailure>,
     /// The future that the running attempt awaits, as reported by its endpoint.
     pub awaiting: Bytes,
-    /// Why its next attempt does not start.
+    /// Why the next attempt does not start.
     pub blocked: Option<Blocked>,
     /// The pattern of the rule that keeps the invocation from starting.
     pub waits_for_rule: Option<String>,

@@ -25,16 +25,16 @@ use crate::scan::ScanError;
 /// Why a handler cannot run on a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RunError {
-    /// It is not registered.
+    /// The service or the handler is not registered.
     #[error(transparent)]
     Unknown(#[from] ResolveError),
     /// The deployment of its service is too old.
     #[error("the deployment of service '{0}' does not support a protocol version of this server")]
     Unsupported(String),
-    /// The service has keys.
+    /// The service has keys, but the schedule names none.
     #[error("service '{0}' needs a `key`")]
     WithoutKey(String),
-    /// The service has no keys.
+    /// The service has no keys, but the schedule names one.
     #[error("service '{0}' has no keys: remove `key`")]
     WithKey(String),
 }
@@ -42,13 +42,13 @@ pub enum RunError {
 /// The invocation of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
-    /// Determined by the schedule and the time, so that the run exists once.
+    /// The id of the invocation. It is derived from the schedule and the time, so that a run cannot be created twice.
     pub id: InvocationId,
     /// The handler.
     pub target: InvocationTarget,
-    /// `None` for a workflow, whose key identifies it.
+    /// The idempotency key. `None` for a workflow, whose key already identifies the run.
     pub idempotency_key: Option<String>,
-    /// How long its result and journal are retained.
+    /// How long the result and the journal are retained.
     pub retention: Retention,
 }
 
@@ -109,8 +109,8 @@ fn retained_handler_of<'a>(
 }
 
 impl PartitionClient {
-    /// Changes a schedule. With `expected_version`, only if it has this version; 0 means that it
-    /// does not exist.
+    /// Changes a schedule. With `expected_version`, the change applies only if the schedule has this version. Version 0
+    /// means that the schedule must not exist.
     pub async fn change_schedule(
         &self,
         name: &str,
@@ -132,7 +132,7 @@ impl PartitionClient {
         }
     }
 
-    /// One schedule.
+    /// Reads one schedule. `None` if it does not exist.
     pub async fn schedule(&self, name: &str) -> Result<Option<state::Schedule>, ScanError> {
         let partition = self.partition_of_key(name);
         let row = self.row(partition, keys::schedule(&schedule_id(name)));

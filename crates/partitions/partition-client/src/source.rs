@@ -1,9 +1,12 @@
-//! Messages of an ordered external source, such as one partition of a topic, that were received but
-//! not accepted yet. Decides which of them can be sent and which offset can be stored.
+//! Buffers the messages of an ordered external source, such as one partition of a topic, until the cluster has accepted
+//! them. Decides which messages can be sent, and up to which offset the source can record them as consumed.
 //!
-//! There is one lane per partition of the cluster. A lane has at most one batch in flight, because
-//! the receiver ignores messages below the highest position that it accepted. Pure; the I/O is in
-//! [`PartitionClient::deliver`](crate::PartitionClient::deliver). Start at [`Source::next_batch`].
+//! The messages for each partition of the cluster wait in their own `Lane`, which is unrelated to the lanes of the
+//! scheduler. A lane has at most one batch in flight, because a partition ignores messages below the highest position
+//! that it has accepted.
+//!
+//! This module has no I/O; [`PartitionClient::deliver`](crate::PartitionClient::deliver) sends the batches. Start at
+//! [`Source::next_batch`].
 
 use std::collections::{HashMap, VecDeque};
 
@@ -12,9 +15,10 @@ use abide_types::PartitionId;
 /// Maximum number of messages in a batch. A leader proposes a batch as one record.
 const BATCH_MESSAGES_MAX: usize = 512;
 
-/// An ordered source.
+/// The messages of one ordered source that are not accepted yet.
 pub struct Source<T> {
-    /// Offsets in ascending order, and whether they are accepted. The first one is not.
+    /// The offsets from the first message that is not accepted on, in ascending order. The flag tells whether a message
+    /// is accepted.
     pending: VecDeque<(i64, bool)>,
     lanes: HashMap<PartitionId, Lane<T>>,
 }
@@ -33,13 +37,13 @@ struct Waiting<T> {
 /// Messages that are sent together.
 #[derive(Debug, PartialEq)]
 pub struct Batch<T> {
-    /// The partition that they belong to.
+    /// The partition to which the messages belong.
     pub to: PartitionId,
-    /// Their offsets in the source.
+    /// The offsets of the messages in the source.
     pub offsets: Vec<i64>,
     /// The messages.
     pub messages: Vec<T>,
-    /// Their size.
+    /// The total size of the messages.
     pub bytes: usize,
 }
 

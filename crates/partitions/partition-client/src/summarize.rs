@@ -14,7 +14,8 @@ use crate::client::unexpected;
 use crate::protocol::{Request, Response};
 use crate::summary::{Listed, PartitionSummary, StatusCount, Summary, SummaryFilter};
 
-/// How long a partition without a leader delays a summary. Its invocations are missing then.
+/// How long a summary waits for a partition without a leader. After that, the summary omits the partition's
+/// invocations.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl PartitionClient {
@@ -52,7 +53,7 @@ impl PartitionClient {
     /// Summarizes the invocations of one partition.
     ///
     /// # Errors
-    /// It does not answer within a second.
+    /// The partition does not answer within a second.
     pub async fn summarize(
         &self,
         partition: PartitionId,
@@ -66,10 +67,11 @@ impl PartitionClient {
     }
 }
 
-/// Whether a summary of `status` includes the invocation. It does not distinguish whether one runs or waits for a slot.
+/// Whether a summary that is filtered by `status` includes the invocation. Summaries do not distinguish running
+/// invocations from those that wait for a slot.
 fn is_listed_as(info: &InvocationInfo, status: InvocationStatus) -> bool {
     use InvocationStatus::{Pending, Ready, Running};
-    // One that is invoked and pending waits in its scope.
+    // An invocation that waits in its scope is described as pending, but is stored as invoked and counted as running.
     let runs = matches!(info.status, Running | Ready | Pending);
     info.status == status || runs && matches!(status, Running | Ready)
 }
@@ -80,7 +82,7 @@ struct Merged<'a> {
     partitions: usize,
     counts: BTreeMap<(String, &'static str), StatusCount>,
     latest: Vec<Listed>,
-    /// Whether a partition may have more than it returned.
+    /// Whether a partition may have more invocations than it has listed.
     has_more: bool,
     forgotten: Option<Listed>,
     complete: bool,
@@ -113,10 +115,11 @@ impl<'a> Merged<'a> {
         self.forgotten = forgotten.min_by(|one, other| self.filter.compare(one, other));
     }
 
-    /// The first invocations, and the position after which the next page begins.
+    /// Returns the first invocations in the order of the filter, and the position after which the next page begins.
     fn page(&mut self) -> (Vec<Listed>, Option<Listed>) {
         let mut latest = std::mem::take(&mut self.latest);
-        // Behind this position, other partitions would have invocations and this one would not.
+        // End the list at the first invocation that a leader has forgotten. Beyond it, the list would have the
+        // invocations of other partitions but lack those of that leader.
         let filter = self.filter;
         let is_known =
             |listed: &Listed| self.forgotten.is_none_or(|forgotten| filter.compare(listed, &forgotten).is_lt());

@@ -1,4 +1,5 @@
-//! The number of invocations by service and status, and the latest of them, as requests and answers.
+//! The types of requests and answers for summaries. A summary counts invocations by service and status, and lists the
+//! latest ones.
 
 use std::cmp::Ordering;
 
@@ -10,11 +11,11 @@ use crate::troubles::TroubleCounts;
 /// Which invocations a summary includes. Empty fields do not filter.
 #[derive(Debug, Clone, Default)]
 pub struct SummaryFilter {
-    /// Of this service.
+    /// Only invocations of this service.
     pub service: Option<String>,
-    /// In this status. Counts include the other statuses as well.
+    /// Lists only invocations in this status. The counts include the other statuses as well.
     pub status: Option<InvocationStatus>,
-    /// After this position of the list. Counts include the others as well.
+    /// Lists only invocations after this position, for the next page. The counts include the earlier ones as well.
     pub before: Option<Listed>,
     /// Maximum number of listed invocations.
     pub limit: usize,
@@ -37,9 +38,9 @@ impl SummaryFilter {
 /// The position of an invocation in a list by time. Later is greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listed {
-    /// When it was accepted.
+    /// When the invocation was accepted.
     pub created_at: Timestamp,
-    /// Its id.
+    /// The id of the invocation.
     pub id: InvocationId,
 }
 
@@ -54,9 +55,9 @@ impl From<&InvocationInfo> for Listed {
 pub struct StatusCount {
     /// The service.
     pub service: String,
-    /// The status. Those that wait for a free slot are counted as running.
+    /// The status. Invocations that wait for a free slot are counted as running.
     pub status: InvocationStatus,
-    /// Their number.
+    /// The number of invocations.
     pub count: u64,
 }
 
@@ -65,13 +66,15 @@ pub struct StatusCount {
 pub struct PartitionSummary {
     /// Counts above zero.
     pub counts: Vec<StatusCount>,
-    /// The first ones in the order of the filter.
+    /// The first invocations in the order of the filter.
     pub latest: Vec<Listed>,
-    /// The leader does not remember this one, and perhaps others after it in the order of the filter.
+    /// The first invocation in the order of the filter that the leader no longer has in its list. It may have forgotten
+    /// later ones too.
     pub forgotten: Option<Listed>,
-    /// All that are counted as running or backing off, in order. `None` if they are too many, or not all are counted.
+    /// The sorted ids of all invocations that are counted as running or backing off. `None` if they are too many, or if
+    /// the leader has not counted all of them.
     pub invoked: Option<Vec<InvocationId>>,
-    /// Those of all services that are stuck or have failed.
+    /// The counts of stuck and failed invocations, for all services regardless of the filter.
     pub troubles: Option<TroubleCounts>,
     /// Whether the leader has counted all invocations.
     pub complete: bool,
@@ -82,7 +85,7 @@ pub struct PartitionSummary {
 pub struct Summary {
     /// Counts above zero, by service and status.
     pub counts: Vec<StatusCount>,
-    /// The first ones in the order of the filter.
+    /// The first invocations in the order of the filter.
     pub latest: Vec<InvocationInfo>,
     /// The position after which the next page begins, if there is one.
     pub next: Option<Listed>,

@@ -1,4 +1,6 @@
-//! The counts of stuck and failed invocations that a leader reports, and the ids of their incidents. Start at
+//! The counts of stuck and failed invocations that a leader reports, and the ids of their incidents.
+//!
+//! An *incident* is a group of invocations of one handler that are stuck, or have failed, for the same cause. Start at
 //! [`Part::of`].
 
 use std::fmt;
@@ -11,21 +13,21 @@ use abide_types::{DeploymentId, PartitionKey, Timestamp};
 /// What the invocations of an incident have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Signature {
-    /// Whether they have completed. Retrying and paused invocations belong together, because the first become the
-    /// second.
+    /// Whether the invocations have completed with a failure. Otherwise they are retrying or paused. These two belong
+    /// to one incident, because retrying invocations become paused ones.
     pub has_failed: bool,
     /// The service.
     pub service: String,
     /// The handler.
     pub handler: String,
-    /// The failure without ids and numbers; empty if they have none. `None` stands for all causes for which a leader
-    /// has no room.
+    /// The failure without its ids and numbers; empty if the invocations have no failure. `None` stands for all further
+    /// causes that a leader has no room to count separately.
     pub cause: Option<String>,
-    /// Such as `RT0007`. Can be empty.
+    /// The documented code of the failure, such as `RT0007`. Can be empty.
     pub documented_code: String,
 }
 
-/// Names a [`Signature`] on all nodes and at all times.
+/// Identifies a [`Signature`]. The id is the same on all nodes and at all times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IncidentId(u64);
 
@@ -34,34 +36,34 @@ pub struct IncidentId(u64);
 #[error("use the id of an incident, such as inc_3fa2c19b07de")]
 pub struct InvalidIncidentId;
 
-/// The invocations of an incident that are counted together.
+/// The part of an incident that has one kind of trouble at one deployment. Each part is counted separately.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Part {
     /// The incident.
     pub signature: Signature,
-    /// What has happened to them.
+    /// What has happened to the invocations.
     pub kind: TroubleKind,
-    /// Their deployment, if it is known.
+    /// The deployment of the invocations, if it is known.
     pub deployment: Option<DeploymentId>,
 }
 
-/// A number of invocations.
+/// The number of invocations in a [`Part`], and when their trouble began.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tally {
-    /// Above zero.
+    /// The number of invocations, which is above zero.
     pub count: u64,
-    /// The earliest [`Trouble::since`]. That invocation may have recovered.
+    /// The earliest [`Trouble::since`]. The invocation that had it may have recovered since.
     pub since: Timestamp,
-    /// The latest one.
+    /// The latest [`Trouble::since`].
     pub latest: Timestamp,
-    /// The failure with its ids and numbers, if it is the same for all.
+    /// The failure with its ids and numbers, if it is the same for all invocations.
     pub message: Option<String>,
 }
 
 /// The counts of one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TroubleCounts {
-    /// A part occurs once.
+    /// The count of each part. No part occurs twice.
     pub counts: Vec<(Part, Tally)>,
     /// Whether the leader has counted all invocations.
     pub complete: bool,
@@ -87,7 +89,7 @@ impl Part {
 }
 
 impl Tally {
-    /// One invocation.
+    /// The count for a single invocation.
     pub fn of(trouble: &Trouble) -> Self {
         let message = trouble.failure.as_ref().map(|(code, message)| {
             let message: String = message.chars().take(CAUSE_CHARS_MAX).collect();
@@ -96,7 +98,7 @@ impl Tally {
         Self { count: 1, since: trouble.since, latest: trouble.since, message }
     }
 
-    /// Adds other invocations.
+    /// Adds the invocations of another count.
     pub fn add(&mut self, other: &Self) {
         self.count = self.count.saturating_add(other.count);
         self.since = self.since.min(other.since);
@@ -108,7 +110,7 @@ impl Tally {
 }
 
 impl Signature {
-    /// `None` without a cause, because no search finds these invocations.
+    /// The id of the incident. `None` if `cause` is `None`, because no search could find these invocations.
     pub fn id(&self) -> Option<IncidentId> {
         let Self { has_failed, service, handler, cause, documented_code } = self;
         let cause = cause.as_ref()?;

@@ -1,7 +1,11 @@
 //! Decides which invocations wait on disk, and when they are read again.
 //!
-//! The head of each lane has a window. An invocation that does not fit is deferred: a command appends it to the rows of
-//! its lane. Start at [`Scheduler::take_deferrals`] and [`Scheduler::next_read`].
+//! Millions of invocations can wait, so each lane keeps only a limited number in memory, its *window*. This is
+//! unrelated to the congestion window. An invocation that does not fit is *deferred*: a command appends it to the
+//! lane's rows in the backlog. When the head is half empty, the leader reads the next rows and *recalls* their
+//! invocations.
+//!
+//! Start at [`Scheduler::take_deferrals`] and [`Scheduler::next_read`].
 
 use std::time::Duration;
 
@@ -15,18 +19,22 @@ use crate::entry::{Entry, EntryState};
 use crate::lane::{Clients, Lane, Unread};
 use crate::scheduler::Scheduler;
 
-/// Invocations that are older than the rows of their lane can use this many windows.
+/// An invocation that has already run is older than the rows of its lane. It stays in memory unless the lane already
+/// has this many windows of invocations there.
 const OLDER_WINDOWS: usize = 4;
-/// Retries have a window that is smaller by this factor, because a new leader has to read all of them before it serves.
+/// The window of a lane of retries is smaller by this factor. A new leader has to read all retries that are not in the
+/// backlog before it serves.
 const RETRIES_DIVISOR: usize = 4;
-/// Windows shrink by [`SCARCE_DIVISOR`] while this many of them are full, for example with many scopes.
+/// All windows shrink by [`SCARCE_DIVISOR`] while the invocations that wait in memory would fill this many of them.
+/// That happens with many scopes, for example. With the default window of 256, each lane keeps only 4 invocations while
+/// 4,096 wait in memory.
 const WINDOWS_MAX: usize = 16;
 const SCARCE_DIVISOR: usize = 64;
 
 /// An invocation that has to be appended to the rows of a lane.
 #[derive(Debug)]
 pub struct Deferral {
-    /// The invocation. It is [held](Scheduler::hold) for the command.
+    /// The invocation. It is [held](Scheduler::hold), so the caller must release it when the command is applied.
     pub id: InvocationId,
     /// The lane.
     pub description: state::Lane,
@@ -41,13 +49,16 @@ pub struct Read {
     pub lane: LaneId,
     /// The key from which to read.
     pub from: Bytes,
-    /// The number of invocations that have room, apart from those that are in memory.
+    /// The number of invocations for which the lane has room. Rows whose invocations are already in memory do not
+    /// count.
     pub count: usize,
-    /// In a lane of retries, whose keys are due times: the latest time at which a row was added.
+    /// Set for a lane of retries, whose keys are due times: the latest time at which a row was added. If that is far in
+    /// the future, a wrong clock has chosen the due times.
     pub retries_deferred_at: Option<Timestamp>,
 }
 
 impl Scheduler {
+    /// The number of waiting invocations that a lane may keep in memory at the moment.
     fn window(&self, lane: &Lane) -> usize {
         let window = self.limits.window;
         if WINDOWS_MAX * window <= self.entries.len() - self.running {
@@ -68,13 +79,14 @@ impl Scheduler {
         if entry.has_run && !lane.description.retries {
             return OLDER_WINDOWS * self.window(lane) <= in_memory;
         }
-        // Where no rule counts, it may pass those that are a commit ahead. Otherwise a steady stream would never leave
-        // the disk.
+        // A new invocation normally follows the older ones to the disk. In a lane without levels, it may overtake those
+        // that are still on their way there. Otherwise a steady stream of invocations would pass through the disk
+        // forever.
         let follows = 0 < lane.on_disk() || 0 < lane.deferring && !lane.levels.is_empty();
         follows || self.window(lane) <= in_memory
     }
 
-    /// The invocations that need a command to move to the disk.
+    /// Returns the invocations that have to move to the disk. The caller proposes a command for each.
     pub fn take_deferrals(&mut self) -> Vec<Deferral> {
         let mut deferrals = Vec::new();
         for id in std::mem::take(&mut self.deferring) {
@@ -88,7 +100,7 @@ impl Scheduler {
         deferrals
     }
 
-    /// A lane has rows that are not read.
+    /// Notes that a lane has unread rows from `new` on, and returns its id. Creates the lane if necessary.
     pub fn add_rows(&mut self, stored: state::StoredLane, new: Unread) -> LaneId {
         let id = self.open(stored.lane.unwrap_or_default(), Clients::None);
         self.lanes.change(id, |Lane { rows, .. }| {
@@ -100,9 +112,10 @@ impl Scheduler {
         id
     }
 
-    /// An invocation has become a row of a lane. Returns whether it has left the memory.
+    /// Notes that an invocation was appended to the rows of a lane. Returns true if the scheduler has removed it from
+    /// memory, and false if it stays there as well.
     pub fn on_deferred(&mut self, id: &InvocationId, lane: LaneId) -> bool {
-        // An operation can have made it ready again, or have moved it to another lane.
+        // While the command was on its way, the invocation may have become ready again or moved to another lane.
         let has_arrived = self.entries.get(id).is_some_and(
             |entry| matches!(entry.in_lane, Some((to, EntryState::Deferring(_))) if to == lane && entry.holds == 0),
         );
@@ -114,19 +127,20 @@ impl Scheduler {
         has_arrived
     }
 
-    /// The row of an invocation is deleted.
+    /// Notes that the row of an invocation was deleted from a lane of the backlog.
     pub fn on_undeferred(&mut self, id: &InvocationId, lane: LaneId) {
         self.set_stored(id, None);
         self.lanes.change(lane, |it| it.rows.length = it.rows.length.saturating_sub(1));
         self.settle(lane);
     }
 
-    /// Whether a lane has rows.
+    /// Whether a lane has rows in the backlog.
     pub fn has_rows(&self, lane: LaneId) -> bool {
         self.lanes.get(lane).is_some_and(|lane| 0 < lane.rows.length)
     }
 
-    /// Rows that are due and have room in memory. [`Self::recall`] follows for each, and then [`Self::on_read`].
+    /// Returns the next rows to read, or `None` if no lane has both due rows and room in memory. The caller calls
+    /// [`Self::recall`] for each invocation that it reads, and then [`Self::on_read`].
     pub fn next_read(&self, now: Instant) -> Option<Read> {
         let (_, id) = self.lanes.next_to_read().filter(|(at, _)| *at <= now)?;
         let lane = &self.lanes[id];
@@ -138,13 +152,14 @@ impl Scheduler {
         })
     }
 
-    /// A lane was read up to `unread`.
+    /// Moves the cursor of a lane to `unread`. `None` means that all rows were read.
     pub fn on_read(&mut self, id: LaneId, unread: Option<Unread>) {
         let head_min = self.window(&self.lanes[id]) / 2;
         self.lanes.change(id, |it| (it.rows.unread, it.rows.head_min) = (unread, head_min));
     }
 
-    /// Takes an [added](Self::add) invocation from the rows of its lane. If it is a retry, it has to `wait` this long.
+    /// Puts an invocation that was read from the backlog and [added](Self::add) into its lane in memory. A retry first
+    /// backs off for `wait`.
     pub fn recall(&mut self, id: &InvocationId, lane: LaneId, wait: Duration) {
         let (Some(entry), Some(found)) = (self.entries.get_mut(id), self.lanes.get(lane)) else {
             return;
@@ -160,7 +175,8 @@ impl Scheduler {
         self.move_to_lane(id, Some((lane, entry_state)));
     }
 
-    /// Whether the rows of a lane have to start in their order, also if a client waits for one of them.
+    /// Whether the rows of a lane have to start in their order, even if a client waits for one of them. This holds for
+    /// a scope with a rule or a paused queue, except for its retries.
     pub fn keeps_order(&self, lane: LaneId) -> bool {
         let description = self.lanes.get(lane).map(|lane| &lane.description);
         description.is_some_and(|it| {
@@ -170,7 +186,7 @@ impl Scheduler {
         })
     }
 
-    /// Changes where an invocation in memory is stored as well.
+    /// Sets the lane in which an invocation in memory also has a row, and updates the counts of the lanes.
     pub(crate) fn set_stored(&mut self, id: &InvocationId, stored: Option<LaneId>) {
         let Some(entry) = self.entries.get_mut(id) else {
             return;
@@ -190,7 +206,7 @@ impl Scheduler {
         self.lanes.on_disk.iter().sum()
     }
 
-    /// The number of retries that are only on disk, for each lane with its service.
+    /// For each lane of retries, its service and the number of its invocations that are only on disk.
     pub fn retries_on_disk(&self) -> impl Iterator<Item = (&str, u64)> {
         let lanes = self.lanes.iter().filter(|(_, it)| it.description.retries);
         lanes.map(|(_, lane)| (lane.description.service.as_str(), lane.on_disk()))

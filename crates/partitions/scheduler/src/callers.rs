@@ -1,4 +1,7 @@
-//! Counts the calls that wait for their start, and how fast their queues advance. `refusals` judges by these counts.
+//! Counts the accepted calls that have not started, and measures how fast their queues advance. The module `refusals`
+//! uses these counts to decide whether a new call would wait too long.
+//!
+//! The queues here only count. The order in which calls start is decided by lanes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,35 +14,42 @@ use parking_lot::Mutex;
 use crate::handlers::{HandlerId, Handlers};
 use crate::shared::Part;
 
-/// An overloaded queue keeps this part of `Limits::calls_min`.
+/// `Limits::calls_min` divided by this is the number of calls that even an overloaded queue accepts: 64 by default.
 const FEW_ONE_OF: usize = 8;
 
-/// The queues of a call that is not refused.
+/// The queues in which an admitted call will count, each identified by a hash.
 #[derive(Debug, Clone, Copy)]
 pub struct Admitted {
     pub(crate) key_queue: Option<u64>,
-    /// Whether it can start while others of its key run.
+    /// Whether the call is for a shared handler, and can thus start while others of its key run.
     pub(crate) is_shared: bool,
     pub(crate) handler_queue: u64,
-    /// Set if its handler's queue continues in the other partitions.
+    /// The handler, if the call has no scope. The handler's queue then spans all partitions of the node.
     pub(crate) spread: Option<HandlerId>,
 }
 
 /// Calls that wait for the same key, or for the same handler.
 #[derive(Debug)]
 pub(crate) struct Queue {
-    /// When each has arrived, and how many had left by then. The oldest is first.
+    /// The waiting calls by their number of arrival, the oldest first. Each has its time of arrival and the value of
+    /// `left` at that time.
     pub(crate) waiting: BTreeMap<u64, (Instant, u64)>,
+    /// The number of calls that have advanced out of the queue. Calls that were removed because their clients left do
+    /// not count.
     left: u64,
-    /// Its part of the queue in all partitions of the node.
+    /// For a queue that spans the partitions of the node, this partition's contribution to its total length.
     on_node: Option<Part>,
-    /// Until when it counts as overloaded, unless it has a part.
+    /// The time until which the queue counts as overloaded. A queue that spans the node uses
+    /// `HandlerLoad::overloaded_until` instead.
     pub(crate) overloaded_until: Mutex<Option<Instant>>,
 }
 
 impl Queue {
-    /// Whether a new call would wait longer than `wait_max`, at the speed since the oldest one has arrived. That has to
-    /// be at least `evidence` ago.
+    /// Whether a new call would wait longer than `wait_max`, at the speed of the queue since its oldest call arrived.
+    /// Returns false until that call has waited for `evidence`.
+    ///
+    /// For example, the oldest of 600 calls arrived 10 seconds ago, and 100 calls have advanced since. A new call would
+    /// then wait for 60 seconds.
     pub(crate) fn is_longer_than(&self, wait_max: Duration, evidence: Duration, now: Instant) -> bool {
         self.waiting.values().next().is_some_and(|(since, left)| {
             let observed = now.saturating_duration_since(*since);
@@ -53,7 +63,7 @@ impl Queue {
 #[derive(Debug, Clone, Copy)]
 struct Caller {
     call: Admitted,
-    /// Its place in its queues.
+    /// The call's number of arrival, which is its key in `Queue::waiting`.
     number: u64,
     is_in_handler_queue: bool,
     has_client: bool,
@@ -68,9 +78,9 @@ impl Caller {
 
 /// The accepted calls that have not started.
 ///
-/// A call waits first for its key, and then for its handler. That of a shared handler waits for both at once, but only
-/// the first few of each key count for the handler. A flood on one key therefore never looks like an overloaded
-/// handler.
+/// A call counts first in the queue of its key, and then in that of its handler. A call of a shared handler counts in
+/// both at once, but only the first `few` calls of each key count for the handler. A flood on one key therefore never
+/// looks like an overloaded handler.
 #[derive(Debug)]
 pub(crate) struct Callers {
     pub(crate) queues: HashMap<u64, Queue>,
@@ -113,7 +123,9 @@ impl Callers {
         self.calls.insert(id, caller);
     }
 
-    /// An invocation no longer waits for a key. Returns its queues if it is a call whose client still waits.
+    /// Notes that an invocation no longer waits for a key. A call of an exclusive handler moves from its key's queue to
+    /// its handler's. Returns the queues of the call, or `None` unless the invocation is a call whose client still
+    /// waits.
     pub(crate) fn on_key_acquired(&mut self, id: &InvocationId, handlers: &Handlers, now: Instant) -> Option<Admitted> {
         let Caller { mut call, has_client, .. } = *self.calls.get(id)?;
         if !has_client {
@@ -126,8 +138,9 @@ impl Callers {
         Some(call)
     }
 
-    /// The client of a call has left. The call stays in the queue of a key that it needs, because it is still ahead of
-    /// the others. Returns its queues if it has left that of its handler.
+    /// Notes that the client of a call has left. A call that waits for its key stays in that queue, because it is still
+    /// ahead of the others. Any other call is removed. Returns the call's queues if it was removed from that of its
+    /// handler.
     pub(crate) fn depart(&mut self, id: &InvocationId) -> Option<Admitted> {
         let caller = self.calls.get_mut(id)?;
         if caller.call.key_queue.is_some() && !caller.call.is_shared {
@@ -139,7 +152,7 @@ impl Callers {
         left
     }
 
-    /// A call has started or ended, or waits for a rule.
+    /// Stops counting a call because it has started, has ended, or waits for a rule. Its queues count this as progress.
     pub(crate) fn leave(&mut self, id: &InvocationId) {
         self.remove(id, true);
     }

@@ -1,8 +1,11 @@
-//! Starts only as many attempts as the partition can carry.
+//! Limits the attempts that a partition starts to what it can commit promptly.
 //!
-//! More attempts than that add delay and memory, and no throughput. The sign is the time until a record is applied,
-//! which grows when CPUs, disks or links are saturated. The limit applies to recent attempts only, so that slow
-//! handlers do not use it up. Start at [`CongestionWindow::has_room`].
+//! When CPUs, disks or links are saturated, further attempts add delay and use memory without adding throughput. The
+//! sign of saturation is a growing time between the append of a record and its application. The window shrinks while
+//! that time is high, and grows otherwise.
+//!
+//! Only *recent* attempts count against the window, which usually means those of the last second. Handlers that run for
+//! long therefore do not use it up. Start at [`CongestionWindow::has_room`].
 
 use std::time::Duration;
 
@@ -13,13 +16,13 @@ use crate::pressure::{Policy, Pressure};
 pub(crate) const COMMITS: Policy = Policy {
     target: Duration::from_millis(50),
     step: Duration::from_millis(20),
-    // Slowly, because the attempts of other partitions can be the cause.
+    // Slow commits become the usual ones only gradually, because the attempts of other partitions can be their cause.
     adopt_steps: 128,
 };
-/// An attempt is recent in the period of its start and in the next one. A period has at least this length.
+/// The shortest length of a period. An attempt is recent during the period in which it starts, and during the next one.
 const PERIOD: Duration = Duration::from_millis(500);
-/// It also lasts for this many commits, up to [`PERIOD_MAX`]. Otherwise a slow partition would make all handlers look
-/// slow.
+/// A period also lasts for this many commits, up to [`PERIOD_MAX`]. Otherwise, attempts that only wait for slow commits
+/// would look like slow handlers and stop counting.
 const COMMITS_A_PERIOD: u32 = 8;
 const PERIOD_MAX: Duration = Duration::from_secs(5);
 
@@ -33,9 +36,9 @@ pub(crate) struct CongestionWindow {
     pressure: Pressure,
     pub(crate) period: Period,
     period_begun: Instant,
-    /// The running attempts that have started in this period, and in the one before.
+    /// The number of running attempts that started in the current period, and in the one before.
     recent: [usize; 2],
-    /// The time that the last record has needed. Zero if the log has been idle since.
+    /// The time between the append of the last record and its application. Zero if the log has been idle since.
     waited: Duration,
 }
 
@@ -54,7 +57,8 @@ impl CongestionWindow {
         self.recent() < self.pressure.limit()
     }
 
-    /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.
+    /// Adapts the window to a record that was applied `waited` after it was appended. If the leader's queue of commands
+    /// `is_full`, the commit counts as late however short it was.
     pub(crate) fn on_commit(&mut self, waited: Duration, is_full: bool, now: Instant) {
         self.waited = waited;
         self.pressure.observe(if is_full { waited.max(self.pressure.late()) } else { waited });
@@ -77,7 +81,7 @@ impl CongestionWindow {
         }
     }
 
-    /// An attempt starts in the current period.
+    /// Counts an attempt that starts in the current period.
     pub(crate) fn on_start(&mut self) {
         self.recent[0] += 1;
     }

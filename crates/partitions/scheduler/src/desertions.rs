@@ -1,10 +1,11 @@
-//! Notices the lanes whose clients give up before their calls start, and keeps the work useful for those that still
-//! wait.
+//! Detects lanes whose clients give up before their calls start, and favours the clients that still wait.
 //!
-//! The oldest calls of such a lane would start just before their clients leave too, so the newest start first. A call
-//! whose client has left still runs, as a send. After a long overload these are most of the work, so the lane's sends
-//! get few turns until the calls no longer queue up. The partitions of a node count together. Start at
-//! [`Desertions::on_departure`].
+//! A lane is *deserted* when many of its clients (64 by default) have left in quick succession. Its oldest calls would
+//! start just before their clients leave too, so the newest calls start first.
+//!
+//! A call whose client has left still runs, as a send. After a long overload, these sends are most of the work. Only
+//! one send therefore starts for eight calls, until the calls no longer queue up. The partitions of a node count
+//! together. Start at [`Desertions::on_departure`].
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,34 +15,36 @@ use abide_clock::random::HashMap;
 use abide_state_machine::LaneId;
 use parking_lot::Mutex;
 
-/// A lane is forgotten after this time without a departure or a queue.
+/// The departures from a lane are forgotten after this time without a further departure or a queue of calls.
 const LASTS: Duration = Duration::from_secs(2);
 /// The newest calls start first for this long after a departure.
 const NEWEST_FIRST_FOR: Duration = Duration::from_secs(1);
-/// So many calls in a lane are a queue.
+/// From this number of waiting calls on, a lane has a queue, which keeps it deserted.
 const QUEUE_MIN: usize = 16;
-/// The calls that start for each send.
+/// The number of calls that start for each send in a deserted lane.
 const CALLS_A_SEND: usize = 8;
-/// Sends can save up this many of their starts, because they look for them only now and then.
+/// Sends can save up this many unused starts, because they check their gate only at intervals.
 const SAVED_SENDS_MAX: usize = 16;
 
-/// The lanes of one handler from which clients have left recently, by their stored id, which calls and sends share.
+/// The lanes of one handler from which clients have left recently. They are keyed by their stored id, which a lane of
+/// calls shares with the corresponding lane of sends.
 #[derive(Debug, Default)]
 pub(crate) struct Desertions {
-    /// Not under the lock, because each start reads it.
+    /// Whether `lanes` has entries. Kept outside the lock, because each start reads it.
     has_any: AtomicBool,
     lanes: Mutex<HashMap<LaneId, Desertion>>,
 }
 
 #[derive(Debug)]
 struct Desertion {
-    /// The departures that are still needed until the lane counts as deserted.
+    /// The number of further departures after which the lane counts as deserted.
     missing: usize,
     departed_at: Instant,
     until: Instant,
-    /// When a call has last started. Sends do not wait for calls that cannot start.
+    /// When the last call started. Sends are no longer held [`LASTS`] after that, so that they do not wait for calls
+    /// that cannot start.
     started_at: Instant,
-    /// The starts of calls that no send has used yet.
+    /// Each call that starts adds one, and each send that passes uses [`CALLS_A_SEND`].
     credit: usize,
 }
 
@@ -52,7 +55,8 @@ impl Desertion {
 }
 
 impl Desertions {
-    /// The client of a waiting call has left. `departures_min` of them make the lane deserted, which this returns.
+    /// Notes that the client of a waiting call has left. Returns whether the lane is deserted, which takes
+    /// `departures_min` departures.
     pub(crate) fn on_departure(&self, lane: LaneId, departures_min: usize, now: Instant) -> bool {
         let mut lanes = self.lanes.lock();
         if lanes.get(&lane).is_none_or(|it| it.until <= now) {
@@ -71,7 +75,8 @@ impl Desertions {
         desertion.missing == 0
     }
 
-    /// A call starts while `waiting` are in its lane. Returns whether it has to be the newest.
+    /// Notes that a call starts while `waiting` calls are in its lane. Returns true if the newest call has to start
+    /// instead of the oldest.
     pub(crate) fn on_call(&self, lane: LaneId, waiting: usize, now: Instant) -> bool {
         self.if_deserted(lane, now, |it| {
             it.credit = (it.credit + 1).min(SAVED_SENDS_MAX * CALLS_A_SEND);
@@ -88,7 +93,8 @@ impl Desertions {
         self.if_deserted(lane, now, |it| it.holds_sends(now)) == Some(true)
     }
 
-    /// Lets one send pass, or not. `None` if sends need no pass.
+    /// Asks whether one send may start. `Some(true)` uses up its credit, and `Some(false)` means that more calls have
+    /// to start first. `None` if the lane is not deserted, so that sends need no pass.
     pub(crate) fn take_pass(&self, lane: LaneId, now: Instant) -> Option<bool> {
         self.if_deserted(lane, now, |it| {
             let passes = !it.holds_sends(now);

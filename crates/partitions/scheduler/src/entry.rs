@@ -9,28 +9,31 @@ use crate::fair_queue::Party;
 use crate::handlers::HandlerId;
 use crate::lane::Age;
 
-/// An invocation that needs attempts.
+/// An invocation that needs attempts, as the leader passes it to [`Scheduler::add`](crate::Scheduler::add).
 #[derive(Debug, Clone)]
 pub struct NewEntry {
-    /// Its id.
+    /// The id of the invocation.
     pub id: InvocationId,
-    /// Lower for invocations that were accepted earlier.
+    /// Orders the invocation in its lane. Invocations that were accepted earlier have lower values.
     pub age: u64,
-    /// From [`Scheduler::handler`](crate::Scheduler::handler).
+    /// The handler, as returned by [`Scheduler::handler`](crate::Scheduler::handler).
     pub handler: HandlerId,
-    /// Its scope and limit key.
+    /// The scope and limit key of the invocation, if it has a scope.
     pub concurrency_scope: Option<ConcurrencyScope>,
-    /// The subjects of rules that it is known to belong to.
+    /// The subjects with a rule, other than its scope, to which the invocation is known to belong. An example is
+    /// `service:S`.
     pub subjects: Vec<String>,
-    /// Whether it has to react to a cancellation. Then pauses do not apply, and it starts before others.
+    /// Whether the handler has to react to a cancellation. A cancelled invocation ignores pauses and starts before
+    /// others.
     pub is_cancelled: bool,
-    /// Whether a client waits for its result.
+    /// Whether a client waits for the result.
     pub is_awaited: bool,
-    /// Whether it may have had an attempt. It is then older than those that wait on disk.
+    /// Whether the invocation may have had an attempt. If so, it counts as older than the backlog of its lane, and need
+    /// not wait behind it.
     pub has_run: bool,
 }
 
-/// An invocation in memory.
+/// An invocation in memory. [`NewEntry`] explains the fields that both have.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) age: Age,
@@ -39,32 +42,33 @@ pub(crate) struct Entry {
     pub(crate) subjects: Vec<String>,
     pub(crate) is_cancelled: bool,
     pub(crate) is_awaited: bool,
-    /// The key of a call to a shared handler.
+    /// The object or workflow key, if this is a call to a shared handler. Such calls have one lane for each key.
     pub(crate) shared_key: Option<Party>,
     pub(crate) has_run: bool,
-    /// Whether its next or running attempt follows a failure, and has made no progress yet.
+    /// Whether the next or running attempt follows a failure and has made no progress yet.
     pub(crate) is_retry: bool,
-    /// Its commands that are not applied. The next attempt waits for them: otherwise it would not find their effects in
-    /// the journal, and repeat them.
+    /// The number of the invocation's commands that are proposed but not applied. The next attempt waits for them,
+    /// because otherwise it would not find their effects in the journal and would repeat them.
     pub(crate) holds: u32,
-    /// Only `Scheduler::move_to_lane` changes it. `None` while it needs no attempt, because its last one has ended.
+    /// The lane of the invocation and its state there. `None` while it needs no attempt, because the last one has
+    /// ended. Only `Scheduler::move_to_lane` changes this field.
     pub(crate) in_lane: Option<(LaneId, EntryState)>,
-    /// The lane in which it is stored as well.
+    /// The lane in which the invocation has a row on disk, although it is also in memory.
     pub(crate) stored: Option<LaneId>,
 }
 
-/// What an invocation does in its lane.
+/// The state of an invocation in its lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EntryState {
-    /// It is at this place in the head.
+    /// The invocation can start. It is in the head of the lane, sorted by this age.
     Ready(Age),
-    /// It goes to this place when its commands are applied.
+    /// The invocation waits until its commands are applied. It then enters the head with this age.
     Held(Age),
-    /// An attempt runs, which has started in this period.
+    /// An attempt is running. It started in this period of the congestion window.
     Running(Period),
-    /// Its next attempt is due at this time.
+    /// The invocation waits for its next attempt, which is due at this time.
     BackingOff(Instant),
-    /// It moves to the disk. In a lane of retries, its next attempt is due at this time.
+    /// The invocation is moving to the backlog on disk. For a retry, the time is when the next attempt is due.
     Deferring(Option<Instant>),
 }
 
@@ -86,7 +90,8 @@ impl Entry {
         }
     }
 
-    /// The stage in which it waits for its turn at this place.
+    /// The state in which the invocation waits for its turn: `Ready`, or `Held` while it has commands that are not
+    /// applied.
     pub(crate) fn ready(&self, age: Age) -> EntryState {
         match self.holds {
             0 => EntryState::Ready(age),

@@ -1,8 +1,10 @@
-//! The only order: cancelled lanes first, then those that have waited longest for their turn. A priority counts as an
-//! earlier arrival.
+//! The order in which lanes take turns, for a slot as well as at a gate or a level of the rules.
 //!
-//! Turns have two levels. Parties take turns, and so do the lanes of a party. A scope therefore gets no more turns by
-//! using many limit keys, and a handler none by using many keys. Start at [`FairQueue::served`].
+//! Lanes of cancelled invocations come first, and then the lanes that have waited longest for their turn. A priority
+//! counts as an earlier arrival: a lane with a priority of 600 ranks as if it had already waited for 600 seconds.
+//!
+//! The queue has two tiers. Parties take turns, and so do the lanes within a party. A scope therefore gains no turns by
+//! using many limit keys, and a handler gains none by using many keys. Start at [`FairQueue::served`].
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,14 +16,16 @@ use abide_state_machine::LaneId;
 
 use crate::leader_queue::Claim;
 
-/// The head start of cancelled lanes in a line of leaders, which has no precedence.
+/// The head start of cancelled lanes in a `LeaderQueue`. That queue has no [`Precedence`], so a year's head start takes
+/// its place.
 const CANCELLED_HEAD_START: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// A scope, or a handler for invocations without a scope.
+/// The hash of a party. In a fair queue, a party is a scope, or the handler for invocations without a scope. The keys
+/// of shared handlers are identified in the same way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Party(pub(crate) u64);
 
-/// A hash that identifies a value, and is the same in each run.
+/// A hash that identifies a value, and is the same in each run of the program.
 pub(crate) fn identify(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
@@ -31,17 +35,18 @@ pub(crate) fn identify(value: impl Hash) -> u64 {
 /// Which lanes come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Precedence {
-    /// Those of cancelled invocations. Pauses do not apply to them, so that the others must not be ahead.
+    /// Lanes of cancelled invocations. Pauses do not apply to them, so they must not wait behind a paused lane.
     Cancelled,
     Normal,
 }
 
-/// A place in the order.
+/// A position in a fair queue. Lower ranks come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     pub(crate) precedence: Precedence,
+    /// When the wait began, moved back by `head_start`.
     since: Instant,
-    /// Distinguishes places that were taken at the same time.
+    /// Orders the ranks that have the same time.
     number: u64,
     head_start: Duration,
 }
@@ -54,7 +59,8 @@ pub(crate) struct QueuedLane {
     pub(crate) lane: LaneId,
 }
 
-/// The latest time that the scheduler was told, and a number for each event at that time.
+/// Issues ranks. It has the latest time that the scheduler was told, and a counter that orders the events at the same
+/// time.
 #[derive(Debug)]
 pub(crate) struct RankCounter {
     pub(crate) now: Instant,
@@ -75,7 +81,7 @@ impl RankCounter {
         self.number
     }
 
-    /// The last place of its kind.
+    /// Returns a rank behind all earlier ones with the same precedence and head start.
     pub(crate) fn place(&mut self, precedence: Precedence, head_start: Duration) -> Rank {
         Rank {
             precedence,
@@ -86,11 +92,11 @@ impl RankCounter {
     }
 }
 
-/// Lanes that wait for the same thing.
+/// Lanes that wait for the same thing, in the order in which they get their turns.
 #[derive(Debug, Default)]
 pub(crate) struct FairQueue {
     order: BTreeSet<(Rank, Party)>,
-    /// The place of each party in `order`, and its lanes. None is empty.
+    /// For each party, its rank in `order` and its lanes. Each party has at least one lane.
     parties: BTreeMap<Party, (Rank, BTreeSet<QueuedLane>)>,
 }
 
@@ -105,7 +111,7 @@ impl FairQueue {
         lanes.flatten().copied()
     }
 
-    /// The party whose turn it is.
+    /// Describes the party whose turn it is, for a queue of leaders. The default claim if no lane waits.
     pub(crate) fn claim(&self, now: Instant) -> Claim {
         let Some((place, party)) = self.order.first() else {
             return Claim::default();
@@ -121,7 +127,8 @@ impl FairQueue {
         }
     }
 
-    /// Whether a party with the same rank as `turn` has been waiting since before the ticket with this number.
+    /// Whether another party with the precedence and head start of `turn` has been waiting since before the rank
+    /// counter issued `number`.
     pub(crate) fn has_earlier(&self, turn: QueuedLane, number: u64) -> bool {
         let rank = |place: Rank| (place.precedence, place.head_start);
         self.order
@@ -140,12 +147,13 @@ impl FairQueue {
         self.order.insert((*place, turn.party));
     }
 
-    /// Removes a lane that has not had its turn. Its party keeps its place, unless it owed it to this lane.
+    /// Removes a lane that has not had its turn. Its party keeps its rank, unless all remaining lanes rank later. The
+    /// party then falls back to the first of them.
     pub(crate) fn remove(&mut self, turn: QueuedLane) {
         self.take(turn, Ord::max);
     }
 
-    /// Removes a lane that has had its turn. Its party goes to the end.
+    /// Removes a lane that has had its turn. Its party goes to the end of the queue.
     pub(crate) fn served(&mut self, turn: QueuedLane, ranks: &mut RankCounter) {
         self.take(turn, |_, next| ranks.place(next.precedence, next.head_start));
     }
@@ -157,7 +165,8 @@ impl FairQueue {
         Some(first)
     }
 
-    /// `new_place` gets the place of the party and that of its next lane.
+    /// Removes a lane. If its party has further lanes, `new_place` computes the party's new rank from its current rank
+    /// and that of its next lane.
     fn take(&mut self, turn: QueuedLane, new_place: impl FnOnce(Rank, Rank) -> Rank) {
         let Entry::Occupied(mut party) = self.parties.entry(turn.party) else {
             return;

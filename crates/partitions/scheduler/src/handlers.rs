@@ -1,5 +1,8 @@
-//! The gates of each handler: its service has to keep up, its retries have a budget while many of them fail, and its
-//! sends yield to calls after `desertions`.
+//! The state of each handler in a partition, and the three gates at which its lanes can wait.
+//!
+//! - [`Gate::Service`] limits the attempts that a slow service has not begun to answer.
+//! - [`Gate::Retries`] limits the rate of retries while many invocations fail. Its token bucket is the *retry budget*.
+//! - [`Gate::Sends`] makes sends yield to calls while clients give up (see `desertions`).
 //!
 //! Start at [`Handler::opens_at`].
 
@@ -19,17 +22,18 @@ use crate::limits::Limits;
 use crate::pressure::{Policy, Pressure};
 use crate::shared::{HandlerLoad, NodeLoad, Part};
 
-/// The time until a service begins its response.
+/// How [`Gate::Service`] judges the time until a service begins its response.
 const ANSWERS: Policy = Policy {
     target: Duration::from_millis(250),
     step: Duration::from_millis(100),
-    // At once: some SDKs answer only with the first action of a handler, which can take any time.
+    // A delay that remains at the lowest limit becomes the usual one at once. Some SDKs respond only with the first
+    // action of a handler, which can take any time.
     adopt_steps: 1,
 };
-/// When to look again at a gate that opens without waking the leader, as with the answer of a service.
+/// How often to check a closed gate that can open without waking the leader, for example when a service responds.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
-/// A retry that makes progress pays for this many others. Above one, so that the rate grows exponentially after a
-/// recovery.
+/// A retry that makes progress adds this many retries to the budget. The number is above one, so that the rate of
+/// retries grows exponentially after a recovery.
 const RETRIES_A_SUCCESS: u32 = 5;
 
 /// Identifies a handler in one scheduler.
@@ -39,11 +43,11 @@ pub struct HandlerId(usize);
 /// A gate of a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Gate {
-    /// Attempts pass it while the service begins them promptly.
+    /// Closed while too many attempts wait for the service to begin its response.
     Service,
-    /// Retries of a failing handler pass it at a low rate.
+    /// Lets the retries of a failing handler pass at a low rate.
     Retries,
-    /// Sends pass it rarely while the clients of the calls beside them give up.
+    /// Lets only a few sends pass while clients give up on the calls of the same handler, scope and limit key.
     Sends,
 }
 
@@ -56,23 +60,24 @@ impl Gate {
 pub(crate) struct Handler {
     pub(crate) service: String,
     pub(crate) name: String,
-    /// The id of its lane without a scope or a rule, which nearly each invocation needs.
+    /// The id of the handler's lane without a scope or a rule. It is cached, because nearly every invocation needs it.
     pub(crate) plain_lane: LaneId,
-    /// Its parts of the counts in [`HandlerLoad`].
+    /// This partition's contributions to the two counts of running attempts in [`HandlerLoad`].
     pub(crate) running_for_holders: Part,
     pub(crate) running_alone: Part,
-    /// Where its attempts in this partition have run last.
+    /// The deployment of the handler's last attempt in this partition.
     deployment: Option<DeploymentId>,
-    /// Its invocations in memory that are in lanes of retries, and those of them that are due.
+    /// The number of the handler's invocations in memory that are in lanes of retries.
     pub(crate) retrying: usize,
+    /// The number of retries that are due, and wait in the head of a lane of retries.
     pub(crate) due: usize,
-    /// Attempts that the service has not begun to answer.
+    /// The number of attempts that the service has not begun to answer.
     pub(crate) unanswered: usize,
     pub(crate) answers: Pressure,
     budget: TokenBucket,
-    /// One while retries are due.
+    /// This leader's share of the node's retry budget: 1 while it has due retries, and otherwise 0.
     pub(crate) budget_share: Part,
-    /// The number of shares for which `budget` has its pace.
+    /// The number of leaders among which the node's rate was divided when `budget` was last adjusted.
     shares: usize,
     pub(crate) load: Arc<HandlerLoad>,
     /// The lanes that wait at each gate.
@@ -80,7 +85,7 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    /// When to try a gate again. `None` if it is open.
+    /// The time at which to check a closed gate again. `None` if the gate is open.
     pub(crate) fn opens_at(&mut self, gate: Gate, now: Instant) -> Option<Instant> {
         match gate {
             Gate::Service => {
@@ -89,7 +94,7 @@ impl Handler {
             }
             Gate::Retries => Some(self.budget.opens_at()).filter(|at| now < *at),
             Gate::Sends => {
-                // The id of a lane without clients is its stored one.
+                // `Desertions` needs the stored id, which for a lane without clients equals its id in memory.
                 let first = self.parked[gate as usize].iter().next()?;
                 self.load.desertions.holds_sends(first.lane, now).then(|| now + LOOK_AGAIN_AFTER)
             }
@@ -115,7 +120,7 @@ impl Handler {
     }
 }
 
-/// The retries of one of the leaders that share them.
+/// The rate of retries for one of the `shares` leaders that divide the node's rate equally.
 fn retry_refill(limits: &Limits, shares: usize) -> RefillRate {
     let interval = Duration::from_secs(shares as u64) / limits.failing_retries_rate.get();
     RefillRate::with_starts(interval, limits.failing_retries_burst)
@@ -125,7 +130,7 @@ fn retry_refill(limits: &Limits, shares: usize) -> RefillRate {
 #[derive(Debug)]
 pub(crate) struct Handlers {
     all: Vec<Handler>,
-    /// By `service/handler`.
+    /// The ids by the name `service/handler`.
     ids: HashMap<String, HandlerId>,
     limits: Limits,
     partitions: usize,
@@ -138,7 +143,7 @@ impl Handlers {
         Self { all: Vec::new(), ids: HashMap::default(), limits, partitions, node, begun: now }
     }
 
-    /// The handler with the name `service/handler`.
+    /// Returns the id of the handler with the name `service/handler`, and adds the handler if it is new.
     pub(crate) fn id(&mut self, name: &str) -> HandlerId {
         if let Some(id) = self.ids.get(name) {
             return *id;
@@ -159,7 +164,7 @@ impl Handlers {
             due: 0,
             unanswered: 0,
             answers: Pressure::new(ANSWERS, unanswered, unanswered_min, self.begun),
-            // The former leader may have used the burst, and a new one has more urgent work.
+            // The budget begins empty: the former leader may have used the burst, and a new one has more urgent work.
             budget: TokenBucket::empty(retry_refill(&self.limits, 1), self.begun),
             budget_share: load.retrying.part(),
             shares: 1,

@@ -1,4 +1,5 @@
-//! What holds for a scheduler whenever its leader is about to wait. Only tests and the simulation check it.
+//! The invariants that hold for a scheduler whenever its leader is about to wait. Only tests and the simulation check
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -72,11 +73,11 @@ impl Scheduler {
         }
     }
 
-    /// Checks that an invocation is in memory or will be read. `row` has its lane and its key there, if it is stored in
-    /// one.
+    /// Checks that an invocation is in memory or will be read from the backlog. If it is in the backlog, `row` has its
+    /// lane and the key of its row.
     ///
     /// # Panics
-    /// If it is forgotten.
+    /// If the scheduler has lost track of the invocation.
     pub fn check_invocation(&self, id: &InvocationId, row: Option<(LaneId, &[u8])>) {
         if let Some(entry) = self.entries.get(id) {
             return assert_eq!(entry.stored, row.map(|(lane, _)| lane), "the lane of {id}");

@@ -1,25 +1,26 @@
-//! Grants starts of attempts for subjects that all partitions run, such as services.
+//! Grants starts of attempts for subjects that span partitions, such as services.
 //!
-//! The leader of partition 0 is the *keeper*: it has the only counters of such a subject. The other leaders ask it when
-//! invocations wait, and use the granted starts at once. While a limit is far, they also get `standing` grants for
-//! invocations that will come. The `rules` have their side. Start at [`Keeper::answer`].
+//! A limit on such a subject needs a single counter. The leader of partition 0, the *keeper*, has it. Leaders ask the
+//! keeper when invocations wait, and use the granted starts at once. While a limit is far from being reached, they also
+//! get `standing` grants for invocations that have not arrived yet. The module `rules` has the side of the leaders.
+//! Start at [`Keeper::answer`].
 //!
-//! **Invariant:** whatever fails, no more attempts start than the rate and the burst allow, and no more run than the
-//! limit on concurrency allows.
+//! **Invariant:** whatever fails, no more attempts start than the rate and the burst allow. No more attempts run than
+//! the limit on concurrency allows.
 //!
-//! - A start is valid for a short time after the leader *asked* for it, so that a late answer grants nothing. The
-//!   bucket is smaller than the burst by the number of starts in this time.
-//! - A keeper grants only for a limited time after it appended a record that is committed now. Its successor fences the
-//!   log first, waits for this time, and begins with empty buckets.
-//! - `leases` chooses both times. A keeper uses none that are longer than its successor would wait.
-//! - A leader tells how many attempts run whenever it asks, and when attempts end. Until then, granted starts count as
-//!   running, and so do all attempts that a standing grant allows.
-//! - A new keeper lets further attempts run when all leaders have reported theirs, after the last start of a former
-//!   keeper.
-//! - The same applies to a new rule: all leaders have to report after they have received it, because they did not ask
-//!   before.
+//! - A granted start expires a short time after the leader *asked* for it, so a late answer grants nothing. Starts can
+//!   still be used that much later, so the token bucket is smaller than the burst by the starts of this time.
+//! - A keeper grants only for a limited time after it appended a record that has since been committed. Its successor
+//!   first fences the log, then waits for this time, and begins with empty buckets.
+//! - The module `leases` chooses both times. A keeper never uses longer ones than its successor would wait for.
+//! - A leader reports its running attempts with each request, and when attempts end. Until the next report, granted
+//!   starts count as running, and so do all attempts that a standing grant allows.
+//! - Under a limit on concurrency, a new keeper grants nothing until all leaders have reported their running attempts.
+//!   Only reports count that were sent after the starts of former keepers had expired.
+//! - After a new rule on concurrency, the keeper also waits until all leaders have received the rule and reported.
+//!   Before that, they started attempts without asking.
 //!
-//! `model` and `concurrency_model` check this exhaustively.
+//! `model` and `concurrency_model` check the invariant exhaustively.
 
 #[cfg(test)]
 mod concurrency_model;
@@ -44,11 +45,12 @@ use crate::leader_queue::{Claim, LeaderQueue};
 
 /// The shortest and the longest time between two requests of a leader for the same subject.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
-/// A leader that waits for the end of attempts asks after this time if it is not told earlier.
+/// A leader that waits for attempts to end elsewhere asks again after this time, in case the keeper's notice is lost.
 const TOLD_WITHIN: Duration = Duration::from_millis(100);
-/// Up to this number, subjects that are not in use are not forgotten.
+/// Unused subjects are deleted only when the keeper has at least this many subjects.
 const SUBJECTS_MIN: usize = 1024;
-/// A leader that does not ask again within this time after its turn loses its place. Longer leases extend it.
+/// A waiting leader loses its position in the queue if its next request is this much overdue. A longer lease for starts
+/// extends this time.
 const PATIENCE: Duration = Duration::from_millis(200);
 
 /// The answer to a leader that asks for starts.
@@ -58,7 +60,7 @@ pub struct Grant {
     pub starts: u32,
     /// When the leader should ask for more.
     pub ask_again: Duration,
-    /// What it can start later, within the same lease.
+    /// What the leader may start later without asking, until the same lease ends.
     pub standing: Option<Standing>,
 }
 
@@ -66,32 +68,32 @@ pub struct Grant {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Waiter {
     wanted: u32,
-    /// When it loses its place.
+    /// When the leader loses its position in the queue, unless it asks again.
     until: Instant,
 }
 
 /// What a leader needs for a subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Need {
-    /// The partition that it leads.
+    /// The partition of the leader.
     pub from: PartitionId,
     /// The number of attempts that wait.
     pub wanted: u32,
     /// The number of attempts that run.
     pub running: u32,
-    /// The party whose turn it is.
+    /// The party whose turn it is in the leader's partition.
     pub claim: Claim,
-    /// What it expects to need within a lease.
+    /// The standing grant that the leader asks for: what it expects to need within one lease.
     pub standing: Option<Standing>,
 }
 
-/// The starts of one subject.
+/// The keeper's counters of one subject, and the leaders that wait for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 struct Subject {
     rate: Option<(Rate, Option<NonZeroU32>)>,
     /// Exists if there is a rate.
     bucket: Option<TokenBucket>,
-    /// The number of attempts that run at most, by partition.
+    /// For each partition, an upper bound on its running attempts: those that it has reported, and those granted since.
     running: BTreeMap<PartitionId, u32>,
     queue: LeaderQueue<Waiter>,
     /// The leaders whose standing grants count as running attempts.
@@ -101,9 +103,10 @@ struct Subject {
 /// What the keeper knows of the leader of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 struct Known {
-    /// The number of its last request. Earlier ones are outdated.
+    /// The number of the leader's last request. Requests with lower numbers are outdated.
     number: u64,
-    /// The version of the rules with which it has reported all running attempts since former keepers have stopped.
+    /// The version of the rules under which the leader last reported all its running attempts. `None` until it has sent
+    /// such a report after the starts of former keepers expired.
     reported: Option<u64>,
 }
 
@@ -111,23 +114,24 @@ struct Known {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Keeper {
     leases: Leases,
-    /// Former keepers have stopped at this time.
+    /// The time by which all former keepers have stopped granting. This keeper grants from then on.
     begun: Instant,
-    /// The starts that they have granted are no longer valid at this time.
+    /// The time by which all starts that former keepers granted have expired.
     former_starts_end: Instant,
-    /// When this leader appended the last record that is committed.
+    /// When this keeper appended its last committed record. That commit proves that it still led the partition at this
+    /// time.
     confirmed: Instant,
-    /// Whether a record is proposed that will confirm this leader.
+    /// Whether a record is on its way whose commit will advance `confirmed`.
     proposed: bool,
     subjects: BTreeMap<String, Subject>,
-    /// The number of subjects at which to forget those that are not in use.
+    /// The number of subjects at which the unused ones are next deleted.
     subjects_max: usize,
     leaders: BTreeMap<PartitionId, Known>,
 }
 
 impl Keeper {
-    /// A keeper whose first record was appended at `appended` and is committed at `now`. Former keepers have used at
-    /// most these `leases`.
+    /// Creates a keeper whose first record was appended at `appended` and is committed at `now`. `leases` are the
+    /// longest that former keepers may have used.
     pub fn new(leases: Leases, appended: Instant, now: Instant) -> Self {
         Self {
             leases,
@@ -154,27 +158,28 @@ impl Keeper {
         }
     }
 
-    /// A record that this leader appended at `appended` is committed.
+    /// Renews the keeper's lease, because a record that it appended at `appended` is committed.
     pub fn confirm(&mut self, appended: Instant) {
         self.confirmed = self.confirmed.max(appended);
         self.proposed = false;
     }
 
-    /// Whether to propose a record, because without it the keeper will soon be unable to grant anything. Returns true
-    /// once for each record.
+    /// Whether the caller has to propose a record to renew the keeper's lease, because half of the lease has passed.
+    /// After returning true, it returns false until the next [`Self::confirm`].
     pub fn needs_record(&mut self, now: Instant) -> bool {
         let needs = !self.proposed && self.confirmed + self.leases.keeper / 2 <= now;
         self.proposed |= needs;
         needs
     }
 
-    /// How long starts that former keepers have granted can still be used. Reports about running attempts count if they
-    /// are sent later.
+    /// The remaining time in which starts that former keepers granted can still be used. Reports of running attempts
+    /// count only if they are sent after this time.
     pub fn former_starts(&self, now: Instant) -> Duration {
         self.former_starts_end.saturating_duration_since(now)
     }
 
-    /// Handles the number of a request from the leader of a partition. Returns false if the request is outdated.
+    /// Records the number of a request from the leader of a partition. Returns false if a later request has already
+    /// arrived, so that this one must be ignored.
     pub fn hear(&mut self, from: PartitionId, number: u64) -> bool {
         let known = self.leaders.entry(from).or_default();
         let is_new = known.number <= number;
@@ -182,8 +187,9 @@ impl Keeper {
         is_new
     }
 
-    /// A leader reports all its running attempts under this version of the rules: those that follow in
-    /// [`Self::answer`], and no others. `is_late` tells whether it did so after [`Self::former_starts`].
+    /// Begins a complete report of a leader's running attempts, under version `rules` of the rule book. The keeper
+    /// resets that leader's counts, and the following calls of [`Self::answer`] set them again. `is_late` tells whether
+    /// the report was sent after [`Self::former_starts`] had passed.
     pub fn hear_all(&mut self, from: PartitionId, rules: u64, is_late: bool) {
         for subject in self.subjects.values_mut() {
             subject.running.remove(&from);
@@ -194,16 +200,19 @@ impl Keeper {
         }
     }
 
-    /// The version of the rules under which all of these leaders have reported their running attempts. `None` if one of
-    /// them has not.
+    /// The lowest version of the rules under which these leaders have reported all their running attempts. `None` if
+    /// one of them has not reported.
     pub fn reported(&self, leaders: impl Iterator<Item = PartitionId>) -> Option<u64> {
         let reported = leaders.map(|leader| self.leaders.get(&leader)?.reported);
         reported.min().flatten()
     }
 
-    /// Answers a leader that wants to start attempts of a subject, or has ended some. `knows_all` tells whether all
-    /// leaders have [reported](Self::reported) their running attempts since the rule has changed. Returns the grant,
-    /// and the leaders that should ask because attempts have ended or their standing grants are needed.
+    /// Answers a leader that wants to start attempts of a subject, or reports that some have ended. `knows_all` tells
+    /// whether all leaders have [reported](Self::reported) their running attempts since the rule changed. Until then, a
+    /// limit on concurrency allows no starts.
+    ///
+    /// Returns the grant, and the leaders that have to be told to ask now. For these, attempts have ended, or their
+    /// standing grants are recalled.
     pub fn answer(
         &mut self,
         subject: &str,
@@ -239,7 +248,8 @@ impl Keeper {
                 next
             }
             None => {
-                // Leaders do not report the end of these attempts.
+                // Without a limit on concurrency, leaders do not report the ends of attempts, so the counts would be
+                // wrong.
                 subject.running.clear();
                 Vec::new()
             }
@@ -247,7 +257,7 @@ impl Keeper {
         (grant, next)
     }
 
-    /// Forgets subjects that are not in use if there are many, because each client can be one.
+    /// Deletes the unused subjects if there are many. Each client can be a subject, so their number has no other bound.
     fn forget_unused(&mut self, now: Instant) {
         if self.subjects.len() < self.subjects_max {
             return;
@@ -274,7 +284,7 @@ impl Subject {
         });
     }
 
-    /// Whether a new subject would allow the same.
+    /// Whether the subject can be deleted, because a newly created one would allow the same.
     fn is_unused(&self, leases: Leases, begun: Instant, now: Instant) -> bool {
         let is_full = match (&self.bucket, self.rate) {
             (Some(bucket), Some((rate, burst))) => {
@@ -287,8 +297,10 @@ impl Subject {
         is_full && !runs && self.queue.places.values().all(|it| it.note.until <= now)
     }
 
-    /// The starts that those before a leader in the line get first. Each party has one turn, however many leaders wait
-    /// for it. One whose priority keeps it in front gets all that it wants.
+    /// The number of starts that are set aside for the leaders ahead of `leader` in the queue.
+    ///
+    /// Each other party gets one start, however many leaders wait for it. Each leader that waits for the same party
+    /// gets one too. A leader whose priority keeps it ahead even after its turn gets all that it wants.
     fn starts_before(&self, leader: PartitionId, now: Instant) -> u32 {
         let (places, mut parties) = (&self.queue.places, BTreeSet::new());
         let own = &places[&leader];
@@ -303,8 +315,9 @@ impl Subject {
         starts.fold(0, u32::saturating_add)
     }
 
-    /// Grants a share of what is left after those that are earlier in the line. `free` is the number of further
-    /// attempts that can run, if there is a limit.
+    /// Grants a leader its share of the available starts, after those that are set aside for the leaders ahead of it. A
+    /// leader that wants more stays in the queue. `free` is the number of further attempts that may run, if concurrency
+    /// is limited.
     fn grant(&mut self, need: Need, free: Option<u32>, patience: Duration, now: Instant) -> Grant {
         let Need { from, wanted, .. } = need;
         self.queue.places.retain(|_, place| now < place.note.until);
@@ -338,7 +351,8 @@ impl Subject {
         };
         let ask_again = turn.saturating_duration_since(now);
         let ask_again = match free {
-            // The leader is told when another attempt has ended, unless the message gets lost.
+            // The keeper tells the leader when another attempt has ended. The leader asks by itself only in case that
+            // message is lost.
             Some(free) if free <= earlier.saturating_add(starts) => ask_again.max(TOLD_WITHIN),
             _ => ask_again,
         };
@@ -351,8 +365,8 @@ impl Subject {
         Grant { starts, ask_again, standing: None }
     }
 
-    /// Grants as much of `need.standing` as can be spared. `free` is the number of further attempts that can run, if
-    /// there is a limit.
+    /// Grants as much of `need.standing` as can be spared. `free` is the number of further attempts that may run, if
+    /// concurrency is limited. `None` if none was asked for, a leader waits, or the limit on concurrency is too close.
     fn grant_standing(
         &mut self,
         need: Need,
@@ -378,12 +392,13 @@ impl Subject {
         Some(granted)
     }
 
-    /// The leaders that have to return their standing grants, because another one waits. They count until then.
+    /// Returns the leaders that have to give up their standing grants because a leader waits. Each grant counts as
+    /// running attempts until its leader reports.
     fn recall(&mut self) -> Vec<PartitionId> {
         if self.queue.places.is_empty() { Vec::new() } else { std::mem::take(&mut self.standing).into_iter().collect() }
     }
 
-    /// The first `count` leaders that wait, without `from`.
+    /// The first `count` leaders in the queue, other than `from`.
     fn first_in_line(&self, from: PartitionId, count: u32) -> Vec<PartitionId> {
         let others = self.queue.places.iter().filter(|(leader, _)| **leader != from);
         let mut others: Vec<_> = others.map(|(leader, place)| (place.rank(), *leader)).collect();

@@ -1,7 +1,9 @@
-//! The only kind of queue: a head in memory, and a cursor into the rest on disk.
+//! Lanes, the queues in which invocations wait for an attempt.
 //!
-//! A lane has the invocations of one handler that wait for the same things. Its stored description is also its key in
-//! memory.
+//! A lane has the invocations of one handler that wait for the same things. Its *head* is in memory and has the
+//! invocations that can start next. The rest are *rows* of the backlog on disk, which the lane reads with a cursor.
+//!
+//! A lane has the same description (`state::Lane`) on disk and in memory, and its id is derived from that description.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Index;
@@ -16,54 +18,60 @@ use bytes::Bytes;
 use crate::fair_queue::{Party, QueuedLane, identify};
 use crate::handlers::{Gate, HandlerId};
 
-/// Sorts the head of a lane. The second number distinguishes invocations of one record.
+/// The sort key in the head of a lane; the lowest starts first. The second number distinguishes invocations that were
+/// accepted in the same record.
 pub(crate) type Age = (u64, u64);
 
-/// Whether the turn of a lane comes.
+/// Where a lane waits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum LaneState {
-    /// Its head is empty, or an operator has paused its queue.
+    /// The lane is not queued anywhere, because its head is empty or an operator has paused its queue.
     Aside,
-    /// It takes turns with the others that can start.
+    /// The lane is in the scheduler's fair queue, and takes turns with the others there.
     InTurn(QueuedLane),
-    /// It waits at a gate of its handler.
+    /// The lane waits at a closed gate of its handler.
     AtGate(QueuedLane, Gate),
-    /// It has been waiting for this level of the rules since this time.
+    /// The lane has been waiting at this level of the rules since this time.
     AtLevel(QueuedLane, String, Instant),
 }
 
-/// Whether clients wait for the invocations of a lane. If so, it has no rows: each client needs more memory anyway.
+/// Whether clients wait for the invocations of a lane. A lane with clients never moves invocations to the disk, because
+/// each waiting client needs more memory than that would save.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Clients {
     None,
     Any,
-    /// They have called a shared handler of this key. Nothing else keeps a flood on one key from delaying the others.
+    /// Clients wait for calls to a shared handler of this key. Without a lane for each key, a flood on one key would
+    /// delay the calls of the others.
     OfKey(Party),
 }
 
-/// The rest of a lane.
+/// The cursor of a lane in the backlog: where its unread rows begin, and when they are due.
 ///
 /// Invariant: the invocations of all rows before `from` are in memory.
 #[derive(Debug, Clone)]
 pub struct Unread {
     /// The key from which to read.
     pub from: Bytes,
-    /// None of them is due earlier.
+    /// No unread row is due before this time.
     pub due: Instant,
 }
 
-/// The rows of a lane. An invocation that is read stays among them until an attempt has an effect.
+/// The part of a lane that is in the backlog on disk. An invocation that is read into memory keeps its row until one of
+/// its attempts has an effect.
 #[derive(Debug, Default)]
 pub(crate) struct Rows {
-    /// Their number, and the latest time at which one was added.
+    /// The number of rows.
     pub(crate) length: u64,
+    /// The latest time of day at which a row was added.
     pub(crate) deferred_at: u64,
-    /// Those whose invocations are in memory.
+    /// The number of rows whose invocations are also in memory.
     pub(crate) in_memory: u64,
     pub(crate) unread: Option<Unread>,
-    /// More are read when the head has at most this many invocations.
+    /// More rows are read when the head has at most this many invocations.
     pub(crate) head_min: usize,
-    /// None are read while more back off in memory. After a wrong clock, rows are read before they are due.
+    /// No rows are read while more than this many invocations of the lane back off in memory. That can happen after a
+    /// wrong clock, when rows are read before they are due.
     pub(crate) backing_off_max: usize,
 }
 
@@ -71,29 +79,31 @@ pub(crate) struct Rows {
 #[derive(Debug)]
 pub(crate) struct Lane {
     pub(crate) description: state::Lane,
-    /// The id of that description.
+    /// The id of `description`, under which rows are stored. Lanes that differ only in `clients` have the same one.
     pub(crate) stored: LaneId,
     pub(crate) clients: Clients,
     pub(crate) handler: HandlerId,
     pub(crate) party: Party,
-    /// The scope or the key for which its attempts hold slots. Either has only this partition.
+    /// The scope, or else the key of a shared handler, toward which running attempts count for the reserve of slots. A
+    /// scope or key lives in one partition, so this leader sees all its attempts.
     pub(crate) holder: Option<Party>,
-    /// The queue of its scope and limit key, which operators can pause.
+    /// The queue that an operator can pause to stop this lane. `None` without a scope, and for retries.
     pub(crate) queue: Option<QueueId>,
-    /// The names of everything that counts its attempts: the subjects of rules, then [`levels_of`] its scope.
+    /// The names of the levels that count the lane's attempts: first the subjects of its description, then
+    /// [`levels_of`] its scope.
     pub(crate) levels: Vec<String>,
-    /// Those that can start.
+    /// The invocations in memory that can start, the oldest first.
     pub(crate) head: BTreeMap<Age, InvocationId>,
-    /// Whether its next start has passed [`Gate::Sends`]. The rules come later, so that no granted start waits for that
-    /// gate.
+    /// Whether the next start has already passed [`Gate::Sends`]. That gate is checked before the rules, so that a
+    /// start which the keeper has granted never waits at the gate.
     pub(crate) has_pass: bool,
     pub(crate) lane_state: LaneState,
-    /// The number of a ticket from its last turn.
+    /// The number of the rank counter at the lane's last turn. A debug assertion uses it to check fairness.
     pub(crate) served: u64,
-    /// All its invocations in memory, also those that run.
+    /// The number of the lane's invocations in memory, including the running ones.
     pub(crate) members: usize,
     pub(crate) backing_off: usize,
-    /// Those on their way to the disk.
+    /// The number of invocations that are moving to the backlog.
     pub(crate) deferring: usize,
     pub(crate) rows: Rows,
 }
@@ -106,7 +116,7 @@ pub(crate) fn levels_of(concurrency_scope: &ConcurrencyScope) -> impl Iterator<I
     [deepest, middle, Some(scope.clone())].into_iter().flatten()
 }
 
-/// The id of a stored lane, or of one for awaited invocations beside it.
+/// The id of a lane in memory. Without clients, it equals the `stored` id. Lanes with clients get a variant of it.
 pub(crate) fn lane_id(stored: LaneId, clients: Clients) -> LaneId {
     let variant = match clients {
         Clients::None => 0,
@@ -151,7 +161,7 @@ impl Lane {
         }
     }
 
-    /// Whether its invocations have to pass a gate of their handler.
+    /// Whether the lane's invocations have to pass this gate of their handler.
     pub(crate) fn meets(&self, gate: Gate) -> bool {
         match gate {
             Gate::Service => true,
@@ -165,17 +175,19 @@ impl Lane {
         self.rows.length.saturating_sub(self.rows.in_memory)
     }
 
-    /// The number of invocations that wait for nothing but their turn.
+    /// The number of invocations in the head, on disk, or on their way to the disk.
     pub(crate) fn waiting(&self) -> u64 {
         (self.head.len() + self.deferring) as u64 + self.on_disk()
     }
 
-    /// Those without a scope, a key or a rule are few, and are kept.
+    /// Whether the lane is empty and can be deleted. An empty lane without a scope, a key or a rule is kept, because
+    /// each handler has only a few of these.
     pub(crate) fn can_be_forgotten(&self) -> bool {
         let rows = self.rows.length + self.rows.in_memory;
         self.members == 0 && rows == 0 && (self.description.has_queue() || self.holder.is_some())
     }
 
+    /// When the next unread row is due. `None` if there is none, or if the lane has no room in memory.
     fn read_at(&self) -> Option<Instant> {
         let rows = &self.rows;
         let has_room = self.head.len() <= rows.head_min && self.backing_off <= rows.backing_off_max;
@@ -187,9 +199,10 @@ impl Lane {
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     all: HashMap<LaneId, Lane>,
-    /// Those that have room in memory, by the time when they can be read.
+    /// The lanes that have unread rows and room for them in memory, ordered by the time when the rows are due.
     to_read: BTreeSet<(Instant, LaneId)>,
-    /// The invocations that are only on disk: those that wait for their turn, and the retries.
+    /// The number of invocations that are only on disk. Index 0 counts those that wait for their turn, and index 1 the
+    /// retries.
     pub(crate) on_disk: [u64; 2],
 }
 
@@ -214,7 +227,7 @@ impl Lanes {
         self.all.remove(&id);
     }
 
-    /// Changes a lane, if it exists.
+    /// Changes a lane, if it exists, and keeps `to_read` and `on_disk` up to date.
     pub(crate) fn change(&mut self, id: LaneId, change: impl FnOnce(&mut Lane)) {
         let Some(lane) = self.all.get_mut(&id) else {
             return;
@@ -235,7 +248,7 @@ impl Lanes {
         }
     }
 
-    /// The lane to read next, and when.
+    /// The lane whose rows have to be read next, and the time when they are due.
     pub(crate) fn next_to_read(&self) -> Option<(Instant, LaneId)> {
         self.to_read.first().copied()
     }

@@ -1,8 +1,8 @@
-//! The order of leaders that wait for something that they share: the slots of a node, or the starts that the keeper
-//! grants.
+//! The order of leaders that wait for a shared resource: the slots of a node, or the starts that the keeper grants.
 //!
-//! It is the order of `turns` within a partition. Each leader waits with the party whose turn it is there, so a party
-//! gains nothing by having work in many partitions, and a priority works in all of them. Start at [`LeaderQueue::join`].
+//! The queue extends the order of `fair_queue` across partitions. Each leader waits on behalf of the party whose turn
+//! it is in its partition. A party therefore gains nothing by having work in many partitions, and its priority applies
+//! in all of them. Start at [`LeaderQueue::join`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,22 +10,22 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_types::PartitionId;
 
-/// For whom a leader waits.
+/// The party on whose behalf a leader waits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Claim {
-    /// Identifies a scope or a handler, in all partitions alike.
+    /// Identifies a scope or a handler. The value is the same in all partitions.
     pub party: u64,
-    /// Its priority.
+    /// The priority of the party.
     pub head_start: Duration,
-    /// For how long it has waited in the partition, including the head start.
+    /// How long the party has waited in the partition, plus its head start.
     pub waited: Duration,
 }
 
-/// A leader in a line.
+/// A leader in a [`LeaderQueue`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct QueuedLeader<T> {
     since: Instant,
-    /// Distinguishes places with the same time.
+    /// Orders the leaders that have the same `since`.
     number: u64,
     pub(crate) party: u64,
     head_start: Duration,
@@ -33,12 +33,12 @@ pub(crate) struct QueuedLeader<T> {
 }
 
 impl<T> QueuedLeader<T> {
-    /// Lower for those that come first.
+    /// The sort key. The leader with the lowest one comes first.
     pub(crate) fn rank(&self) -> (Instant, u64) {
         (self.since, self.number)
     }
 
-    /// Whether its priority keeps it before `other` even after it has had its turn.
+    /// Whether this leader's priority would keep it ahead of `other` even if it had its turn now.
     pub(crate) fn stays_before(&self, other: &Self, now: Instant) -> bool {
         before(now, self.head_start) < other.since
     }
@@ -48,7 +48,7 @@ fn before(now: Instant, time: Duration) -> Instant {
     now.checked_sub(time).unwrap_or(now)
 }
 
-/// Leaders that wait, each with a note of the line's owner.
+/// A queue of waiting leaders. The owner of the queue keeps a note of type `T` with each.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LeaderQueue<T> {
     pub(crate) places: BTreeMap<PartitionId, QueuedLeader<T>>,
@@ -62,7 +62,8 @@ impl<T> Default for LeaderQueue<T> {
 }
 
 impl<T> LeaderQueue<T> {
-    /// Lets a leader wait. It keeps its place as long as it waits for the same party with the same priority.
+    /// Adds a leader to the queue, or replaces its note. It keeps its rank as long as it waits for the same party with
+    /// the same priority.
     pub fn join(&mut self, leader: PartitionId, claim: Claim, note: T, now: Instant) {
         let is_same = |it: &&QueuedLeader<T>| (it.party, it.head_start) == (claim.party, claim.head_start);
         let known = self.places.get(&leader).filter(is_same).map(QueuedLeader::rank);
@@ -72,7 +73,8 @@ impl<T> LeaderQueue<T> {
         self.places.insert(leader, place);
     }
 
-    /// A leader has had its turn. Its party goes to the end, and the leader behind the others of that party.
+    /// Notes that a leader has had its turn. All leaders that wait for the same party go to the end, and this leader
+    /// goes behind them.
     pub fn served(&mut self, leader: PartitionId, now: Instant) {
         let Some(place) = self.places.get_mut(&leader) else {
             return;
@@ -85,7 +87,7 @@ impl<T> LeaderQueue<T> {
         }
     }
 
-    /// A leader waits no longer.
+    /// Removes a leader from the queue.
     pub fn leave(&mut self, leader: PartitionId) {
         self.places.remove(&leader);
     }
@@ -101,7 +103,7 @@ impl<T> LeaderQueue<T> {
 mod tests {
     use super::*;
 
-    /// The first leaders in a line with these parties and head starts, if one is served each second.
+    /// The first leaders in a queue with these parties and head starts, if one is served each second.
     fn order(claims: &[(u64, u64)], count: u32) -> Vec<u16> {
         let (mut queue, begun) = (LeaderQueue::default(), abide_clock::now());
         for (leader, &(party, seconds)) in (0..).zip(claims) {

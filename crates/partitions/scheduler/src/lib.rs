@@ -1,7 +1,7 @@
-//! Decides what a partition's leader admits, what it starts next, and why something waits.
+//! Decides which calls a partition's leader admits, which invocation it starts next, and why an invocation waits.
 //!
-//! It has no I/O and no clock. The leader tells it what has happened and what time it is, and carries out its answers.
-//! `docs/scheduling.md` has its rules.
+//! The scheduler has no I/O and no clock. The leader tells it what has happened and what time it is, and carries out
+//! its decisions. `docs/scheduling.md` has the rules, and `docs/internals/scheduling.md` the design.
 //!
 //! | question | start at | module |
 //! | --- | --- | --- |
@@ -10,10 +10,15 @@
 //! | Why does an invocation wait? | [`Scheduler::why`] | `why` |
 //! | What waits on disk? | [`Scheduler::next_read`] | `backlog` |
 //!
-//! Each invocation (`entry`) waits in a `lane`, the only kind of queue. Lanes take `turns`. A lane whose turn comes has
-//! to pass the `congestion_window` of the partition, the gates of its handler (`handlers`), and the `rules` of operators, some of
-//! which the [`keeper`] counts. The pace and the handlers estimate their load with `pressure`. Leaders that wait for
-//! the keeper or for slots form a `queue`.
+//! Each invocation in memory has an `entry`, and waits in a `lane`. Lanes take turns in a `fair_queue`. To start an
+//! attempt, a lane has to pass three checks:
+//!
+//! - the `congestion_window` of the partition;
+//! - the gates of its handler (`handlers`);
+//! - the `rules` of operators. The [`keeper`] counts those that span partitions.
+//!
+//! The congestion window and the gate for a slow service adapt their limits with `pressure`. Leaders that wait for the
+//! keeper or for the slots of a node form a `leader_queue`.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests need a first instant"))]
 

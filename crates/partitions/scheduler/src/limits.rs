@@ -6,21 +6,24 @@ use std::time::Duration;
 /// The settings of a scheduler. All are greater than zero.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Invocations of one lane that wait in memory. Further ones wait on disk.
+    /// The number of invocations that one lane keeps waiting in memory. Further ones wait on disk.
     pub window: usize,
-    /// Recent attempts that all partitions together can run, however slow their commits are.
+    /// The smallest size of the congestion windows of all partitions together. Each partition gets an equal part,
+    /// however slow its commits are.
     pub recent_min: usize,
-    /// Attempts of one handler, in all partitions together, that can always wait for their service to begin them.
+    /// The number of attempts of one handler that may always wait for the service to begin its response. Each partition
+    /// is guaranteed an equal part of this number.
     pub unanswered_min: usize,
-    /// Calls of one key, or of one handler on this node, that can wait before they can count as an overload.
+    /// The number of waiting calls from which a queue can become overloaded. A queue has the calls of one key, or those
+    /// of one handler in one scope. Calls of a handler without a scope are counted for the whole node.
     pub calls_min: usize,
-    /// Beyond that number, a call is refused if it would wait longer than this.
+    /// A call is refused if at least `calls_min` calls are in its queue and it would wait longer than this.
     pub call_wait_max: Duration,
-    /// A handler counts as failing while this many of its invocations back off in the partition.
+    /// A handler counts as failing while this many of its invocations wait for a retry in the partition.
     pub failing_min: usize,
-    /// Retries of a failing handler in a second, in all partitions of this node together.
+    /// The retries per second that a failing handler gets, in all partitions of this node together.
     pub failing_retries_rate: NonZeroU32,
-    /// Those that one partition starts at once.
+    /// The number of retries of a failing handler that one partition can start at once.
     pub failing_retries_burst: NonZeroU32,
 }
 

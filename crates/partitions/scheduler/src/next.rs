@@ -1,7 +1,10 @@
-//! Decides what starts next. Start at [`Scheduler::next`].
+//! Decides which invocation starts next. Start at [`Scheduler::next`].
 //!
-//! **Invariant:** if a gate or a level is open and lanes wait for it, one of its lanes takes turns. If it opens at a
-//! known time, [`Scheduler::next_wake`] returns that time or an earlier one.
+//! Gates and rules are checked only when the turn of a lane comes. A lane that fails a check leaves the fair queue and
+//! waits at that gate or level, so it costs nothing until that opens.
+//!
+//! **Invariant:** if lanes wait at a gate or level that is open, then one lane that needs it is in the fair queue. If
+//! it opens at a known time, [`Scheduler::next_wake`] returns that time or an earlier one.
 
 use std::time::Duration;
 
@@ -18,11 +21,13 @@ use crate::lane::{Clients, Lane, LaneState};
 use crate::leader_queue::Claim;
 use crate::scheduler::Scheduler;
 
-/// How often a leader without slots looks for a reserved one. Those that other partitions free do not wake it.
+/// How often a leader that lacks slots looks for a reserved one. It has to poll, because it is not woken when another
+/// partition frees a reserved slot.
 const RESERVE_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Scheduler {
-    /// Whether [`Self::next`] is worth a slot.
+    /// Whether the leader should acquire a slot and call [`Self::next`]: a lane waits for its turn, and the congestion
+    /// window has room.
     pub fn wants_slot(&self) -> bool {
         self.has_turns() && self.window.has_room()
     }
@@ -31,7 +36,7 @@ impl Scheduler {
         !self.is_paused && !self.turns.is_empty()
     }
 
-    /// The next invocation that may start. It counts as running from now on.
+    /// Returns the next invocation that may start, and counts it as running from now on. `None` if nothing can start.
     pub fn next(&mut self, now: Instant) -> Option<InvocationId> {
         self.ranks.advance(now);
         let running = self.lacks_slots.then(|| self.handlers.node.running());
@@ -49,16 +54,21 @@ impl Scheduler {
         None
     }
 
-    /// For whom this leader waits for a slot.
+    /// The party whose turn it is. The leader waits for a slot of the node on behalf of that party.
     pub fn claim(&self, now: Instant) -> Claim {
         self.turns.claim(now)
     }
 
-    /// Whether a lane may use a reserved slot, while the node's deployments have these `running` attempts.
+    /// Whether a lane may use a reserved slot. `running` has the node's running attempts for each deployment.
     ///
-    /// A party with more than a quarter of them gets none. Its handler then leaves two thirds of the reserve to the
-    /// others, and its deployment one third. Whichever of the three hangs, all that are not part of it thus find a
-    /// slot.
+    /// Attempts that hang never return their slots, so the reserve is kept for the parties that do not hang. The first
+    /// of these that has more than a quarter of the node's running attempts decides:
+    ///
+    /// - The lane's scope or key, or else its handler's attempts without either: the lane gets no reserved slot.
+    /// - Its handler, in all scopes and keys: the lane leaves two thirds of the reserve free.
+    /// - Its deployment: the lane leaves one third free.
+    ///
+    /// Whichever of the three hangs, the invocations outside of it thus still find a slot.
     fn may_use_reserve(&self, lane: &Lane, running: &HashMap<Option<DeploymentId>, usize>) -> bool {
         let handler = &self.handlers[lane.handler].load;
         let of_party = match lane.holder {
@@ -73,7 +83,8 @@ impl Scheduler {
         left_thirds.next().is_none_or(|(thirds, _)| thirds / 3.0 < self.free_reserve)
     }
 
-    /// Makes a lane wait for the first thing that keeps its head from starting, and returns that.
+    /// Checks the pause, the gates and the rules for a lane whose turn it is. If one of them stops the lane, makes the
+    /// lane wait there and returns its new state. `None` if the lane can start an attempt.
     fn obstacle(&mut self, turn: QueuedLane) -> Option<LaneState> {
         let (lane, now) = (&self.lanes[turn.lane], self.ranks.now);
         if self.is_queue_paused(lane) {
@@ -104,8 +115,8 @@ impl Scheduler {
         Some(LaneState::AtGate(turn, gate))
     }
 
-    /// Gives a lane its turn. Returns the invocation that starts. A retry only moves to the lane in which it meets the
-    /// rules.
+    /// Gives a lane its turn, and returns the invocation that starts. Returns `None` for a lane of retries. Such a
+    /// retry has only passed the retry budget, and moves to its ordinary lane to pass the rules.
     fn serve(&mut self, turn: QueuedLane) -> Option<InvocationId> {
         let (lane, now) = (&self.lanes[turn.lane], self.ranks.now);
         let desertions = &self.handlers[lane.handler].load.desertions;
@@ -137,8 +148,9 @@ impl Scheduler {
         Some(id)
     }
 
-    /// Whether an invocation that [`Self::next`] returned may start. `subjects` are those with a rule that it belongs
-    /// to now. If they have changed, it waits in their lane instead.
+    /// Checks an invocation that [`Self::next`] returned against `subjects`, the subjects with a rule to which it
+    /// belongs now. Returns true if it may start. If the subjects have changed, it returns false, and the invocation
+    /// waits in the lane for the new ones.
     pub fn confirm(&mut self, id: &InvocationId, subjects: Vec<String>) -> bool {
         let Some(lane) = self.lane_of(id).map(|lane| &self.lanes[lane]) else {
             return false;
@@ -152,7 +164,8 @@ impl Scheduler {
         false
     }
 
-    /// The attempt of an invocation was sent to a deployment. [`Self::answered`] follows with the returned handler.
+    /// Notes that an attempt was sent to a deployment. The caller must later pass the returned handler to
+    /// [`Self::answered`]. `None` if the invocation is not in a lane.
     pub fn began(&mut self, id: &InvocationId, deployment: Option<DeploymentId>) -> Option<HandlerId> {
         let handler = self.lanes[self.lane_of(id)?].handler;
         self.change(id, |entry| entry.has_run = true);
@@ -162,26 +175,28 @@ impl Scheduler {
         Some(handler)
     }
 
-    /// A service has begun its response after `delay`, or the attempt has stopped waiting for that.
+    /// Notes that a service has begun its response after `delay`, or that the attempt has stopped waiting for the
+    /// response.
     pub fn answered(&mut self, handler: HandlerId, delay: Duration) {
         self.handlers[handler].unanswered -= 1;
         self.handlers[handler].answers.observe(delay);
         self.try_gate(handler, Gate::Service);
     }
 
-    /// Whether a running attempt counts toward a limit on concurrency. It then has to give up its place while it only
-    /// waits for others, which may need that place.
+    /// Whether a running attempt counts toward a limit on concurrency. Such an attempt has to suspend while it only
+    /// waits for other invocations, because the limit may keep those from starting.
     pub fn has_limited_place(&self, id: &InvocationId) -> bool {
         self.lane_of(id).is_some_and(|lane| self.rules.limits_concurrency(&self.lanes[lane].levels))
     }
 
-    /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.
+    /// Adapts the congestion window to a record that was applied `waited` after it was appended. `is_full` tells
+    /// whether the leader's queue of commands is full.
     pub fn on_commit(&mut self, waited: Duration, is_full: bool, now: Instant) {
         self.ranks.advance(now);
         self.window.on_commit(waited, is_full, now);
     }
 
-    /// When [`Self::wake`] has something to do, or a lane has to be read.
+    /// The next time at which [`Self::wake`] has something to do, or rows of a lane have to be read.
     pub fn next_wake(&self) -> Option<Instant> {
         let is_paced = self.has_turns() && !self.window.has_room();
         let wakes = [
@@ -195,7 +210,8 @@ impl Scheduler {
         wakes.into_iter().flatten().min()
     }
 
-    /// Does what is due because time has passed. `is_idle` tells that no command is on its way into the log.
+    /// Does what is due because time has passed: ends back-offs, and releases lanes at gates and levels that have
+    /// opened. `is_idle` tells that no command is on its way into the log.
     pub fn wake(&mut self, is_idle: bool, now: Instant) {
         self.ranks.advance(now);
         self.window.advance(is_idle, now);
@@ -212,6 +228,8 @@ impl Scheduler {
         }
     }
 
+    /// Ends the back-off of an invocation. A retry stays in its lane to pass the retry budget if its handler is failing
+    /// or the lane has rows on disk. Otherwise it moves to its ordinary lane at once.
     fn end_back_off(&mut self, id: &InvocationId) {
         let entry = &self.entries[id];
         let (lane, _) = entry.in_lane.expect("it backs off in a lane");

@@ -1,28 +1,31 @@
-//! The only estimator of load: how much can be in progress before it begins to queue.
+//! Estimates how much work can be in progress before it begins to queue. The congestion window and the gate for slow
+//! services both use this estimator.
 //!
 //! It follows delay-based congestion control. As in CoDel (RFC 8289), only the least delay of an interval counts,
-//! because a queue that empties is harmless. As in TCP (RFC 5681), the limit doubles until there is a queue, then falls
-//! by a factor, and grows slowly for a while. Start at [`Pressure::adjust`].
+//! because a queue that empties is harmless. As in TCP (RFC 5681), the limit doubles until there is a queue. It then
+//! falls by an eighth in each step, and afterwards grows slowly for a while. Start at [`Pressure::adjust`].
 
 use std::time::Duration;
 
 use abide_clock::Instant;
 
-/// The limit grows slowly for this long after a queue, and for four of its delays up to this long each.
+/// After a queue, the limit grows slowly for this long, plus four times the delay that showed the queue. That delay is
+/// capped at the same value, so the total is one to five seconds.
 const CAREFUL_FOR: Duration = Duration::from_secs(1);
 
 /// How to judge one kind of delay.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Policy {
-    /// There is a queue if delays exceed twice the usual one by this.
+    /// A delay shows a queue if it is at least twice the usual delay plus this. For example, with a usual delay of 5 ms
+    /// and a target of 50 ms, a queue begins at 60 ms.
     pub(crate) target: Duration,
     /// The pause between two changes of the limit.
     pub(crate) step: Duration,
-    /// A delay that remains at the lowest limit becomes the usual one in about this many steps.
+    /// If the delay stays high even at the lowest limit, it becomes the usual delay in about this many steps.
     pub(crate) adopt_steps: u32,
 }
 
-/// A limit that follows the delays of what it limits.
+/// A limit on the work in progress, which adapts to the delays of that work.
 #[derive(Debug)]
 pub(crate) struct Pressure {
     policy: Policy,
@@ -64,8 +67,10 @@ impl Pressure {
         }
     }
 
-    /// Changes the limit if a step is over. `used` are in progress. Without a delay to judge, it grows unless there was
-    /// a queue recently: what is only slow must not be held back.
+    /// Adjusts the limit, at most once in a step. `used` is the amount of work in progress.
+    ///
+    /// If no delay was observed in the step, a limit that is in use grows, unless there was a queue recently. Work that
+    /// is merely slow must not be held back.
     pub(crate) fn adjust(&mut self, used: usize, now: Instant) {
         let is_careful = now < self.careful_until;
         if now < self.next_step || is_careful && self.least.is_none() {
@@ -77,7 +82,8 @@ impl Pressure {
         self.next_step = now + self.policy.step;
         if excess_max <= excess {
             if used.max(self.limit) < 2 * self.limit_min {
-                // So few cannot be the cause. Perhaps a disk, a link or the handler has become slower.
+                // So little work cannot be the cause of the delay. Perhaps a disk, a link or the handler has become
+                // slower.
                 self.usual = Some(usual + excess / self.policy.adopt_steps);
             }
             self.limit = (self.limit.min(used) * 7 / 8).max(self.limit_min);
@@ -87,7 +93,7 @@ impl Pressure {
             let has_room = !is_careful && excess < excess_max / 4;
             self.limit += self.limit.div_ceil(if has_room { 1 } else { 8 });
             if !has_room {
-                // The effect shows only after a delay.
+                // Wait for the effect of the higher limit, which shows only after one delay.
                 self.next_step = self.next_step.max(now + delay);
             }
         }

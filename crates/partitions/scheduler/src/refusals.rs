@@ -1,7 +1,12 @@
-//! Decides which calls are refused because they would wait too long. Sends never are: they wait on disk.
+//! Decides which calls are refused because they would wait too long. Sends are never refused, because they can wait on
+//! disk.
 //!
 //! Official clients do not retry, so a refusal is the last resort. A call is judged only by the queues that it would
-//! join: that of its key, and that of its handler in its scope. Start at [`Scheduler::admit`].
+//! join: that of its key, and that of its handler in its scope.
+//!
+//! By default, the first call is refused when 512 calls wait and it would wait for more than 30 seconds. The queue then
+//! counts as *overloaded*, and accepts only calls that would start within 250 ms, or while fewer than 64 wait. Start at
+//! [`Scheduler::admit`].
 
 use std::time::Duration;
 
@@ -16,34 +21,36 @@ use crate::handlers::HandlerId;
 use crate::lane::Clients;
 use crate::scheduler::Scheduler;
 
-/// The shortest time that shows the speed of a queue.
+/// The speed of a queue is measured for at least this long before the first call is refused.
 const EVIDENCE_MIN: Duration = Duration::from_secs(1);
-/// The longest wait in a queue that is overloaded. It is known to be too slow, so that a long wait helps no caller.
+/// An overloaded queue refuses the calls that would wait longer than this. The queue is known to be too slow, so a long
+/// wait would help no caller.
 const OVERLOADED_WAIT: Duration = Duration::from_millis(250);
 /// A queue stays overloaded for this long after a refusal.
 const OVERLOAD_LASTS: Duration = Duration::from_secs(2);
 
-/// Until when a queue counts as overloaded.
+/// The time until which a queue counts as overloaded.
 type OverloadedUntil = Mutex<Option<Instant>>;
 
 /// A new invocation whose client waits for the result.
 #[derive(Debug, Clone, Copy)]
 pub struct Call<'a> {
-    /// From [`Scheduler::handler`].
+    /// The handler, as returned by [`Scheduler::handler`].
     pub handler: HandlerId,
-    /// Its scope.
+    /// The scope of the call.
     pub scope: Option<&'a str>,
-    /// The key of its object or workflow.
+    /// The key of the object or workflow.
     pub key: Option<&'a str>,
-    /// Whether its handler can run beside others of the key.
+    /// Whether the handler is shared, and can thus run beside other invocations of the key.
     pub is_shared: bool,
 }
 
 impl Scheduler {
-    /// Decides whether a call can wait. [`Self::accept`] follows when it is committed.
+    /// Decides whether to admit a new call. When its invocation is committed, the caller passes the result to
+    /// [`Self::accept`].
     ///
     /// # Errors
-    /// One of its queues is overloaded.
+    /// The call would wait too long in the queue of its key or of its handler.
     pub fn admit(&mut self, call: Call<'_>, now: Instant) -> Result<Admitted, Refusal> {
         self.ranks.advance(now);
         let service = &self.handlers[call.handler].service;
@@ -60,7 +67,8 @@ impl Scheduler {
         Ok(admitted)
     }
 
-    /// `spread` is the handler whose calls in the other partitions belong to the same queue.
+    /// Returns `refusal` if a new call would wait too long in a queue, and then marks the queue as overloaded. If
+    /// `spread` is set, that handler's calls in the other partitions of the node count toward the length.
     fn judge(&self, queue: u64, spread: Option<HandlerId>, refusal: Refusal, now: Instant) -> Result<(), Refusal> {
         let Some((queue, length, overloaded_until)) = self.queue(queue, spread) else {
             return Ok(());
@@ -69,7 +77,7 @@ impl Scheduler {
             return Ok(());
         }
         let limits = &self.limits;
-        // A service that is still starting says little about its speed.
+        // Measure for a while, because a service that is still starting is slower than it will be.
         let evidence = EVIDENCE_MIN.max(limits.call_wait_max / 3);
         let mut until = overloaded_until.lock();
         if until.is_some_and(|until| now < until) && queue.is_longer_than(OVERLOADED_WAIT, OVERLOADED_WAIT, now)
@@ -81,7 +89,8 @@ impl Scheduler {
         Ok(())
     }
 
-    /// A queue that is not empty, with its length and state in all partitions that it spans.
+    /// Returns a queue, its length, and the time until which it is overloaded. With `spread`, the last two apply to the
+    /// whole node. `None` if no call waits in the queue in this partition.
     fn queue(&self, name: u64, spread: Option<HandlerId>) -> Option<(&Queue, usize, &OverloadedUntil)> {
         let queue = self.callers.queues.get(&name)?;
         Some(match spread.map(|handler| &self.handlers[handler].load) {
@@ -90,9 +99,10 @@ impl Scheduler {
         })
     }
 
-    /// The last client of an invocation has left. [`Self::set_awaited`] follows.
+    /// Notes that the last client of an invocation has left. The caller then calls [`Self::set_awaited`].
     ///
-    /// If many leave a long queue, it is too slow for its clients, whatever its speed.
+    /// If many clients leave a long queue, it is too slow for them, whatever its measured speed. The queue then counts
+    /// as overloaded.
     pub fn depart(&mut self, id: &InvocationId, now: Instant) {
         let left = self.callers.depart(id);
         let Some((lane, EntryState::Ready(_))) = self.entries.get(id).and_then(|entry| entry.in_lane) else {
@@ -100,7 +110,8 @@ impl Scheduler {
         };
         let lane = &self.lanes[lane];
         let desertions = &self.handlers[lane.handler].load.desertions;
-        // The calls of a key keep their order, and so do those of a limited scope, whose lane has no clients.
+        // Only lanes with `Clients::Any` can be deserted. The calls of a key keep their order, and so do those of a
+        // limited scope, whose lane has `Clients::None`.
         if lane.clients == Clients::Any
             && !lane.description.retries
             && desertions.on_departure(lane.stored, self.callers.few, now)
@@ -112,7 +123,8 @@ impl Scheduler {
         }
     }
 
-    /// An admitted call has created an invocation. It counts until that starts or is [removed](Self::remove).
+    /// Notes that an admitted call has created an invocation. The call counts in its queues until the invocation starts
+    /// or is [removed](Self::remove).
     pub fn accept(&mut self, id: InvocationId, call: Admitted) {
         self.callers.enter(id, call, &self.handlers, self.ranks.now);
     }

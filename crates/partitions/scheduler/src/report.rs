@@ -1,4 +1,4 @@
-//! Describes the queues and counters under the rules, for operators. Start at [`Scheduler::report`].
+//! Describes the queues of scopes and the counters of rules, for operators. Start at [`Scheduler::report`].
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,8 @@ impl Scheduler {
         levels.collect()
     }
 
-    /// The queues of scopes that are not empty. A queue can have several lanes, and the oldest head speaks for it.
+    /// Describes the queues of scopes in which invocations wait. A queue can have several lanes. It then reports the
+    /// oldest invocation in their heads, and the level at which that lane waits.
     fn queue_states(&self, now: Instant) -> Vec<QueueState> {
         let mut states = BTreeMap::new();
         for (_, lane) in self.lanes.iter().filter(|(_, lane)| 0 < lane.waiting()) {

@@ -1,4 +1,4 @@
-//! Applies changes of the rules, and exchanges starts with the keeper.
+//! Applies changes of the rules, and handles a leader's requests to the keeper and their answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ impl Scheduler {
         self.rules.book()
     }
 
-    /// Whether there have been rules for other subjects than scopes, so that starts need [`Self::confirm`].
+    /// Whether this leader has ever seen a rule for a subject other than a scope. If so, each start needs
+    /// [`Self::confirm`].
     pub fn has_subjects(&self) -> bool {
         self.rules.has_subjects
     }
@@ -30,26 +31,26 @@ impl Scheduler {
         self.ranks.advance(now);
         self.rules.set_book(book, time, &mut self.ranks);
         self.take_freed();
-        // Priorities may have changed.
+        // Rank all lanes again, because their priorities may have changed.
         for turn in std::mem::take(&mut self.turns).iter() {
             self.leave_turn(turn.lane, LaneState::Aside);
             self.settle(turn.lane);
         }
     }
 
-    /// Counts a running attempt toward further subjects, whose rules are new.
+    /// Counts a running attempt toward `subjects`, whose rules may have been created after it started.
     pub fn count_toward(&mut self, id: &InvocationId, mut subjects: Vec<String>) {
         let Some((former, EntryState::Running(_))) = self.entries.get(id).and_then(|it| it.in_lane) else {
             return;
         };
-        // It still counts toward those whose rules were deleted.
+        // The attempt still counts toward the subjects whose rules were deleted.
         let known = self.lanes[former].description.subjects.iter();
         let deleted: Vec<_> = known.filter(|it| !subjects.contains(it)).cloned().collect();
         subjects.extend(deleted);
         self.change(id, |entry| entry.subjects = subjects);
         if let Some(lane) = self.lane_for(id, false).filter(|lane| *lane != former) {
             self.rules.join(&self.lanes[lane].levels);
-            // For the pace, it starts again.
+            // The congestion window counts the attempt as a new start.
             self.move_to_lane(id, Some((lane, EntryState::Running(self.window.period))));
         }
     }
@@ -63,7 +64,8 @@ impl Scheduler {
         }
     }
 
-    /// Turns dates into instants again after the time of day has jumped. `now` and `time` are the same moment.
+    /// Converts the ends of pauses again after the time of day has jumped, and makes all unread rows due for another
+    /// look. `now` and `time` are the same moment.
     pub fn set_time(&mut self, now: Instant, time: Timestamp) {
         self.ranks.advance(now);
         self.rules.set_time(time, &mut self.ranks);
@@ -77,7 +79,7 @@ impl Scheduler {
         }
     }
 
-    /// Whether rules limit the concurrency of subjects that all partitions run.
+    /// Whether a rule limits the concurrency of a subject that spans partitions.
     pub fn has_shared_concurrency(&self) -> bool {
         self.rules.has_shared_concurrency
     }
@@ -87,9 +89,11 @@ impl Scheduler {
         self.rules.wants_to_ask()
     }
 
-    /// The subjects for which the keeper should grant starts, with what this leader needs. Its partition and a number
-    /// identify the `request`. `is_complete` adds all subjects whose running attempts the keeper counts. Without an
-    /// answer, it is repeated at `lost_at`.
+    /// Returns the contents of a request to the keeper: the subjects, each with what this leader needs of it.
+    ///
+    /// `request` is this leader's partition and the number of the request. With `is_complete`, the request also covers
+    /// all subjects whose running attempts the keeper counts. If no answer arrives, the scheduler wants to ask again at
+    /// `lost_at`.
     pub fn ask_keeper(
         &mut self,
         request: (PartitionId, u64),
@@ -104,14 +108,16 @@ impl Scheduler {
         self.rules.ask(request, is_complete, wanted, now, lost_at)
     }
 
-    /// The keeper has answered request `number` with a grant for a subject. It is valid for `lease` since the request.
+    /// Accepts the keeper's grant for a subject, in answer to request `number`. The grant expires `lease` after the
+    /// request was sent.
     pub fn grant(&mut self, number: u64, grant: (&str, Grant), lease: Duration, now: Instant) {
         self.ranks.advance(now);
         self.rules.grant(number, grant, lease, &mut self.ranks);
         self.take_freed();
     }
 
-    /// The keeper says that attempts of a subject have ended elsewhere, or that it needs the standing grant.
+    /// Makes the next request for a subject due now. The keeper asks for this when attempts have ended in other
+    /// partitions, or when it recalls a standing grant.
     pub fn ask_now(&mut self, subject: &str, now: Instant) {
         self.ranks.advance(now);
         self.rules.ask_now(subject, &mut self.ranks);

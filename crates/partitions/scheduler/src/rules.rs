@@ -1,8 +1,11 @@
-//! Counts attempts under the rules of operators: pauses, concurrency and rates.
+//! Enforces the rules of operators in one partition: pauses, limits on concurrency, and rates.
 //!
-//! A *level* is a subject of the rule book. A lane starts its head when all its levels have room, and otherwise waits
-//! at the first full one. Only attempts of this leader count, so that a new leader has to restore nothing. Start at
-//! [`Rules::block`].
+//! A *level* has the counters of one subject, such as a scope, a limit key or a service. A lane starts an attempt when
+//! all its levels have room, and otherwise waits at the first level that has none. A level with room releases one
+//! waiting lane at a time.
+//!
+//! Only the attempts of this leader count, so a new leader has nothing to restore. For subjects that span partitions, a
+//! level holds the starts that the keeper has granted. Start at [`Rules::block`].
 
 mod level;
 mod usage;
@@ -21,20 +24,20 @@ use crate::fair_queue::{QueuedLane, RankCounter};
 use crate::keeper::{Grant, Need};
 use crate::lane::levels_of;
 
-/// Attempts that a request to the keeper asks for at most.
+/// The largest number of starts that one request to the keeper asks for, for each subject.
 const WANTED_MAX: usize = 10_000;
 
-/// The counters of one partition.
+/// The levels and the paused queues of one partition.
 #[derive(Debug)]
 pub(crate) struct Rules {
     context: Context,
     pub(crate) levels: HashMap<String, Level>,
     pub(crate) paused: BTreeSet<QueueId>,
-    /// The lanes that levels have let through, and that do not take turns yet.
+    /// The lanes that levels have released, and that the scheduler has not moved to its fair queue yet.
     pub(crate) freed: Vec<QueuedLane>,
-    /// When levels get room or can be forgotten.
+    /// The times at which levels have to be checked again, because they may have room or can be deleted.
     alarms: BTreeSet<(Instant, String)>,
-    /// Levels for which the keeper should be asked for starts, or should learn that attempts have ended.
+    /// The levels for the next request to the keeper. They need starts, or have to report that attempts have ended.
     asking: BTreeSet<String>,
     pub(crate) has_subjects: bool,
     pub(crate) has_shared_concurrency: bool,
@@ -42,7 +45,8 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// No rules. Other leaders may have started attempts until `now`.
+    /// Begins without rules. Token buckets count as empty at `now`, because a former leader may have started attempts
+    /// until then.
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             context: Context { book: Arc::default(), clock: (now, Timestamp::default()), begun: now },
@@ -61,7 +65,7 @@ impl Rules {
         &self.context.book
     }
 
-    /// Replaces the rules, and lets all lanes try again.
+    /// Replaces the rules, and releases all waiting lanes so that they are checked again.
     pub(crate) fn set_book(&mut self, book: Arc<RuleBook>, time: Timestamp, ranks: &mut RankCounter) {
         self.has_subjects |= book.has_subjects();
         self.has_shared_concurrency = book.rules().any(|(pattern, rule)| {
@@ -80,7 +84,7 @@ impl Rules {
         }
     }
 
-    /// Lets pauses end at their dates after the time of day has jumped.
+    /// Computes the ends of timed pauses again after the time of day has jumped.
     pub(crate) fn set_time(&mut self, time: Timestamp, ranks: &mut RankCounter) {
         self.context.clock = (ranks.now, time);
         let moved = self
@@ -109,7 +113,7 @@ impl Rules {
         self.is_paused(queue) || levels.iter().any(|it| self.book().rule(it).is_some())
     }
 
-    /// Like [`Self::restricts`], for the scope and limit key alone.
+    /// Like [`Self::restricts`], but considers only the scope and limit key, and no other subjects.
     pub(crate) fn restricts_scope(&self, service: &str, concurrency_scope: &ConcurrencyScope) -> bool {
         let levels: Vec<_> = levels_of(concurrency_scope).collect();
         self.restricts(Some(concurrency_scope.queue(service)), &levels)
@@ -120,7 +124,7 @@ impl Rules {
         levels.any(|level| level.concurrency().is_some())
     }
 
-    /// The highest priority of the levels.
+    /// The head start of a lane with these levels: their highest priority, in seconds.
     pub(crate) fn head_start(&self, levels: &[String]) -> Duration {
         let levels = levels.iter().filter(|_| self.has_priorities);
         let priorities = levels.filter_map(|it| Some(self.book().rule(it)?.1.limits.priority));
@@ -132,15 +136,16 @@ impl Rules {
         Some(self.levels.get(level)?.pattern()?.to_string())
     }
 
-    /// Whether the first lane that waits at a level could pass it, and no alarm is due to say so.
+    /// Whether the first lane that waits at a level could pass it, although no alarm is due that would release it. Only
+    /// the check of invariants uses this.
     pub(crate) fn has_room(&self, name: &str, now: Instant) -> bool {
         let level = &self.levels[name];
         let first = level.blocked.iter().next();
         first.is_some_and(|first| level.room(first, now) == Room::Free) && self.next_wake().is_none_or(|at| now < at)
     }
 
-    /// Whether a pause or a limit of this partition would keep a lane from starting, which finds that out only with a
-    /// slot.
+    /// Whether a pause or a limit that this partition counts would stop a lane, without making the lane wait. The lane
+    /// itself finds that out only when it has its turn and a slot.
     pub(crate) fn would_block(&self, levels: &[String], turn: QueuedLane, now: Instant) -> bool {
         levels.iter().any(|name| {
             let new = || Level::new(name, &self.context).room(turn, now);
@@ -149,7 +154,8 @@ impl Rules {
         })
     }
 
-    /// Makes a lane wait at the first of its levels without room, and returns that.
+    /// Makes a lane wait at the first of its levels without room, and returns the name of that level. `None` if all
+    /// have room.
     pub(crate) fn block(&mut self, levels: &[String], turn: QueuedLane, now: Instant) -> Option<String> {
         let mut levels = levels.iter();
         let full = levels.find(|name| self.level(name).room(turn, now) != Room::Free)?;
@@ -157,7 +163,7 @@ impl Rules {
         Some(full.clone())
     }
 
-    /// A lane that waits at a level has become empty.
+    /// Removes a lane from the level at which it waits, because its head has become empty.
     pub(crate) fn unblock(&mut self, level: &str, turn: QueuedLane) {
         self.level(level).blocked.remove(turn);
     }
@@ -167,23 +173,24 @@ impl Rules {
         levels.iter().for_each(|name| self.level(name).enter(now));
     }
 
-    /// Counts an attempt that has started earlier.
+    /// Counts an attempt that is already running toward the concurrency of levels, but not toward their rates.
     pub(crate) fn join(&mut self, levels: &[String]) {
         levels.iter().for_each(|name| self.level(name).join());
     }
 
-    /// Returns the start of an attempt that did not happen. It still has to [leave](Self::leave).
+    /// Gives the levels back the start of an attempt that did not happen. The attempt still counts as running until
+    /// [`Self::leave`].
     pub(crate) fn refund(&mut self, levels: &[String]) {
         levels.iter().for_each(|name| self.level(name).refund());
     }
 
-    /// Stops counting an attempt.
+    /// Stops counting an attempt, and releases the lanes that can use its room.
     pub(crate) fn leave(&mut self, levels: &[String], ranks: &mut RankCounter) {
         levels.iter().for_each(|name| self.level(name).leave(ranks.now));
         self.pass_on(levels, ranks);
     }
 
-    /// Lets one lane through at each level that has room.
+    /// Releases one waiting lane at each of these levels that has room.
     pub(crate) fn pass_on(&mut self, levels: &[String], ranks: &mut RankCounter) {
         for name in levels.iter().rev() {
             self.wake_one(name, ranks);
@@ -194,7 +201,7 @@ impl Rules {
         self.alarms.first().map(|(at, _)| *at)
     }
 
-    /// Lets lanes through at levels that have room again because time has passed.
+    /// Releases lanes at the levels that have room again because time has passed.
     pub(crate) fn wake(&mut self, ranks: &mut RankCounter) {
         while self.next_wake().is_some_and(|at| at <= ranks.now)
             && let Some((_, name)) = self.alarms.pop_first()
@@ -207,7 +214,7 @@ impl Rules {
         !self.asking.is_empty()
     }
 
-    /// See `Scheduler::ask_keeper`. `wanted` returns the number of invocations that a lane could start.
+    /// Implements `Scheduler::ask_keeper`. `wanted` returns the number of invocations that a lane could start.
     pub(crate) fn ask(
         &mut self,
         (from, number): (PartitionId, u64),
@@ -240,7 +247,7 @@ impl Rules {
         asked
     }
 
-    /// See `Scheduler::grant`.
+    /// Implements `Scheduler::grant`.
     pub(crate) fn grant(
         &mut self,
         number: u64,
@@ -250,13 +257,13 @@ impl Rules {
     ) {
         if let Some(level) = self.levels.get_mut(name) {
             level.grant(number, grant, lease, ranks.now);
-            // The keeper has to learn which starts were not used.
+            // When the lease has ended, the keeper has to learn which starts were not used.
             self.alarms.insert((ranks.now + lease, name.to_owned()));
             self.wake_one(name, ranks);
         }
     }
 
-    /// See `Scheduler::ask_now`.
+    /// Implements `Scheduler::ask_now`.
     pub(crate) fn ask_now(&mut self, name: &str, ranks: &mut RankCounter) {
         if let Some(level) = self.levels.get_mut(name) {
             level.ask_now(ranks.now);
@@ -272,7 +279,8 @@ impl Rules {
         self.levels.get_mut(name).expect("it was just inserted")
     }
 
-    /// Lets the first lane through that waits for a level if the level has room. Forgets a level that is not in use.
+    /// Releases the first lane that waits at a level if the level has room. Otherwise sets an alarm or schedules a
+    /// request to the keeper, if one of these can help. Deletes a level that is not in use.
     fn wake_one(&mut self, name: &str, ranks: &mut RankCounter) {
         let (Some(level), now) = (self.levels.get_mut(name), ranks.now) else {
             return;

@@ -1,6 +1,7 @@
-//! The state of a scheduler, and how an invocation moves between lanes.
+//! The state of a scheduler, and the events that move an invocation between lanes.
 //!
-//! All moves go through [`Scheduler::move_to_lane`], which keeps the counts. Start at [`Scheduler::add`].
+//! Lanes, handlers, rules and the congestion window all count invocations. Every move goes through
+//! [`Scheduler::move_to_lane`], which keeps these counts right. Start at [`Scheduler::add`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use crate::limits::Limits;
 use crate::rules::Rules;
 use crate::shared::NodeLoad;
 
-/// From this number of lanes on, retries of further scopes share the lane of their handler. Each lane needs memory, and
-/// a scope can be a single user.
+/// Once a partition has this many lanes, further scopes get no lane of their own for retries. They share that of their
+/// handler instead. Each lane needs memory, and there can be a scope for each user.
 const LANES_MAX: usize = 4096;
 
 /// The scheduler of one partition's leader.
@@ -33,32 +34,35 @@ pub struct Scheduler {
     pub(crate) ranks: RankCounter,
     pub(crate) entries: HashMap<InvocationId, Entry>,
     pub(crate) lanes: Lanes,
-    /// The lanes that wait for nothing but the pace and a slot.
+    /// The lanes that take turns. They wait only for the congestion window and a slot, unless their turn reveals a
+    /// closed gate or a full level.
     pub(crate) turns: FairQueue,
     pub(crate) backing_off: BTreeSet<(Instant, InvocationId)>,
-    /// Those whose command for the backlog is not proposed yet.
+    /// The invocations that have to move to the backlog, and whose command for that is not proposed yet.
     pub(crate) deferring: Vec<InvocationId>,
     pub(crate) handlers: Handlers,
-    /// When to try the closed gates again at which lanes wait.
+    /// For each closed gate at which lanes wait, the time at which to check it again.
     pub(crate) gates: BTreeMap<(HandlerId, Gate), Instant>,
     pub(crate) rules: Rules,
     pub(crate) window: CongestionWindow,
     pub(crate) callers: Callers,
-    /// The number of running attempts, in all and for each [holder](Lane::holder) that has any.
+    /// The number of running attempts.
     pub(crate) running: usize,
+    /// The number of running attempts of each [holder](Lane::holder) that has any.
     pub(crate) running_of: HashMap<Party, usize>,
-    /// Whether the state machine has a backlog. Otherwise all invocations stay in memory.
+    /// Whether the version of the state machine supports the backlog. If not, all invocations stay in memory.
     pub can_defer: bool,
     /// Whether the whole cluster is paused, so that nothing starts.
     pub is_paused: bool,
-    /// Whether the node has only reserved slots left.
+    /// Whether the node has no ordinary slot for this leader, so that only the reserve remains. The reserve is a part
+    /// of the slots that is kept from the parties with the most attempts.
     pub lacks_slots: bool,
-    /// The part of the reserved slots that is free, from 0 to 1.
+    /// The fraction of the reserved slots that is free, from 0 to 1.
     pub free_reserve: f64,
 }
 
 impl Scheduler {
-    /// The scheduler of a new leader, in a cluster with this number of `partitions`.
+    /// Creates the scheduler of a new leader, in a cluster with this number of `partitions`.
     pub fn new(limits: Limits, partitions: u16, node: &Arc<NodeLoad>, now: Instant) -> Self {
         Self {
             limits,
@@ -82,7 +86,7 @@ impl Scheduler {
         }
     }
 
-    /// The handler with the name `service/handler`.
+    /// Returns the id of the handler with the name `service/handler`, and adds the handler if it is new.
     pub fn handler(&mut self, name: &str) -> HandlerId {
         self.handlers.id(name)
     }
@@ -93,7 +97,8 @@ impl Scheduler {
         (&handler.service, &handler.name)
     }
 
-    /// Adds an invocation that is not in memory. [`Self::enqueue`], [`Self::resume_retry`] or [`Self::recall`] follows.
+    /// Adds an invocation that is not in memory yet. The caller must then put it into a lane with [`Self::enqueue`],
+    /// [`Self::resume_retry`] or [`Self::recall`].
     pub fn add(&mut self, new: NewEntry) {
         let (id, mut entry) = (new.id, Entry::new(new, self.ranks.number()));
         if let Some(call) = self.callers.on_key_acquired(&id, &self.handlers, self.ranks.now) {
@@ -111,7 +116,7 @@ impl Scheduler {
         self.callers.leave(id);
     }
 
-    /// Lets an invocation wait for its turn: in the head of its lane, or on disk if that is full.
+    /// Lets an invocation wait for its turn: in the head of its lane, or in the backlog if it does not fit there.
     pub fn enqueue(&mut self, id: &InvocationId) {
         let Some(lane) = self.lane_for(id, false) else {
             return;
@@ -120,31 +125,34 @@ impl Scheduler {
         let entry_state =
             if self.overflows(entry, found) { EntryState::Deferring(None) } else { entry.ready(entry.age) };
         if self.rules.restricts(found.queue, &found.levels) {
-            // Such a wait does not show an overload.
+            // A wait for a rule or a pause is not a sign of overload, so the call no longer counts toward refusals.
             self.callers.leave(id);
         }
         self.move_to_lane(id, Some((lane, entry_state)));
     }
 
-    /// The attempt has ended, and the invocation needs no further one.
+    /// Notes that the attempt has ended and that no further one is needed. The invocation leaves its lane, but stays in
+    /// memory until it is [removed](Self::remove).
     pub fn ended(&mut self, id: &InvocationId) {
         self.move_to_lane(id, None);
     }
 
-    /// The next attempt is due `at` that time, and needs no budget unless it follows a failure.
+    /// Delays the next attempt until `at`, and keeps the invocation in memory. Unlike [`Self::retry`], this does not
+    /// mark the attempt as a retry that needs the handler's retry budget.
     pub fn delay(&mut self, id: &InvocationId, at: Instant) {
         if let Some(lane) = self.lane_for(id, true) {
             self.move_to_lane(id, Some((lane, EntryState::BackingOff(at))));
         }
     }
 
-    /// Continues a back-off that has begun earlier.
+    /// Continues a back-off that a former leader began. The retry is due at `at`, and waits in memory.
     pub fn resume_retry(&mut self, id: &InvocationId, at: Instant) {
         self.change(id, |entry| entry.is_retry = true);
         self.delay(id, at);
     }
 
-    /// The attempt has failed, and the next one is due `at` that time.
+    /// Notes that the attempt has failed, and that the retry is due at `at`. The invocation moves to the backlog if its
+    /// lane of retries is full.
     pub fn retry(&mut self, id: &InvocationId, at: Instant) {
         self.change(id, |entry| entry.is_retry = true);
         let Some(lane) = self.lane_for(id, true) else {
@@ -158,7 +166,8 @@ impl Scheduler {
         self.move_to_lane(id, Some((lane, entry_state)));
     }
 
-    /// An attempt has stored an entry, or has ended without a failure.
+    /// Notes that an attempt has stored a journal entry or has ended without a failure. If the attempt was a retry,
+    /// this refills the retry budget of its handler.
     pub fn progressed(&mut self, id: &InvocationId) {
         if let Some(entry) = self.entries.get_mut(id)
             && std::mem::take(&mut entry.is_retry)
@@ -177,7 +186,8 @@ impl Scheduler {
         }
     }
 
-    /// The first client has begun to wait for an invocation, or the last one has stopped.
+    /// Notes that the first client has begun to wait for an invocation, or that the last one has stopped. Awaited
+    /// invocations have their own lanes, so a waiting invocation usually moves.
     pub fn set_awaited(&mut self, id: &InvocationId, is_awaited: bool) {
         let Some(entry) = self.entries.get_mut(id) else {
             return;
@@ -190,23 +200,23 @@ impl Scheduler {
             (None | Some(EntryState::Running(_)), _) => {}
             (_, Some(at)) if is_retry => self.retry(id, at),
             (_, Some(at)) => self.delay(id, at),
-            // It keeps its place where clients do not change the order.
+            // In a limited scope, awaited invocations share the lane with the others and keep their position.
             (_, None) if self.lane_for(id, false) == self.lane_of(id) => {}
             (_, None) => self.enqueue(id),
         }
     }
 
-    /// A command of the invocation is on its way into the log. No attempt starts before [`Self::release`].
+    /// Notes that a command of the invocation is proposed. No attempt starts until [`Self::release`] is called for it.
     pub fn hold(&mut self, id: &InvocationId) {
         self.set_holds(id, |holds| holds + 1);
     }
 
-    /// That command is applied.
+    /// Notes that a command for which [`Self::hold`] was called is applied.
     pub fn release(&mut self, id: &InvocationId) {
         self.set_holds(id, |holds| holds.saturating_sub(1));
     }
 
-    /// The number of its commands that are not applied.
+    /// The number of an invocation's commands that are proposed but not applied.
     pub fn holds(&self, id: &InvocationId) -> u32 {
         self.entries.get(id).map_or(0, |entry| entry.holds)
     }
@@ -238,7 +248,8 @@ impl Scheduler {
         Some(self.entries.get(id)?.in_lane?.0)
     }
 
-    /// Opens the lane in which an invocation waits for its turn, or for its retry.
+    /// Returns the lane in which an invocation has to wait, and creates it if necessary. With `retries`, this is the
+    /// lane in which it backs off. `None` if the invocation is not in memory.
     pub(crate) fn lane_for(&mut self, id: &InvocationId, retries: bool) -> Option<LaneId> {
         let entry = self.entries.get(id)?;
         let handler = &self.handlers[entry.handler];
@@ -268,7 +279,8 @@ impl Scheduler {
         }
         description.subjects.clone_from(&entry.subjects);
         description.cancelled = entry.is_cancelled;
-        // Applications rely on the order of a limited scope, whichever handlers they call and however they wait.
+        // A limited scope has one lane for each service and limit key. Applications rely on its order, whichever
+        // handlers they call and whether or not a client waits.
         let concurrency_scope = entry.concurrency_scope.as_deref();
         if concurrency_scope.is_some_and(|it| self.rules.restricts_scope(&description.service, it)) {
             (description.handler, clients) = (String::new(), Clients::None);
@@ -276,7 +288,7 @@ impl Scheduler {
         Some(self.open(description, clients))
     }
 
-    /// Adds a lane unless it exists.
+    /// Returns the id of a lane, and creates the lane if it does not exist.
     pub(crate) fn open(&mut self, description: state::Lane, clients: Clients) -> LaneId {
         let stored = description.id();
         let id = lane_id(stored, clients);
@@ -288,7 +300,7 @@ impl Scheduler {
         id
     }
 
-    /// Moves an invocation to another lane or stage.
+    /// Moves an invocation to another lane or state, or out of its lane with `None`, and updates all counts.
     pub(crate) fn move_to_lane(&mut self, id: &InvocationId, in_lane: Option<(LaneId, EntryState)>) {
         let Some(entry) = self.entries.get_mut(id) else {
             return;
@@ -300,13 +312,14 @@ impl Scheduler {
         if let Some((lane, entry_state)) = in_lane {
             self.count(*id, lane, entry_state, true);
         }
-        // The former lane first: those that have waited for what it frees come before the new one.
+        // Settle the former lane first. The lanes that have waited for what it frees then come before the new lane.
         for (lane, _) in former.into_iter().chain(in_lane) {
             self.settle(lane);
         }
     }
 
-    /// Adds an invocation to all that count it, or takes it away. The levels of the rules are entered in `next`.
+    /// Adds an invocation to all counts and indexes for its lane and state, or removes it if `enters` is false. An
+    /// attempt leaves the levels of the rules here, but the caller has to count its start there.
     fn count(&mut self, id: InvocationId, lane: LaneId, entry_state: EntryState, enters: bool) {
         let count = |count: &mut usize| *count = if enters { *count + 1 } else { *count - 1 };
         self.lanes.change(lane, |lane| {
@@ -359,7 +372,9 @@ impl Scheduler {
         }
     }
 
-    /// Lets a lane take turns exactly while it has a head, and forgets it when it is empty.
+    /// Updates a lane after its invocations have changed. A lane that has gained a head joins the fair queue, unless it
+    /// is paused. A lane without a head leaves the queue in which it waits, and is deleted if
+    /// [`Lane::can_be_forgotten`] allows it.
     pub(crate) fn settle(&mut self, id: LaneId) {
         let Some(lane) = self.lanes.get(id) else {
             return;
@@ -396,8 +411,10 @@ impl Scheduler {
         self.lanes.change(turn.lane, |lane| lane.lane_state = LaneState::InTurn(turn));
     }
 
-    /// Notes that a lane no longer takes turns. It may be the one that an open gate or level had let through, so each
-    /// of these lets the next one through.
+    /// Sets the state of a lane that no longer takes turns. The caller has removed it from the fair queue.
+    ///
+    /// An open gate or level releases only one waiting lane at a time, and that may have been this lane. Each of the
+    /// lane's gates and levels therefore releases its next lane now.
     pub(crate) fn leave_turn(&mut self, id: LaneId, lane_state: LaneState) {
         self.lanes.change(id, |lane| lane.lane_state = lane_state);
         let lane = &self.lanes[id];
@@ -409,14 +426,14 @@ impl Scheduler {
         }
     }
 
-    /// Lets the lanes take turns that the rules have let through.
+    /// Moves the lanes that the rules have released into the fair queue.
     pub(crate) fn take_freed(&mut self) {
         while let Some(turn) = self.rules.freed.pop() {
             self.give_turn(turn);
         }
     }
 
-    /// Lets the first lane through that waits at a gate, or notes when to try again.
+    /// Releases the first lane that waits at a gate if the gate is open. Otherwise notes when to check it again.
     pub(crate) fn try_gate(&mut self, of: HandlerId, gate: Gate) {
         let handler = &mut self.handlers[of];
         if handler.parked[gate as usize].is_empty() {

@@ -1,4 +1,4 @@
-//! The few counters that the schedulers of a node share, because their options apply to the whole node.
+//! The counters that the schedulers of a node share, because the limits that use them apply to the whole node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,25 +13,26 @@ use crate::desertions::Desertions;
 /// What the schedulers of one node count together.
 #[derive(Debug, Default)]
 pub struct NodeLoad {
-    /// By `service/handler`.
+    /// The counters of each handler, by the name `service/handler`.
     handlers: Mutex<HashMap<String, Arc<HandlerLoad>>>,
 }
 
-/// What they count for one handler.
+/// What the schedulers of one node count together for one handler.
 #[derive(Debug, Default)]
 pub(crate) struct HandlerLoad {
-    /// The calls without a scope that wait for their start, and not for a key.
+    /// The number of calls without a scope that wait for their start, and not for a key.
     pub(crate) calls: Total,
-    /// Until when they count as an overload. It moves between partitions, because these take turns with calls without a
-    /// key.
+    /// The time until which the queue of `calls` counts as overloaded. It is kept for the node, because an overload
+    /// moves between partitions as they take turns with calls that have no key.
     pub(crate) overloaded_until: Mutex<Option<Instant>>,
     pub(crate) desertions: Desertions,
-    /// The leaders with due retries, which share the handler's budget.
+    /// The number of leaders with due retries. They share the handler's retry budget.
     pub(crate) retrying: Total,
-    /// The running attempts that count for a scope or a key as well, and the others.
+    /// The number of running attempts that also count for a scope or a key (see `Lane::holder`).
     pub(crate) running_for_holders: Total,
+    /// The number of running attempts that count only for the handler.
     pub(crate) running_alone: Total,
-    /// Where its attempts have run last.
+    /// The deployment at which the handler's attempts last ran.
     pub(crate) deployment: Mutex<Option<DeploymentId>>,
 }
 
@@ -47,7 +48,8 @@ impl NodeLoad {
         handlers.entry(handler.to_owned()).or_default().clone()
     }
 
-    /// The running attempts of each deployment that has any.
+    /// The number of running attempts of each deployment that has any. All attempts of a handler count for the
+    /// deployment at which it last ran.
     pub(crate) fn running(&self) -> HashMap<Option<DeploymentId>, usize> {
         let mut running = HashMap::default();
         for load in self.handlers.lock().values().filter(|it| 0 < it.running()) {
@@ -72,7 +74,7 @@ impl Total {
     }
 }
 
-/// What one owner adds to a total, until it is dropped.
+/// One owner's contribution to a [`Total`]. Dropping it removes the contribution.
 #[derive(Debug)]
 pub(crate) struct Part {
     pub(crate) total: Total,

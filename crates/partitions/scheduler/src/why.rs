@@ -1,4 +1,5 @@
-//! Says why an invocation waits. `why`, SQL and the metrics all report this answer. Start at [`Scheduler::why`].
+//! Explains why an invocation waits. The command `why`, SQL and the metrics all report this answer. Start at
+//! [`Scheduler::why`].
 
 use std::collections::BTreeMap;
 
@@ -12,32 +13,33 @@ use crate::handlers::Gate;
 use crate::lane::{Lane, LaneState};
 use crate::scheduler::Scheduler;
 
-/// The invocations of a service that need one of its instances.
+/// The numbers of invocations that need an instance of a service, for autoscaling. They include those in memory and
+/// those on disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// Those that could start now: no key, delay, pause or rule holds them.
+    /// The invocations that could start now: no key, delay, pause or rule holds them back.
     pub ready: u64,
-    /// Those that wait for a retry, for example because the service has no instance.
+    /// The invocations that wait for a retry, for example because the service has no instance.
     pub retrying: u64,
-    /// Those with a running attempt.
+    /// The invocations with a running attempt.
     pub running: u64,
 }
 
 /// An invocation that waits for an attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Waiting<'a> {
-    /// What it waits for.
+    /// What the invocation waits for.
     pub blocked: Blocked,
     /// With [`Blocked::Rule`], the pattern of the rule.
     pub rule: Option<String>,
-    /// Whether it is a retry, and due retries of its handler wait for their budget.
+    /// Whether this is a retry that can start late, because due retries of its handler wait for the retry budget.
     pub is_retry_late: bool,
-    /// The description of its lane.
+    /// The description of the invocation's lane.
     pub lane: &'a state::Lane,
 }
 
 impl Scheduler {
-    /// Why an invocation in memory waits. `None` if it needs no attempt, or has one.
+    /// Why an invocation in memory waits. `None` if it is unknown, needs no attempt, or is running.
     pub fn why(&self, id: &InvocationId) -> Option<Waiting<'_>> {
         let (lane, entry_state) = self.entries.get(id)?.in_lane?;
         match entry_state {
@@ -47,7 +49,8 @@ impl Scheduler {
         }
     }
 
-    /// Why an invocation in a lane waits. `is_due` tells whether its back-off has ended, if it is a retry.
+    /// Why the invocations of a lane wait, including those on disk. For a retry, `is_due` tells whether its back-off
+    /// has ended. `None` if the lane does not exist.
     pub fn why_in(&self, lane: LaneId, is_due: bool) -> Option<Waiting<'_>> {
         let lane = self.lanes.get(lane)?;
         let retries = lane.description.retries;
@@ -79,7 +82,8 @@ impl Scheduler {
         }
     }
 
-    /// When the next attempt of an invocation in memory is due, if it waits for a retry. That can be in the past.
+    /// When the next attempt of an invocation in memory is due, which can be in the past. `None` unless it waits for a
+    /// retry.
     pub fn retry_at(&self, id: &InvocationId) -> Option<Instant> {
         match self.entries.get(id)?.in_lane? {
             (_, EntryState::BackingOff(at) | EntryState::Deferring(Some(at))) => Some(at),
@@ -92,8 +96,8 @@ impl Scheduler {
         matches!(self.entry_state(id), Some(EntryState::Deferring(_)))
     }
 
-    /// The number of invocations that wait for each of [`Blocked::ALL`]. Retries on disk count like the head of their
-    /// lane.
+    /// The number of waiting invocations for each reason in [`Blocked::ALL`]. Retries on disk count under the same
+    /// reason as the head of their lane, or as backing off if the head is empty.
     pub fn waiting(&self) -> [u64; Blocked::ALL.len()] {
         let mut counts = [0; _];
         for (_, lane) in self.lanes.iter() {
@@ -105,7 +109,7 @@ impl Scheduler {
         counts
     }
 
-    /// The backlog of each service that has one.
+    /// The counts of each service that has ready, retrying or running invocations.
     pub fn backlogs(&self) -> BTreeMap<String, Backlog> {
         let mut backlogs = BTreeMap::<&str, Backlog>::new();
         for (_, lane) in self.lanes.iter() {

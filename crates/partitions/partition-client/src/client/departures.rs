@@ -1,4 +1,5 @@
-//! Tells a leader that a client has left, so that its call no longer passes those of clients that still wait.
+//! Tells a leader that a client has stopped waiting, so that its call no longer competes with those of clients that
+//! still wait.
 //!
 //! The message can get lost. The leader then notices the departure after [`WAIT_MAX`](crate::protocol::WAIT_MAX). Start
 //! at [`PartitionClient::awaiting`].
@@ -10,11 +11,11 @@ use prost::Message as _;
 
 use super::PartitionClient;
 
-/// Reports a departure when it is dropped before [`Self::end`].
+/// A guard that reports the client's departure to the leader if it is dropped before [`Self::end`].
 pub(super) struct Awaiting<'a>(Option<(&'a PartitionClient, InvocationId)>);
 
 impl Awaiting<'_> {
-    /// The wait has an answer.
+    /// Ends the wait without reporting a departure, because the request has returned.
     pub(super) fn end(mut self) {
         self.0 = None;
     }

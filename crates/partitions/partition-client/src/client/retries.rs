@@ -1,7 +1,8 @@
-//! Repeats a request until a leader answers it, or until its partition has not served for the leader timeout.
+//! Repeats a request until a leader answers it, or until the partition has been unavailable for the leader timeout.
 //!
-//! A leader holds a request for a result while the handler runs. That time does not count, but from outside it looks
-//! like a leader that cannot commit. A query that needs a commit tells them apart. Start at [`PartitionClient::ask`].
+//! A leader holds a request for a result while the handler runs, and that time must not count toward the timeout. To
+//! the client, however, such a leader looks the same as one that cannot commit. The client tells them apart with a
+//! second query, which the leader can answer only after a commit. Start at [`PartitionClient::ask`].
 
 use std::time::Duration;
 
@@ -21,9 +22,9 @@ use crate::metrics::AttemptResult;
 use crate::protocol::{Mode, Request, Response, STREAM_WAIT_MAX, WAIT_MAX};
 use crate::responder::Responder;
 
-/// Timeout of one attempt. Longer than a leader holds a waiting request: [`WAIT_MAX`].
+/// The timeout of one attempt to reach a leader. It is longer than [`WAIT_MAX`], for which a leader holds a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
-/// A leader that is replaced answers its requests within this time, if it knows of it.
+/// A leader that knows that it was replaced answers its open requests within this time.
 const LAST_ANSWERS_WITHIN: Duration = Duration::from_millis(500);
 /// The pauses between two attempts.
 const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
@@ -50,7 +51,8 @@ impl PartitionClient {
             self.inner.metrics.ended(partition, how);
             refusal = match response {
                 Some(Response::NotLeader) | None => None,
-                // An earlier try can still be on its way into the log.
+                // Only the refusal of the first attempt is final. After a retry, an earlier attempt can still be on its
+                // way into the log, so the call may yet have an effect.
                 Some(Response::Refused(refusal)) if is_first => {
                     return Err(RouteError::Refused(refusal));
                 }
@@ -78,8 +80,9 @@ impl PartitionClient {
         Err(refusal.unwrap_or(RouteError::NoLeader { partition, waited }))
     }
 
-    /// Returns when an unanswered attempt has to fail. If the leader only waits for the handler, sets `has_served`
-    /// instead.
+    /// Returns when the client has to give up on an unanswered attempt. For a request that waits for a result, it
+    /// checks that the partition commits. If so, it sets `has_served` and never returns, because the leader only waits
+    /// for the handler.
     async fn stalled(&self, partition: PartitionId, request: &Request, deadline: Instant, has_served: &mut bool) {
         match request {
             Request::Invoke { mode: Mode::Call, .. } | Request::Attach(_) => {
@@ -90,7 +93,7 @@ impl PartitionClient {
                     std::future::pending().await
                 }
             }
-            // Nodes follow instances all the time, so a check would keep idle partitions writing.
+            // Nodes follow instances all the time, so a check for commits would keep idle partitions writing.
             Request::ChangeInstance(change) if matches!(change.kind, Some(Kind::Follow(_))) => {
                 sleep_until(deadline + WAIT_MAX).await
             }
@@ -99,7 +102,8 @@ impl PartitionClient {
         }
     }
 
-    /// Whether the partition commits a record after `since`. All requests that were sent before share one query.
+    /// Checks that the partition has committed a record after `since`, and returns false if no leader answers. One
+    /// query serves all requests that were sent before it.
     fn commits_after(&self, partition: PartitionId, since: Instant) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let mut known = self.inner.committed_after[usize::from(partition.0)].lock().await;
@@ -116,7 +120,7 @@ impl PartitionClient {
         })
     }
 
-    /// One attempt. `None` if there is no leader, or its answer is lost.
+    /// Sends the request once to the current leader. `None` if there is no leader, or if its answer is lost.
     async fn ask_leader(
         &self,
         leaders: &mut watch::Receiver<Leaders>,
@@ -168,7 +172,7 @@ impl PartitionClient {
     }
 }
 
-/// Waits until `partition` has another leader than `node`, and that had time to send its last answers.
+/// Waits until `node` no longer leads `partition`, and has had time to send its last answers.
 async fn replaced(leaders: &mut watch::Receiver<Leaders>, partition: PartitionId, node: NodeId) {
     let other = leaders.wait_for(|leaders| leaders.node_of(partition) != Some(node));
     let is_replaced = other.await.is_ok();

@@ -58,7 +58,8 @@ impl ScanPage {
         let row = |row: wire::ScanRow| {
             Ok(ScanRow {
                 key: row.key,
-                // A search keeps a few rows of each page. A slice would keep the whole page.
+                // Copy the value: a search keeps only a few rows of each page, and a slice would keep the whole page in
+                // memory.
                 value: Bytes::copy_from_slice(&row.value),
                 omitted_bytes: row.omitted_bytes,
                 attempt: row.attempt.map(AttemptInfo::from_wire).transpose()?,

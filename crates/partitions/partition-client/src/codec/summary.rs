@@ -1,4 +1,4 @@
-//! Summaries of invocations as messages.
+//! Encodes summaries of invocations.
 
 use abide_rpc::proto::partition as wire;
 use abide_types::{InvocationId, Timestamp};

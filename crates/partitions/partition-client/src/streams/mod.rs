@@ -35,19 +35,19 @@ const REPLY_MARGIN: Duration = Duration::from_secs(30);
 /// The deadlines of requests are multiples of this, so that a partition deletes many replies at once.
 const DEADLINE_STEP_MS: u64 = 10_000;
 
-/// The limits that a write has to carry.
+/// Converts the settings of a service to the limits that each write to its streams has to carry.
 pub fn limits_of(settings: StreamSettings) -> StreamLimits {
     StreamLimits { retention_ms: millis(settings.retention), size_max: settings.size_max }
 }
 
-/// Why a service has no streams, and what to do about it.
+/// The error message for a service whose streams are not enabled, with the remedy.
 pub fn not_enabled(service: &str) -> String {
     format!("the service '{service}' has no streams: register it, and run `abide streams enable {service}`")
 }
 
 impl PartitionClient {
-    /// Applies a command to a stream once, also if its leader fails meanwhile. Sets the ids of the stream and of the
-    /// request.
+    /// Applies a command to a stream exactly once, even if the leader fails meanwhile. Fills in the ids of the stream
+    /// and of the request.
     pub async fn change_stream(&self, id: StreamId, mut change: ChangeStream) -> Result<StreamReply, RouteError> {
         change.id = Bytes::from(id);
         if change.producer.is_none() {
@@ -64,8 +64,8 @@ impl PartitionClient {
         }
     }
 
-    /// Reads a page. Unless the request waits, a page that is up to date has all appends that were acknowledged before
-    /// it.
+    /// Reads a page of a stream. Unless the request waits, a page that is marked as up to date has all appends that
+    /// were acknowledged before the request.
     pub async fn read_stream(&self, id: StreamId, mut read: ReadStream) -> Result<StreamPage, RouteError> {
         read.id = Bytes::from(id);
         let partition = self.partition_of(&id);
@@ -75,8 +75,8 @@ impl PartitionClient {
         }
     }
 
-    /// Adds the data that a page lacks because it is large. If the stream is gone by now, the status of the page says
-    /// so.
+    /// Reads the data of a large append, which the leader leaves out of its page. If the stream has been deleted since,
+    /// the page gets the status `UnknownStream`.
     pub async fn complete_page(&self, id: StreamId, page: &mut StreamPage) -> Result<(), ScanError> {
         if let [chunk] = &mut page.chunks[..]
             && chunk.data.is_empty()

@@ -1,7 +1,7 @@
 //! Follows a stream for one client. Start at [`Reader::wait`].
 //!
-//! A reader gets its pages from the node's tail while that has them, and from the leader otherwise. It keeps only its
-//! offset, so a slow reader costs no memory and delays no other one.
+//! A reader gets its pages from the *tail*, the node's cache of the stream's latest appends. If the tail lacks them, it
+//! asks the leader. A reader keeps only its offset, so a slow one costs no memory and delays no other reader.
 
 use abide_clock::Instant;
 use tokio::sync::watch;
@@ -26,7 +26,8 @@ impl Reader {
         Self { tails: tails.clone(), id, from, is_known: false, tail: tails.find(&id) }
     }
 
-    /// The next page, which is idle if the reader has all appends.
+    /// Returns the next page without waiting for appends. If the reader has seen all appends, the page is *idle*: it
+    /// has no data and reports no change.
     pub async fn next(&mut self) -> Result<StreamPage, RouteError> {
         match self.find() {
             Found::Page(page) => Ok(self.pass(page)),
@@ -59,8 +60,8 @@ impl Reader {
 
     /// Like [`Self::wait`], but returns an idle page when `timeout` ends.
     ///
-    /// That page claims to be up to date. A leader has to confirm this, unless it has answered the tail during the
-    /// wait.
+    /// An idle page tells the client that it is up to date. The reader therefore asks the leader to confirm this,
+    /// unless the tail has received an answer from the leader during the wait.
     pub async fn wait_until(&mut self, timeout: impl Future<Output = ()>) -> Result<StreamPage, RouteError> {
         let since = abide_clock::now();
         tokio::select! {
@@ -90,6 +91,7 @@ impl Reader {
         Ok(self.pass(page))
     }
 
+    /// Advances the reader to the end of `page`, unless the read has failed, and returns the page.
     fn pass(&mut self, page: StreamPage) -> StreamPage {
         if page.status() == StreamStatus::Done {
             (self.from, self.is_known) = (Some(Start::Offset(page.end())), true);

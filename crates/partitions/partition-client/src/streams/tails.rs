@@ -1,7 +1,7 @@
-//! The latest appends of the streams that the readers of this node follow.
+//! Caches the latest appends of the streams that readers on this node follow. The cache of one stream is its *tail*.
 //!
-//! A thousand readers must not send a thousand requests for each append. One task for each stream therefore waits at
-//! its leader, and keeps what it gets for a while. Start at [`Tails::follow`].
+//! A thousand readers must not send a thousand requests for each append. One task for each stream therefore waits for
+//! appends at the leader, and keeps the latest ones for all readers. Start at [`Tails::follow`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::PartitionClient;
 
 /// A tail outlives its last reader by this time, so that a client finds it again with its next long poll.
 const LINGER: Duration = Duration::from_secs(2);
-/// The data and the number of the appends in a tail. A reader that is further behind asks the leader.
+/// The maximum size and number of the appends in a tail. A reader that is further behind asks the leader.
 const BYTES_MAX: usize = 2 * PAGE_BYTES;
 const CHUNKS_MAX: usize = 256;
 
@@ -33,12 +33,13 @@ pub struct Tails {
 pub(super) struct Tail {
     /// The last answer of the leader, without its chunks.
     last: StreamPage,
-    /// Without gaps, up to `end`.
+    /// The latest appends, without gaps up to `end`.
     chunks: VecDeque<StreamChunk>,
     bytes: usize,
     end: StreamOffset,
     pub(super) answered_at: Instant,
-    /// Set when nothing follows the stream any longer, for example because it is gone. The leader knows why.
+    /// Set when the task of the tail has ended, for example because the stream was deleted. Readers then ask the
+    /// leader, which knows the reason.
     is_abandoned: bool,
 }
 
@@ -48,6 +49,7 @@ pub(super) enum Found {
     Page(StreamPage),
     /// The tail has not reached the offset yet.
     Behind,
+    /// The tail cannot serve the offset, so the reader has to ask the leader.
     Nothing,
 }
 
@@ -58,14 +60,14 @@ impl Tails {
         Self { partitions, tails }
     }
 
-    /// The tail of a stream that is being followed. That ends with its close, after which a deletion would go
-    /// unnoticed.
+    /// Returns the tail of a stream, if the node follows it. `None` for a closed stream, because its tail no longer
+    /// asks the leader and would not notice a deletion.
     pub(super) fn find(&self, id: &StreamId) -> Option<watch::Receiver<Tail>> {
         let tails = self.tails.lock();
         tails.get(id).filter(|it| !it.borrow().last.is_closed).map(watch::Sender::subscribe)
     }
 
-    /// The tail of a stream, which begins after `page` unless it exists.
+    /// Returns the tail of a stream. If this incarnation of the stream has none, starts one at the end of `page`.
     pub(super) fn follow(&self, id: StreamId, page: &StreamPage) -> watch::Receiver<Tail> {
         let mut tails = self.tails.lock();
         let end = page.end();
@@ -115,7 +117,7 @@ impl Tails {
                 _ => return,
             }
         }
-        // The current readers still take their last pages.
+        // Keep the tail for a while, so that its readers can take their last pages.
         abide_clock::sleep(LINGER).await;
     }
 }

@@ -62,9 +62,9 @@ struct Message {
 struct Leader {
     term: u64,
     running: u32,
-    /// The version of its rules. The second one contains the limit.
+    /// The version of the leader's rules. The second version contains the limit.
     rules: u64,
-    /// Whether it has heard that the starts of the first keeper are no longer valid.
+    /// Whether the leader has heard that the starts of the first keeper are no longer valid.
     knows: bool,
     message: Option<Message>,
     /// The last message of its predecessor.
@@ -132,7 +132,7 @@ impl Space {
             let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
             message.answer = Some(grant.starts);
         }
-        // The line decides only about fairness.
+        // The queue of leaders affects only fairness.
         keeper.subjects.values_mut().for_each(|subject| subject.queue = LeaderQueue::default());
         // The next request confirms it again.
         keeper.confirmed = self.begin;
@@ -230,7 +230,7 @@ impl Model for Space {
 
     fn init_states(&self) -> Vec<State> {
         let mut first = Keeper::new(self.leases(), self.begin, self.begin);
-        // It has led for a while and knows all leaders.
+        // The first keeper has led for a while and knows all leaders.
         first.begun = self.begin - STEP * 10;
         let rules = if self.is_new { NEW - 1 } else { NEW };
         for leader in 0..LEADERS {

@@ -1,6 +1,7 @@
-//! Fits the leases of the keeper to the round trips between nodes and to the time that a commit takes.
+//! Adapts the leases of the keeper to the round trips between nodes and to the duration of commits.
 //!
-//! The log stores leases for the successor, which waits until they have ended. Start at [`LeaseControl::adapt`].
+//! A successor has to wait until the leases of the former keeper have ended, so the keeper stores their lengths in the
+//! log. Start at [`LeaseControl::adapt`].
 //!
 //! **Invariant:** no grant that is still valid has longer leases than the stored ones. Longer leases are stored before
 //! they are used, and shorter ones are used for a whole period before they are stored.
@@ -13,13 +14,13 @@ use abide_pacing::RefillRate;
 use abide_schema::Rate;
 use abide_state_machine::proto::KeeperLeases;
 
-/// How long starts and keepers are valid. Higher values tolerate slower nodes. Lower ones leave more of the burst, and
-/// shorten the pause after a keeper has failed.
+/// How long a granted start is valid, and how long a keeper may grant after a record. Longer leases tolerate slower
+/// nodes. Shorter ones leave more of the burst, and shorten the pause after a keeper has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Leases {
-    /// From the time when a leader asks for a start until it can no longer use it.
+    /// The time from a leader's request until the granted starts expire.
     pub start: Duration,
-    /// From the time when a keeper appends a record until it needs another one.
+    /// The time from the append of a committed record until the keeper stops granting, unless it commits another one.
     pub keeper: Duration,
 }
 
@@ -27,7 +28,7 @@ pub struct Leases {
 pub const LEASES: Leases = Leases { start: Duration::from_millis(100), keeper: Duration::from_millis(300) };
 /// The longest leases.
 const LEASES_MAX: Leases = Leases { start: Duration::from_secs(2), keeper: Duration::from_secs(8) };
-/// Leases become shorter once in this time. All leases of the previous period end within it.
+/// Leases shrink at most once in this time. It is long enough for all leases of the previous period to end.
 const PERIOD: Duration = LEASES_MAX.start.saturating_add(LEASES_MAX.keeper);
 /// This many slow commits in a row make the leases longer.
 const COMMITS: usize = 3;
@@ -35,13 +36,13 @@ const COMMITS: usize = 3;
 /// Chooses the leases of one keeper.
 #[derive(Debug)]
 pub struct LeaseControl {
-    /// For new grants.
+    /// The leases for new grants.
     used: Leases,
-    /// A successor waits at least for these.
+    /// A successor waits at least as long as these leases.
     stored: Leases,
-    /// Those that are proposed and not applied.
+    /// The leases in a command that is proposed but not applied.
     proposed: Option<Leases>,
-    /// The longest that were needed in this period.
+    /// The longest leases that were needed in the current period.
     peak: Leases,
     period_end: Instant,
     /// How long the last commits took.
@@ -66,7 +67,8 @@ impl LeaseControl {
         self.used
     }
 
-    /// A record is applied, after which these leases are stored. Its commit `took` this long.
+    /// Notes that a record was applied, whose commit `took` this long. `stored` are the leases that the partition has
+    /// stored after it.
     pub fn on_commit(&mut self, took: Duration, stored: Leases) {
         self.commits.rotate_left(1);
         self.commits[COMMITS - 1] = took;
@@ -75,7 +77,8 @@ impl LeaseControl {
         }
     }
 
-    /// Changes the leases as far as that is safe. Returns leases that have to be proposed.
+    /// Adapts the leases to `round_trip` and to the recent commits, as far as the invariant allows. Returns the leases
+    /// that the caller has to propose for storing, if there are any.
     pub fn adapt(&mut self, round_trip: Duration, now: Instant) -> Option<Leases> {
         let commit = self.commits.into_iter().min().unwrap_or_default();
         let needed = Leases::needed(round_trip, commit);
@@ -98,8 +101,11 @@ impl LeaseControl {
 }
 
 impl Leases {
-    /// A start has to outlast the round trip of its request. A keeper renews its lease after half of it, with a record
-    /// that can wait for another commit. Both grow in steps, so that they rarely change.
+    /// The leases that are needed for these durations of a round trip and a commit.
+    ///
+    /// A start has to outlast the round trip of its request. A keeper renews its lease when half of it has passed, with
+    /// a record that may have to wait for an earlier commit. Both leases are rounded up to 100 ms, so that they rarely
+    /// change.
     pub(super) fn needed(round_trip: Duration, commit: Duration) -> Self {
         let rounded_up = |time: Duration| {
             let millis = time.as_millis().next_multiple_of(100);
@@ -112,9 +118,13 @@ impl Leases {
         needed.max(LEASES).min(LEASES_MAX)
     }
 
-    /// The pace of the keeper's bucket. Its burst is smaller: starts can be late by a lease, so that more of them can
-    /// fall into a period than were granted in it. The default burst grows with the lease, because a leader asks only
-    /// once in a round trip.
+    /// The rate and the size of the keeper's token bucket for a rule.
+    ///
+    /// A start can be used up to one lease after it was granted. More attempts can thus start in a period than were
+    /// granted in it. The bucket is therefore smaller than the burst by the starts of one lease. For example, at 100 a
+    /// second with a lease of 100 ms, a burst of 50 gives a bucket of 40.
+    ///
+    /// The default burst grows with the lease, because a leader asks only once in a round trip.
     pub(super) fn refill(self, rate: Rate, burst: Option<NonZeroU32>) -> RefillRate {
         let late = self.starts_within(rate);
         let default = || rate.default_burst().get().max(late.saturating_mul(2));
@@ -123,7 +133,7 @@ impl Leases {
         RefillRate::with_starts(rate.interval(), burst.unwrap_or(NonZeroU32::MIN))
     }
 
-    /// The number of starts that a rate allows while one is valid.
+    /// The number of starts that a rate allows during the lease of one start.
     pub(super) fn starts_within(self, rate: Rate) -> u32 {
         let starts = self.start.as_nanos() / rate.interval().as_nanos().max(1);
         u32::try_from(starts).unwrap_or(u32::MAX)

@@ -45,13 +45,13 @@ struct Space {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Candidate {
     keeper: Keeper,
-    /// Whether it has granted a start.
+    /// Whether this keeper has granted a start.
     granted: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 struct Leader {
-    /// When it asked, and which keeper.
+    /// When the leader asked, and which keeper it asked.
     asked: Option<(Instant, usize)>,
     /// The starts in the answer that is on its way.
     answer: Option<u32>,
@@ -64,7 +64,8 @@ struct State {
     fenced: Option<Instant>,
     keepers: Vec<Candidate>,
     leaders: Vec<Leader>,
-    /// By how much a period until now exceeds the rate at most. Each start adds one, and each interval removes one.
+    /// The most by which the starts in any period that ends now exceed the rate. Each start adds one, and each interval
+    /// removes one.
     excess: u32,
 }
 
@@ -110,7 +111,7 @@ impl Space {
         let (grant, _) = candidate.keeper.answer("service:S", &limits, need, false, now);
         candidate.granted |= grant.starts > 0;
         for subject in candidate.keeper.subjects.values_mut() {
-            // They do not matter for rates, except that the line is fair.
+            // Neither the queue nor the running attempts affect the rate. The queue only provides fairness.
             subject.queue = LeaderQueue::default();
             subject.running.clear();
         }
@@ -139,7 +140,7 @@ impl Model for Space {
 
     fn init_states(&self) -> Vec<State> {
         let mut first = self.candidate(self.begin);
-        // It has led for a while, so that its bucket is full.
+        // The first keeper has led for a while, so that its bucket is full.
         first.keeper.begun = self.begin - STEP * 10;
         vec![State {
             now: self.begin,

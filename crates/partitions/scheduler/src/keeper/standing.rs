@@ -1,9 +1,11 @@
-//! Grants for invocations that do not wait yet, so that a limit which does not bind costs messages for each lease, not
-//! for each call.
+//! Standing grants, which let a leader start invocations that have not arrived yet.
 //!
-//! The keeper counts a standing grant as if it were used completely, so the limits hold as for other grants. What is
-//! not used would be missing elsewhere. It therefore comes only from a surplus, and only while no leader waits. Start
-//! at [`Standing`].
+//! Without them, each call would cost a request to the keeper, even under a limit that is far from being reached. With
+//! them, a leader asks about once in each lease.
+//!
+//! The keeper counts a standing grant as if it were used completely, so the limits hold as they do for other grants. An
+//! unused part is therefore unavailable to other leaders. For that reason, standing grants come only from a surplus,
+//! and only while no leader waits. Start at [`Standing`].
 
 use std::num::NonZeroU32;
 
@@ -13,7 +15,7 @@ use abide_schema::Rate;
 
 use super::leases::Leases;
 
-/// Standing grants leave one in this many of the concurrent attempts free.
+/// Standing grants leave the limit on concurrency divided by this number free, that is, a quarter.
 const FREE_PART: u32 = 4;
 
 /// What a leader can start within a lease without asking.
@@ -21,19 +23,19 @@ const FREE_PART: u32 = 4;
 pub struct Standing {
     /// The number of starts, in addition to those for invocations that wait.
     pub starts: u32,
-    /// The number of its attempts that can run at once, including those that run already. It does not report their
-    /// ends.
+    /// The number of the leader's attempts that may run at once, including those that already run. The leader does not
+    /// report their ends while the grant lasts.
     pub running: u32,
 }
 
-/// The attempts that standing grants can take of the `free` ones. `None` if the limit is too close for any standing
-/// grant.
+/// The number of the `free` attempts that standing grants may take. For example, with a limit of 100 and 40 free, they
+/// may take 15. `None` if less than a quarter of the limit is free.
 pub(super) fn spare_attempts(limit: NonZeroU32, free: u32) -> Option<u32> {
     free.checked_sub(limit.get().div_ceil(FREE_PART))
 }
 
-/// The starts that standing grants can take. The bucket keeps half of its starts, and regains the others within a
-/// lease.
+/// The number of starts that standing grants may take from a token bucket. They leave it at least half full, and take
+/// no more than the rate refills within one lease.
 pub(super) fn spare_starts(
     bucket: &TokenBucket,
     (rate, burst): (Rate, Option<NonZeroU32>),

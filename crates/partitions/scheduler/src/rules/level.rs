@@ -1,4 +1,4 @@
-//! The counters of one subject.
+//! A level: the running attempts and the remaining starts of one subject in one partition. Start at [`Level::room`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,20 +17,21 @@ use crate::keeper::{Grant, Standing};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Room {
     Free,
-    /// Not before this time.
+    /// An attempt cannot start before this time.
     At(Instant),
-    /// Not before the keeper grants starts. It can be asked at this time.
+    /// An attempt cannot start until the keeper grants starts. The leader may ask it at this time.
     Ask(Instant),
-    /// Not before another attempt ends or the rules change.
+    /// An attempt cannot start until another one ends or the rules change.
     Full,
 }
 
-/// The starts that remain.
+/// How the starts of a subject are limited.
 #[derive(Debug)]
 enum Starts {
     Unlimited,
+    /// This leader counts the starts, because only its partition has attempts of the subject.
     Counted(TokenBucket),
-    /// The keeper counts them, because all partitions start attempts of the subject.
+    /// The keeper counts the starts, because all partitions have attempts of the subject.
     Granted(Granted),
 }
 
@@ -38,15 +39,16 @@ enum Starts {
 #[derive(Debug, Clone)]
 struct Granted {
     starts: u32,
-    /// When they are no longer valid.
+    /// When the granted starts expire.
     until: Instant,
-    /// The number of the last request, and when it was sent. `None` if it is answered.
+    /// The number of the last request, and when it was sent. `None` once the keeper has answered it.
     asked: Option<(u64, Instant)>,
     /// When the next request is due.
     ask_at: Instant,
-    /// Whether the keeper still has to learn that an attempt has ended, because there is a limit on concurrency.
+    /// Whether an attempt has ended since the last request. Set only under a limit on concurrency, where the keeper has
+    /// to learn of it.
     has_ended: bool,
-    /// The number of attempts that can run, if the grant is a standing one.
+    /// For a standing grant, the number of attempts that may run at once. `None` for an ordinary grant.
     running_max: Option<u32>,
     usage: Usage,
 }
@@ -62,7 +64,7 @@ struct Allowed {
 }
 
 impl Granted {
-    /// Whether the keeper counts attempts that do not run.
+    /// Whether the keeper counts more attempts than are running, because some have ended or a grant is not used up.
     fn owes_report(&self) -> bool {
         self.has_ended || self.starts > 0 || self.running_max.is_some()
     }
@@ -80,17 +82,19 @@ impl Granted {
     }
 }
 
-/// The surroundings in which rules apply.
+/// The rule book and the times that all levels of a partition need.
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) book: Arc<RuleBook>,
-    /// The same moment on both clocks.
+    /// One moment on the monotonic clock and as a time of day. It converts the dates at which pauses end.
     pub(super) clock: (Instant, Timestamp),
-    /// When counting began. Before, another leader may have started as many attempts as possible.
+    /// When this leader began to count. New token buckets are empty at this time, because a former leader may have used
+    /// all starts.
     pub(super) begun: Instant,
 }
 
 impl Context {
+    /// What the rule for a subject allows; `None` without a rule. The remaining starts of the `former` rule carry over.
     fn allowed(&self, subject: &str, former: Option<&Allowed>) -> Option<Allowed> {
         let (pattern, rule) = self.book.rule(subject)?;
         let limits = &rule.limits;
@@ -158,7 +162,7 @@ impl Level {
         self.allowed.as_mut().is_some_and(|allowed| std::mem::replace(&mut allowed.closed_until, until) != until)
     }
 
-    /// Whether invocations of a lane can start.
+    /// Whether this level lets a lane start an attempt now, and otherwise what the lane has to wait for.
     pub(super) fn room(&self, turn: QueuedLane, now: Instant) -> Room {
         let Some(allowed) = &self.allowed else {
             return Room::Free;
@@ -180,7 +184,8 @@ impl Level {
         }
     }
 
-    /// The pause that applies to a lane, if there is one.
+    /// What a lane has to wait for if the rule pauses it. `None` if there is no pause, or the lane's invocations are
+    /// cancelled.
     pub(super) fn pause(&self, turn: QueuedLane, now: Instant) -> Option<Room> {
         let is_cancelled = turn.place.precedence == Precedence::Cancelled;
         let allowed = self.allowed.as_ref().filter(|_| !is_cancelled)?;
@@ -191,8 +196,8 @@ impl Level {
         closed_until.map(Room::At)
     }
 
-    /// Notes that request `number` asks the keeper for starts. What was granted before is no longer valid, because the
-    /// request only mentions attempts that run. Returns the standing grant to ask for.
+    /// Notes that request `number` asks the keeper for starts, and returns the standing grant to ask for. Earlier
+    /// grants become invalid, because the request reports only running attempts and the keeper then counts no others.
     pub(super) fn ask(&mut self, number: u64, wanted: u32, now: Instant, ask_again_at: Instant) -> Option<Standing> {
         let busy = self.running + wanted;
         let Some(Starts::Granted(granted)) = self.starts() else {
@@ -212,21 +217,23 @@ impl Level {
             return false;
         };
         if granted.asked.is_some() {
-            // The request or its answer was lost.
+            // An answer that is overdue means that the request or the answer was lost.
             return granted.ask_at <= now;
         }
         let is_valid = (granted.starts > 0 || granted.running_max.is_some()) && now < granted.until;
         !is_valid && granted.owes_report()
     }
 
-    /// Whether the keeper counts running attempts.
+    /// Whether the keeper counts the running attempts of the subject, which has a limit on concurrency across
+    /// partitions.
     pub(super) fn is_counted_by_keeper(&self) -> bool {
         self.allowed
             .as_ref()
             .is_some_and(|allowed| allowed.concurrency.is_some() && matches!(allowed.starts, Starts::Granted(_)))
     }
 
-    /// Accepts the answer to request `number`. The starts are valid for `lease` since the request.
+    /// Accepts the answer to request `number`, unless a later request has replaced it. The starts expire `lease` after
+    /// the request was sent.
     pub(super) fn grant(&mut self, number: u64, grant: Grant, lease: Duration, now: Instant) {
         if let Some(Starts::Granted(granted)) = self.starts()
             && let Some((_, asked_at)) = granted.asked.take_if(|(asked, _)| *asked == number)
@@ -240,7 +247,8 @@ impl Level {
         }
     }
 
-    /// The keeper says that attempts have ended elsewhere, or that it needs the standing grant.
+    /// Makes the next request due now, and ends a standing grant, unless a request is in flight. The keeper asks for
+    /// this when attempts have ended in other partitions, or when it recalls the standing grant.
     pub(super) fn ask_now(&mut self, now: Instant) {
         if let Some(Starts::Granted(granted)) = self.starts()
             && granted.asked.is_none()
@@ -280,7 +288,7 @@ impl Level {
         }
     }
 
-    /// Returns the start of an attempt that did not happen.
+    /// Gives back the start of an attempt that did not happen.
     pub(super) fn refund(&mut self) {
         match self.starts() {
             Some(Starts::Counted(bucket)) => bucket.give_back(),
@@ -293,7 +301,8 @@ impl Level {
         self.allowed.as_mut().map(|allowed| &mut allowed.starts)
     }
 
-    /// When the level can be forgotten, because a new one would allow the same. `None` while it is in use.
+    /// The time from which the level can be deleted, because a new level would allow the same. `None` while attempts
+    /// run, lanes wait, or the keeper needs a report.
     pub(super) fn unused_at(&self, now: Instant) -> Option<Instant> {
         let starts = self.allowed.as_ref().map(|allowed| &allowed.starts);
         let owes_report = matches!(starts, Some(Starts::Granted(granted))

@@ -1,5 +1,5 @@
-//! What a leader has used of a subject recently. It asks the keeper for a standing grant of twice that. Start at
-//! [`Usage::expected`].
+//! Measures how many starts and concurrent attempts of a subject a leader has used recently. The leader asks the keeper
+//! for a standing grant of twice that. Start at [`Usage::expected`].
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::keeper::{LEASES, Standing};
 /// The usage in two consecutive periods.
 #[derive(Debug, Clone)]
 pub(super) struct Usage {
-    /// The length of a period: how long the last grant was valid.
+    /// The length of a period, which is the lease of the last grant.
     pub(super) lease: Duration,
     /// When the current period began.
     since: Instant,
@@ -30,7 +30,7 @@ impl Usage {
         Self { lease: LEASES.start, since: now, current: Period::default(), previous: Period::default() }
     }
 
-    /// Counts the start of an attempt, or its end with no `starts`. `running` includes the attempt.
+    /// Counts the start of an attempt if `starts` is 1, or its end if `starts` is 0. `running` includes that attempt.
     pub(super) fn count(&mut self, starts: u32, running: u32, now: Instant) {
         if self.since + self.lease <= now {
             self.previous = self.recent(now);
@@ -40,7 +40,8 @@ impl Usage {
         self.current.running = self.current.running.max(running);
     }
 
-    /// The standing grant to ask for while `busy` attempts run or wait. An idle leader returns its grant.
+    /// The standing grant to ask for while `busy` attempts run or wait. `None` if the leader is idle or has used
+    /// nothing recently, so that it gives its grant up.
     pub(super) fn expected(&self, busy: u32, now: Instant) -> Option<Standing> {
         let recent = self.recent(now);
         (0 < busy && 0 < recent.running).then(|| Standing {
@@ -49,7 +50,7 @@ impl Usage {
         })
     }
 
-    /// From this time on, nothing is recent. `None` if nothing was used.
+    /// The time from which no usage counts as recent. `None` if nothing was used.
     pub(super) fn forgotten_at(&self) -> Option<Instant> {
         (0 < self.current.running).then(|| self.since + 2 * self.lease)
     }
