@@ -1,5 +1,8 @@
-//! The I/O of one attempt: the exchange with the endpoint, the queues to and from the leader, and
-//! the timeouts. Start at [`Driver::poll`].
+//! The I/O of one attempt: the stream to the endpoint, and the queues to and from the leader.
+//!
+//! The request carries the journal, and then the leader's messages. The frames of the response become *effects*, which
+//! go to the leader in batches. Each direction has a limit on its unsent bytes, so a slow reader slows its writer down.
+//! [`Session`] checks the frames, and [`Timeouts`] says how long to wait. Start at [`Driver::poll`].
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -18,17 +21,17 @@ use tokio_util::sync::CancellationToken;
 use crate::api::{Attempt, Effect, Effects, Guard, LargeValue, OutageWaiter, Sent, ToAttempt};
 use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::head;
-use crate::attempt::idle_limits::IDLE_MIN;
 use crate::attempt::plan::{Plan, start_message};
 use crate::attempt::request_limits::reducible_bytes;
 use crate::attempt::session::{Limits, Session, frame_error};
 use crate::attempt::shared::Shared;
-use crate::attempt::slots::{LongRunningAttempt, MEMORY_UNIT, QUIET_AFTER, memory_units};
+use crate::attempt::slots::{LongRunningAttempt, MEMORY_UNIT, memory_units};
+use crate::attempt::timeouts::{Activity, Durations, Timeouts};
 use crate::attempt::trace::Recorder;
 use crate::attempt::unavailable::{self, Unavailable};
 use crate::connection::error::ExchangeError;
 use crate::failure::AttemptError;
-use crate::outages::{Cause, SUSPECT_AFTER};
+use crate::outages::Cause;
 use crate::transport::exchange::Exchange;
 use crate::transport::outgoing::Outgoing;
 use crate::transport::pool::Remote;
@@ -42,8 +45,6 @@ const REPLAY_AHEAD: usize = 64 * 1024;
 const MESSAGES_AHEAD: usize = 256 * 1024;
 /// Size of incomplete messages that does not count towards the common budget.
 const MEMORY_FREE_BYTES: usize = 64 * 1024;
-/// The timeout of a proxy can expire this long after the request has ended, before the suspension passes it.
-const SUSPENSION_TIME: Duration = Duration::from_secs(1);
 /// The pause after a value of the journal could not be read. Its files are damaged, and their repair takes time.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
@@ -71,7 +72,7 @@ pub(super) struct Driver<'a> {
     session: Session,
     plan: Plan,
     decoder: FrameDecoder,
-    /// The entries that are not in `outgoing` yet, and their values.
+    /// The entries of the journal that are not in `outgoing` yet. `large_values` has the values that they refer to.
     journal: Enumerate<std::vec::IntoIter<RawEntry>>,
     large_values: BTreeMap<usize, LargeValue>,
     outgoing: Outgoing,
@@ -86,37 +87,27 @@ pub(super) struct Driver<'a> {
     /// Effects that are not delivered yet. Reading pauses until they are.
     effects: Vec<Effect>,
     effect_bytes: usize,
-    /// Since the last delivered effects.
+    /// What was sent to the endpoint since the leader last received effects.
     sent: Sent,
     /// Whether the last effect is terminal.
     terminal: bool,
     /// How the stream ends after the last effect.
     after_last_effect: StreamEnd,
     reserving: Option<Reserving>,
-    /// For incomplete messages, and for effects that are not delivered yet.
+    /// The memory that is reserved for incomplete messages, and for effects that are not delivered yet.
     memory: Option<OwnedSemaphorePermit>,
-    /// For the journal and the state, until the endpoint has read them.
+    /// The memory that is reserved for the journal and the state, until the endpoint has read them.
     pub(super) replay_memory: Option<OwnedSemaphorePermit>,
     /// Set when the attempt has not ended soon after the endpoint has read the journal.
     long_running: Option<LongRunningAttempt<'a>>,
     pub(super) recorder: Option<Recorder>,
-    /// When a message was last sent or received; during replay, when the endpoint last read bytes.
-    active_at: Instant,
-    /// When the endpoint last sent something.
-    heard_at: Instant,
-    /// How long the endpoint may be silent before a proxy could close the stream.
-    idle_limit: Option<Duration>,
-    /// When a request that was open for messages ended.
-    closed_at: Option<Instant>,
-    /// The rest of the inactivity timeout if the request ended early. It extends the abort timeout.
-    inactivity_left: Duration,
-    /// When to check that the deployment is reachable, unless the response has begun.
-    suspect_at: Option<Instant>,
+    timeouts: Timeouts,
     /// Set while the deployment is or may be unreachable.
     outage_waiter: Option<OutageWaiter>,
     /// The size of the request, if less state would make it smaller.
     reducible_bytes: Option<usize>,
-    /// Set if only a probe can tell how the attempt has failed. It ends without a terminal effect then.
+    /// Set if only a probe of the deployment can tell how the attempt has failed. The attempt then ends without a
+    /// terminal effect.
     pub(super) unavailable: Option<Box<Unavailable>>,
 }
 
@@ -150,13 +141,15 @@ impl<'a> Driver<'a> {
         let unanswered = attempt.unanswered.take().filter(|_| !plan.request_response);
         let start = start_message(attempt, journal.len(), plan.version);
         outgoing.put_message(MessageType::Start, &start);
-        let is_function = remote.address.function.is_some();
+        let idle_limit = shared.idle_limits.get(plan.deployment, now());
+        let durations = Durations { inactivity: plan.inactivity_timeout, abort: plan.abort_timeout, idle_limit };
+        let mut timeouts = Timeouts::new(durations, now());
+        if remote.address.function.is_some() {
+            // A Lambda function answers only when its handler has ended.
+            timeouts.never_suspect();
+        }
         Self {
-            heard_at: now(),
-            idle_limit: shared.idle_limits.get(plan.deployment, now()),
-            closed_at: None,
-            inactivity_left: Duration::ZERO,
-            suspect_at: (!is_function).then(|| now() + SUSPECT_AFTER),
+            timeouts,
             outage_waiter: None,
             reducible_bytes,
             unavailable: None,
@@ -187,34 +180,27 @@ impl<'a> Driver<'a> {
             replay_memory: None,
             long_running: None,
             recorder: None,
-            active_at: now(),
         }
     }
 
     /// When to poll again at the latest.
     pub(super) fn deadline(&self) -> Instant {
-        let timeout = self.timeout_at();
-        self.suspect_at.map_or(timeout, |at| at.min(timeout))
+        self.timeouts.deadline(self.activity(), now())
     }
 
-    fn timeout_at(&self) -> Instant {
-        let Plan { inactivity_timeout, abort_timeout, .. } = self.plan;
+    fn activity(&self) -> Activity {
         if self.phase != Phase::Open {
-            return self.active_at + self.inactivity_left + abort_timeout;
-        }
-        if self.long_running.is_none() || self.suspends_early() {
-            return self.active_at + inactivity_timeout.min(QUIET_AFTER);
-        }
-        let inactive_at = self.active_at + inactivity_timeout;
-        match self.idle_limit {
-            None => inactive_at,
-            // The handler cannot suspend now. Look again later.
-            Some(limit) if self.session.is_running_step() => inactive_at.min(now() + limit),
-            Some(limit) => inactive_at.min(self.heard_at + limit),
+            Activity::NotOpen
+        } else if self.long_running.is_none() || self.suspends_early() {
+            Activity::Brief
+        } else if self.session.is_running_step() {
+            Activity::InStep
+        } else {
+            Activity::Waiting
         }
     }
 
-    /// Whether the handler waits for others that may need its place, or sleeps beyond its inactivity timeout on a
+    /// Whether the handler waits for invocations that may need its slot, or sleeps beyond its inactivity timeout on a
     /// crowded node.
     fn suspends_early(&self) -> bool {
         let now = || abide_types::Timestamp::from_system(time_of_day());
@@ -271,14 +257,14 @@ impl<'a> Driver<'a> {
             if sleep.as_mut().poll(cx).is_pending() {
                 return Poll::Pending;
             }
-            if let Some(at) = self.suspect_at.take_if(|at| *at <= now()) {
+            if let Some(begun) = self.timeouts.take_suspicion(now()) {
                 self.unanswered = None;
                 let outages = &self.shared.outages;
-                self.outage_waiter = Some(outages.suspect(self.plan.deployment, at - SUSPECT_AFTER));
+                self.outage_waiter = Some(outages.suspect(self.plan.deployment, begun));
             } else if self.phase == Phase::Open && self.long_running.is_none() {
                 self.long_running = Some(self.shared.slots.add_long_running());
                 self.note_activity();
-            } else if now() >= self.timeout_at() {
+            } else if now() >= self.timeouts.timeout_at(self.activity(), now()) {
                 self.on_timeout();
             }
             sleep.as_mut().reset(self.deadline());
@@ -308,8 +294,7 @@ impl<'a> Driver<'a> {
         }
         loop {
             while let Some(frame) = self.decoder.next_frame().map_err(|error| self.frame_error(&error))? {
-                self.active_at = now();
-                self.heard_at = self.active_at;
+                self.timeouts.on_frame(now());
                 self.effect_bytes += frame.payload.len();
                 if frame.payload.len() >= self.shared.options.message_bytes_warn {
                     self.warn_large_message(&frame);
@@ -355,7 +340,8 @@ impl<'a> Driver<'a> {
     fn on_head(&mut self, response: Result<Response<()>, ExchangeError>) -> Result<(), AttemptError> {
         let Shared { metrics, outages, .. } = self.shared;
         let (ty, deployment) = (self.plan.request_type(), self.plan.deployment);
-        (self.suspect_at, self.outage_waiter, self.unanswered) = (None, None, None);
+        self.timeouts.never_suspect();
+        (self.outage_waiter, self.unanswered) = (None, None);
         let response = response.map_err(|error| {
             metrics.unanswered(ty);
             let cause = Cause::of_error(&error, now());
@@ -372,7 +358,7 @@ impl<'a> Driver<'a> {
         }
         let checked = head::check(status, response.headers(), self.plan.version, time_of_day());
         let Err(error) = checked else {
-            self.heard_at = now();
+            self.timeouts.on_head(now());
             return Ok(());
         };
         if !head::blames_request(status) {
@@ -402,11 +388,11 @@ impl<'a> Driver<'a> {
         }));
     }
 
-    /// Notes since when the handler only waits, in case that others need its slot.
+    /// Notes since when the handler only waits, so that the longest waiter suspends when other invocations need a slot.
     fn note_activity(&self) {
         if let Some(attempt) = &self.long_running {
             let can_suspend = self.plan.preemptable && self.phase == Phase::Open && !self.session.is_running_step();
-            attempt.set_active_at(can_suspend.then_some(self.active_at));
+            attempt.set_active_at(can_suspend.then_some(self.timeouts.active_at()));
         }
     }
 
@@ -490,7 +476,7 @@ impl<'a> Driver<'a> {
                     self.end_request();
                 }
                 Poll::Ready(Some(message)) if self.phase == Phase::Open => {
-                    self.active_at = now();
+                    self.timeouts.on_activity(now());
                     self.session.on_message(message, &mut self.outgoing);
                     // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather`
                     // would stall.
@@ -530,7 +516,7 @@ impl<'a> Driver<'a> {
                 let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
                 let taken = unsent.saturating_sub(self.outgoing.len());
                 if 0 < taken {
-                    self.active_at = now();
+                    self.timeouts.on_activity(now());
                     self.sent.bytes += taken as u64;
                     self.shared.metrics.sent_bytes.increment(taken as u64);
                 }
@@ -568,7 +554,7 @@ impl<'a> Driver<'a> {
     /// Stops sending, because the endpoint has closed its side. Its response is still valid.
     fn stop_sending(&mut self) {
         if self.phase == Phase::Open {
-            self.closed_at = Some(now());
+            self.timeouts.on_closed_by_endpoint(now());
         }
         self.discard_unsent();
     }
@@ -608,7 +594,7 @@ impl<'a> Driver<'a> {
 
     fn take_effects(&mut self) -> Effects {
         // The time that the leader needed does not count as inactivity of the endpoint.
-        self.active_at = now();
+        self.timeouts.on_activity(now());
         let units = self.effect_bytes.div_ceil(MEMORY_UNIT);
         self.effect_bytes = 0;
         let effects = std::mem::take(&mut self.effects);
@@ -621,14 +607,13 @@ impl<'a> Driver<'a> {
 
     /// Ends the request, so that the handler suspends when it needs more input.
     fn end_request(&mut self) {
-        let inactive_at = self.active_at + self.plan.inactivity_timeout;
         self.phase = Phase::Closed;
-        self.active_at = now();
-        self.closed_at = Some(self.active_at);
-        self.inactivity_left = inactive_at.saturating_duration_since(self.active_at);
+        self.timeouts.on_request_ended(now());
         self.note_activity();
     }
 
+    /// Decides how the stream of an attempt ends that has no result.
+    ///
     /// A handler that has read its input may be in the middle of a step. The stream then stays open for the drain
     /// timeout, so that the step can finish and the SDK suspends. Its messages are ignored. An endpoint that has not
     /// read its input has not started the handler.
@@ -639,7 +624,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// The leader has aborted the attempt, or let it finish its step.
+    /// Ends the attempt after the leader has dropped its handle, either at once or when the handler has finished its step.
     fn end_without_effects(&mut self) -> StreamEnd {
         if self.aborted.is_cancelled() {
             return StreamEnd::Aborted;
@@ -679,13 +664,12 @@ impl<'a> Driver<'a> {
     /// attempts.
     fn cut(&self, error: AttemptError) -> AttemptError {
         let now = now();
-        let silence = now.saturating_duration_since(self.heard_at);
-        let was_open = self.phase == Phase::Open || self.closed_at.is_some_and(|at| now < at + SUSPENSION_TIME);
-        if !was_open || silence < IDLE_MIN || self.session.is_running_step() {
+        let silence = self.timeouts.idle_before_cut(self.phase == Phase::Open, now);
+        let Some(silence) = silence.filter(|_| !self.session.is_running_step()) else {
             return error;
-        }
+        };
         self.shared.idle_limits.on_cut(self.plan.deployment, silence, now);
-        if self.idle_limit.is_none() && self.session.may_wait() { error.resending() } else { error }
+        if !self.timeouts.has_idle_limit() && self.session.may_wait() { error.resending() } else { error }
     }
 
     fn blame_instance(&self) {
@@ -713,7 +697,8 @@ impl<'a> Driver<'a> {
     /// Ends the request, which makes the endpoint end its response.
     fn end(&mut self) {
         self.terminal = true;
-        (self.suspect_at, self.outage_waiter, self.unanswered) = (None, None, None);
+        self.timeouts.never_suspect();
+        (self.outage_waiter, self.unanswered) = (None, None);
         self.discard_unsent();
         self.replay_memory = None;
     }

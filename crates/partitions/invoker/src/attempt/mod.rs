@@ -15,6 +15,7 @@ mod run;
 mod session;
 pub(crate) mod shared;
 pub(crate) mod slots;
+mod timeouts;
 mod trace;
 pub(crate) mod unavailable;
 pub(crate) mod unfinished;
