@@ -14,6 +14,7 @@ mod durable_file;
 mod files;
 mod index;
 mod keys;
+mod lock_order;
 mod metrics;
 mod platform;
 mod reader;

@@ -1,10 +1,13 @@
-//! The records that are in journal files.
+//! Finds and reads the records in the files of the write-ahead log, and decides when a file can be released.
 //!
-//! A record stays where it was written until it is trimmed. Its position is in memory ([`crate::unsealed`]) until its
-//! file is full, and then in the database ([`crate::sealed`]). The last records of a nearly empty file are copied to
-//! the database, so that one quiet log cannot keep all files. A record that was restored from another replica is in the
-//! database too, and hides the damaged one. A file is released only when the database has an intact copy of each of its
-//! records. Start at [`Retained::apply`] and [`Retained::retire`].
+//! Copying each record to the database would write it twice, so a record stays where it was written until it is
+//! trimmed. Its position is in memory ([`crate::unsealed`]) until its file is full. The file is then *sealed*: the
+//! positions go to the database, as the file's index ([`crate::sealed`]).
+//!
+//! All logs share the files, so a few records of one quiet log could keep every file. The last records of a nearly empty
+//! file are therefore copied to the database. A record that was restored from another replica is in the database too,
+//! and hides the damaged one. A file is released only when each of its records is trimmed or has an intact copy in the
+//! database. Start at [`Retained::apply`] and [`Retained::retire`].
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -23,6 +26,7 @@ use crate::index::{Extent, Location, Run, SegmentId, Stretch};
 use crate::keys::{
     FORMAT_SEALED, Key, put_record, read_committed, read_number, read_record, read_storage, storage_value,
 };
+use crate::lock_order::{Guard, Rank, Ranked};
 use crate::metrics::Metrics;
 use crate::platform::{Database, DatabaseError, Disk};
 use crate::sealed::SealedFiles;
@@ -32,46 +36,48 @@ use crate::wal::{Frame, FullFile, WalFile, WalOptions};
 
 /// A file is nearly empty if its records have at most this fraction of its size.
 pub(crate) const FEW_DIVISOR: u64 = 16;
-/// The reads from disk for one request. A log whose records are far apart gets shorter replies instead of late ones.
+/// The most reads from disk for one request. A log whose records are far apart gets shorter replies instead of late ones.
 const SPANS_MAX: usize = 64;
 
-/// The journal files with records that the database lacks. Shared by the writer, the readers and the task for files.
+/// The files of the write-ahead log that have records which the database lacks.
 ///
-/// Locks are taken in the order of the fields.
+/// The writer, the readers and the task for files share them. Their locks are taken in the order of [`Rank`].
 pub(crate) struct Retained {
     pub disk: Arc<dyn Disk>,
     db: Arc<dyn Database>,
     metrics: Arc<Metrics>,
     /// Held while a file is sealed or copied.
-    retiring: Mutex<()>,
+    retiring: Ranked<Mutex<()>>,
     /// Shared from the lookup of a record until it is read. Exclusive while a file is renamed or released.
-    reading: RwLock<()>,
-    /// The trim points on disk. Held while rows are written, so that none follows its deletion.
-    trimmed: Mutex<BTreeMap<PartitionId, Lsn>>,
-    pub unsealed: Mutex<Unsealed>,
-    pub sealed: Mutex<SealedFiles>,
+    reading: Ranked<RwLock<()>>,
+    /// The durable trim point of each log. Held while records are written to the database, so that a record cannot be
+    /// written after a trim has deleted it.
+    trimmed: Ranked<Mutex<BTreeMap<PartitionId, Lsn>>>,
+    pub unsealed: Ranked<Mutex<Unsealed>>,
+    pub sealed: Ranked<Mutex<SealedFiles>>,
 }
 
-/// What has happened to a file. It takes effect with the next flush of the database.
+/// What has become of a full file. The change is durable, and the file can be renamed or released, only after
+/// the next flush of the database.
 pub(crate) enum Retired {
-    /// The database has its records.
+    /// The records of the file were copied to the database, so the file can be reused.
     Copied(WalFile),
-    /// The database has its index.
+    /// The file keeps its records, and the database has its index.
     Sealed(u32),
-    /// It was sealed, and the database has the records that are not trimmed.
+    /// The file was sealed earlier. Its records that are not trimmed are now in the database, so it can be reused.
     Emptied(PathBuf),
-    /// The same for a damaged file, which must not be reused.
+    /// Like `Emptied`, but the file is damaged and must not be reused.
     Replaced(PathBuf),
 }
 
 /// Whether a full file may be sealed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sealing {
-    /// Nodes of earlier versions could not read it.
+    /// Never, because a node could still return to an earlier version, which cannot read sealed files.
     Forbidden,
-    /// Only if its records cannot be copied, because the disk has little room.
+    /// Only if damage prevents copying its records. The disk has little room, and a copy frees the file.
     IfDamaged,
-    /// Unless it is nearly empty.
+    /// Always, unless the file is nearly empty and its records can be copied.
     Preferred,
 }
 
@@ -88,11 +94,11 @@ impl Sealing {
 /// The records of one file that are not trimmed.
 #[derive(Default)]
 pub(crate) struct FileContent {
-    /// In the order of their bytes.
+    /// The positions of the records, in the order in which they lie in the file.
     pub records: Vec<Location>,
     /// The records whose positions are lost, because the index is damaged.
     pub unindexed: Vec<Stretch>,
-    /// The rows of its index.
+    /// The keys of the file's index in the database.
     index: Vec<Key>,
 }
 
@@ -105,11 +111,11 @@ impl Retained {
             disk,
             db,
             metrics,
-            retiring: Mutex::default(),
-            reading: RwLock::default(),
-            trimmed: Mutex::default(),
-            unsealed: Mutex::default(),
-            sealed: Mutex::new(sealed),
+            retiring: Ranked::new(Rank::Retiring, Mutex::default()),
+            reading: Ranked::new(Rank::Reading, RwLock::default()),
+            trimmed: Ranked::new(Rank::Trimmed, Mutex::default()),
+            unsealed: Ranked::new(Rank::Unsealed, Mutex::default()),
+            sealed: Ranked::new(Rank::Sealed, Mutex::new(sealed)),
         }
     }
 
@@ -161,11 +167,11 @@ impl Retained {
     }
 
     /// Keeps all files in place. Hold it from the lookup of records until [`Self::read`] returns.
-    pub(crate) fn pin(&self) -> RwLockReadGuard<'_, ()> {
+    pub(crate) fn pin(&self) -> Guard<RwLockReadGuard<'_, ()>> {
         self.reading.read()
     }
 
-    /// Reads the first of `records`, and stops at a damaged one.
+    /// Reads `records` in their order. Returns fewer if one is damaged, or after [`SPANS_MAX`] reads.
     pub(crate) fn read(&self, records: &[Location]) -> Vec<Record> {
         let mut found = Vec::new();
         for span in Span::split(records).take(SPANS_MAX) {
@@ -234,7 +240,7 @@ impl Retained {
         unsealed + self.sealed.lock().bytes(log, records)
     }
 
-    /// Seals the oldest full file, or copies its records.
+    /// Seals the oldest full file, or copies its records to the database. Returns `None` if no file is full.
     pub(crate) fn retire(&self, sealing: Sealing) -> Result<Option<Retired>, DatabaseError> {
         let _retiring = self.retiring.lock();
         let unsealed = self.unsealed.lock();
@@ -263,7 +269,7 @@ impl Retained {
         Ok(full.map(|full| if seals { Retired::Sealed(number) } else { Retired::Copied(full.file) }))
     }
 
-    /// Gives a sealed file its name, after the flush.
+    /// Gives a sealed file its new extension. Call it when a flush has made the index durable.
     pub(crate) fn rename(&self, file: u32) -> std::io::Result<()> {
         let _reading = self.reading.write();
         self.sealed.lock().rename(&*self.disk, file)
@@ -423,7 +429,7 @@ impl Retained {
 /// What a copy does with a damaged record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Damage {
-    /// Copies it as it is, because the file cannot be sealed. Readers verify its checksum.
+    /// Copies the damaged bytes, because the file cannot be sealed. Readers verify its checksum.
     Copy,
     /// Fails, because the file can stay and a later read may succeed.
     Fail,
