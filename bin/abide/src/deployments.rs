@@ -2,6 +2,7 @@
 //!
 //! Start at [`run`]. [`traffic`] has what the server says about them, and [`replays`] checks and moves invocations.
 
+pub(crate) mod names;
 mod replays;
 mod traffic;
 
@@ -9,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use abide_admin_types::traffic::{DeploymentTraffic, TrafficState};
 use abide_terminal::{json_lines, note};
-use abide_types::DeploymentId;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -48,26 +48,6 @@ pub(crate) async fn run(server: &Server, options: &Deployments, cli: &Cli) -> Re
         }
     }
     Ok(Shares::load(server).await?.show(cli.json))
-}
-
-/// The id for the id or the URL of a deployment. An id is not looked up, because invocations can outlive their
-/// deployment.
-pub(crate) async fn id_of(server: &Server, name: &str) -> Result<String, Failure> {
-    if name.trim().parse::<DeploymentId>().is_ok() {
-        return Ok(name.trim().to_owned());
-    }
-    Ok(Shares::load(server).await?.find(name)?.id.clone())
-}
-
-/// The value of `--deployment` for the admin API: `keep`, `latest` or an id.
-pub(crate) async fn chosen(server: &Server, name: Option<&str>) -> Result<Option<String>, Failure> {
-    let Some(name) = name else {
-        return Ok(None);
-    };
-    Ok(Some(match name.trim().to_ascii_lowercase() {
-        word if word == "keep" || word == "latest" => word,
-        _ => id_of(server, name).await?,
-    }))
 }
 
 async fn change(server: &Server, id: &str, body: Value) -> Result<(), Failure> {

@@ -30,7 +30,7 @@ pub(crate) use self::search::Pages;
 pub(crate) use self::sentence::{advice, sentence};
 pub(crate) use self::waiting::explain;
 use crate::cli::{Cli, Invocations, InvocationsCommand as Command, List};
-use crate::deployments::chosen;
+use crate::deployments::names::chosen;
 use crate::failure::Failure;
 use crate::json::with_short_times;
 use crate::server::Server;

@@ -6,6 +6,7 @@
 // Output goes through `abide_terminal`, which escapes control characters.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod arguments;
 mod call;
 mod cli;
 mod commands;

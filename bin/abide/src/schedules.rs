@@ -13,7 +13,7 @@ use abide_input::time::{self, Context, Direction};
 use serde_json::{Map, Value, json};
 
 use self::requests::{Request, Schedule, all, delete, get, post};
-use crate::call::{check_json, name_and_value, parts, text_or_stdin};
+use crate::arguments::{check_json, name_and_value, parts, text_or_stdin};
 use crate::cli::{Cli, Schedules, SchedulesCommand as Command, SetSchedule};
 use crate::failure::{Failure, confirm};
 use crate::json::WithJson;

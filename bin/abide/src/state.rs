@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::values::{Object, Part, shown};
-use crate::call::{check_json, text_or_stdin};
+use crate::arguments::{check_json, text_or_stdin};
 use crate::cli::{Cli, State};
 use crate::failure::{Failure, confirm};
 use crate::server::{Server, quote};

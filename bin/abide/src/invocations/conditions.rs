@@ -1,7 +1,7 @@
 //! The names of deployments, services and handlers in a filter.
 
 use crate::cli::Filter;
-use crate::deployments::id_of;
+use crate::deployments::names::id_of;
 use crate::failure::Failure;
 use crate::server::Server;
 use crate::services::check_names;

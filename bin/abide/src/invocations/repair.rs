@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::names::{Purpose, resolve};
 use super::waiting::explain;
-use crate::call::{check_json, text_or_stdin};
+use crate::arguments::{check_json, text_or_stdin};
 use crate::cli::Complete;
 use crate::failure::Failure;
 use crate::server::{Server, route};

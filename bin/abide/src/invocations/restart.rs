@@ -9,7 +9,7 @@ use super::details::Invocation;
 use super::journal::{self, Step};
 use super::names::{Purpose, resolve};
 use crate::cli::{Cli, Restart};
-use crate::deployments::chosen;
+use crate::deployments::names::chosen;
 use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
 

@@ -8,7 +8,7 @@ use abide_input::text::{decode, line_of, parse_toml};
 use abide_terminal::note;
 use serde_json::Value;
 
-use crate::call::text_or_stdin;
+use crate::arguments::text_or_stdin;
 use crate::failure::Failure;
 
 /// The fields that a file can set.
