@@ -56,7 +56,10 @@ impl Node {
     /// A node with 40 records of 100 KiB: five in each of seven sealed files, and five in the current one.
     fn filled() -> Self {
         let node = Self::new();
-        node.fill(&node.start(), 1..41);
+        let server = node.start();
+        node.fill(&server, 1..41);
+        // Files are sealed in the background.
+        wait_until(|| node.files("sealed").len() == 7);
         node
     }
 
@@ -176,14 +179,11 @@ fn small_frames_overwrite_zeros_only_in_new_files() {
 }
 
 #[test]
-fn a_start_reads_no_sealed_file_and_copies_nothing() {
+fn a_start_reads_only_the_current_file_and_copies_nothing() {
     let node = Node::filled();
-    // Files are sealed and prepared in the background, so the current one may not be the only one.
-    let unsealed = node.files("journal").len() as u64;
-    assert!(unsealed < node.files("sealed").len() as u64);
     node.counts.read_bytes.store(0, Relaxed);
     let server = node.start_unsealed();
-    assert!(node.counts.read_bytes.load(Relaxed) < unsealed * FILE_BYTES + KIB);
+    assert!(node.counts.read_bytes.load(Relaxed) < FILE_BYTES + KIB);
     let segment = server.tail(LOG).segments[0];
     assert_eq!((segment.tail, segment.committed), (Lsn(41), Lsn(40)));
     assert_eq!(server.stored_bytes(LOG, Lsn(3)..Lsn(38)) / (100 * KIB), 35);
