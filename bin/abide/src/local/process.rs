@@ -23,6 +23,8 @@ pub(crate) struct Process {
     child: Child,
     /// Its own process group, because tools such as npm start further processes.
     group: Option<Pid>,
+    /// Kills the group if this program ends without stopping it; see [`watchdog`].
+    watchdog: Option<Child>,
 }
 
 impl Process {
@@ -40,6 +42,7 @@ impl Process {
     pub(crate) fn in_own_group(command: &mut Command) -> Result<Self, Failure> {
         let mut process = Self::in_foreground(command.process_group(0))?;
         process.group = pid(&process.child);
+        process.watchdog = process.group.and_then(watchdog);
         Ok(process)
     }
 
@@ -48,7 +51,7 @@ impl Process {
         let started = command.kill_on_drop(true).spawn();
         let program = command.as_std().get_program().display();
         match started {
-            Ok(child) => Ok(Self { child, group: None }),
+            Ok(child) => Ok(Self { child, group: None, watchdog: None }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Failure::Negative {
                 message: format!("cannot find the program '{program}'"),
                 hint: Some("check that it is installed, and write the command after `--` without quotes".to_owned()),
@@ -88,7 +91,21 @@ impl Process {
             let _ = kill_process_group(group, Signal::KILL);
         }
         let _ = self.child.kill().await;
+        if let Some(mut watchdog) = self.watchdog.take() {
+            let _ = watchdog.kill().await;
+        }
     }
+}
+
+/// Starts a shell that kills `group` when its input closes. Returns `None` on a machine without a shell.
+///
+/// After `kill -9`, this program cannot stop its services, which would keep their ports. The system closes the shell's
+/// input however this program ends.
+fn watchdog(group: Pid) -> Option<Child> {
+    let script = format!("read -r _; kill -s KILL -- -{}", group.as_raw_nonzero());
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", &script]).process_group(0);
+    shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()
 }
 
 /// The command with these words. The parser of the command line ensures that there is one.

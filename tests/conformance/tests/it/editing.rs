@@ -83,6 +83,10 @@ async fn stop(mut dev: Process) {
     assert!(dev.wait_for_exit(STARTED_WITHIN).await);
 }
 
+fn kill(process: &str) {
+    assert!(Command::new("kill").args(["-9", process]).status().unwrap().success());
+}
+
 /// Sends a call, and returns its id and what the handler has reported.
 async fn begin(project: &Path) -> (String, [String; 3]) {
     let _ = fs::remove_file(project.join("seen"));
@@ -112,7 +116,7 @@ async fn survives_editing(template: &Template, command: &[&str]) {
 
     let (killed, [process, colour, ticket]) = begin(project).await;
     assert_eq!(colour, "red");
-    assert!(Command::new("kill").args(["-9", &process]).status().unwrap().success());
+    kill(&process);
     reported(&dev, &killed, "succeeded").await;
 
     let exits = dev.output().matches("exited with code").count();
@@ -145,6 +149,20 @@ async fn in_typescript() {
 #[tokio::test]
 async fn in_python() {
     survives_editing(&PYTHON, &["--", "sh", "start.sh"]).await;
+}
+
+#[tokio::test]
+async fn a_service_ends_when_abide_dev_is_killed() {
+    let project = tempfile::tempdir().unwrap();
+    // The lock is free only when the shell and its child have both ended.
+    let mut dev =
+        dev(project.path(), &["--", "sh", "-c", "exec 9>.lock; flock 9; echo lock$((1 + 1)); sleep 600; true"]);
+    printed(&dev, "lock2", 1).await;
+    let lock = fs::File::open(project.path().join(".lock")).unwrap();
+    assert!(lock.try_lock().is_err());
+    dev.signal("KILL");
+    dev.wait_for_exit(STARTED_WITHIN).await;
+    eventually("the service ends", async || lock.try_lock().map_err(|error| error.to_string())).await;
 }
 
 #[tokio::test]
@@ -200,7 +218,7 @@ async fn two_languages_start_from_the_list_and_a_watcher_does_not_hide_a_kill() 
     printed(&dev, "Billing: greet", 1).await;
     assert!(prints(project, &["call", "Billing/greet", r#""Ada""#]).contains("Hello Ada"));
     let (id, [process, ..]) = begin(project).await;
-    assert!(Command::new("kill").args(["-9", &process]).status().unwrap().success());
+    kill(&process);
     printed(&dev, "the service has stopped; restarting `npm start`", 1).await;
     reported(&dev, &id, "succeeded").await;
     stop(dev).await;
