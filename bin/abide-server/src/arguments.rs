@@ -29,8 +29,8 @@ pub(crate) struct Arguments {
     /// Use the defaults for production: do not create a cluster automatically
     #[arg(long)]
     production: bool,
-    /// Set the name of this node, which must be unique and cannot change [default: that of the data in the base
-    /// directory, or the host name]
+    /// Set the name of this node, which must be unique and cannot change [default: the name stored in the base
+    /// directory, or else the host name]
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
     /// Set the name of the cluster to create or join [default: localcluster]
@@ -39,7 +39,7 @@ pub(crate) struct Arguments {
     /// Set the roles of this node, separated by commas [default: all]
     #[arg(long, value_name = "ROLES", value_delimiter = ',')]
     roles: Option<Vec<Role>>,
-    /// Set the location to spread replicas, as `region` or `region.zone`
+    /// Set the location of this node, as `region` or `region.zone`; replicas are spread over different locations
     #[arg(long, value_name = "LOCATION")]
     location: Option<String>,
     /// Store data in this directory [default: abide-data]
@@ -63,7 +63,8 @@ pub(crate) struct Arguments {
     /// Set the number of partitions of a new cluster [default: 24]
     #[arg(long, value_name = "COUNT", value_parser = number::parse::<u16>)]
     default_num_partitions: Option<u16>,
-    /// Set the write quorum of a new cluster, or a spread such as `{zone: 2, node: 3}`
+    /// Set how many replicas must store a write in a new cluster, or the numbers of zones and replicas, such as `{zone:
+    /// 2, node: 3}`
     #[arg(long, value_name = "REPLICATION")]
     default_replication: Option<ReplicationSpec>,
     /// Join the cluster through the node ports of these metadata servers, separated by commas

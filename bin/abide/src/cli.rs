@@ -65,8 +65,8 @@ pub(crate) const AUTHORITY_VARIABLE: &str = "ABIDE_CACERT";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = GLOBAL)]
 pub(crate) struct Target {
-    /// Connect to the admin API at this URL, or at the first of several that responds. A cluster of `cluster.sh` or
-    /// `abide dev` replaces the default
+    /// Connect to the admin API at this URL, or at the first of several that responds. A local cluster started by
+    /// `cluster.sh` or `abide dev` replaces the default
     #[arg(
         long,
         value_name = "URL",
@@ -95,7 +95,7 @@ pub(crate) struct Target {
         global = true
     )]
     pub(crate) token: Option<String>,
-    /// Trust the authority in this PEM file [default: the authorities of this machine]
+    /// Trust the certificate authority in this PEM file [default: the authorities that this machine trusts]
     #[arg(
         long,
         value_name = "FILE",
@@ -222,7 +222,7 @@ pub(crate) struct Call {
     /// Start the handler after this time, such as `10s` or `1h 30m`; implies `--send`
     #[arg(long, value_name = "DURATION")]
     pub(crate) delay: Option<String>,
-    /// Return the result of the first request with this key
+    /// Set an idempotency key; a repeated request with the same key returns the result of the first one
     #[arg(long, value_name = "KEY")]
     pub(crate) idempotency_key: Option<String>,
     /// Add a header, as `name: value`; with a `content-type`, the input need not be JSON

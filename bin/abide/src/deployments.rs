@@ -74,7 +74,7 @@ async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<()
             if share.state == TrafficState::Current {
                 break;
             }
-            let reason = traffic.reason_of(id).unwrap_or("another release has ended it");
+            let reason = traffic.reason_of(id).unwrap_or("another release has ended the ramp");
             let successors = traffic.successors_of(id);
             let remaining = after_rollback(server, id, &successors, &cli.target).await;
             return Err(Failure::Negative {

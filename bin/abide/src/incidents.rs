@@ -24,7 +24,7 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     let mut incidents = body.incidents;
     if !body.complete {
         note!(
-            "the list is incomplete: a leader is missing or still counts, a handler has too many causes, or the token covers only a part of a service"
+            "the list is incomplete: a partition is down or is still counting its invocations, a handler fails for too many different causes, or the token covers only a part of a service"
         );
     }
     if incidents.is_empty() {

@@ -72,14 +72,14 @@ async fn backfill(
     let read = |text: &str| {
         time::parse(text, &context).map_err(|error| Failure::Usage {
             message: error.to_string(),
-            hint: "`--from` and `--until` are past times in the zone of the schedule".to_owned(),
+            hint: "set `--from` and `--until` to past times in the zone of the schedule".to_owned(),
         })
     };
     let (from, until) = (read(from)?, until.map(read).transpose()?);
     let body = json!({ "from": from, "until": until });
     let started: Schedule = post(server, name, "backfill", Some(&body)).await?;
     let [from, until] = [from, until.unwrap_or(context.now)].map(|at| show::local(at, &context.zone));
-    let text = format!("{name} runs its times from {from} until {until}; `abide schedules show {name}` lists them");
+    let text = format!("{name} starts the runs from {from} until {until}; `abide schedules show {name}` lists them");
     Ok(done(started, text, json))
 }
 

@@ -157,7 +157,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     if is_known && services.iter().any(|it| former(it).is_none_or(|it| it.deployment_id != *id)) {
         note!("the traffic has not changed; run `abide deployments promote {id}` to send new invocations there");
     } else if options.standby && !is_known {
-        note!("it is on standby; run `abide deployments check {id}`, and then `promote` or `ramp`");
+        note!("the deployment is on standby; run `abide deployments check {id}`, and then `promote` or `ramp`");
     } else if !is_known {
         let was_private = services.iter().filter(|it| former(it).is_some_and(|it| !it.public));
         for ServiceMetadata { name, public, .. } in was_private {

@@ -54,8 +54,8 @@ const GLOBAL: &str = "Global options";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = GLOBAL)]
 pub(crate) struct Target {
-    /// Connect to the first of these node ports that responds, separated by commas. A cluster of `cluster.sh` or
-    /// `abide dev` replaces the default
+    /// Connect to the first of these node ports that responds, separated by commas. A local cluster started by
+    /// `cluster.sh` or `abide dev` replaces the default
     #[arg(
         short = 's',
         long,

@@ -18,7 +18,7 @@ pub(crate) enum DeploymentsCommand {
     ///
     /// No step is executed, but code outside of steps runs. Exits with 1 unless all journals are compatible.
     Check(Check),
-    /// Give a deployment all new invocations of its services
+    /// Send all new invocations of a deployment's services to that deployment
     Promote {
         /// Deployment
         deployment: String,
@@ -36,7 +36,7 @@ pub(crate) enum DeploymentsCommand {
     Remove {
         /// Deployment
         deployment: String,
-        /// Remove it anyway; invocations that are pinned to it cannot continue
+        /// Remove the deployment even if it is in use; invocations that are pinned to it cannot continue
         #[arg(long)]
         force: bool,
     },
@@ -52,7 +52,7 @@ pub(crate) struct Check {
     /// Replay only invocations that have not completed
     #[arg(long)]
     pub(crate) unfinished_only: bool,
-    /// Replay only invocations of this deployment [default: all of its services]
+    /// Replay only invocations of this deployment [default: all invocations of the checked deployment's services]
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) from: Option<String>,
 }
@@ -61,7 +61,7 @@ pub(crate) struct Check {
 pub(crate) struct Ramp {
     /// Deployment that gets the traffic
     pub(crate) deployment: String,
-    /// Use these ascending percentages; 100 is the promotion
+    /// Send these ascending percentages of new invocations to the deployment, one per stage; 100 promotes it
     #[arg(long, value_name = "PERCENT,…", value_delimiter = ',', default_value = "5,25,100", value_parser = percent)]
     pub(crate) steps: Vec<i64>,
     /// Stay in each stage for at least this time
@@ -79,13 +79,14 @@ pub(crate) struct Ramp {
 pub(crate) struct Move {
     /// Deployment that has the invocations
     pub(crate) from: String,
-    /// Move them to this deployment
+    /// Move the invocations to this deployment
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) to: String,
     /// Count the invocations that would move, and move none
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Also move invocations that wait for an awakeable; a check cannot detect inserted awakeables
+    /// Also move invocations that wait for an awakeable; the check cannot detect whether the new code creates
+    /// additional ones
     #[arg(long)]
     pub(crate) force: bool,
     /// Resume paused invocations after moving them

@@ -10,8 +10,8 @@ use clap::{Args, ValueEnum};
 /// A server on this machine and the services to register.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// URLs or ports of services to register [default: start those of abide-test.toml, or else the variable PORT, or
-    /// 9080]
+    /// URLs or ports of services to register [default: start the services in abide-test.toml; otherwise the port in the
+    /// variable PORT, or 9080]
     #[arg(value_name = "SERVICE")]
     pub(crate) services: Vec<String>,
     /// Keep the data of the server in this folder [default: a temporary folder]
@@ -59,7 +59,7 @@ pub(crate) struct Init {
     /// Language of the service
     #[arg(value_enum, ignore_case = true)]
     pub(crate) language: Language,
-    /// Folder for its files
+    /// Folder for the files of the service
     #[arg(default_value = ".")]
     pub(crate) folder: PathBuf,
 }

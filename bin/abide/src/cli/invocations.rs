@@ -30,7 +30,7 @@ pub(crate) enum InvocationsCommand {
     },
     /// Cancel invocations; their handlers can clean up
     Cancel(Selection),
-    /// End invocations and their callees at once, without cleaning up
+    /// End invocations and the invocations that they have called at once, without cleaning up
     Kill(Selection),
     /// Stop the attempts of invocations until they are resumed
     Pause(Selection),
@@ -122,7 +122,7 @@ pub(crate) struct Complete {
 pub(crate) struct Replay {
     /// File from `abide invocations export`
     pub(crate) file: PathBuf,
-    /// Send it to the service at this URL
+    /// Replay the journal against the service at this URL
     #[arg(long, value_name = "URL", default_value = "http://localhost:9080")]
     pub(crate) at: String,
 }
@@ -137,7 +137,8 @@ pub(crate) struct Restart {
     /// Repeat this step and the following ones: its number or name in `abide invocations show` [default: all steps]
     #[arg(long, value_name = "STEP", conflicts_with_all = CONDITIONS)]
     pub(crate) from: Option<String>,
-    /// Drop the answers to awakeables that the kept steps may have asked for, instead of refusing
+    /// Restart even if this discards the result of an awakeable that a kept step may have requested; the new invocation
+    /// waits for a new result
     #[arg(long, requires = "from")]
     pub(crate) force: bool,
     #[command(flatten)]
@@ -155,7 +156,7 @@ pub(crate) struct Deployment {
 /// Which incidents to show.
 #[derive(Debug, Args)]
 pub(crate) struct Incidents {
-    /// Show only those of this service
+    /// Show only the incidents of this service
     #[arg(long)]
     pub(crate) service: Option<String>,
     /// Show at most this number of incidents

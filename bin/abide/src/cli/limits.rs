@@ -26,11 +26,11 @@ pub(crate) enum LimitsCommand {
         /// Resume at this time, such as `1h`, `2027-01-31T09:00:00Z`, or the local times `14:30` and `tomorrow`
         #[arg(long, value_name = "TIME", value_parser = |text: &str| time::on_this_machine(text, Direction::Future))]
         until: Option<jiff::Timestamp>,
-        /// Tell others the reason
+        /// Record the reason for the pause
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
     },
-    /// Start attempts again
+    /// End a pause, so that attempts start again
     Resume {
         /// Subject, such as `service:Shop`
         subject: String,
@@ -57,7 +57,8 @@ pub(crate) struct SetLimit {
     /// Let this many attempts start at once after a quiet time; `none` restores the default
     #[arg(long, value_name = "COUNT")]
     pub(crate) burst: Option<String>,
-    /// Let invocations start before others that have been waiting for up to this many seconds longer
+    /// Give invocations a head start in seconds; with 30, they start before others that arrived up to 30 seconds
+    /// earlier
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub(crate) priority: Option<u32>,
     /// Describe the rule

@@ -27,11 +27,11 @@ pub(crate) enum SchedulesCommand {
     Pause {
         /// Name of the schedule
         name: String,
-        /// Tell others the reason
+        /// Record the reason for the pause
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
     },
-    /// Continue with the next run; runs during the pause are not made up for
+    /// Continue with the next run; runs that were due during the pause are skipped
     Resume {
         /// Name of the schedule
         name: String,
@@ -41,14 +41,14 @@ pub(crate) enum SchedulesCommand {
         /// Name of the schedule
         name: String,
     },
-    /// Run past times, one after the other
+    /// Start the runs of a past period, one after the other
     Backfill {
         /// Name of the schedule
         name: String,
-        /// Set the first possible time, such as `2027-01-31T09:00:00Z`
+        /// Set the start of the period, such as `2027-01-31T09:00:00Z`
         #[arg(long, value_name = "TIME")]
         from: String,
-        /// Set the last possible time [default: now]
+        /// Set the end of the period [default: now]
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
     },
@@ -79,7 +79,7 @@ pub(crate) struct SetSchedule {
     /// Run at intervals, such as `15m`
     #[arg(long, alias = "every", value_name = "DURATION", conflicts_with = "cron")]
     pub(crate) interval: Option<String>,
-    /// Delay all runs of an interval
+    /// Delay all runs of `--interval` by this time; `1h` with an offset of `5m` runs at 0:05, 1:05 and so on
     #[arg(long, value_name = "DURATION")]
     pub(crate) offset: Option<String>,
     /// Set the first possible run, such as `2027-01-31T09:00:00Z`
@@ -98,7 +98,7 @@ pub(crate) struct SetSchedule {
     /// skip]
     #[arg(long, value_name = "POLICY")]
     pub(crate) overlap: Option<String>,
-    /// Skip runs that are later than this after an outage [default: 1h]
+    /// After an outage, skip runs that are overdue by more than this time [default: 1h]
     #[arg(long, value_name = "DURATION")]
     pub(crate) catch_up_window: Option<String>,
     /// Add a header, as `name: value`

@@ -22,7 +22,7 @@ pub(crate) enum ServicesCommand {
     Figures {
         /// Name of the service
         service: String,
-        /// Look back for this time, up to a day
+        /// Show the figures of this recent period, up to a day
         #[arg(long, value_name = "DURATION", default_value = "1d")]
         last: String,
     },
@@ -37,7 +37,7 @@ pub(crate) struct Register {
     /// Discover the services again if the URL is registered already
     #[arg(long)]
     pub(crate) force: bool,
-    /// Give it no invocations until it is promoted or ramped
+    /// Send no invocations to the deployment until it is promoted or ramped
     #[arg(long)]
     pub(crate) standby: bool,
 }

@@ -28,10 +28,10 @@ pub(crate) enum StreamsCommand {
     Enable {
         /// Name of the service
         service: String,
-        /// Delete a stream that is unused for this time; `0s` keeps it [default: unchanged, at first 1d]
+        /// Delete a stream that is unused for this time; `0s` keeps it [default: unchanged, initially 1d]
         #[arg(long, value_name = "DURATION")]
         retention: Option<String>,
-        /// Reject appends beyond this size of a stream; `0` allows any [default: unchanged, at first 64 MiB]
+        /// Reject appends beyond this size of a stream; `0` allows any [default: unchanged, initially 64 MiB]
         #[arg(long, value_name = "SIZE")]
         size_limit: Option<String>,
     },

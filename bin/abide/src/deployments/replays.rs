@@ -126,7 +126,7 @@ pub(super) async fn move_all(server: &Server, traffic: &Shares, options: &Move, 
             hint: Some(match from.address {
                 _ if 0 < awaiting => force_hint(&from.id, &to.id, options, cli),
                 Some(address) => format!("keep {address} running until the others have moved or completed"),
-                None => "their deployment is deleted: register its code again, and move the others there".to_owned(),
+                None => "register the code of the deleted deployment again, and move the rest there".to_owned(),
             }),
         });
     }

@@ -15,7 +15,7 @@ pub(crate) const DETERMINISM_HINT: &str = "a replay must repeat the same steps w
     get the time, random numbers and external data in a step, do not use the context inside a step, \
     and combine steps with the functions of the SDK, such as `RestatePromise.all`";
 /// What to do about a handler that awaits two steps in a way that the SDK does not control.
-pub(crate) const CONTEXT_HINT: &str = "the handler uses its context twice at a time; \
+pub(crate) const CONTEXT_HINT: &str = "the handler uses its context in two places at the same time; \
     replace `Promise.all`, `race` or `any` over steps with `RestatePromise.all`, `race` or `any`, and do not use the context inside `ctx.run`";
 /// What to do about a step without a result.
 pub(crate) const OPEN_STEP_HINT: &str =
@@ -179,7 +179,7 @@ impl CallEvent {
 
 /// What to do about a call that keeps failing.
 pub(crate) fn retry_hint(id: &str) -> String {
-    format!("only terminal errors end a call; fix the cause and it continues, or run `abide invocations kill {id}`")
+    format!("only terminal errors end a call; fix the cause and await a retry, or run `abide invocations kill {id}`")
 }
 
 /// Whether a failure such as `[570] …` is a journal mismatch.

@@ -170,7 +170,7 @@ pub(super) async fn change_matches(
     let changed = progress.done as usize - refused.len() - spared.len();
     if let Some(example) = spared.first() {
         let spared = count(spared.len(), "invocation");
-        note!("skipped {spared} in compensations; {}", how_to_interrupt(example));
+        note!("skipped {spared} to let compensations finish; {}", how_to_interrupt(example));
     }
     let failed = report_refusals(server, filter, refused).await?;
     let done =
@@ -190,7 +190,7 @@ async fn select(server: &Server, pages: Pages, action: Action<'_>) -> Result<Vec
     let ids = ids.await?;
     if 0 < restarted {
         let restarted = count(restarted, "invocation");
-        note!("skipped {restarted} with an earlier restart; restart one by its id to run it again");
+        note!("skipped {restarted} that had been restarted before; to restart such an invocation again, name its id");
     }
     Ok(ids)
 }

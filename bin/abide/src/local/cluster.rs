@@ -72,7 +72,7 @@ impl Cluster {
         };
         if folder.join(name("dev", options.nodes)).exists() {
             return Err(Failure::Usage {
-                message: format!("{} has the data of more nodes", folder.display()),
+                message: format!("{} has the data of a larger cluster", folder.display()),
                 hint: "raise `--nodes`, or use another folder".to_owned(),
             });
         }

@@ -21,8 +21,8 @@ pub(crate) enum Token {
     Create {
         /// Unique name of the token
         name: String,
-        /// What its owner may do, separated by commas: `<role> [on <service>[/<handler>]] [in <scope>]`.
-        /// The roles are caller, viewer, developer, operator and admin.
+        /// Permissions of the token, separated by commas: `<role> [on <service>[/<handler>]] [in <scope>]`. The roles
+        /// are caller, viewer, developer, operator and admin.
         #[arg(long = "grant", alias = "role", value_name = "GRANTS", value_delimiter = ',', required = true)]
         grants: Vec<Grant>,
         /// Number of days until the token expires [default: never]

@@ -30,8 +30,8 @@ pub(crate) struct Provision {
     /// Set the number of partitions, which cannot be changed later [default: `default-num-partitions` of the node]
     #[arg(long, short_alias = 'n', value_name = "COUNT", value_parser = number::positive::<u16>)]
     pub(crate) num_partitions: Option<u16>,
-    /// Set the write quorum or a spread, such as `2` or `{zone: 2, node: 3}` [default: `default-replication` of the
-    /// node]
+    /// Set how many replicas must store a write, such as `2`, or the numbers of zones and replicas, such as `{zone: 2,
+    /// node: 3}` [default: `default-replication` of the node]
     #[arg(short = 'r', long, value_name = "REPLICATION", aliases = ["log-replication", "partition-replication"])]
     pub(crate) replication: Option<ReplicationSpec>,
     /// Succeed without changes if the cluster already exists
@@ -64,7 +64,7 @@ pub(crate) enum Nodes {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Use draining nodes again
+    /// End the drain of nodes, so that they get replicas and leaders again
     #[command(alias = "activate")]
     Undrain {
         #[command(flatten)]
@@ -90,7 +90,7 @@ pub(crate) enum MetadataServer {
         #[command(flatten)]
         nodes: NodeNames,
     },
-    /// Take the vote from metadata servers; they keep a copy of the metadata
+    /// Stop metadata servers from voting; they keep a copy of the metadata
     RemoveNode {
         #[command(flatten)]
         nodes: NodeNames,
@@ -108,7 +108,8 @@ pub(crate) enum Config {
 
 #[derive(Debug, Args)]
 pub(crate) struct SetConfig {
-    /// Set the write quorum or a spread, such as `2` (three replicas) or `{zone: 2, node: 3}`
+    /// Set how many replicas must store a write, such as `2` (of three replicas), or the numbers of zones and replicas,
+    /// such as `{zone: 2, node: 3}`
     #[arg(short = 'r', long, value_name = "REPLICATION")]
     pub(crate) replication: Option<ReplicationSpec>,
     /// Set the number of replicas

@@ -26,7 +26,7 @@ pub(crate) enum Snapshots {
         /// Reuse a snapshot that contains this record; 0 always creates a new one
         #[arg(long, value_name = "LSN", default_value_t = 0, value_parser = number::parse::<u64>)]
         min_lsn: u64,
-        /// Then trim the logs up to the records that all reachable replicas have stored
+        /// After the snapshots, trim the logs up to the records that all reachable replicas have stored
         #[arg(long)]
         trim_log: bool,
     },
@@ -66,7 +66,8 @@ pub(crate) enum Backup {
         /// Location of the backups
         #[arg(long, value_name = "URL", value_parser = address::store)]
         from: String,
-        /// Set the write quorum or a spread, such as `2` or `{zone: 2, node: 3}` [default: as in the backup]
+        /// Set how many replicas must store a write, such as `2`, or the numbers of zones and replicas, such as `{zone:
+        /// 2, node: 3}` [default: as in the backup]
         #[arg(short = 'r', long, value_name = "REPLICATION")]
         replication: Option<ReplicationSpec>,
         /// Restore the latest backup before this time, such as `2h`, `2027-01-31T09:00:00Z` or the local time

@@ -63,7 +63,7 @@ async fn write(
     let old = before.map_or(Value::Null, |document| serde_json::from_slice(&document.value).unwrap_or(Value::Null));
     let mut plan = vec![format!("{} (version {seen}) will change:", target.key)];
     plan.extend(difference(&old, new));
-    plan.push("All nodes apply this immediately. It is not checked further.".to_owned());
+    plan.push("All nodes apply this change immediately, without further checks.".to_owned());
     if target.dry_run {
         for line in plan {
             note!("{line}");

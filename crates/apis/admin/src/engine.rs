@@ -29,7 +29,7 @@ const STREAM_WAIT: Duration = Duration::from_secs(5);
 /// Why a document in the metadata plane was not read or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StoreError {
-    #[error("cannot reach the metadata plane: {0}")]
+    #[error("cannot reach the metadata servers: {0}")]
     Unavailable(String),
     /// Other writers came first in every attempt.
     #[error("too many concurrent changes of the {0}; try again")]

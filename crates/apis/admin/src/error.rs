@@ -213,7 +213,7 @@ pub(crate) enum ReleaseError {
     UntestedSdk(DeploymentId, String, String),
     #[error("the check was aborted: in the replay of {0}, the SDK sent {1}, so it may have executed a step")]
     Escaped(InvocationId, &'static str),
-    #[error("cannot start the check: this node runs too many; retry later")]
+    #[error("cannot start the check: this node runs too many checks; retry later")]
     Busy,
     #[error("cannot export invocation {0}: {1}")]
     NoRecording(InvocationId, NoRecording),

@@ -197,7 +197,7 @@ where
             return Err(Rejection::Protocol(text));
         };
         if self.window <= 0 {
-            let text = "the client exceeded its window".to_owned();
+            let text = "the client exceeded its flow control window".to_owned();
             return Err(Rejection::Protocol(text));
         }
         let bytes = record.encoded_len();

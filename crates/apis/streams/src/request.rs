@@ -128,7 +128,7 @@ impl<'a> Query<'a> {
             pairs.filter(|(it, _)| *it == name).map(|(_, value)| percent_decode_str(value).decode_utf8_lossy());
         match (values.next(), values.next()) {
             (value, None) => Ok(value),
-            (_, Some(_)) => Err(invalid(format!("query: '{name}' is there twice"))),
+            (_, Some(_)) => Err(invalid(format!("query: '{name}' is given twice"))),
         }
     }
 }

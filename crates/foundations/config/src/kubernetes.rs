@@ -10,9 +10,9 @@ use crate::text::duration;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct KubernetesConfig {
-    /// Name of the StatefulSet of this pod. Then the node leaves the cluster when the set shrinks, and
-    /// replaces its former self when it has lost its volume. Its service account must be allowed to
-    /// get the set. [default: operators drain and remove nodes]
+    /// Name of the StatefulSet of this pod. With this option, the node leaves the cluster when scaling down removes its
+    /// pod. A pod that has lost its volume replaces its former node. The service account of the pod must be allowed to
+    /// get the StatefulSet. [default: operators drain and remove nodes]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stateful_set: Option<String>,
     /// How long a pod that has to stop keeps running while the cluster needs it. The grace period of

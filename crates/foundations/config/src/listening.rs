@@ -61,13 +61,14 @@ pub struct IngressConfig {
     /// rejected with status 503, except for health checks. The limit on open files can lower it.
     /// [default: about half of the limit on open files, at most 65,536 and one per 64 KiB of memory]
     pub max_connections: Option<NonZeroU32>,
-    /// Memory for large request bodies, including those of the admin API, and as much again for large results. Further
-    /// ones wait. Higher values allow more of them at once. Lower values leave more memory to other parts. The default
-    /// depends on the memory and the cores of the node.
+    /// Memory for large request bodies, including those of the admin API. Large results have a separate budget of the
+    /// same size. Requests and results wait while their budget is used up. Higher values allow more of them at once.
+    /// Lower values leave more memory to the rest of the node. The default depends on the memory and the cores of the
+    /// node.
     pub memory_limit: ByteCount,
-    /// Number of partitions of each node that receive calls without a key at the same time. Use the same
-    /// value on all nodes. Higher values use more cores. Lower values let more calls share a record.
-    /// [default: one for four CPU cores]
+    /// Number of partitions of each node that receive calls without a key at the same time. Use the same value on all
+    /// nodes. Higher values use more cores. Lower values let more calls share one write to the log. [default: one for
+    /// four CPU cores]
     pub partitions_per_turn: Option<NonZeroU32>,
     /// Maximum number of concurrent streams of an HTTP/2 connection. [default: the limit of the
     /// HTTP library]
@@ -126,8 +127,8 @@ pub struct RateLimitConfig {
     /// Requests per second of each client. A client is an IP address, or a network of 64 bits with IPv6. Clients behind
     /// a proxy share its address. [default: no limit]
     pub client_requests_per_second: Option<NonZeroU32>,
-    /// The requests of this duration can arrive at once. Higher values accept larger bursts. Lower values spread
-    /// requests more evenly.
+    /// Size of a burst, as a duration at the allowed rate. With `2s` and 100 requests per second, 200 requests can
+    /// arrive at once. Higher values accept larger bursts. Lower values spread requests more evenly.
     #[serde(with = "duration")]
     pub burst: Duration,
 }
@@ -187,12 +188,11 @@ pub struct AdminConfig {
     /// Maximum number of concurrent requests. Further requests are rejected with status 429.
     /// [default: no limit]
     pub concurrent_api_requests_limit: Option<NonZeroU32>,
-    /// Rejects clients without a certificate of the cluster, except for health checks. Requires the
-    /// value `required` of `tls.mode`.
+    /// Rejects clients without a certificate of the cluster, except for health checks. `tls.mode` must be `required`.
     pub require_client_certificate: bool,
-    /// Further host names under which browsers can use the admin API and the web UI, such as that of a
-    /// proxy. Addresses, internal names and the advertised addresses always work. Other names are
-    /// rejected, because a website could let its own name refer to this node.
+    /// Further host names under which browsers can use the admin API and the web UI, such as that of a proxy. IP
+    /// addresses, internal names such as `localhost`, and the advertised addresses always work. Other names are
+    /// rejected, because a website could point its own name at this node (DNS rebinding).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_hosts: Vec<String>,
     /// Headers that distinguish deployments with the same URL. A deployment does not replace

@@ -29,9 +29,9 @@ pub struct NetworkingConfig {
     /// Lower values reconnect sooner to a node that has restarted.
     #[serde(with = "duration")]
     pub max_reconnect_interval: Duration,
-    /// Maximum distance between the clocks of nodes. A node beyond it uses the time of the majority,
-    /// and its leaders move to other nodes. Higher values tolerate less exact clocks. Lower values
-    /// limit how early a timer can fire.
+    /// Maximum difference between the clocks of nodes. A node whose clock differs by more uses the time of the
+    /// majority, and its leaders move to other nodes. Higher values tolerate less exact clocks. Lower values limit how
+    /// early a timer can fire.
     #[serde(with = "duration")]
     pub max_clock_offset: Duration,
     /// Maximum size of a request, a response or a message of a service. Use the same value on all

@@ -27,9 +27,9 @@ pub struct Config {
     /// every node.
     #[serde(with = "roles")]
     pub roles: Vec<Role>,
-    /// Name of this node. It must be unique in the cluster and cannot change later. Without
-    /// this option, a node continues with the only data in `base-dir`, unless a running node uses it.
-    /// [default: the host name]
+    /// Name of this node. It must be unique in the cluster and cannot change later. If this option is unset and
+    /// `base-dir` has the data of exactly one stopped node, this node takes that name and data. [default: the host
+    /// name]
     pub node_name: String,
     /// Name of the cluster to form or join. A node rejects data and peers of other clusters.
     pub cluster_name: String,
@@ -42,10 +42,10 @@ pub struct Config {
     /// Forms a new cluster at the first start, unless a node in `metadata-client.addresses` has one.
     /// Enable it on one node at most. Two nodes that do not list each other would form two clusters.
     pub auto_provision: bool,
-    /// Time that `auto-provision` waits for nodes in `metadata-client.addresses` that do not answer,
-    /// before it forms a cluster without them. Higher values keep a node that has lost its disk from
-    /// forming a second cluster; above `initialization-timeout`, it never does. Lower values let a
-    /// first node start sooner without the others.
+    /// Time that `auto-provision` waits for nodes in `metadata-client.addresses` that do not answer, before it forms a
+    /// cluster without them. Higher values keep a node that has lost its disk from forming a second cluster. With a
+    /// value above `initialization-timeout`, the node never forms a cluster while a listed node does not answer. Lower
+    /// values let a first node start sooner without the others.
     #[serde(with = "duration")]
     pub auto_provision_timeout: Duration,
     /// Number of partitions of a new cluster. It cannot be changed later. Higher values spread the

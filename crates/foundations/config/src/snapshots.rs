@@ -21,8 +21,8 @@ pub struct SnapshotsConfig {
     /// URLs that operators can use for backups, including all folders below them. [default: all]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backup_destinations: Vec<String>,
-    /// File with at least 32 random characters, the same on all nodes. With it, backups contain the
-    /// tokens and the key for secret headers, encrypted. [default: backups contain neither]
+    /// File with at least 32 random characters, the same on all nodes. If it is set, backups contain the access tokens
+    /// and the key for secret headers in encrypted form. [default: backups contain neither]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_key_file: Option<PathBuf>,
     /// Interval between two snapshots of a partition. Higher values upload less. Lower values
@@ -38,7 +38,7 @@ pub struct SnapshotsConfig {
     /// Higher values keep more snapshots to fall back on. Lower values save space. [default: 1]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub num_retained: Option<NonZeroU32>,
-    /// Deletes older snapshots. Without it, delete them by other means. [default: `true`]
+    /// Deletes older snapshots. If this option is `false`, delete them by other means. [default: `true`]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enable_cleanup: Option<bool>,
     /// Number of partitions whose snapshots a node transfers concurrently. Each transfer needs

@@ -12,8 +12,7 @@ pub enum TlsMode {
     /// Without TLS.
     #[default]
     Off,
-    /// With and without TLS. Use it while the nodes of a running cluster change from one of the other
-    /// modes to the other.
+    /// With and without TLS. Use this mode while a running cluster changes from `off` to `required`, or back.
     Accept,
     /// Only with TLS. The node port requires a certificate of a node or an operator.
     Required,
@@ -23,7 +22,7 @@ pub enum TlsMode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AccessMode {
-    /// No request needs one.
+    /// No request needs a token.
     #[default]
     Off,
     /// Requests without a suitable token are allowed. The metric `abide_access_refused_total` counts
@@ -37,7 +36,7 @@ pub enum AccessMode {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct AccessConfig {
-    /// Whether requests need a token. `required` needs the same value of `tls.mode`.
+    /// Whether requests need a token. `required` is allowed only if `tls.mode` is also `required`.
     pub mode: AccessMode,
     /// Identity providers whose tokens (JWT) are accepted besides those of the cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]

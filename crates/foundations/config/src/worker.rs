@@ -38,16 +38,16 @@ pub struct WorkerConfig {
     /// Minimum number of records to trim at once. Higher values write less often. Lower values keep
     /// the logs of quiet partitions shorter.
     pub min_trim_records: NonZeroU32,
-    /// Size of records that are trimmed even if they are fewer than `min-trim-records`. Higher
-    /// values write less often. Lower values save disk space.
+    /// Total size at which records are trimmed even if there are fewer than `min-trim-records` of them. Higher values
+    /// write less often. Lower values save disk space.
     pub min_trim_size: ByteCount,
-    /// Copies of partitions that a node receives at a time when replicas move, and as many that it
-    /// sends. Use the same value on all nodes. Higher values add and drain nodes sooner. Lower
+    /// Maximum number of partition copies that a node receives at a time when replicas move. The same limit applies to
+    /// the copies that it sends. Use the same value on all nodes. Higher values add and drain nodes sooner. Lower
     /// values disturb fewer partitions at once.
     pub concurrent_copies_limit: NonZeroU32,
-    /// Bytes per second that a node receives for replicas that are new or behind, from other nodes
-    /// and from snapshots. It sends its own state no faster. Higher values add and drain nodes
-    /// sooner. Lower values leave more of the network and the disks to calls.
+    /// Bytes per second that a node receives for replicas that are new or behind, from other nodes and from snapshots.
+    /// The same limit applies to the state that the node sends. Higher values add and drain nodes sooner. Lower values
+    /// leave more of the network and the disks to calls.
     pub copy_bandwidth_limit: ByteCount,
     /// Snapshots of partitions.
     pub snapshots: SnapshotsConfig,
@@ -84,7 +84,7 @@ pub struct InvokerConfig {
     /// replays. Lower values free connections and memory sooner.
     #[serde(with = "duration")]
     pub inactivity_timeout: Duration,
-    /// Maximum time for a handler to suspend or finish after that request. The attempt is then
+    /// Maximum time for a handler to suspend or finish after `inactivity-timeout` has passed. The attempt is then
     /// aborted, and work since the last journal entry is repeated.
     #[serde(with = "duration")]
     pub abort_timeout: Duration,
@@ -96,10 +96,11 @@ pub struct InvokerConfig {
     /// retry that succeeds allows five more. Higher values follow the retry policy more closely.
     /// Lower values leave more capacity for healthy handlers.
     pub failing_retries_per_second: NonZeroU32,
-    /// Calls of one handler or key that wait for their start on a node before it can count as overloaded.
-    /// An overloaded one keeps at least an eighth of them, and refuses further ones with 429. If this is
-    /// set, calls beyond it are refused when they would wait for a second. Higher values absorb longer
-    /// bursts. Lower values keep the latency lower. [default: 512, and calls can wait for 30 seconds]
+    /// Number of calls that must wait on a node for one handler or key before their queue can count as overloaded. An
+    /// overloaded queue can reject calls with status 429, but accepts them while fewer than an eighth of this number
+    /// wait. If this option is set, calls beyond the limit are rejected when they would wait for more than a second.
+    /// Higher values absorb longer bursts. Lower values keep the latency lower. [default: 512, and calls can wait for
+    /// 30 seconds]
     pub waiting_calls_limit: Option<NonZeroU32>,
     /// Maximum size of a message from a service. [default: `networking.message-size-limit`]
     pub message_size_limit: Option<ByteCount>,

@@ -197,7 +197,7 @@ impl Monitor {
         } else if depends_on_nodes && self.evidence.succeeded_in(self.ramp.step) == 0 {
             Some("a restart may have lost counts, and no invocation of this stage is known to have succeeded")
         } else if is_prolonged && self.ramp.step_at < self.paused_until {
-            Some("the stage makes up for the time of a pause")
+            Some("the stage is extended because of a pause")
         } else if is_prolonged && self.ramp.step_at < self.up_since {
             Some("the stage is repeated after a restart")
         } else {

@@ -42,7 +42,7 @@ const LIST_MAX: usize = 10_000;
 /// Number of invocations in a list for which the client sets no limit.
 const LIST_DEFAULT: usize = 1_000;
 /// The warning for each operation that continues a journal with other code.
-pub(super) const RANDOM_VALUES_UNCHECKED: &str = "values of `ctx.rand` cannot be checked: if the new code draws one more or one less before a key, \
+pub(super) const RANDOM_VALUES_UNCHECKED: &str = "values of `ctx.rand` cannot be checked: if the new code draws more or fewer random values before it generates a key, \
     such as that of a payment, a repeated step uses another key";
 
 #[derive(OpenApi)]

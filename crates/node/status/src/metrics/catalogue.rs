@@ -178,6 +178,7 @@ pub const FAMILIES: &[Family] = &[
     gauge("abide_invocations_blocked", &["reason"], "Invocations that wait for an attempt, by the [reason](scheduling.md#why-an-invocation-waits).").when(WORKER),
     gauge("abide_service_backlog", &["service", "state"], "Invocations that [need their service](scheduling.md#scale-a-service-from-its-backlog): `ready` ones could start now, and the others are `retrying` or `running`.").when("while a service has such invocations"),
     counter("abide_calls_refused_total", &["reason"], "[Refused](scheduling.md#what-is-refused) calls: by a leader for their `key` or their `handler`, or by the ingress for a lack of `room`.").when("role worker or http-ingress"),
+    counter("abide_stream_sends_rejected_total", &["code"], "Sends from handlers to streams that were rejected, by HTTP status. The handler does not see these errors.").when("after the first rejected send"),
     counter("restate_usage_leader_action_count_total", &["action"], "Same as restate_partition_handle_leader_action_total, for usage reports.").when(WORKER),
     counter("restate_usage_leader_journal_entry_count_total", &["entry"], "Journal entries that handlers created, by type.").when(WORKER),
     // Queues.
