@@ -161,7 +161,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     } else if !is_known {
         let was_private = services.iter().filter(|it| former(it).is_some_and(|it| !it.public));
         for ServiceMetadata { name, public, .. } in was_private {
-            if public {
+            if *public {
                 note!(
                     "warning: {name} was private and is now public; register new versions with `--standby` to keep a service private"
                 )

@@ -208,7 +208,7 @@ fn one(world: &mut World, me: Target, step: &Step, out: &mut Vec<Value>) -> Resu
         }
         Step::Send { target, body, attach, .. } => {
             let ended = invoke(world, *target, body)?;
-            if attach { Some(settle(ended, false)?) } else { None }
+            if *attach { Some(settle(ended, false)?) } else { None }
         }
         // An invocation that is cancelled before its start leaves no result.
         Step::CancelScheduled { .. } => {

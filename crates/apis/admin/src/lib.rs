@@ -2,9 +2,8 @@
 //!
 //! `server` merges the routes of all resources (`routes/`, one file per resource) and serves them. Handlers share a
 //! `context`: they call the cluster through `engine`, follow invocations through `watches`, change documents through
-//! `document_change`, and call the rest of the node through [`abide_admin_ports`]. `authorize` checks tokens, and `browser` keeps
-//! other websites out. `error` maps every error to a status and a body. Start
-//! at [`Admin::router`].
+//! `document_change`, and call the rest of the node through [`abide_admin_ports`]. `authorize` checks tokens, and
+//! `browser` keeps other websites out. `error` maps every error to a status and a body. Start at [`Admin::router`].
 //!
 //! `docs/interfaces/admin-api.md` describes the interface.
 

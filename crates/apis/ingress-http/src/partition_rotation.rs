@@ -1,8 +1,8 @@
 //! Chooses the partitions of invocations that can be in any.
 //!
 //! A record costs much more than a command in it. An ingress therefore sends such invocations to only a few partitions
-//! of each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. `ingress_rates`
-//! chooses the node. Start at [`PartitionRotation::steer`].
+//! of each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones.
+//! `ingress_rates` chooses the node. Start at [`PartitionRotation::steer`].
 
 mod legacy;
 

@@ -83,8 +83,8 @@ impl HeaderCipher {
         self.encrypt_with(nonce, name, value)
     }
 
-    /// Like [`encrypt`](Self::encrypt), but always returns the same text for the same value. The nonce is an authentication
-    /// code of the value, so that two values never have the same one.
+    /// Like [`encrypt`](Self::encrypt), but always returns the same text for the same value. The nonce is an
+    /// authentication code of the value, so that two values never have the same one.
     pub(crate) fn encrypt_repeatably(&self, name: &str, value: &str) -> Option<String> {
         let mut context = hmac::Context::with_key(&self.keys.get()?.nonces);
         context.update(&name.len().to_be_bytes());

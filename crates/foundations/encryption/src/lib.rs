@@ -32,8 +32,8 @@ pub struct SecretHeaders {
     cipher: Arc<HeaderCipher>,
 }
 
-/// A call in the journal has headers that were encrypted with the key of another cluster. Without them, the replay would
-/// differ.
+/// A call in the journal has headers that were encrypted with the key of another cluster. Without them, the replay
+/// would differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ForeignHeaders;
 
@@ -65,8 +65,8 @@ impl SecretHeaders {
         }
     }
 
-    /// Encrypts the value of a header that a schedule sends. Equal values stay equal, so that clients can tell whether a
-    /// schedule has changed.
+    /// Encrypts the value of a header that a schedule sends. Equal values stay equal, so that clients can tell whether
+    /// a schedule has changed.
     pub fn encrypt_for_schedule(&self, name: &str, value: &mut String) {
         if self.contains(name)
             && let Some(encrypted) = self.cipher.encrypt_repeatably(name, value)
@@ -87,7 +87,8 @@ impl SecretHeaders {
         });
     }
 
-    /// Decrypts the encrypted headers in a journal. Those of the input are removed if they were encrypted with another key.
+    /// Decrypts the encrypted headers in a journal. Those of the input are removed if they were encrypted with another
+    /// key.
     ///
     /// # Errors
     /// Those of a call were encrypted with another key.

@@ -92,14 +92,14 @@ enum State {
 
 /// The number of children in each state.
 #[derive(Debug, Clone, Copy, Default)]
-struct Tally {
+struct LeafCounts {
     pending: usize,
     success: usize,
     failure: usize,
     undecided: usize,
 }
 
-impl Tally {
+impl LeafCounts {
     fn of(&mut self, state: State) -> &mut usize {
         match state {
             State::Pending => &mut self.pending,
@@ -238,7 +238,7 @@ pub struct Progress {
 struct NodeProgress {
     combinator: Combinator,
     parent: usize,
-    tally: Tally,
+    counts: LeafCounts,
 }
 
 impl Progress {
@@ -252,13 +252,13 @@ impl Progress {
             NodeProgress {
                 combinator: node.combinator,
                 parent: node.parent,
-                tally: Tally { pending: node.leaves.len(), ..Tally::default() },
+                counts: LeafCounts { pending: node.leaves.len(), ..LeafCounts::default() },
             }
         };
         let mut nodes: Vec<_> = tree.nodes.iter().enumerate().map(node).collect();
         for index in (1..nodes.len()).rev() {
             let (parent, state) = (nodes[index].parent, nodes[index].state());
-            *nodes[parent].tally.of(state) += 1;
+            *nodes[parent].counts.of(state) += 1;
         }
         Self { nodes, waiting }
     }
@@ -276,8 +276,8 @@ impl Progress {
         while from != to {
             let node = &mut self.nodes[index];
             let before = node.state();
-            *node.tally.of(from) -= 1;
-            *node.tally.of(to) += 1;
+            *node.counts.of(from) -= 1;
+            *node.counts.of(to) += 1;
             (from, to) = (before, node.state());
             if index == 0 {
                 return;
@@ -315,7 +315,7 @@ impl Progress {
 
 impl NodeProgress {
     fn state(&self) -> State {
-        self.tally.state(self.combinator)
+        self.counts.state(self.combinator)
     }
 }
 

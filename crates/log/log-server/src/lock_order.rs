@@ -1,9 +1,9 @@
 //! Locks that check the order in which they are taken.
 //!
 //! Two threads that take two locks in different orders can deadlock, but only if they meet at the wrong moment. The
-//! simulation has one thread, so it would never see that. Each lock of [`Retained`](crate::retained::Retained) therefore
-//! has a [`Rank`], and a thread may only take a lock whose rank is higher than all that it holds. Development builds
-//! assert this each time, so any test that runs a wrong path fails, even with one thread.
+//! simulation has one thread, so it would never see that. Each lock of [`Retained`](crate::retained::Retained)
+//! therefore has a [`Rank`], and a thread may only take a lock whose rank is higher than all that it holds. Development
+//! builds assert this each time, so any test that runs a wrong path fails, even with one thread.
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};

@@ -4,10 +4,10 @@
 //! trimmed. Its position is in memory ([`crate::unsealed`]) until its file is full. The file is then *sealed*: the
 //! positions go to the database, as the file's index ([`crate::sealed`]).
 //!
-//! All logs share the files, so a few records of one quiet log could keep every file. The last records of a nearly empty
-//! file are therefore copied to the database. A record that was restored from another replica is in the database too,
-//! and hides the damaged one. A file is released only when each of its records is trimmed or has an intact copy in the
-//! database. Start at [`Retained::apply`] and [`Retained::retire`].
+//! All logs share the files, so a few records of one quiet log could keep every file. The last records of a nearly
+//! empty file are therefore copied to the database. A record that was restored from another replica is in the database
+//! too, and hides the damaged one. A file is released only when each of its records is trimmed or has an intact copy in
+//! the database. Start at [`Retained::apply`] and [`Retained::retire`].
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -36,7 +36,8 @@ use crate::wal::{Frame, FullFile, WalFile, WalOptions};
 
 /// A file is nearly empty if its records have at most this fraction of its size.
 pub(crate) const FEW_DIVISOR: u64 = 16;
-/// The most reads from disk for one request. A log whose records are far apart gets shorter replies instead of late ones.
+/// The most reads from disk for one request. A log whose records are far apart gets shorter replies instead of late
+/// ones.
 const SPANS_MAX: usize = 64;
 
 /// The files of the write-ahead log that have records which the database lacks.

@@ -143,7 +143,7 @@ impl Scrubber {
                 spans.flat_map(|it| server.reader.retained.verify(it)).collect()
             };
             found.extend(self.server.blocking(verify).await.unwrap_or_default());
-            self.pay(span.bytes().end - span.bytes().start, speed).await;
+            self.throttle(span.bytes().end - span.bytes().start, speed).await;
         }
         if !found.is_empty() && self.repair.add(found).await {
             let mut sealed = self.server.reader.retained.sealed.lock();
@@ -177,7 +177,7 @@ impl Scrubber {
             };
             let stepped = self.server.blocking(step).await;
             if let Some(Some((_, bytes))) = &stepped {
-                self.pay(*bytes, speed).await;
+                self.throttle(*bytes, speed).await;
             }
             state = stepped.map(|stepped| stepped.map(|(check, _)| check));
         }
@@ -193,7 +193,7 @@ impl Scrubber {
                 self.repair.add(vec![Stretch::of(needed.segment, from)]).await;
             }
             stretch.records.start = from.advance(count.max(1));
-            self.pay(bytes as u64, ReadSpeed::Slow).await;
+            self.throttle(bytes as u64, ReadSpeed::Slow).await;
             self.look_if_due().await;
         }
     }
@@ -244,7 +244,7 @@ impl Scrubber {
     }
 
     /// Counts a read of `bytes` in the metrics, and sleeps long enough to keep the scrubber at the rate of `speed`.
-    async fn pay(&self, bytes: u64, speed: ReadSpeed) {
+    async fn throttle(&self, bytes: u64, speed: ReadSpeed) {
         self.server.metrics.checked_bytes.increment(bytes);
         let rate = match speed {
             ReadSpeed::Slow => BYTES_PER_SECOND,

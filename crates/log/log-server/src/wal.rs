@@ -177,7 +177,7 @@ impl Wal {
         mut replay: impl FnMut(Frame<'_>) -> Result<(), E>,
     ) -> Result<OpenedWal, E> {
         let (disk, applied) = (&platform.disk, start.applied);
-        let (files, file_next) = Found::all(&**disk, directory)?;
+        let (files, file_next) = FileHeader::all(&**disk, directory)?;
         let file_next = file_next.max(start.file_min);
         if files.last().map_or(0, |found| found.first) < start.first_min {
             let problem = format!("the file with frame {} is missing", start.first_min);
@@ -228,7 +228,7 @@ impl Wal {
         platform: &Platform,
         directory: &Path,
         options: WalOptions,
-        files: Vec<Found>,
+        files: Vec<FileHeader>,
         file_next: u32,
     ) -> Result<OpenedWal, WalError> {
         let disk = &platform.disk;
@@ -415,7 +415,7 @@ impl WalFile {
             disk.sync_directory(directory)
         };
         create.await.map_err(|source| error("create", &path, source))?;
-        let found = Found { number, path, bytes, block: SECTOR_MIN, salt: None, first: 0 };
+        let found = FileHeader { number, path, bytes, block: SECTOR_MIN, salt: None, first: 0 };
         let mut file = found.open(disk)?;
         if spare.is_none() {
             // Some file systems do not report unwritten blocks.
@@ -484,7 +484,7 @@ impl WalFile {
 }
 
 /// A file found at startup.
-struct Found {
+struct FileHeader {
     number: u32,
     path: PathBuf,
     bytes: u64,
@@ -507,7 +507,7 @@ struct End {
 /// Passes the frames after `applied` to `replay`, and returns the end of the WAL. Returns `None` if no file is in use.
 fn replay_all<E: From<WalError>>(
     disk: &dyn Disk,
-    files: &[Found],
+    files: &[FileHeader],
     applied: u64,
     replay: &mut impl FnMut(Frame<'_>) -> Result<(), E>,
 ) -> Result<Option<End>, E> {
@@ -537,7 +537,7 @@ fn replay_all<E: From<WalError>>(
     Ok(end)
 }
 
-impl Found {
+impl FileHeader {
     /// Returns the files in `directory` that are not sealed, sorted by their first frame, and the number for the next
     /// file. Deletes files whose creation was interrupted.
     fn all(disk: &dyn Disk, directory: &Path) -> Result<(Vec<Self>, u32), WalError> {

@@ -139,7 +139,7 @@ pub enum CallError {
 /// Sends requests to the log servers and dispatches their replies.
 pub struct LogClient {
     node: NodeId,
-    conduit: Arc<dyn LogTransport>,
+    transport: Arc<dyn LogTransport>,
     local: Option<Arc<dyn LocalLog>>,
     callbacks: Arc<Callbacks>,
     attempted: Mutex<BTreeMap<PartitionId, Epoch>>,
@@ -160,8 +160,8 @@ impl Callbacks {
 
 impl LogClient {
     /// Creates the client of `node`. `local` is the node's own log server, if it has one.
-    pub fn new(node: NodeId, conduit: Arc<dyn LogTransport>, local: Option<Arc<dyn LocalLog>>) -> Arc<Self> {
-        Arc::new(Self { node, conduit, local, callbacks: Arc::default(), attempted: Mutex::default() })
+    pub fn new(node: NodeId, transport: Arc<dyn LogTransport>, local: Option<Arc<dyn LocalLog>>) -> Arc<Self> {
+        Arc::new(Self { node, transport, local, callbacks: Arc::default(), attempted: Mutex::default() })
     }
 
     /// This node.
@@ -178,7 +178,7 @@ impl LogClient {
     pub fn connection(&self, node: NodeId) -> Option<u64> {
         match self.local_of(node) {
             Some(_) => Some(0),
-            None => self.conduit.connection(node),
+            None => self.transport.connection(node),
         }
     }
 
@@ -242,7 +242,7 @@ impl LogClient {
                         payload
                     }
                 };
-                match self.conduit.send(*node, payload) {
+                match self.transport.send(*node, payload) {
                     Ok(()) => {}
                     Err(SendError::Unreachable) => sequencer.on_disconnected(*node),
                     Err(error @ (SendError::Full | SendError::TooLarge { .. })) => {
@@ -380,7 +380,7 @@ impl LogClient {
     }
 
     async fn call(&self, node: NodeId, payload: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
-        let answer = self.conduit.call(node, payload, deadline).await;
+        let answer = self.transport.call(node, payload, deadline).await;
         answer.map_err(|source| CallError::Call { node, source })
     }
 }

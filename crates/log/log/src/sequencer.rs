@@ -95,11 +95,11 @@ struct Held {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Replica {
     node: NodeId,
-    /// The storage ID under which the replica votes; `None` if it is unknown. Acknowledgements count only while `met`
-    /// equals it.
+    /// The storage ID under which the replica votes; `None` if it is unknown. Acknowledgements count only while
+    /// `last_storage` equals it.
     voter: Option<StorageId>,
     /// The storage ID in the replica's last reply; `None` until it has replied.
-    met: Option<StorageId>,
+    last_storage: Option<StorageId>,
     /// Whether the replica has changed its storage ID between two replies. Records that it had acknowledged can then be
     /// lost.
     has_lost_disk: bool,
@@ -108,7 +108,7 @@ struct Replica {
     link: Link,
     /// The connection that carries the stream, as of the last [`Sequencer::follow_connections`].
     connection: Option<u64>,
-    /// The replica has acknowledged all records below this LSN. They are on the disk that `met` identifies.
+    /// The replica has acknowledged all records below this LSN. They are on the disk that `last_storage` identifies.
     acked: Lsn,
     /// The next record to send.
     sent: Lsn,
@@ -125,7 +125,7 @@ struct Replica {
     /// The value of `acked` at the last tick, to detect a stalled stream.
     acked_at_tick: Lsn,
     /// Records that have left the window and were read from a log server for this replica. They are sent next.
-    caught_up: Option<Arc<[Record]>>,
+    fetched: Option<Arc<[Record]>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -151,7 +151,7 @@ impl Sequencer {
         let replica = |member: &Member| Replica {
             node: member.node,
             voter: member.storage,
-            met: None,
+            last_storage: None,
             has_lost_disk: false,
             is_full: false,
             link: Link::Up,
@@ -164,7 +164,7 @@ impl Sequencer {
             confirmed: false,
             gap: None,
             acked_at_tick: base,
-            caught_up: None,
+            fetched: None,
         };
         let mut sequencer = Self {
             partition,
@@ -279,13 +279,13 @@ impl Sequencer {
                 let flight = self.bytes_before(replica.sent).saturating_sub(acked);
                 let full = self.limits.flight_bytes_max as u64 <= flight;
                 // The records for this replica have left the window. The next [`Self::poll_reads`] requests them.
-                let below = replica.caught_up.is_none() && replica.sent < self.window_first;
-                let idle = replica.caught_up.is_none() && replica.sent == next;
+                let below = replica.fetched.is_none() && replica.sent < self.window_first;
+                let idle = replica.fetched.is_none() && replica.sent == next;
                 let bare = full || below || idle;
                 if bare && !replica.probe {
                     break;
                 }
-                let records: Arc<[Record]> = match (&replica.caught_up, &shared) {
+                let records: Arc<[Record]> = match (&replica.fetched, &shared) {
                     _ if bare => Arc::from([]),
                     (Some(records), _) => records.clone(),
                     (None, Some((first, records))) if *first == replica.sent => records.clone(),
@@ -301,7 +301,7 @@ impl Sequencer {
                 replica.sent_commit = self.committed;
                 replica.sent = request.first.advance(request.records.len() as u64);
                 if !request.records.is_empty() {
-                    replica.caught_up = None;
+                    replica.fetched = None;
                 }
                 out.push((replica.node, request));
                 if bare {
@@ -318,7 +318,7 @@ impl Sequencer {
     pub fn unsent_bytes(&self, node: NodeId) -> Option<u64> {
         let replica = self.replicas.iter().find(|found| found.node == node)?;
         let follows = replica.link == Link::Up && self.window_first <= replica.sent;
-        (follows && !replica.probe && replica.caught_up.is_none())
+        (follows && !replica.probe && replica.fetched.is_none())
             .then(|| self.bytes_before(self.next()) - self.bytes_before(replica.sent))
     }
 
@@ -349,7 +349,7 @@ impl Sequencer {
     /// each with [`Self::on_read`], [`Self::on_read_trimmed`] or [`Self::on_read_failed`].
     pub fn poll_reads(&mut self, out: &mut Vec<CatchUp>) {
         for replica in &mut self.replicas {
-            let behind = replica.caught_up.is_none() && replica.sent < self.window_first;
+            let behind = replica.fetched.is_none() && replica.sent < self.window_first;
             // Read the next chunk only after the replica has acknowledged the previous one, so that reads cannot outrun
             // it.
             if replica.link == Link::Up && behind && replica.sent <= replica.acked {
@@ -378,7 +378,7 @@ impl Sequencer {
         }
         replica.link = Link::Up;
         probe::reached(Probe::ReplicaServedFromLog);
-        replica.caught_up = Some(records.into());
+        replica.fetched = Some(records.into());
     }
 
     /// Reports a failed read for a replica. It is repeated after the next tick.
@@ -404,7 +404,7 @@ impl Sequencer {
         let trimmed = trimmed.min(self.committed);
         self.trimmed = self.trimmed.max(trimmed);
         for replica in &mut self.replicas {
-            if replica.sent < self.trimmed && replica.caught_up.is_none() {
+            if replica.sent < self.trimmed && replica.fetched.is_none() {
                 replica.sent = self.trimmed;
                 replica.probe = true;
                 if replica.link == Link::Reading {
@@ -424,14 +424,14 @@ impl Sequencer {
         let Some(replica) = self.replica(from) else {
             return Ok(false);
         };
-        if replica.met != Some(reply.storage) {
+        if replica.last_storage != Some(reply.storage) {
             // The replica has a new disk: the records on the previous one are lost.
-            if replica.met.is_some() {
+            if replica.last_storage.is_some() {
                 replica.has_lost_disk = true;
                 replica.acked = base;
                 replica.gap = None;
             }
-            replica.met = Some(reply.storage);
+            replica.last_storage = Some(reply.storage);
             if !published {
                 replica.voter = Some(reply.storage);
             }
@@ -455,7 +455,7 @@ impl Sequencer {
                     replica.acked = tail;
                     replica.gap = None;
                 }
-                if replica.sent < tail && replica.caught_up.is_none() {
+                if replica.sent < tail && replica.fetched.is_none() {
                     replica.sent = tail;
                 }
             }
@@ -465,7 +465,7 @@ impl Sequencer {
                     probe::reached(Probe::GapRepaired);
                     replica.gap = Some(tail);
                     replica.sent = tail;
-                    replica.caught_up = None;
+                    replica.fetched = None;
                 }
             }
             AppendOutcome::Refused(_) => {
@@ -481,7 +481,7 @@ impl Sequencer {
     pub fn on_disconnected(&mut self, node: NodeId) {
         if let Some(replica) = self.replica(node) {
             replica.link = Link::Down;
-            replica.caught_up = None;
+            replica.fetched = None;
         }
         self.shrink();
     }
@@ -564,10 +564,11 @@ impl Sequencer {
     /// but the chain does not record its current storage ID. Call [`crate::promote_voters`], then
     /// [`Self::on_enrolled`].
     pub fn enrollable(&self) -> Vec<(NodeId, StorageId)> {
-        let ready =
-            |replica: &&Replica| self.published && replica.met != replica.voter && self.committed <= replica.acked;
+        let ready = |replica: &&Replica| {
+            self.published && replica.last_storage != replica.voter && self.committed <= replica.acked
+        };
         let ready = self.replicas.iter().filter(ready);
-        ready.filter_map(|replica| Some((replica.node, replica.met?))).collect()
+        ready.filter_map(|replica| Some((replica.node, replica.last_storage?))).collect()
     }
 
     /// Reports that the chain records these storages, so that their acknowledgements count. Returns
@@ -700,7 +701,7 @@ impl Sequencer {
 
 impl Replica {
     fn votes(&self) -> bool {
-        self.voter.is_some() && self.met == self.voter
+        self.voter.is_some() && self.last_storage == self.voter
     }
 
     fn restart(&mut self) {
@@ -708,7 +709,7 @@ impl Replica {
         self.probe = true;
         self.confirmed = false;
         self.gap = None;
-        self.caught_up = None;
+        self.fetched = None;
     }
 }
 

@@ -291,8 +291,8 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         4 => Just(Event::Append),
         4 => Just(Event::Send),
-        8 => any::<usize>(), any::<bool>().prop_map(|(which, again)| Event::Deliver(which, again)),
-        8 => any::<usize>(), any::<bool>().prop_map(|(which, again)| Event::Answer(which, again)),
+        8 => (any::<usize>(), any::<bool>()).prop_map(|(which, again)| Event::Deliver(which, again)),
+        8 => (any::<usize>(), any::<bool>()).prop_map(|(which, again)| Event::Answer(which, again)),
         1 => (1u32..=3).prop_map(Event::Disconnect),
         1 => (1u32..=3).prop_map(Event::Connect),
         1 => Just(Event::Tick),

@@ -95,7 +95,7 @@ struct Suffix {
 
 /// The range of the fenced segment that the new segment copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Stretch {
+struct SuffixRange {
     /// The highest known commit position.
     base: Lsn,
     /// The highest tail.
@@ -457,7 +457,7 @@ impl Takeover {
     /// while replies are missing. Also `None` if the replies mention a commit that none of their
     /// senders holds, which happens only if a disk lost acknowledged records. The takeover then
     /// waits for the other voters.
-    fn stretch(&self, last: &Segment, answers: &BTreeMap<NodeId, Answer>) -> Option<Stretch> {
+    fn stretch(&self, last: &Segment, answers: &BTreeMap<NodeId, Answer>) -> Option<SuffixRange> {
         let committed = answers.values().map(|answer| answer.committed).max();
         let tail = answers.values().map(|answer| answer.tail).max();
         if fence_quorum(last.voters(), last.write_quorum()) <= answers.len()
@@ -465,7 +465,7 @@ impl Takeover {
             && base <= tail
         {
             let loss = Loss::Nothing;
-            return Some(Stretch { base, tail, loss });
+            return Some(SuffixRange { base, tail, loss });
         }
         let salvage = self.chain.salvage()?;
         let lost = |member: &&Member| is_lost(salvage, member);
@@ -476,19 +476,23 @@ impl Takeover {
         }
         let tail = tail.unwrap_or(last.base());
         if tail < salvage.floor || salvage.has_gap {
-            return Some(Stretch { base: salvage.floor, tail: salvage.floor, loss: Loss::AllBefore(salvage.floor) });
+            return Some(SuffixRange {
+                base: salvage.floor,
+                tail: salvage.floor,
+                loss: Loss::AllBefore(salvage.floor),
+            });
         }
-        Some(Stretch { base: committed.unwrap_or(last.base()).min(tail), tail, loss: Loss::From(tail) })
+        Some(SuffixRange { base: committed.unwrap_or(last.base()).min(tail), tail, loss: Loss::From(tail) })
     }
 
     /// Enters the next phase when the current one is complete.
     fn progress(&mut self) -> Result<(), Refused> {
         if let Phase::Fencing { answers, confirmed } = &self.phase {
             let stretch = match self.chain.last() {
-                None => Some(Stretch { base: self.origin, tail: self.origin, loss: Loss::Nothing }),
+                None => Some(SuffixRange { base: self.origin, tail: self.origin, loss: Loss::Nothing }),
                 Some(last) => self.stretch(last, answers),
             };
-            let Some(Stretch { base, tail, loss }) = stretch else {
+            let Some(SuffixRange { base, tail, loss }) = stretch else {
                 return Ok(());
             };
             // The fenced log server knows a segment that the loaded chain does not contain: it was

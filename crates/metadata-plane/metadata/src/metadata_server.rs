@@ -53,7 +53,7 @@ impl MetadataServer {
         identity.node = joined.node.0;
         identity.fingerprint = joined.fingerprint;
         identity.generation = identity.generation.max(joined.generation.0);
-        core.become_member(identity).await?;
+        core.store_identity(identity).await?;
         core.start_raft().await?;
         core.begin_to_serve(version).await?;
         core.registered.send_replace(true);

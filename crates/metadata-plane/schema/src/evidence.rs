@@ -28,14 +28,14 @@ pub enum Side {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// The invocations at the candidate.
-    pub candidate: Tally,
+    pub candidate: RampCounts,
     /// The invocations at the current deployments of the candidate's services.
-    pub current: Tally,
+    pub current: RampCounts,
 }
 
 /// The numbers of invocations on one side of a ramp, by what became of them. An invocation can count in several fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct RampCounts {
     /// Invocations that have begun their first attempt.
     pub attempted: u64,
     /// Invocations that had a failed attempt or completed with an error. An invocation counts again if it also fails
@@ -63,7 +63,7 @@ pub struct Tally {
 
 impl Evidence {
     /// Counts further invocations of `Service/handler`.
-    pub fn add(&mut self, handler: String, stage: usize, side: Side, tally: Tally) {
+    pub fn add(&mut self, handler: String, stage: usize, side: Side, tally: RampCounts) {
         let sum = self.tally(handler, stage, side);
         *sum = *sum + tally;
     }
@@ -78,7 +78,7 @@ impl Evidence {
     }
 
     /// All tallies with their handlers and stages.
-    pub fn tallies(&self) -> impl Iterator<Item = (&str, usize, Side, Tally)> {
+    pub fn tallies(&self) -> impl Iterator<Item = (&str, usize, Side, RampCounts)> {
         self.0.iter().flat_map(|(handler, stages)| {
             stages.iter().flat_map(move |(stage, both)| {
                 [(Side::Candidate, both.candidate), (Side::Current, both.current)]
@@ -107,7 +107,7 @@ impl Evidence {
         }
     }
 
-    fn tally(&mut self, handler: String, stage: usize, side: Side) -> &mut Tally {
+    fn tally(&mut self, handler: String, stage: usize, side: Side) -> &mut RampCounts {
         let both = self.0.entry(handler).or_default().entry(stage).or_default();
         match side {
             Side::Candidate => &mut both.candidate,
@@ -116,7 +116,7 @@ impl Evidence {
     }
 }
 
-impl Tally {
+impl RampCounts {
     /// The number of invocations by which a side is judged: those that have begun, and are neither interrupted nor
     /// held.
     pub(crate) fn judged(&self) -> u64 {
@@ -142,7 +142,7 @@ impl Tally {
     }
 }
 
-impl Add for Tally {
+impl Add for RampCounts {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
@@ -159,7 +159,7 @@ impl std::iter::Sum for Comparison {
     }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for RampCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {} succeeded", self.succeeded, self.judged())?;
         let others = [

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use crate::evidence::{Comparison, Evidence, Stages, Tally};
+use crate::evidence::{Comparison, Evidence, RampCounts, Stages};
 use crate::ramp::Ramp;
 
 /// Once a handler has had this many invocations at the candidate, the ramp waits until one of them succeeds.
@@ -113,7 +113,7 @@ impl Evidence {
     /// so a handler that waits by design looks the same on both.
     pub fn patience(&self, handler: &str, ramp: &Ramp) -> Duration {
         let sum: Comparison = self.0.get(handler).into_iter().flat_map(Stages::values).copied().sum();
-        let mean = |tally: Tally| tally.succeeded_ms / tally.succeeded.max(1);
+        let mean = |tally: RampCounts| tally.succeeded_ms / tally.succeeded.max(1);
         let slow = mean(sum.candidate).max(mean(sum.current)).saturating_mul(PATIENCE_IN_MEANS);
         Duration::from_millis(slow).max(ramp.plan.every.clamp(PATIENCE_MIN, PATIENCE_MAX))
     }
@@ -258,7 +258,7 @@ struct Share {
 }
 
 impl Share {
-    fn add(&mut self, measure: Measure, tally: &Tally, weight: f64) {
+    fn add(&mut self, measure: Measure, tally: &RampCounts, weight: f64) {
         let sum = |counts: &[u64]| counts.iter().copied().fold(0, u64::saturating_add);
         let judged = tally.judged();
         let (bad, all) = match measure {

@@ -29,7 +29,7 @@ mod traffic;
 
 pub use abide_input::Rate;
 pub use document::DocumentError;
-pub use evidence::{Comparison, Evidence, Side, Tally};
+pub use evidence::{Comparison, Evidence, RampCounts, Side};
 pub use function::{FunctionArn, FunctionArnError};
 pub use id_token::IdToken;
 pub use judgement::Judgement;

@@ -6,7 +6,7 @@
 use abide_inspection::dependents::for_each_invocation;
 use abide_partition_client::scan::ScanError;
 use abide_partition_client::{Blocked, PartitionClient, Stored, millis};
-use abide_schema::{Deployment, Evidence, Ramp, Schema, Side, Tally};
+use abide_schema::{Deployment, Evidence, Ramp, RampCounts, Schema, Side};
 use abide_state_machine::proto::{Status, outcome::Outcome};
 use abide_types::{DeploymentId, Timestamp};
 
@@ -64,9 +64,9 @@ fn begun_at(Stored { row, .. }: &Stored) -> u64 {
     }
 }
 
-fn tally_of(stored: &Stored, age_ms: u64) -> Tally {
+fn tally_of(stored: &Stored, age_ms: u64) -> RampCounts {
     let Stored { row, info, .. } = stored;
-    let mut tally = Tally { attempted: 1, ..Tally::default() };
+    let mut tally = RampCounts { attempted: 1, ..RampCounts::default() };
     match row.outcome.as_ref().and_then(|it| it.outcome.as_ref()) {
         _ if row.cancelled => tally.interrupted = 1,
         Some(Outcome::Failure(it)) if INTERRUPTIONS.contains(&(it.code, &it.message)) => tally.interrupted = 1,
@@ -98,7 +98,7 @@ fn place_of<'a>(
     schema: &'a Schema,
     candidate: DeploymentId,
     stored: &Stored,
-    tally: &Tally,
+    tally: &RampCounts,
 ) -> Option<(&'a Ramp, usize, Side)> {
     let Stored { row, info, .. } = stored;
     let (id, target) = (&info.id, &info.target);

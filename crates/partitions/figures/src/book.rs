@@ -9,7 +9,7 @@ use std::time::Duration;
 use abide_invoker::api::Sent;
 use abide_partition_client::millis;
 use abide_rpc::{Handler, Reply};
-use abide_schema::{Evidence, Schema, Tally};
+use abide_schema::{Evidence, RampCounts, Schema};
 use abide_types::{DeploymentId, NodeId, Timestamp};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -105,7 +105,7 @@ impl Figures {
 
     /// Adds `tally` to the counts of a ramp, in the stage that was current at `at`. Does nothing if the subject's
     /// deployment is on neither side of a ramp.
-    pub fn count_for_ramp(&self, schema: &Schema, subject: Subject<'_>, at: Timestamp, tally: Tally) {
+    pub fn count_for_ramp(&self, schema: &Schema, subject: Subject<'_>, at: Timestamp, tally: RampCounts) {
         let Some((candidate, ramp, side)) = subject.deployment.and_then(|it| schema.side_of(it, subject.service))
         else {
             return;

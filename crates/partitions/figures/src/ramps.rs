@@ -1,10 +1,10 @@
 //! The evidence of ramps, as nodes exchange it. Only add fields to the messages.
 
-use abide_schema::{Evidence, Ramp, Side, Tally};
+use abide_schema::{Evidence, Ramp, RampCounts, Side};
 use abide_types::{DeploymentId, Timestamp};
 use prost::Message;
 
-/// The invocations of a handler on one side of a ramp in one stage. The numbers are those of [`Tally`].
+/// The invocations of a handler on one side of a ramp in one stage. The numbers are those of [`RampCounts`].
 #[derive(Clone, PartialEq, Message)]
 pub struct RampCount {
     #[prost(string, tag = "1")]
@@ -94,7 +94,7 @@ impl RampCount {
 
     /// Adds these counts to `evidence`. Counts without a handler, which come from older nodes, are ignored.
     pub fn add_to(&self, evidence: &mut Evidence) {
-        let tally = Tally {
+        let tally = RampCounts {
             attempted: self.attempted,
             failing: self.failing,
             succeeded: self.succeeded,

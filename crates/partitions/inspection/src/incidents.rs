@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use abide_partition_client::api::RouteError;
 use abide_partition_client::summary::SummaryFilter;
-use abide_partition_client::troubles::{IncidentId, Part, Signature, Tally, Trouble, TroubleKind};
+use abide_partition_client::troubles::{IncidentId, Part, Signature, Trouble, TroubleKind, TroubleSum};
 use abide_partition_client::{PartitionClient, Stored};
 use abide_types::{DeploymentId, PartitionId};
 
@@ -24,7 +24,7 @@ pub struct Incidents {
 #[derive(Debug)]
 pub struct Incident {
     /// The count of all invocations of the incident.
-    pub tally: Tally,
+    pub tally: TroubleSum,
     /// The numbers of invocations by what has happened to them.
     pub kinds: BTreeMap<TroubleKind, u64>,
     /// The numbers of invocations by deployment, as far as the deployment is known.
@@ -58,7 +58,7 @@ pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError
 }
 
 impl Incidents {
-    fn add(&mut self, part: Part, tally: &Tally) {
+    fn add(&mut self, part: Part, tally: &TroubleSum) {
         let known = self.found.entry(part.signature);
         let incident = known.and_modify(|incident| incident.tally.add(tally)).or_insert_with(|| Incident {
             tally: tally.clone(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use abide_partition_client::PartitionClient;
 use abide_partition_client::scan::ScanError;
-use abide_partition_client::troubles::Tally;
+use abide_partition_client::troubles::TroubleSum;
 use abide_state_machine::proto::Status;
 use abide_types::{DeploymentId, Timestamp};
 
@@ -15,7 +15,7 @@ use crate::dependents::for_each_invocation;
 use crate::incidents::incident_of;
 
 /// The stranded invocations by service, handler and deployment.
-pub type Stranded = BTreeMap<(String, String, DeploymentId), Tally>;
+pub type Stranded = BTreeMap<(String, String, DeploymentId), TroubleSum>;
 
 /// Counts the unfinished invocations of the `withdrawn` pairs of a deployment and a service. Stuck invocations are left
 /// out, because they belong to an incident already. This reads the invocations of all partitions.
@@ -39,7 +39,7 @@ pub async fn stranded(
             && incident_of(&stored).is_none()
         {
             let since = Timestamp(stored.row.running_at);
-            let one = Tally { count: 1, since, latest: since, message: None };
+            let one = TroubleSum { count: 1, since, latest: since, message: None };
             let known = found.entry((target.service.clone(), target.handler.clone(), id));
             known.and_modify(|tally| tally.add(&one)).or_insert(one);
         }

@@ -100,7 +100,7 @@ struct Entry {
 }
 
 impl Entry {
-    fn is_in_demand(&self) -> bool {
+    fn has_waiters(&self) -> bool {
         1 < Arc::strong_count(&self.outage_waiter.0) || now() < self.needed_until
     }
 }
@@ -152,7 +152,7 @@ impl Outages {
     /// The outages that invocations wait for. Deployments that are no longer in `schema` are left out.
     pub(crate) fn list(&self, schema: &Schema) -> Vec<Outage> {
         let entries = self.entries.lock();
-        let in_demand = entries.iter().filter(|(_, entry)| entry.is_in_demand());
+        let in_demand = entries.iter().filter(|(_, entry)| entry.has_waiters());
         let outages = in_demand.filter_map(|(id, entry)| {
             Some(Outage {
                 deployment: *id,
@@ -189,7 +189,7 @@ impl Outages {
         if Arc::as_ptr(&entry.outage_waiter.0) != outage_waiter.as_ptr() {
             return None;
         }
-        if entry.is_in_demand() && schema.deployment(id).is_some() {
+        if entry.has_waiters() && schema.deployment(id).is_some() {
             return Some(entry.probe);
         }
         self.remove(&mut entries, id);

@@ -345,7 +345,8 @@ pub enum RouteError {
         /// How long the client tried.
         waited: Duration,
     },
-    /// Not done: the leader's queue or the disks of its log are full.
+    /// The leader's queue or the disks of its log are full. The last attempt had no effect, but an earlier one that was
+    /// not answered may still have one.
     #[error("partition {partition} is overloaded, or the disks of its log are full")]
     Overloaded {
         /// The partition.

@@ -24,7 +24,7 @@ use crate::api::{Accepted, Finished, HeldMemory, IngestOutcome, InvocationInfo, 
 use crate::protocol::{Mode, Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
-use crate::troubles::{Part, Tally, Trouble, TroubleCounts};
+use crate::troubles::{Part, Trouble, TroubleCounts, TroubleSum};
 use crate::{Leader, Leaders, LocalPartitions, PartitionClient, Responder};
 
 /// Names and values of headers.
@@ -344,7 +344,7 @@ impl State {
         let table = Table::Invocation;
         let rows = (partition, keys::table_start(table))..(partition, keys::table_end(table));
         let (mut latest, mut counts, mut invoked) = (Vec::new(), Vec::new(), Vec::new());
-        let mut troubles = BTreeMap::<Part, Tally>::new();
+        let mut troubles = BTreeMap::<Part, TroubleSum>::new();
         for ((_, key), (value, _)) in self.rows.range(rows) {
             let (Some(id), Ok(row)) = (keys::parse_invocation(key), state::Invocation::decode(value.clone())) else {
                 continue;
@@ -353,7 +353,7 @@ impl State {
             latest.push(Listed { created_at, id });
             invoked.extend((row.status() == state::Status::Invoked).then_some(id));
             if let Some(trouble) = Trouble::of(&row) {
-                let (known, one) = (troubles.entry(Part::of(&trouble)), Tally::of(&trouble));
+                let (known, one) = (troubles.entry(Part::of(&trouble)), TroubleSum::of(&trouble));
                 known.and_modify(|tally| tally.add(&one)).or_insert(one);
             }
             let status = InvocationStatus::of_stored(row.status());

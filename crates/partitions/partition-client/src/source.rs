@@ -1,9 +1,8 @@
 //! Buffers the messages of an ordered external source, such as one partition of a topic, until the cluster has accepted
 //! them. Decides which messages can be sent, and up to which offset the source can record them as consumed.
 //!
-//! The messages for each partition of the cluster wait in their own `Lane`, which is unrelated to the lanes of the
-//! scheduler. A lane has at most one batch in flight, because a partition ignores messages below the highest position
-//! that it has accepted.
+//! The messages for each partition of the cluster wait in their own `PartitionBuffer`. A buffer has at most one batch
+//! in flight, because a partition ignores messages below the highest position that it has accepted.
 //!
 //! This module has no I/O; [`PartitionClient::deliver`](crate::PartitionClient::deliver) sends the batches. Start at
 //! [`Source::next_batch`].
@@ -20,10 +19,10 @@ pub struct Source<T> {
     /// The offsets from the first message that is not accepted on, in ascending order. The flag tells whether a message
     /// is accepted.
     pending: VecDeque<(i64, bool)>,
-    lanes: HashMap<PartitionId, Lane<T>>,
+    buffers: HashMap<PartitionId, PartitionBuffer<T>>,
 }
 
-struct Lane<T> {
+struct PartitionBuffer<T> {
     waiting: VecDeque<Waiting<T>>,
     in_flight: bool,
 }
@@ -49,7 +48,7 @@ pub struct Batch<T> {
 
 impl<T> Default for Source<T> {
     fn default() -> Self {
-        Self { pending: VecDeque::new(), lanes: HashMap::new() }
+        Self { pending: VecDeque::new(), buffers: HashMap::new() }
     }
 }
 
@@ -58,22 +57,23 @@ impl<T> Source<T> {
     pub fn push(&mut self, offset: i64, to: PartitionId, bytes: usize, message: T) {
         debug_assert!(self.pending.back().is_none_or(|(last, _)| *last < offset));
         self.pending.push_back((offset, false));
-        let lane = self.lanes.entry(to).or_insert_with(|| Lane { waiting: VecDeque::new(), in_flight: false });
-        lane.waiting.push_back(Waiting { offset, bytes, message });
+        let buffer =
+            self.buffers.entry(to).or_insert_with(|| PartitionBuffer { waiting: VecDeque::new(), in_flight: false });
+        buffer.waiting.push_back(Waiting { offset, bytes, message });
     }
 
     /// The next batch for `to`, of at most `bytes_max` unless a single message is larger. `None` if
     /// a batch is in flight or no message waits.
     pub fn next_batch(&mut self, to: PartitionId, bytes_max: usize) -> Option<Batch<T>> {
-        let lane = self.lanes.get_mut(&to)?;
-        if lane.in_flight || lane.waiting.is_empty() {
+        let buffer = self.buffers.get_mut(&to)?;
+        if buffer.in_flight || buffer.waiting.is_empty() {
             return None;
         }
-        lane.in_flight = true;
+        buffer.in_flight = true;
         let mut batch = Batch { to, offsets: Vec::new(), messages: Vec::new(), bytes: 0 };
         while batch.messages.len() < BATCH_MESSAGES_MAX
             && let Some(next) =
-                lane.waiting.pop_front_if(|next| batch.messages.is_empty() || batch.bytes + next.bytes <= bytes_max)
+                buffer.waiting.pop_front_if(|next| batch.messages.is_empty() || batch.bytes + next.bytes <= bytes_max)
         {
             batch.bytes += next.bytes;
             batch.offsets.push(next.offset);
@@ -85,10 +85,10 @@ impl<T> Source<T> {
     /// Marks a batch as accepted. Returns the highest offset up to which all messages are accepted,
     /// if it advanced.
     pub fn accepted(&mut self, to: PartitionId, offsets: &[i64]) -> Option<i64> {
-        if let Some(lane) = self.lanes.get_mut(&to) {
-            lane.in_flight = false;
-            if lane.waiting.is_empty() {
-                self.lanes.remove(&to);
+        if let Some(buffer) = self.buffers.get_mut(&to) {
+            buffer.in_flight = false;
+            if buffer.waiting.is_empty() {
+                self.buffers.remove(&to);
             }
         }
         for offset in offsets {
@@ -105,8 +105,8 @@ impl<T> Source<T> {
 
     /// Size of the messages that were not sent yet.
     pub fn waiting_bytes(&self) -> usize {
-        let lanes = self.lanes.values();
-        lanes.flat_map(|lane| &lane.waiting).map(|waiting| waiting.bytes).sum()
+        let buffers = self.buffers.values();
+        buffers.flat_map(|buffer| &buffer.waiting).map(|waiting| waiting.bytes).sum()
     }
 }
 

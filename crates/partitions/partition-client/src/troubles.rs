@@ -49,7 +49,7 @@ pub struct Part {
 
 /// The number of invocations in a [`Part`], and when their trouble began.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tally {
+pub struct TroubleSum {
     /// The number of invocations, which is above zero.
     pub count: u64,
     /// The earliest [`Trouble::since`]. The invocation that had it may have recovered since.
@@ -64,7 +64,7 @@ pub struct Tally {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TroubleCounts {
     /// The count of each part. No part occurs twice.
-    pub counts: Vec<(Part, Tally)>,
+    pub counts: Vec<(Part, TroubleSum)>,
     /// Whether the leader has counted all invocations.
     pub complete: bool,
 }
@@ -88,7 +88,7 @@ impl Part {
     }
 }
 
-impl Tally {
+impl TroubleSum {
     /// The count for a single invocation.
     pub fn of(trouble: &Trouble) -> Self {
         let message = trouble.failure.as_ref().map(|(code, message)| {

@@ -59,7 +59,7 @@ pub struct Read {
 
 impl Scheduler {
     /// The number of waiting invocations that a lane may keep in memory at the moment.
-    fn window(&self, lane: &Lane) -> usize {
+    fn memory_capacity(&self, lane: &Lane) -> usize {
         let window = self.limits.window;
         if WINDOWS_MAX * window <= self.entries.len() - self.running {
             window.div_ceil(SCARCE_DIVISOR)
@@ -77,13 +77,13 @@ impl Scheduler {
         }
         let in_memory = lane.head.len() + lane.backing_off;
         if entry.has_run && !lane.description.retries {
-            return OLDER_WINDOWS * self.window(lane) <= in_memory;
+            return OLDER_WINDOWS * self.memory_capacity(lane) <= in_memory;
         }
         // A new invocation normally follows the older ones to the disk. In a lane without levels, it may overtake those
         // that are still on their way there. Otherwise a steady stream of invocations would pass through the disk
         // forever.
         let follows = 0 < lane.on_disk() || 0 < lane.deferring && !lane.levels.is_empty();
-        follows || self.window(lane) <= in_memory
+        follows || self.memory_capacity(lane) <= in_memory
     }
 
     /// Returns the invocations that have to move to the disk. The caller proposes a command for each.
@@ -147,14 +147,14 @@ impl Scheduler {
         Some(Read {
             lane: id,
             from: lane.rows.unread.as_ref()?.from.clone(),
-            count: self.window(lane).saturating_sub(lane.head.len()),
+            count: self.memory_capacity(lane).saturating_sub(lane.head.len()),
             retries_deferred_at: lane.description.retries.then_some(Timestamp(lane.rows.deferred_at)),
         })
     }
 
     /// Moves the cursor of a lane to `unread`. `None` means that all rows were read.
     pub fn on_read(&mut self, id: LaneId, unread: Option<Unread>) {
-        let head_min = self.window(&self.lanes[id]) / 2;
+        let head_min = self.memory_capacity(&self.lanes[id]) / 2;
         self.lanes.change(id, |it| (it.rows.unread, it.rows.head_min) = (unread, head_min));
     }
 

@@ -54,7 +54,7 @@ pub(crate) struct Rank {
 /// A lane that waits for its turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct QueuedLane {
-    pub(crate) place: Rank,
+    pub(crate) rank: Rank,
     pub(crate) party: Party,
     pub(crate) lane: LaneId,
 }
@@ -82,7 +82,7 @@ impl RankCounter {
     }
 
     /// Returns a rank behind all earlier ones with the same precedence and head start.
-    pub(crate) fn place(&mut self, precedence: Precedence, head_start: Duration) -> Rank {
+    pub(crate) fn next_rank(&mut self, precedence: Precedence, head_start: Duration) -> Rank {
         Rank {
             precedence,
             since: self.now.checked_sub(head_start).unwrap_or(self.now),
@@ -113,38 +113,38 @@ impl FairQueue {
 
     /// Describes the party whose turn it is, for a queue of leaders. The default claim if no lane waits.
     pub(crate) fn claim(&self, now: Instant) -> Claim {
-        let Some((place, party)) = self.order.first() else {
+        let Some((rank, party)) = self.order.first() else {
             return Claim::default();
         };
-        let bonus = match place.precedence {
+        let bonus = match rank.precedence {
             Precedence::Cancelled => CANCELLED_HEAD_START,
             Precedence::Normal => Duration::ZERO,
         };
         Claim {
             party: party.0,
-            head_start: place.head_start + bonus,
-            waited: now.saturating_duration_since(place.since) + bonus,
+            head_start: rank.head_start + bonus,
+            waited: now.saturating_duration_since(rank.since) + bonus,
         }
     }
 
     /// Whether another party with the precedence and head start of `turn` has been waiting since before the rank
     /// counter issued `number`.
     pub(crate) fn has_earlier(&self, turn: QueuedLane, number: u64) -> bool {
-        let rank = |place: Rank| (place.precedence, place.head_start);
+        let class = |rank: Rank| (rank.precedence, rank.head_start);
         self.order
             .iter()
-            .any(|&(place, party)| party != turn.party && place.number < number && rank(place) == rank(turn.place))
+            .any(|&(rank, party)| party != turn.party && rank.number < number && class(rank) == class(turn.rank))
     }
 
     pub(crate) fn insert(&mut self, turn: QueuedLane) {
-        let new = || (turn.place, BTreeSet::new());
-        let (place, lanes) = self.parties.entry(turn.party).or_insert_with(new);
+        let new = || (turn.rank, BTreeSet::new());
+        let (rank, lanes) = self.parties.entry(turn.party).or_insert_with(new);
         lanes.insert(turn);
-        if turn.place < *place {
-            self.order.remove(&(*place, turn.party));
-            *place = turn.place;
+        if turn.rank < *rank {
+            self.order.remove(&(*rank, turn.party));
+            *rank = turn.rank;
         }
-        self.order.insert((*place, turn.party));
+        self.order.insert((*rank, turn.party));
     }
 
     /// Removes a lane that has not had its turn. Its party keeps its rank, unless all remaining lanes rank later. The
@@ -155,7 +155,7 @@ impl FairQueue {
 
     /// Removes a lane that has had its turn. Its party goes to the end of the queue.
     pub(crate) fn served(&mut self, turn: QueuedLane, ranks: &mut RankCounter) {
-        self.take(turn, |_, next| ranks.place(next.precedence, next.head_start));
+        self.take(turn, |_, next| ranks.next_rank(next.precedence, next.head_start));
     }
 
     /// Removes and returns the lane whose turn it is.
@@ -165,19 +165,19 @@ impl FairQueue {
         Some(first)
     }
 
-    /// Removes a lane. If its party has further lanes, `new_place` computes the party's new rank from its current rank
+    /// Removes a lane. If its party has further lanes, `new_rank` computes the party's new rank from its current rank
     /// and that of its next lane.
-    fn take(&mut self, turn: QueuedLane, new_place: impl FnOnce(Rank, Rank) -> Rank) {
+    fn take(&mut self, turn: QueuedLane, new_rank: impl FnOnce(Rank, Rank) -> Rank) {
         let Entry::Occupied(mut party) = self.parties.entry(turn.party) else {
             return;
         };
-        let (place, lanes) = party.get_mut();
+        let (rank, lanes) = party.get_mut();
         lanes.remove(&turn);
-        self.order.remove(&(*place, turn.party));
+        self.order.remove(&(*rank, turn.party));
         let Some(next) = lanes.first() else {
             return drop(party.remove());
         };
-        *place = new_place(*place, next.place);
-        self.order.insert((*place, turn.party));
+        *rank = new_rank(*rank, next.rank);
+        self.order.insert((*rank, turn.party));
     }
 }

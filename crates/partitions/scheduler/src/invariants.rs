@@ -55,12 +55,12 @@ impl Scheduler {
     }
 
     fn has_reason(&self, lane: &Lane) -> bool {
-        let has = |turns: &FairQueue, turn| turns.iter().any(|it| it == turn);
-        let in_turn = || self.turns.iter().map(|turn| &self.lanes[turn.lane]);
+        let has = |fair_queue: &FairQueue, turn| fair_queue.iter().any(|it| it == turn);
+        let in_turn = || self.fair_queue.iter().map(|turn| &self.lanes[turn.lane]);
         match &lane.lane_state {
             LaneState::Aside => lane.head.is_empty() || self.is_queue_paused(lane),
             _ if lane.head.is_empty() => false,
-            LaneState::InTurn(turn) => has(&self.turns, *turn),
+            LaneState::InTurn(turn) => has(&self.fair_queue, *turn),
             LaneState::AtGate(turn, gate) => {
                 has(&self.handlers[lane.handler].parked[*gate as usize], *turn)
                     && (self.gates.contains_key(&(lane.handler, *gate))

@@ -243,7 +243,7 @@ impl Keeper {
         let ended = before.unwrap_or(0).saturating_sub(need.running);
         let next = match free {
             Some(free) => {
-                let mut next = subject.first_in_line(need.from, ended.min(free));
+                let mut next = subject.first_waiting(need.from, ended.min(free));
                 next.extend(subject.recall());
                 next
             }
@@ -294,7 +294,7 @@ impl Subject {
             _ => true,
         };
         let runs = self.running.values().any(|running| *running > 0);
-        is_full && !runs && self.queue.places.values().all(|it| it.note.until <= now)
+        is_full && !runs && self.queue.leaders.values().all(|it| it.note.until <= now)
     }
 
     /// The number of starts that are set aside for the leaders ahead of `leader` in the queue.
@@ -302,9 +302,9 @@ impl Subject {
     /// Each other party gets one start, however many leaders wait for it. Each leader that waits for the same party
     /// gets one too. A leader whose priority keeps it ahead even after its turn gets all that it wants.
     fn starts_before(&self, leader: PartitionId, now: Instant) -> u32 {
-        let (places, mut parties) = (&self.queue.places, BTreeSet::new());
-        let own = &places[&leader];
-        let earlier = places.values().filter(|other| other.rank() < own.rank());
+        let (leaders, mut parties) = (&self.queue.leaders, BTreeSet::new());
+        let own = &leaders[&leader];
+        let earlier = leaders.values().filter(|other| other.rank() < own.rank());
         let starts = earlier.map(|other| {
             if other.stays_before(own, now) {
                 other.note.wanted
@@ -320,12 +320,12 @@ impl Subject {
     /// is limited.
     fn grant(&mut self, need: Need, free: Option<u32>, patience: Duration, now: Instant) -> Grant {
         let Need { from, wanted, .. } = need;
-        self.queue.places.retain(|_, place| now < place.note.until);
+        self.queue.leaders.retain(|_, queued| now < queued.note.until);
         let until = now;
         self.queue.join(from, need.claim, Waiter { wanted, until }, now);
-        let (places, earlier) = (&self.queue.places, self.starts_before(from, now));
+        let (leaders, earlier) = (&self.queue.leaders, self.starts_before(from, now));
         let rivals =
-            places.iter().filter(|(leader, other)| **leader != from && !places[&from].stays_before(other, now));
+            leaders.iter().filter(|(leader, other)| **leader != from && !leaders[&from].stays_before(other, now));
         let others = u32::try_from(rivals.count()).unwrap_or(u32::MAX);
         let allowed = self.bucket.as_ref().map_or(u32::MAX, |bucket| bucket.available(now));
         let available = allowed.min(free.unwrap_or(u32::MAX));
@@ -375,7 +375,7 @@ impl Subject {
         leases: Leases,
         now: Instant,
     ) -> Option<Standing> {
-        let wanted = need.standing.filter(|_| self.queue.places.is_empty())?;
+        let wanted = need.standing.filter(|_| self.queue.leaders.is_empty())?;
         let mut granted = Standing { starts: u32::MAX, running: u32::MAX };
         if let Some((limit, free)) = limits.concurrency.zip(free) {
             let surplus = standing::spare_attempts(limit, free)?;
@@ -395,13 +395,17 @@ impl Subject {
     /// Returns the leaders that have to give up their standing grants because a leader waits. Each grant counts as
     /// running attempts until its leader reports.
     fn recall(&mut self) -> Vec<PartitionId> {
-        if self.queue.places.is_empty() { Vec::new() } else { std::mem::take(&mut self.standing).into_iter().collect() }
+        if self.queue.leaders.is_empty() {
+            Vec::new()
+        } else {
+            std::mem::take(&mut self.standing).into_iter().collect()
+        }
     }
 
     /// The first `count` leaders in the queue, other than `from`.
-    fn first_in_line(&self, from: PartitionId, count: u32) -> Vec<PartitionId> {
-        let others = self.queue.places.iter().filter(|(leader, _)| **leader != from);
-        let mut others: Vec<_> = others.map(|(leader, place)| (place.rank(), *leader)).collect();
+    fn first_waiting(&self, from: PartitionId, count: u32) -> Vec<PartitionId> {
+        let others = self.queue.leaders.iter().filter(|(leader, _)| **leader != from);
+        let mut others: Vec<_> = others.map(|(leader, queued)| (queued.rank(), *leader)).collect();
         others.sort_unstable();
         others.truncate(count as usize);
         others.into_iter().map(|(_, leader)| leader).collect()

@@ -51,13 +51,13 @@ fn before(now: Instant, time: Duration) -> Instant {
 /// A queue of waiting leaders. The owner of the queue keeps a note of type `T` with each.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LeaderQueue<T> {
-    pub(crate) places: BTreeMap<PartitionId, QueuedLeader<T>>,
+    pub(crate) leaders: BTreeMap<PartitionId, QueuedLeader<T>>,
     numbers: u64,
 }
 
 impl<T> Default for LeaderQueue<T> {
     fn default() -> Self {
-        Self { places: BTreeMap::new(), numbers: 0 }
+        Self { leaders: BTreeMap::new(), numbers: 0 }
     }
 }
 
@@ -66,35 +66,35 @@ impl<T> LeaderQueue<T> {
     /// the same priority.
     pub fn join(&mut self, leader: PartitionId, claim: Claim, note: T, now: Instant) {
         let is_same = |it: &&QueuedLeader<T>| (it.party, it.head_start) == (claim.party, claim.head_start);
-        let known = self.places.get(&leader).filter(is_same).map(QueuedLeader::rank);
+        let known = self.leaders.get(&leader).filter(is_same).map(QueuedLeader::rank);
         self.numbers += 1;
         let (since, number) = known.unwrap_or((before(now, claim.waited), self.numbers));
-        let place = QueuedLeader { since, number, party: claim.party, head_start: claim.head_start, note };
-        self.places.insert(leader, place);
+        let queued = QueuedLeader { since, number, party: claim.party, head_start: claim.head_start, note };
+        self.leaders.insert(leader, queued);
     }
 
     /// Notes that a leader has had its turn. All leaders that wait for the same party go to the end, and this leader
     /// goes behind them.
     pub fn served(&mut self, leader: PartitionId, now: Instant) {
-        let Some(place) = self.places.get_mut(&leader) else {
+        let Some(queued) = self.leaders.get_mut(&leader) else {
             return;
         };
         self.numbers += 1;
-        place.number = self.numbers;
-        let party = place.party;
-        for place in self.places.values_mut().filter(|it| it.party == party) {
-            place.since = before(now, place.head_start);
+        queued.number = self.numbers;
+        let party = queued.party;
+        for queued in self.leaders.values_mut().filter(|it| it.party == party) {
+            queued.since = before(now, queued.head_start);
         }
     }
 
     /// Removes a leader from the queue.
     pub fn leave(&mut self, leader: PartitionId) {
-        self.places.remove(&leader);
+        self.leaders.remove(&leader);
     }
 
     /// The leader whose turn it is.
     pub fn first(&self) -> Option<PartitionId> {
-        let first = self.places.iter().min_by_key(|(_, place)| place.rank());
+        let first = self.leaders.iter().min_by_key(|(_, queued)| queued.rank());
         first.map(|(leader, _)| *leader)
     }
 }

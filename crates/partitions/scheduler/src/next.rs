@@ -33,7 +33,7 @@ impl Scheduler {
     }
 
     fn has_turns(&self) -> bool {
-        !self.is_paused && !self.turns.is_empty()
+        !self.is_paused && !self.fair_queue.is_empty()
     }
 
     /// Returns the next invocation that may start, and counts it as running from now on. `None` if nothing can start.
@@ -43,9 +43,9 @@ impl Scheduler {
         while self.wants_slot() {
             let has_slot =
                 |turn: &QueuedLane| running.as_ref().is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it));
-            let turn = self.turns.iter().find(has_slot)?;
+            let turn = self.fair_queue.iter().find(has_slot)?;
             if let Some(lane_state) = self.obstacle(turn) {
-                self.turns.remove(turn);
+                self.fair_queue.remove(turn);
                 self.leave_turn(turn.lane, lane_state);
             } else if let Some(id) = self.serve(turn) {
                 return Some(id);
@@ -56,7 +56,7 @@ impl Scheduler {
 
     /// The party whose turn it is. The leader waits for a slot of the node on behalf of that party.
     pub fn claim(&self, now: Instant) -> Claim {
-        self.turns.claim(now)
+        self.fair_queue.claim(now)
     }
 
     /// Whether a lane may use a reserved slot. `running` has the node's running attempts for each deployment.
@@ -127,7 +127,7 @@ impl Scheduler {
         };
         let id = *first.expect("a lane in turn has a head");
         debug_assert!(
-            self.lacks_slots || !self.turns.has_earlier(turn, lane.served),
+            self.lacks_slots || !self.fair_queue.has_earlier(turn, lane.served),
             "a lane delays each other party by one turn"
         );
         let is_retry = lane.description.retries;
@@ -138,7 +138,7 @@ impl Scheduler {
         }
         let served = self.ranks.number();
         self.lanes.change(turn.lane, |lane| (lane.served, lane.has_pass) = (served, false));
-        self.turns.served(turn, &mut self.ranks);
+        self.fair_queue.served(turn, &mut self.ranks);
         self.leave_turn(turn.lane, LaneState::Aside);
         if is_retry {
             self.enqueue(&id);

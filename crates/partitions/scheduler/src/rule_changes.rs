@@ -32,7 +32,7 @@ impl Scheduler {
         self.rules.set_book(book, time, &mut self.ranks);
         self.take_freed();
         // Rank all lanes again, because their priorities may have changed.
-        for turn in std::mem::take(&mut self.turns).iter() {
+        for turn in std::mem::take(&mut self.fair_queue).iter() {
             self.leave_turn(turn.lane, LaneState::Aside);
             self.settle(turn.lane);
         }

@@ -36,7 +36,7 @@ pub struct Scheduler {
     pub(crate) lanes: Lanes,
     /// The lanes that take turns. They wait only for the congestion window and a slot, unless their turn reveals a
     /// closed gate or a full level.
-    pub(crate) turns: FairQueue,
+    pub(crate) fair_queue: FairQueue,
     pub(crate) backing_off: BTreeSet<(Instant, InvocationId)>,
     /// The invocations that have to move to the backlog, and whose command for that is not proposed yet.
     pub(crate) deferring: Vec<InvocationId>,
@@ -69,7 +69,7 @@ impl Scheduler {
             ranks: RankCounter::new(now),
             entries: HashMap::default(),
             lanes: Lanes::default(),
-            turns: FairQueue::default(),
+            fair_queue: FairQueue::default(),
             backing_off: BTreeSet::new(),
             deferring: Vec::new(),
             handlers: Handlers::new(limits, partitions.into(), node.clone(), now),
@@ -382,13 +382,13 @@ impl Scheduler {
         match (&lane.lane_state, lane.head.is_empty()) {
             (LaneState::Aside, false) if !self.is_queue_paused(lane) => {
                 let precedence = if lane.description.cancelled { Precedence::Cancelled } else { Precedence::Normal };
-                let place = self.ranks.place(precedence, self.rules.head_start(&lane.levels));
+                let rank = self.ranks.next_rank(precedence, self.rules.head_start(&lane.levels));
                 let (party, lane) = (lane.party, id);
-                return self.give_turn(QueuedLane { place, party, lane });
+                return self.give_turn(QueuedLane { rank, party, lane });
             }
             (_, false) => return,
             (LaneState::Aside, true) => {}
-            (LaneState::InTurn(turn), true) => self.turns.remove(*turn),
+            (LaneState::InTurn(turn), true) => self.fair_queue.remove(*turn),
             (LaneState::AtGate(turn, gate), true) => {
                 self.handlers[lane.handler].parked[*gate as usize].remove(*turn);
             }
@@ -407,7 +407,7 @@ impl Scheduler {
     }
 
     pub(crate) fn give_turn(&mut self, turn: QueuedLane) {
-        self.turns.insert(turn);
+        self.fair_queue.insert(turn);
         self.lanes.change(turn.lane, |lane| lane.lane_state = LaneState::InTurn(turn));
     }
 

@@ -356,13 +356,13 @@ impl Transaction<'_> {
 
     /// The time to compare with the end of a retention, to decide whether something has expired. It is `at`, or an
     /// earlier time while the clock is in doubt, so that a wrong clock deletes nothing early.
-    pub(crate) fn expiry(&self) -> Timestamp {
+    pub(crate) fn expiry_cutoff(&self) -> Timestamp {
         self.expiry.filter(|_| self.has(Feature::WrongClocks)).unwrap_or(self.at)
     }
 
     /// While the clock is in doubt, a time after `at` from which the retention of new data is counted. `None` if the
     /// retention starts `at` the time of the record.
-    pub(crate) fn latest(&self) -> Option<Timestamp> {
+    pub(crate) fn retention_start(&self) -> Option<Timestamp> {
         self.latest.filter(|_| self.has(Feature::WrongClocks))
     }
 

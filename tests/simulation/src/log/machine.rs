@@ -171,7 +171,7 @@ impl Machine {
 
     /// Starts again after an I/O error. Other errors mean that the log server has damaged its data.
     fn on_failed_start(&self, process: &Process, error: &StoreError) {
-        let is_io = matches!(error, StoreError::Journal(WalError::Io { .. }));
+        let is_io = matches!(error, StoreError::Wal(WalError::Io { .. }));
         if is_io && process.is_alive() {
             self.crash(self.random.millis(1..500));
         } else if process.is_alive() {

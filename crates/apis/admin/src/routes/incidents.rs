@@ -7,7 +7,7 @@ use std::sync::Arc;
 use abide_access::{Handler, Visible};
 use abide_admin_types::incidents::{Action, Advice, Incident, IncidentDeployment, Incidents, Kind};
 use abide_inspection::incidents::Incident as Group;
-use abide_partition_client::troubles::{Signature, Tally, TroubleKind};
+use abide_partition_client::troubles::{Signature, TroubleKind, TroubleSum};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
 use abide_types::{DeploymentId, ServiceKind};
@@ -95,7 +95,7 @@ fn stranded_body(
     visible: &Visible,
     [service, handler]: [&str; 2],
     id: DeploymentId,
-    tally: &Tally,
+    tally: &TroubleSum,
 ) -> Incident {
     let current = schema.resolve_retained(service, handler).ok();
     let move_to = current.map(|it| it.deployment).filter(|it| *it != id);

@@ -11,7 +11,7 @@ use abide_figures::{Collected, Query as FiguresQuery};
 use abide_input::duration;
 use abide_metadata::keys;
 use abide_schema::{
-    Comparison, Deployment, Judgement, Ramp, RampPlan, ReleaseKind, RuleBook, Schema, Tally, promote, roll_back,
+    Comparison, Deployment, Judgement, Ramp, RampCounts, RampPlan, ReleaseKind, RuleBook, Schema, promote, roll_back,
     start_ramp,
 };
 use abide_types::{DeploymentId, Feature, Timestamp};
@@ -263,7 +263,7 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
     }
 }
 
-fn tally(tally: Tally) -> RampTally {
+fn tally(tally: RampCounts) -> RampTally {
     RampTally {
         attempted: tally.attempted,
         failing: tally.failing,

@@ -6,10 +6,12 @@
 use abide_types::{PartitionId, ServiceKeys, generated_key, partition_of};
 use ulid::ULID_LEN;
 
-/// The search ends after this many times the expected number of tries, because a partition can have no keys of a service.
+/// The search ends after this many times the expected number of tries, because a partition can have no keys of a
+/// service.
 const TRIES_FACTOR: usize = 8;
 
-/// Returns the first ULID from `unique` on that belongs to one of the `chosen` partitions, or `unique` if none is found.
+/// Returns the first ULID from `unique` on that belongs to one of the `chosen` partitions, or `unique` if none is
+/// found.
 pub(super) fn search(service: &str, unique: u128, chosen: &[PartitionId], partitions: u16) -> u128 {
     let tries = TRIES_FACTOR * usize::from(partitions) / chosen.len();
     let mut text = [0; ULID_LEN];

@@ -37,7 +37,7 @@ fn plan(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Strin
                     .unwrap_or_default();
                 let concurrency_scope = new
                     .concurrency_scope
-                    .map(|it| match it.limit_key {
+                    .map(|concurrency_scope| match concurrency_scope.limit_key {
                         Some(key) => format!(" in {} as {key}", concurrency_scope.scope),
                         None => format!(" in {}", concurrency_scope.scope),
                     })

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use super::{FRAME_HEAD, Found, HEAD};
+use super::{FRAME_HEAD, FileHeader, HEAD};
 use crate::platform::Disk;
 
 /// The size of one read, unless a frame is larger.
@@ -13,7 +13,7 @@ const READ_BYTES: u64 = 1 << 20;
 
 /// The progress of a check of the frames in one file.
 pub(crate) struct FrameCheck {
-    found: Found,
+    found: FileHeader,
     position: u64,
     end: u64,
 }
@@ -21,7 +21,7 @@ pub(crate) struct FrameCheck {
 impl FrameCheck {
     /// Begins to check a file whose last frame ends at byte `end`. Returns `None` if the file's header is damaged.
     pub(crate) fn begin(disk: &dyn Disk, number: u32, path: PathBuf, end: u64) -> Option<Self> {
-        let found = Found::read(disk, number, path).ok()?;
+        let found = FileHeader::read(disk, number, path).ok()?;
         let position = HEAD as u64;
         (0 < found.first).then_some(Self { found, position, end })
     }

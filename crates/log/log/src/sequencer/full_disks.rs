@@ -18,7 +18,7 @@ impl Sequencer {
     /// Whether the next append to `replica` may use the reserve of its disk. A replica that is catching up from a log
     /// server may not. It would spend the reserve on old records before it reaches the deletions.
     pub(super) fn may_use_reserve(&self, replica: &Replica) -> bool {
-        replica.caught_up.is_none() && self.lacks_space()
+        replica.fetched.is_none() && self.lacks_space()
     }
 
     /// Asks the log servers with full disks for a reply. Otherwise, a leader that appends nothing would never learn

@@ -39,7 +39,7 @@ impl Sequencer {
                 "a stream is within the segment [{base}, {next}): {replica:?}"
             );
             assert!(replica.sent_commit <= committed, "no replica learns of a commit beyond {committed}: {replica:?}");
-            let read = replica.caught_up.as_ref().and_then(|records| records.first());
+            let read = replica.fetched.as_ref().and_then(|records| records.first());
             assert!(
                 read.is_none_or(|first| first.lsn() == replica.sent),
                 "records that were read for a replica continue its stream: {replica:?}"

@@ -31,7 +31,7 @@ pub(crate) async fn from_local(core: Arc<Core>, route: Arc<Route>) {
         tokio::select! {
             biased;
             changed = applied.changed() => if changed.is_err() { return },
-            () = core.wait_until_outdated() => {
+            () = core.wait_until_out_of_contact() => {
                 tracing::warn!("the local metadata server has no contact to a majority; watching others");
                 tokio::select! {
                     biased;

@@ -18,7 +18,7 @@ impl Core {
     }
 
     /// Waits until this server has lost contact.
-    pub(crate) async fn wait_until_outdated(&self) {
+    pub(crate) async fn wait_until_out_of_contact(&self) {
         while self.is_current() {
             sleep_until(self.current_until()).await;
         }

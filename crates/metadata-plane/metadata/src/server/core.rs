@@ -114,7 +114,7 @@ impl Core {
     }
 
     /// Writes the identity of this directory durably, and then publishes it to the rest of the server.
-    pub(crate) async fn become_member(&self, identity: pb::IdentityRecord) -> Result<(), StartError> {
+    pub(crate) async fn store_identity(&self, identity: pb::IdentityRecord) -> Result<(), StartError> {
         self.database.save_identity(&identity).await.map_err(|error| self.database.start_error(&error))?;
         self.identity.send_replace(identity);
         Ok(())

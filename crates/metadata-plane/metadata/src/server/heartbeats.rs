@@ -2,7 +2,7 @@
 //! elections are delayed while this server stalls.
 //!
 //! Openraft waits only one heartbeat interval for the reply to a heartbeat. It is therefore given an interval that is
-//! long enough for a round trip between continents ([`reply_timeout`]). [`keep`] triggers additional heartbeats at the
+//! long enough for a round trip between continents ([`reply_timeout`]). [`run`] triggers additional heartbeats at the
 //! shorter, configured interval.
 
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(super) fn reply_timeout(options: &MetadataOptions) -> Duration {
 /// Runs once per heartbeat interval until the server stops. On a leader, it sends a heartbeat. On every server, it
 /// measures the stalls of this process. After repeated stalls, it disables elections until the leader has been silent
 /// for the election timeout plus the patience ([`super::stalls`]).
-pub(super) async fn keep(core: Arc<Core>, raft: Raft) {
+pub(super) async fn run(core: Arc<Core>, raft: Raft) {
     if !replay::wait_for_end(&core, &raft).await {
         return;
     }

@@ -123,7 +123,7 @@ impl Core {
         });
         // From here on, this directory belongs to the new cluster. If the process fails, the next
         // start continues.
-        self.become_member(identity).await?;
+        self.store_identity(identity).await?;
         self.start_raft().await?;
         self.finish_provisioning().await?;
         Ok(fingerprint)
@@ -173,7 +173,7 @@ impl Core {
             .unwrap_or_else(|_| Err(unavailable("the first server was not elected".into())))?;
         identity = self.identity();
         identity.provisioning = None;
-        self.become_member(identity).await?;
+        self.store_identity(identity).await?;
         tracing::info!(cluster = spec.cluster_name, fingerprint = format!("{:016x}", spec.fingerprint), "provisioned");
         Ok(())
     }

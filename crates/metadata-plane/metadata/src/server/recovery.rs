@@ -158,7 +158,7 @@ pub(crate) async fn order(core: &Core, last: LogPosition) -> Result<u64, Recover
     }
     let fingerprint = abide_clock::random::bits().max(1);
     identity.recovery = Some(pb::RecoveryOrder { last: Some(log_id_to(&last.id())), fingerprint });
-    core.become_member(identity).await.map_err(|error| RecoveryError::Storage(error.to_string()))?;
+    core.store_identity(identity).await.map_err(|error| RecoveryError::Storage(error.to_string()))?;
     Ok(fingerprint)
 }
 

@@ -109,7 +109,7 @@ impl Core {
         let core = || Arc::clone(self);
         self.spawn(guard("metadata leader", follow_leader(core(), raft.clone())));
         self.spawn(guard("metadata addresses", follow_addresses(core())));
-        self.spawn(guard("metadata heartbeats", heartbeats::keep(core(), raft.clone())));
+        self.spawn(guard("metadata heartbeats", heartbeats::run(core(), raft.clone())));
         self.spawn(guard("first metadata election", heartbeats::elect_first(core(), raft.clone())));
         self.spawn(guard("metadata members", members::manage(core(), raft)));
         self.spawn(guard("metadata announcements", announce::run(core())));
@@ -178,7 +178,7 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
         // restart.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
-        // `heartbeats::keep` enables elections once the server may start them.
+        // `heartbeats::run` enables elections once the server may start them.
         enable_elect: false,
         // `heartbeats` pauses the heartbeats of a leader that has lost its majority.
         quorum_loss_probe_interval: None,

@@ -40,11 +40,11 @@ enum Fate {
 
 impl Fate {
     /// `count` such invocations, `seconds` after their start.
-    fn tally(self, count: u64, seconds: u64, patience: Duration) -> Tally {
+    fn tally(self, count: u64, seconds: u64, patience: Duration) -> RampCounts {
         let of = |fates: &[Self]| count * u64::from(fates.contains(&self));
         let succeeded = of(&[Self::Succeeds, Self::SucceedsAfterRetry]);
         let unfinished = of(&[Self::RetriesForever, Self::Hangs]);
-        Tally {
+        RampCounts {
             attempted: count,
             failing: of(&[Self::SucceedsAfterRetry, Self::Fails, Self::RetriesForever]),
             succeeded,
@@ -273,7 +273,7 @@ fn invocations_that_are_kept_from_completing_hold_a_ramp_without_ending_it() {
         let (mut evidence, ramp) = (Evidence::default(), ramp(&[50, 100]));
         for (side, later) in [(Side::Candidate, at_candidate), (Side::Current, at_current)] {
             for (count, fate) in [(earlier, Succeeds), later] {
-                let tally = Tally {
+                let tally = RampCounts {
                     attempted: if fate == WaitsForKey { 0 } else { count },
                     ..fate.tally(count, 100, ramp.plan.every)
                 };

@@ -624,7 +624,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Ends the attempt after the leader has dropped its handle, either at once or when the handler has finished its step.
+    /// Ends the attempt after the leader has dropped its handle, either at once or when the handler has finished its
+    /// step.
     fn end_without_effects(&mut self) -> StreamEnd {
         if self.aborted.is_cancelled() {
             return StreamEnd::Aborted;

@@ -1,8 +1,8 @@
 //! Computes when an attempt has waited for too long, without a clock or I/O. Start at [`Timeouts::timeout_at`].
 //!
-//! A silent handler must not hold its slot for ever, but it may be in the middle of a step. An attempt therefore ends in
-//! two stages. After the *inactivity timeout*, the driver ends the request, so that the handler suspends when it next
-//! needs input. If the handler then stays silent for the *abort timeout*, the attempt fails.
+//! A silent handler must not hold its slot for ever, but it may be in the middle of a step. An attempt therefore ends
+//! in two stages. After the *inactivity timeout*, the driver ends the request, so that the handler suspends when it
+//! next needs input. If the handler then stays silent for the *abort timeout*, the attempt fails.
 //!
 //! The driver can also end the request early, for example because other invocations need the slot. That must not
 //! shorten the time for a step. With timeouts of 1 and 10 minutes, a request that ends after 20 seconds of silence is

@@ -15,7 +15,7 @@ pub(crate) struct Waits {
     /// Whether the handler awaits anything but sleeps, according to the endpoint's last report. `None` if there was no
     /// report since the last command. A report overrides the counts, because the handler may have abandoned an open
     /// call or promise.
-    said: Option<bool>,
+    awaits_others: Option<bool>,
 }
 
 impl Waits {
@@ -29,7 +29,7 @@ impl Waits {
     pub(crate) fn add(&mut self, entry: &RawEntry) {
         use MessageType as Type;
         if entry.is_command() {
-            self.said = None;
+            self.awaits_others = None;
         }
         match entry.message_type() {
             Some(Type::Call | Type::AttachInvocation) => self.calls += 1,
@@ -49,7 +49,7 @@ impl Waits {
 
     /// Notes the endpoint's report of what the handler awaits.
     pub(crate) fn on_awaiting(&mut self, tree: &Await) {
-        self.said = Some(tree.leaves().any(|id| match id {
+        self.awaits_others = Some(tree.leaves().any(|id| match id {
             NotificationId::Completion(id) => self.sleeps.binary_search(id).is_err(),
             signal => *signal != NotificationId::CANCEL,
         }));
@@ -57,6 +57,6 @@ impl Waits {
 
     /// Whether the handler awaits something that only another invocation or a client can end.
     pub(crate) fn are_for_others(&self) -> bool {
-        self.said.unwrap_or(0 < self.calls || 0 < self.promises)
+        self.awaits_others.unwrap_or(0 < self.calls || 0 < self.promises)
     }
 }

@@ -61,7 +61,7 @@ struct IdToken {
 
 /// The cached token for one [`TokenKey`]. The lock is held while a token is requested, so that concurrent requests wait
 /// for the same token.
-type Slot = Arc<tokio::sync::Mutex<Option<IdToken>>>;
+type CachedToken = Arc<tokio::sync::Mutex<Option<IdToken>>>;
 
 /// Requests tokens and keeps them until they expire.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ pub struct IdTokens {
     iam_url: String,
     /// The HTTP client. It is created for the first token, because most nodes need none.
     http: Mutex<Option<Client>>,
-    tokens: Mutex<HashMap<TokenKey, Slot>>,
+    tokens: Mutex<HashMap<TokenKey, CachedToken>>,
 }
 
 impl Default for IdTokens {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{at_index, deployment_id, index_of, status_from_wire, status_to_wire};
 use crate::protocol::Malformed;
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
-use crate::troubles::{Part, Signature, Tally, TroubleCounts, TroubleKind};
+use crate::troubles::{Part, Signature, TroubleCounts, TroubleKind, TroubleSum};
 
 const KINDS: [TroubleKind; 3] = [TroubleKind::Retrying, TroubleKind::Paused, TroubleKind::Failed];
 
@@ -94,7 +94,7 @@ impl PartitionSummary {
 
 impl TroubleCounts {
     fn into_wire(self) -> wire::TroubleCounts {
-        let count = |(part, tally): (Part, Tally)| wire::TroubleCount {
+        let count = |(part, tally): (Part, TroubleSum)| wire::TroubleCount {
             service: part.signature.service,
             handler: part.signature.handler,
             kind: index_of(&KINDS, part.kind),
@@ -123,7 +123,7 @@ impl TroubleCounts {
                 kind,
                 deployment: deployment_id(&count.deployment).ok(),
             };
-            let tally = Tally {
+            let tally = TroubleSum {
                 count: count.count,
                 since: Timestamp(count.since),
                 latest: Timestamp(count.latest),

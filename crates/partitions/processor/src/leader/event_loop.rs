@@ -477,7 +477,7 @@ impl<'a> Leader<'a> {
             Deadline::StreamReaders => parts.stream_readers.next_expiry(),
             Deadline::Leases => parts.registry.leases.next_check(),
             Deadline::StatusIndex => parts.index.next_step(),
-            Deadline::Retention => Some(self.maintenance.next_purge()),
+            Deadline::Retention => Some(self.maintenance.next_cleanup()),
             Deadline::StateExpiry => Some(self.maintenance.next_state_expiry()),
             Deadline::Backup => self.maintenance.hold_expiry(),
             Deadline::Archive => Some(self.maintenance.next_archive()),

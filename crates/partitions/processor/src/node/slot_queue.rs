@@ -27,7 +27,7 @@ pub(crate) struct SlotQueue {
 
 #[derive(Default)]
 struct State {
-    line: LeaderQueue<()>,
+    queue: LeaderQueue<()>,
     /// The first leader, and when it became the first or last took a slot.
     first: Option<(PartitionId, Instant)>,
     wakers: BTreeMap<PartitionId, Waker>,
@@ -39,7 +39,7 @@ impl SlotQueue {
     fn change(&self, change: impl FnOnce(&mut State)) -> Option<(PartitionId, Instant)> {
         let mut state = self.state.lock();
         change(&mut state);
-        let (former, first) = (state.first.map(|(leader, _)| leader), state.line.first());
+        let (former, first) = (state.first.map(|(leader, _)| leader), state.queue.first());
         if former != first {
             state.first = first.map(|leader| (leader, now()));
             self.is_in_use.store(first.is_some(), Ordering::Relaxed);
@@ -56,14 +56,14 @@ impl SlotQueue {
     /// Adds a leader to the queue, or updates the claim of one that already waits. Returns `true` if it may take a free
     /// slot, because it is the first or the first is stuck.
     pub(crate) fn join(&self, leader: PartitionId, claim: Claim, now: Instant) -> bool {
-        let first = self.change(|state| state.line.join(leader, claim, (), now));
+        let first = self.change(|state| state.queue.join(leader, claim, (), now));
         first.is_some_and(|(first, since)| first == leader || since + STUCK_AFTER <= now)
     }
 
     /// Records that a leader has taken a slot.
     pub(crate) fn served(&self, leader: PartitionId, now: Instant) {
         self.change(|state| {
-            state.line.served(leader, now);
+            state.queue.served(leader, now);
             if let Some((_, since)) = state.first.as_mut().filter(|it| it.0 == leader) {
                 *since = now;
             }
@@ -72,7 +72,7 @@ impl SlotQueue {
 
     pub(crate) fn leave(&self, leader: PartitionId) {
         self.change(|state| {
-            state.line.leave(leader);
+            state.queue.leave(leader);
             state.wakers.remove(&leader);
         });
     }

@@ -156,13 +156,13 @@ async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
     loop {
         let event = tokio::select! {
             biased;
-            end = work(replica, &mut led, halt.as_ref()) => Event::Ended(end),
-            damage = repair.wait_for_source(effects) => Event::Repairable(damage),
-            Some(request) = salvages.recv() => Event::Salvage(request),
+            end = work(replica, &mut led, halt.as_ref()) => Interruption::Ended(end),
+            damage = repair.wait_for_source(effects) => Interruption::Repairable(damage),
+            Some(request) = salvages.recv() => Interruption::Salvage(request),
         };
         match event {
-            Event::Ended(Ok(())) => halt = None,
-            Event::Ended(Err(error)) => match Cause::of(&error) {
+            Interruption::Ended(Ok(())) => halt = None,
+            Interruption::Ended(Err(error)) => match Cause::of(&error) {
                 Some(Cause::Damaged(reason)) => {
                     may_block(|| replica.store.discard_partial_record())?;
                     // If applying a record has failed, the replica halts until it is repaired, because no record can be
@@ -175,7 +175,7 @@ async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
                 Some(cause) => _ = recover(replica, &cause).await?,
                 None => return Err(error),
             },
-            Event::Repairable(damage) => {
+            Interruption::Repairable(damage) => {
                 lead::end_term(&context, partition);
                 repair.begin()?;
                 if recover(replica, &Cause::Damaged(damage)).await? {
@@ -185,7 +185,7 @@ async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
                     repair.failed();
                 }
             }
-            Event::Salvage(request) => {
+            Interruption::Salvage(request) => {
                 lead::end_term(&context, partition);
                 if salvage_on_request(replica, request).await? {
                     repair.succeeded();
@@ -197,7 +197,7 @@ async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
 }
 
 /// What interrupts a replica.
-enum Event {
+enum Interruption {
     /// The role of the replica has changed, its halt is over, or it has failed.
     Ended(Result<(), PartitionError>),
     /// The store has this damage, and an intact copy is available.

@@ -21,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::error::SnapshotError;
 use super::export::{Exporting, SnapshotAuthor, Staged, remove};
 use super::options::ArchiveOptions;
-use super::scans::{Scans, check_files};
+use super::scans::{ExportChecks, check_files};
 use crate::store_writes::may_block;
 
 /// An upload or download that takes longer is cancelled. The next snapshot sends only the missing files.
@@ -34,7 +34,7 @@ pub struct SnapshotRepository {
     pub(crate) options: ArchiveOptions,
     destination: Option<Destination>,
     known: Arc<KnownFiles>,
-    scans: Scans,
+    scans: ExportChecks,
     transfers: Arc<Semaphore>,
 }
 
@@ -50,7 +50,7 @@ impl SnapshotRepository {
         Ok(Arc::new(Self {
             destination,
             known: Arc::default(),
-            scans: Scans::default(),
+            scans: ExportChecks::default(),
             transfers: Arc::new(Semaphore::new(options.concurrent_max.max(1))),
             options,
         }))

@@ -24,7 +24,7 @@ const PAUSE_FACTOR: u32 = 100;
 
 /// For each partition, the time until which backups skip the scan of all rows.
 #[derive(Default)]
-pub(super) struct Scans(Mutex<BTreeMap<PartitionId, Instant>>);
+pub(super) struct ExportChecks(Mutex<BTreeMap<PartitionId, Instant>>);
 
 /// Fails if the rows of an export cannot be restored. Normally this checks only the files that are new since the last
 /// export. If damage is found or already known, it reads all rows.
@@ -42,7 +42,7 @@ async fn read_rows(partition: PartitionId, export: &Export) -> Result<(), Export
     Ok(())
 }
 
-impl Scans {
+impl ExportChecks {
     /// Checks an export for a backup by reading all rows. If the partition is large and was read recently, this only
     /// calls [`check_files`].
     pub(super) async fn scan(&self, partition: PartitionId, export: &Export) -> Result<(), ExportError> {

@@ -187,7 +187,7 @@ impl Level {
     /// What a lane has to wait for if the rule pauses it. `None` if there is no pause, or the lane's invocations are
     /// cancelled.
     pub(super) fn pause(&self, turn: QueuedLane, now: Instant) -> Option<Room> {
-        let is_cancelled = turn.place.precedence == Precedence::Cancelled;
+        let is_cancelled = turn.rank.precedence == Precedence::Cancelled;
         let allowed = self.allowed.as_ref().filter(|_| !is_cancelled)?;
         if allowed.paused {
             return Some(Room::Full);

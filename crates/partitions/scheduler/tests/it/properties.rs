@@ -111,7 +111,7 @@ proptest! {
         let mut leader = leader(window, 0, 0);
         for (flood, (is_scoped, keys)) in floods.iter().enumerate() {
             for number in 0..60 {
-                leader.send(&if is_scoped {format!("S/flood0 in s{flood}/k{}", number % keys)} else {format!("S/flood{flood}")});
+                leader.send(&if *is_scoped {format!("S/flood0 in s{flood}/k{}", number % keys)} else {format!("S/flood{flood}")});
             }
         }
         leader.slots = begun;

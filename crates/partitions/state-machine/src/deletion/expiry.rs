@@ -113,7 +113,7 @@ impl Transaction<'_> {
     ///
     /// An id leaves its page when nothing remains to be done for it, and a page is deleted with its last id.
     pub(crate) fn expire_due(&mut self, mut rows: usize) -> Result<u64, StoreError> {
-        let (time, mut deleted) = (self.expiry(), 0);
+        let (time, mut deleted) = (self.expiry_cutoff(), 0);
         while 0 < rows
             && let Some((key, row)) = self.heads.expiry.first(self.store, time.0)?
         {
@@ -148,8 +148,8 @@ impl Transaction<'_> {
         rows: &mut usize,
     ) -> Result<Step, StoreError> {
         match self.load(id)?.filter(|row| row.status() == Status::Completed) {
-            Some(row) if expires_at(&row) <= self.expiry() => {
-                Ok(if self.forget_within(id, row, rows)? { Step::Deleted } else { Step::Unfinished })
+            Some(row) if expires_at(&row) <= self.expiry_cutoff() => {
+                Ok(if self.delete_invocation_within(id, row, rows)? { Step::Deleted } else { Step::Unfinished })
             }
             Some(mut row) if page_time(journal_expires_at(&row)) == due => {
                 *rows -= usize::from(row.journal_length == 0);
@@ -161,12 +161,12 @@ impl Transaction<'_> {
                 if !is_for_journals {
                     self.enqueue_again(id, &row)?;
                 }
-                Ok(Step::Passed)
+                Ok(Step::Kept)
             }
             // The invocation was deleted earlier. If a new one has taken its id, that one gets its own page.
             _ => {
                 *rows -= 1;
-                Ok(Step::Passed)
+                Ok(Step::Kept)
             }
         }
     }
@@ -178,7 +178,7 @@ enum Step {
     /// The invocation is deleted completely. The id leaves the page.
     Deleted,
     /// Only the journal had expired and is deleted, or there was nothing to delete. The id leaves the page.
-    Passed,
+    Kept,
     /// The allowance has run out. The id stays on the page, and a later record continues with it.
     Unfinished,
 }

@@ -6,7 +6,7 @@
 //!
 //! [`crate::deletion::expiry`] decides which invocations are due. An operator's purge uses the same functions. The
 //! state and promises of a workflow also have a timer, which deletes them as soon as the retention ends. Start at
-//! [`Transaction::forget_within`].
+//! [`Transaction::delete_invocation_within`].
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -56,7 +56,7 @@ impl Transaction<'_> {
             let due = if expired.journal_only { journal_expires_at(&invocation) } else { expires_at(&invocation) };
             if invocation.incarnation != expired.incarnation
                 || invocation.status() != Status::Completed
-                || self.expiry() < due
+                || self.expiry_cutoff() < due
             {
                 continue;
             }
@@ -64,22 +64,22 @@ impl Transaction<'_> {
                 self.shorten_journal(&id, &mut invocation, &mut rows)?;
                 self.save(&id, &mut invocation);
             } else {
-                self.forget_within(&id, invocation, &mut rows)?;
+                self.delete_invocation_within(&id, invocation, &mut rows)?;
             }
         }
         Ok(())
     }
 
     /// Deletes all rows of a completed invocation at once, because a new invocation takes its id.
-    pub(crate) fn forget(&mut self, id: &InvocationId, invocation: Invocation) -> Result<(), StoreError> {
-        self.forget_within(id, invocation, &mut { ALL }).map(drop)
+    pub(crate) fn delete_invocation(&mut self, id: &InvocationId, invocation: Invocation) -> Result<(), StoreError> {
+        self.delete_invocation_within(id, invocation, &mut { ALL }).map(drop)
     }
 
     /// Deletes up to `rows` rows of a completed invocation: its journal, then the rows of its workflow, and last its
     /// own row and index entries.
     ///
     /// Returns `true` if the invocation is gone. Returns `false` if the budget has run out; the progress is saved then.
-    pub(crate) fn forget_within(
+    pub(crate) fn delete_invocation_within(
         &mut self,
         id: &InvocationId,
         mut invocation: Invocation,
@@ -135,7 +135,7 @@ impl Transaction<'_> {
     pub(crate) fn expire_workflow(&mut self, timer: TimerKey, mut invocation: Invocation) -> Result<(), StoreError> {
         // While the clock is in doubt, the timer may have fired too early. The rows then remain until the invocation
         // itself is deleted.
-        let is_early = self.has(Feature::WrongClocks) && self.expiry() < timer.due;
+        let is_early = self.has(Feature::WrongClocks) && self.expiry_cutoff() < timer.due;
         if invocation.status() != Status::Completed || is_early {
             return Ok(());
         }

@@ -101,7 +101,7 @@ impl Transaction<'_> {
         !is_workflow
             && invocation.pinned.is_some()
             && 0 < invocation.journal_length
-            && self.expiry() < journal_expires_at(invocation)
+            && self.expiry_cutoff() < journal_expires_at(invocation)
     }
 
     /// Lets a new invocation use the ids of the awakeables of `owner`.

@@ -90,7 +90,7 @@ impl Transaction<'_> {
         if has_request(&invocation, &request) || is_completed && was_cancelled && origin == Origin::Bulk {
             return Ok(if is_completed { OperateOutcome::Done } else { OperateOutcome::Appended });
         }
-        if is_forgotten(&invocation, self.expiry()) {
+        if is_forgotten(&invocation, self.expiry_cutoff()) {
             return Ok(OperateOutcome::NotFound);
         }
         if is_completed {

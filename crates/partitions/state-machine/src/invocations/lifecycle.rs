@@ -41,7 +41,7 @@ impl Transaction<'_> {
     /// [`is_forgotten`].
     pub(crate) fn load_retained(&self, id: &InvocationId) -> Result<Option<Invocation>, StoreError> {
         let row = self.load(id)?;
-        Ok(row.filter(|invocation| !is_forgotten(invocation, self.expiry())))
+        Ok(row.filter(|invocation| !is_forgotten(invocation, self.expiry_cutoff())))
     }
 
     pub(crate) fn save(&mut self, id: &InvocationId, invocation: &mut Invocation) {
@@ -107,10 +107,10 @@ impl Transaction<'_> {
             return Ok(Reply::Invoked(Invoked { new: false, is_created: false, execute_at: None, finished: None }));
         }
         if let Some(existing) = self.load(&id)? {
-            if !is_forgotten(&existing, self.expiry()) || is_same_request(&existing, &invoke) {
+            if !is_forgotten(&existing, self.expiry_cutoff()) || is_same_request(&existing, &invoke) {
                 return self.join(&id, existing, invoke);
             }
-            self.forget(&id, existing)?;
+            self.delete_invocation(&id, existing)?;
         }
         let mut invocation = Invocation {
             target: Some(target.clone()),
@@ -342,7 +342,7 @@ impl Transaction<'_> {
         }
         self.release_key(id, &mut invocation)?;
         invocation.completed_at = self.at.0;
-        invocation.retained_from = self.latest().map_or(0, |latest| latest.0);
+        invocation.retained_from = self.retention_start().map_or(0, |latest| latest.0);
         self.actions.push(Action::Completed {
             id: *id,
             target: InvocationTarget::from(invocation.target.as_ref().unwrap_or(&proto::Target::default())),
@@ -492,13 +492,13 @@ impl Transaction<'_> {
     fn take_sinks(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<Vec<proto::Sink>, StoreError> {
         let mut sinks = std::mem::take(&mut invocation.sinks);
         if std::mem::take(&mut invocation.has_more_sinks) {
-            sinks.extend(self.take_rows(id, &keys::rows_of(Table::Sink, id))?);
+            sinks.extend(self.take_sink_rows(id, &keys::rows_of(Table::Sink, id))?);
         }
         Ok(sinks)
     }
 
     /// Deletes the rows with this prefix, and returns the sinks that they contain. `id` is only used in errors.
-    pub(crate) fn take_rows(&mut self, id: &InvocationId, prefix: &Bytes) -> Result<Vec<proto::Sink>, StoreError> {
+    pub(crate) fn take_sink_rows(&mut self, id: &InvocationId, prefix: &Bytes) -> Result<Vec<proto::Sink>, StoreError> {
         let mut rows = Vec::new();
         self.store.scan(prefix, &keys::prefix_end(prefix), &mut |key, value| {
             rows.push((Bytes::copy_from_slice(key), value.clone()));

@@ -201,7 +201,7 @@ impl Transaction<'_> {
             self.save(id, &mut invocation);
             invocation.journal_length == 0
         } else {
-            self.with_journal_rows(|this, rows| this.forget_within(id, invocation, rows))?
+            self.with_journal_rows(|this, rows| this.delete_invocation_within(id, invocation, rows))?
         };
         Ok(if is_done {
             Reply::OperateOutcome(OperateOutcome::Done)

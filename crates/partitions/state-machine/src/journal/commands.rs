@@ -169,7 +169,6 @@ impl Transaction<'_> {
         }
     }
 
-    #[expect(clippy::too_many_lines, reason = "a flat match")]
     fn journal_command(
         &mut self,
         id: &InvocationId,

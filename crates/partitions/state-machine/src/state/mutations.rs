@@ -97,7 +97,7 @@ impl Transaction<'_> {
         if !self.has(Feature::EntryChanges) || service.is_empty() || kind == proto::ServiceKind::Service {
             return Ok(OperateOutcome::NotFound);
         }
-        if let Some(outcome) = self.settled(&change)? {
+        if let Some(outcome) = self.version_mismatch(&change)? {
             return Ok(outcome);
         }
         if self.must_wait(kind, service, key)? {
@@ -173,7 +173,7 @@ impl Transaction<'_> {
             let waiting = Waiting::read(&value);
             match &waiting {
                 Some(Waiting::Mutation(mutation)) => self.change_state(mutation)?,
-                Some(Waiting::Entry(change)) if self.settled(change)?.is_none() => {
+                Some(Waiting::Entry(change)) if self.version_mismatch(change)?.is_none() => {
                     self.change_entry(change)?;
                 }
                 Some(Waiting::Invocation(id)) => {
@@ -216,7 +216,7 @@ impl Transaction<'_> {
     ///
     /// If the entry has another version, the outcome is `WrongState`, or `Done` if the entry already has the new value.
     /// That happens when a request is repeated after a change of leader.
-    fn settled(&self, change: &MutateEntry) -> Result<Option<OperateOutcome>, StoreError> {
+    fn version_mismatch(&self, change: &MutateEntry) -> Result<Option<OperateOutcome>, StoreError> {
         let Some(expected) = &change.version else {
             return Ok(None);
         };

@@ -111,7 +111,7 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn put_state_use(&mut self, service: &str, key: &str) {
-        let at = self.latest().unwrap_or(self.at);
+        let at = self.retention_start().unwrap_or(self.at);
         let at = Bytes::copy_from_slice(&at.0.to_be_bytes());
         self.store.put(keys::state_use(service, key), at);
     }

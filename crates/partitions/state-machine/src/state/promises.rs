@@ -91,7 +91,7 @@ impl Transaction<'_> {
             return Ok(Vec::new());
         };
         let prefix = keys::promise_waiters_of(&object.service, &object.key, name);
-        self.take_rows(id, &prefix)
+        self.take_sink_rows(id, &prefix)
     }
 
     /// Deletes the row of a promise, and releases its shared result.

@@ -60,7 +60,7 @@ impl Transaction<'_> {
     /// Loads a stream. If it has expired but the upkeep has not reached it yet, deletes it now and returns `None`.
     pub(super) fn load_stream(&mut self, id: &StreamId) -> Result<Option<Stream>, StoreError> {
         let mut stream = rows::load(self.store, id)?;
-        if let Some(expired) = stream.take_if(|it| it.expires_at <= self.expiry().0) {
+        if let Some(expired) = stream.take_if(|it| it.expires_at <= self.expiry_cutoff().0) {
             self.retire_stream(id, &expired);
         }
         Ok(stream)
@@ -75,7 +75,7 @@ impl Transaction<'_> {
 
     /// Saves a stream, and computes its expiry from the time of this record.
     pub(super) fn save_used_stream(&mut self, id: &StreamId, stream: &mut Stream) {
-        stream.expires_at = stream.expiry_after_use(self.latest().unwrap_or(self.at));
+        stream.expires_at = stream.expiry_after_use(self.retention_start().unwrap_or(self.at));
         if stream.due == 0 {
             // A new stream adds two rows to delete later: its own, and its row in the queue.
             self.earn_upkeep();
@@ -119,7 +119,7 @@ impl Transaction<'_> {
     /// Deletes up to `rows` stored replies whose deadlines have passed. Then processes up to `rows` rows of the streams
     /// that are due in the queue. A stream that was used in the meantime is only moved to its new time.
     pub(crate) fn expire_streams(&mut self, mut rows: usize) -> Result<(), StoreError> {
-        let time = self.expiry().0;
+        let time = self.expiry_cutoff().0;
         self.heads.stream_requests.delete(self.store, time, rows)?;
         while 0 < rows
             && let Some((key, position)) = self.heads.streams.first(self.store, time)?

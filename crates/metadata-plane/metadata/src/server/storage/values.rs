@@ -34,7 +34,9 @@ pub(crate) enum Format {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InvalidValue {
     #[error(transparent)]
-    Protobuf(#[from] legacy::InvalidMessage),
+    Protobuf(#[from] prost::DecodeError),
+    #[error(transparent)]
+    Legacy(#[from] legacy::InvalidMessage),
     #[error(transparent)]
     Bincode(#[from] bincode::error::DecodeError),
     #[error(transparent)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_figures::Subject;
 use abide_partition_client::millis;
-use abide_schema::Tally;
+use abide_schema::RampCounts;
 use abide_state_machine::proto::{self as state, outcome::Outcome};
 use abide_types::{DeploymentId, InvocationTarget, Timestamp};
 
@@ -30,7 +30,7 @@ pub(super) fn attempt_started(
     let is_first = active.started == 0 && row.starts <= 1 && row.pinned.is_none();
     if is_first {
         let due = Timestamp(row.created_at.max(row.execute_at));
-        let tally = Tally { attempted: 1, ..Tally::default() };
+        let tally = RampCounts { attempted: 1, ..RampCounts::default() };
         context.figures.count_for_ramp(&schema, subject(target, deployment), due, tally);
     }
     active.is_in_ramp |= is_first || ramp.started_at.0 <= row.running_at;
@@ -44,7 +44,7 @@ pub(super) fn attempt_failed(context: &Context, active: &mut ActiveInvocation, t
     context.figures.attempt_failed(subject, usage, context.now());
     if active.is_in_ramp && active.last_failure.is_none() {
         let at = active.last_start_at.unwrap_or_default();
-        let tally = Tally { failing: 1, ..Tally::default() };
+        let tally = RampCounts { failing: 1, ..RampCounts::default() };
         context.figures.count_for_ramp(&context.schema.borrow(), subject, at, tally);
     }
 }
@@ -73,7 +73,7 @@ pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, co
         return;
     };
     let due = Timestamp(now.0.saturating_sub(millis(completion.took)));
-    let mut tally = Tally::default();
+    let mut tally = RampCounts::default();
     // The phase tells whether the handler itself ended the invocation, because a kill does not wait for the attempt to
     // end. The failure's code cannot tell, because a handler can return 409, as a kill does.
     match attempted.filter(|it| matches!(it.phase, Phase::Ending) && !it.is_cancelled) {

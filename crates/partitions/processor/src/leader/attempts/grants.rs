@@ -15,7 +15,7 @@ use abide_rpc::proto::partition as wire;
 use abide_scheduler::keeper::{Grant, Keeper, LEASES, LeaseControl, Leases, Need, Standing};
 use abide_scheduler::{Claim, Scheduler};
 use abide_schema::RuleBook;
-use abide_state_machine::proto::{self as state, command::Kind};
+use abide_state_machine::proto::command::Kind;
 use abide_types::{Epoch, Feature, PartitionId};
 
 use crate::leader::deadlines::{Deadline, Deadlines};

@@ -20,9 +20,9 @@ use crate::node::slot_queue::SlotQueue;
 /// The access of one leader to the slots.
 pub(crate) struct Slots {
     partition: PartitionId,
-    line: Arc<SlotQueue>,
+    queue: Arc<SlotQueue>,
     invoker: Arc<dyn RunAttempts>,
-    is_in_line: bool,
+    is_queued: bool,
     /// The pending request for a slot. Set only while this leader is the first in the queue.
     awaited: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
     /// A slot that [`Self::poll`] has received. It is kept only until an attempt starts in the same pass.
@@ -30,41 +30,41 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    pub(crate) fn new(partition: PartitionId, line: Arc<SlotQueue>, invoker: Arc<dyn RunAttempts>) -> Self {
-        Self { partition, line, invoker, is_in_line: false, awaited: None, received: None }
+    pub(crate) fn new(partition: PartitionId, queue: Arc<SlotQueue>, invoker: Arc<dyn RunAttempts>) -> Self {
+        Self { partition, queue, invoker, is_queued: false, awaited: None, received: None }
     }
 
     /// Takes a slot if one is free and no other leader comes first. Otherwise returns `None`, and this leader waits in
     /// the queue. `claim` describes the party that needs the slot, which determines the leader's position.
     pub(crate) fn take(&mut self, claim: impl FnOnce(Instant) -> Claim) -> Option<OwnedSemaphorePermit> {
-        if self.line.is_empty()
+        if self.queue.is_empty()
             && let Some(slot) = self.invoker.try_slot()
         {
             return Some(slot);
         }
         probe::reached(Probe::WaitedForSlot);
         let (own, now) = (self.partition, now());
-        self.is_in_line = true;
-        let has_turn = self.line.join(own, claim(now), now);
+        self.is_queued = true;
+        let has_turn = self.queue.join(own, claim(now), now);
         let slot = self.received.take().or_else(|| has_turn.then(|| self.invoker.try_slot())?)?;
-        self.line.served(own, now);
+        self.queue.served(own, now);
         Some(slot)
     }
 
     /// Leaves the queue and returns any unused slot, because this leader needs none now.
     pub(crate) fn leave(&mut self) {
-        if std::mem::take(&mut self.is_in_line) {
+        if std::mem::take(&mut self.is_queued) {
             (self.awaited, self.received) = (None, None);
-            self.line.leave(self.partition);
+            self.queue.leave(self.partition);
         }
     }
 
     /// Polls for a slot while this leader waits in the queue. After `Ready`, [`Self::take`] returns the slot.
     pub(crate) fn poll(&mut self, cx: &mut task::Context<'_>) -> Poll<()> {
-        if !self.is_in_line {
+        if !self.is_queued {
             return Poll::Pending;
         }
-        if !self.line.poll_first(self.partition, cx.waker()) {
+        if !self.queue.poll_first(self.partition, cx.waker()) {
             self.awaited = None;
             return Poll::Pending;
         }

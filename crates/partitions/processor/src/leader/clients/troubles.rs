@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use abide_partition_client::troubles::{Part, Signature, Tally, TroubleCounts};
+use abide_partition_client::troubles::{Part, Signature, TroubleCounts, TroubleSum};
 use abide_state_machine::proto as state;
 use abide_state_machine::{CAUSES_MAX, Store, Trouble, keys};
 use abide_types::Timestamp;
@@ -29,10 +29,10 @@ pub(super) struct Troubles(BTreeMap<Part, Counted>);
 
 /// The invocations of one part.
 struct Counted {
-    /// See [`Tally::message`].
+    /// See [`TroubleSum::message`].
     message: Option<String>,
     /// The counts by [`Trouble::until`], without their messages. Invariant: not empty.
-    tallies: BTreeMap<Timestamp, Tally>,
+    tallies: BTreeMap<Timestamp, TroubleSum>,
 }
 
 impl Troubles {
@@ -57,7 +57,7 @@ impl Troubles {
         }
         let counts = all.0.into_iter().filter_map(|(part, counted)| {
             let (tally, message) = (sum(counted.tallies.values())?, counted.message);
-            Some((part, Tally { message, ..tally }))
+            Some((part, TroubleSum { message, ..tally }))
         });
         TroubleCounts { counts: counts.collect(), complete: complete && retried.next().is_none() }
     }
@@ -67,7 +67,7 @@ impl Troubles {
         // Add before removing. Otherwise a part with one invocation would be deleted, and lose the time since which it
         // exists.
         if let Some(trouble) = to {
-            self.add(Part::of(trouble), trouble.until, Tally::of(trouble));
+            self.add(Part::of(trouble), trouble.until, TroubleSum::of(trouble));
         }
         if let Some(trouble) = from {
             let part = Part::of(trouble);
@@ -91,8 +91,8 @@ impl Troubles {
     /// Adds the invocations of a stored tally, if they have failed.
     pub(super) fn add_tally(&mut self, until: Timestamp, stored: &state::Tally) {
         if let Some((trouble, failures)) = Trouble::of_tally(until, stored).zip(stored.failures.as_ref()) {
-            let first = Tally::of(&trouble);
-            let mut tally = Tally {
+            let first = TroubleSum::of(&trouble);
+            let mut tally = TroubleSum {
                 count: stored.count,
                 latest: Timestamp(failures.latest),
                 message: first.message.filter(|_| !failures.messages_differ),
@@ -106,7 +106,7 @@ impl Troubles {
         }
     }
 
-    fn add(&mut self, mut part: Part, until: Timestamp, mut one: Tally) {
+    fn add(&mut self, mut part: Part, until: Timestamp, mut one: TroubleSum) {
         let mut message = one.message.take();
         if !self.0.contains_key(&part) && !self.has_room(&part.signature) {
             (part, message) = (shared(part), None);
@@ -155,7 +155,7 @@ fn shared(part: Part) -> Part {
     }
 }
 
-fn sum<'a>(mut tallies: impl Iterator<Item = &'a Tally>) -> Option<Tally> {
+fn sum<'a>(mut tallies: impl Iterator<Item = &'a TroubleSum>) -> Option<TroubleSum> {
     let mut sum = tallies.next()?.clone();
     tallies.for_each(|tally| sum.add(tally));
     Some(sum)

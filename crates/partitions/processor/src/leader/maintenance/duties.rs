@@ -61,7 +61,7 @@ impl<'a> Maintenance<'a> {
     }
 
     /// Returns when [`Self::clean_up`] is due.
-    pub(crate) fn next_purge(&self) -> Instant {
+    pub(crate) fn next_cleanup(&self) -> Instant {
         self.retention.next_step
     }
 
@@ -91,7 +91,7 @@ impl<'a> Maintenance<'a> {
         if !self.state_expiry.is_due(now, state_expiry::pause_max(&schema)) {
             return Ok(());
         }
-        if !has_room_to_delete(&partition.proposals, &partition.context.options) {
+        if !may_expire_more_state(&partition.proposals, &partition.context.options) {
             self.state_expiry.postpone(now);
             return Ok(());
         }
@@ -238,7 +238,7 @@ impl<'a> Maintenance<'a> {
 /// The limit grows with the number of unapplied commands. The deletions then cover as many rows as those commands can
 /// create, so that they keep up in an overloaded partition. With a higher limit, requests would wait behind the
 /// deletions on a slow log. One such command is always allowed.
-fn has_room_to_delete(proposals: &Proposals<'_>, options: &ProcessorOptions) -> bool {
+fn may_expire_more_state(proposals: &Proposals<'_>, options: &ProcessorOptions) -> bool {
     let deleting = proposals.commands().filter(|command| matches!(command, Kind::ExpireState(_)));
     let queued = proposals.commands().count().min(options.proposals_max);
     let deleting_max = queued.div_ceil(options.cleanup_rows_max.max(COMMANDS_A_DELETION));
@@ -259,7 +259,7 @@ mod tests {
             for _ in 0..others {
                 proposals.propose(Kind::OutboxAcked(OutboxAcked::default()), Callback::None);
             }
-            while has_room_to_delete(&proposals, &options) {
+            while may_expire_more_state(&proposals, &options) {
                 proposals.propose(Kind::ExpireState(ExpireState::default()), Callback::None);
             }
             assert_eq!(proposals.commands().count() - others, deletions);

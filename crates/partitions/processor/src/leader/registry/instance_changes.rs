@@ -29,13 +29,13 @@ pub(crate) struct InstanceChanges {
     last: u64,
     /// The latest changes with their services, without gaps and ending with the change `last`.
     recent: VecDeque<(String, InstanceChange)>,
-    followers: HashMap<String, Vec<Follower>>,
+    followers: HashMap<String, Vec<Watcher>>,
     count: usize,
     next_expiry: Option<Instant>,
 }
 
 /// The request of a node that knows all changes of a service and waits for the next one.
-struct Follower {
+struct Watcher {
     expires: Instant,
     responder: Responder,
 }
@@ -71,7 +71,7 @@ impl InstanceChanges {
         let expires = now + WAIT_MAX;
         self.next_expiry.get_or_insert(expires);
         let followers = self.followers.entry(service).or_default();
-        followers.push(Follower { expires, responder });
+        followers.push(Watcher { expires, responder });
     }
 
     /// Remembers a change of a service and tells its followers.

@@ -16,9 +16,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 
-const PLACES: usize = 64;
+const PERMITS: usize = 64;
 /// A command takes one of its stream's permits for each multiple of this size, rounded up, and at least one.
-const BYTES_A_PLACE: usize = 128 << 10;
+const BYTES_A_PERMIT: usize = 128 << 10;
 
 /// A semaphore with the free permits of each stream that has commands on their way into the log.
 #[derive(Default)]
@@ -37,8 +37,8 @@ impl Writers {
             reply.set_status(StreamStatus::Unsupported);
             return responder.answer(Response::StreamReply(reply));
         };
-        let places = change.data.len().div_ceil(BYTES_A_PLACE).clamp(1, PLACES);
-        let free = self.0.entry(id).or_insert_with(|| Arc::new(Semaphore::new(PLACES)));
+        let places = change.data.len().div_ceil(BYTES_A_PERMIT).clamp(1, PERMITS);
+        let free = self.0.entry(id).or_insert_with(|| Arc::new(Semaphore::new(PERMITS)));
         let Ok(permit) = Arc::clone(free).try_acquire_many_owned(places as u32) else {
             return responder.answer(Response::Refused(Refusal::Key));
         };
@@ -50,7 +50,7 @@ impl Writers {
 
     /// Returns the permits of an applied command, and forgets the stream if it has no other commands on their way.
     pub(crate) fn release(&mut self, id: StreamId, permit: OwnedSemaphorePermit) {
-        if permit.semaphore().available_permits() + permit.num_permits() == PLACES {
+        if permit.semaphore().available_permits() + permit.num_permits() == PERMITS {
             self.0.remove(&id);
         }
     }

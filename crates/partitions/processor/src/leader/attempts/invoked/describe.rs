@@ -54,12 +54,12 @@ impl Attempts {
         time: Timestamp,
     ) -> Option<AttemptInfo> {
         match self.active.get(id) {
-            Some(active) => Some(self.describe_running(id, active, time)),
+            Some(active) => Some(self.describe_active(id, active, time)),
             None => self.describe_deferred(deferred?, time),
         }
     }
 
-    fn describe_running(&self, id: &InvocationId, active: &ActiveInvocation, time: Timestamp) -> AttemptInfo {
+    fn describe_active(&self, id: &InvocationId, active: &ActiveInvocation, time: Timestamp) -> AttemptInfo {
         let wait = |at: Instant| time.plus(at.saturating_duration_since(abide_clock::now()));
         AttemptInfo {
             in_flight: !matches!(active.phase, Phase::Waiting),
