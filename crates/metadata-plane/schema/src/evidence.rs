@@ -24,7 +24,7 @@ pub enum Side {
     Current,
 }
 
-/// The tallies of both sides.
+/// The counts of both sides.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// The invocations at the candidate.
@@ -63,26 +63,26 @@ pub struct RampCounts {
 
 impl Evidence {
     /// Counts further invocations of `Service/handler`.
-    pub fn add(&mut self, handler: String, stage: usize, side: Side, tally: RampCounts) {
-        let sum = self.tally(handler, stage, side);
-        *sum = *sum + tally;
+    pub fn add(&mut self, handler: String, stage: usize, side: Side, ramp_counts: RampCounts) {
+        let sum = self.ramp_counts(handler, stage, side);
+        *sum = *sum + ramp_counts;
     }
 
     /// Merges other counts of the same invocations, such as those from stored rows. Either source can miss invocations,
     /// so each field gets the higher of the two numbers, not their sum.
     pub fn complement(&mut self, other: &Self) {
-        for (handler, stage, side, tally) in other.tallies() {
-            let known = self.tally(handler.to_owned(), stage, side);
-            *known = known.combine(tally, u64::max);
+        for (handler, stage, side, ramp_counts) in other.all_counts() {
+            let known = self.ramp_counts(handler.to_owned(), stage, side);
+            *known = known.combine(ramp_counts, u64::max);
         }
     }
 
-    /// All tallies with their handlers and stages.
-    pub fn tallies(&self) -> impl Iterator<Item = (&str, usize, Side, RampCounts)> {
+    /// All counts with their handlers and stages.
+    pub fn all_counts(&self) -> impl Iterator<Item = (&str, usize, Side, RampCounts)> {
         self.0.iter().flat_map(|(handler, stages)| {
             stages.iter().flat_map(move |(stage, both)| {
                 [(Side::Candidate, both.candidate), (Side::Current, both.current)]
-                    .map(|(side, tally)| (handler.as_str(), *stage, side, tally))
+                    .map(|(side, ramp_counts)| (handler.as_str(), *stage, side, ramp_counts))
             })
         })
     }
@@ -107,7 +107,7 @@ impl Evidence {
         }
     }
 
-    fn tally(&mut self, handler: String, stage: usize, side: Side) -> &mut RampCounts {
+    fn ramp_counts(&mut self, handler: String, stage: usize, side: Side) -> &mut RampCounts {
         let both = self.0.entry(handler).or_default().entry(stage).or_default();
         match side {
             Side::Candidate => &mut both.candidate,

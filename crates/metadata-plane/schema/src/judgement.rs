@@ -113,7 +113,7 @@ impl Evidence {
     /// so a handler that waits by design looks the same on both.
     pub fn patience(&self, handler: &str, ramp: &Ramp) -> Duration {
         let sum: Comparison = self.0.get(handler).into_iter().flat_map(Stages::values).copied().sum();
-        let mean = |tally: RampCounts| tally.succeeded_ms / tally.succeeded.max(1);
+        let mean = |ramp_counts: RampCounts| ramp_counts.succeeded_ms / ramp_counts.succeeded.max(1);
         let slow = mean(sum.candidate).max(mean(sum.current)).saturating_mul(PATIENCE_IN_MEANS);
         Duration::from_millis(slow).max(ramp.plan.every.clamp(PATIENCE_MIN, PATIENCE_MAX))
     }
@@ -258,17 +258,17 @@ struct Share {
 }
 
 impl Share {
-    fn add(&mut self, measure: Measure, tally: &RampCounts, weight: f64) {
+    fn add(&mut self, measure: Measure, ramp_counts: &RampCounts, weight: f64) {
         let sum = |counts: &[u64]| counts.iter().copied().fold(0, u64::saturating_add);
-        let judged = tally.judged();
+        let judged = ramp_counts.judged();
         let (bad, all) = match measure {
-            Measure::Errors => (tally.failing, judged),
-            Measure::FailedOrHanging => (sum(&[tally.failed, tally.hanging]), judged),
-            Measure::FailedOrUnfinished => (sum(&[tally.failed, tally.unfinished]), judged),
-            Measure::Held => (tally.held, sum(&[judged, tally.held])),
+            Measure::Errors => (ramp_counts.failing, judged),
+            Measure::FailedOrHanging => (sum(&[ramp_counts.failed, ramp_counts.hanging]), judged),
+            Measure::FailedOrUnfinished => (sum(&[ramp_counts.failed, ramp_counts.unfinished]), judged),
+            Measure::Held => (ramp_counts.held, sum(&[judged, ramp_counts.held])),
             Measure::Unsuccessful => {
-                let all = sum(&[judged, tally.interrupted, tally.held, tally.queued]);
-                (all.saturating_sub(tally.succeeded), all)
+                let all = sum(&[judged, ramp_counts.interrupted, ramp_counts.held, ramp_counts.queued]);
+                (all.saturating_sub(ramp_counts.succeeded), all)
             }
         };
         self.bad += weight * bad.min(all) as f64;

@@ -40,16 +40,16 @@ pub(crate) async fn stored_evidence(
     let services = candidate.services.keys().cloned().collect();
     for_each_invocation(client, services, statuses, |stored| {
         let age_ms = now.0.saturating_sub(begun_at(&stored).max(request.paused_until.0));
-        let mut tally = tally_of(&stored, age_ms);
-        if let Some((ramp, stage, side)) = place_of(schema, candidate.id, &stored, &tally) {
+        let mut ramp_counts = counts_of(&stored, age_ms);
+        if let Some((ramp, stage, side)) = place_of(schema, candidate.id, &stored, &ramp_counts) {
             let target = &stored.info.target;
             let handler = format!("{}/{}", target.service, target.handler);
             if millis(request.known.patience(&handler, ramp)) <= age_ms {
-                tally.hanging = tally.unfinished;
-            } else if 0 < tally.queued {
+                ramp_counts.hanging = ramp_counts.unfinished;
+            } else if 0 < ramp_counts.queued {
                 return;
             }
-            evidence.add(handler, stage, side, tally);
+            evidence.add(handler, stage, side, ramp_counts);
         }
     })
     .await?;
@@ -64,24 +64,24 @@ fn begun_at(Stored { row, .. }: &Stored) -> u64 {
     }
 }
 
-fn tally_of(stored: &Stored, age_ms: u64) -> RampCounts {
+fn counts_of(stored: &Stored, age_ms: u64) -> RampCounts {
     let Stored { row, info, .. } = stored;
-    let mut tally = RampCounts { attempted: 1, ..RampCounts::default() };
+    let mut ramp_counts = RampCounts { attempted: 1, ..RampCounts::default() };
     match row.outcome.as_ref().and_then(|it| it.outcome.as_ref()) {
-        _ if row.cancelled => tally.interrupted = 1,
-        Some(Outcome::Failure(it)) if INTERRUPTIONS.contains(&(it.code, &it.message)) => tally.interrupted = 1,
-        Some(Outcome::Failure(_)) => (tally.failed, tally.failing) = (1, 1),
+        _ if row.cancelled => ramp_counts.interrupted = 1,
+        Some(Outcome::Failure(it)) if INTERRUPTIONS.contains(&(it.code, &it.message)) => ramp_counts.interrupted = 1,
+        Some(Outcome::Failure(_)) => (ramp_counts.failed, ramp_counts.failing) = (1, 1),
         Some(Outcome::Success(_)) => {
-            (tally.succeeded, tally.succeeded_ms) = (1, row.completed_at.saturating_sub(row.running_at));
+            (ramp_counts.succeeded, ramp_counts.succeeded_ms) = (1, row.completed_at.saturating_sub(row.running_at));
         }
-        None if row.status() == Status::Inboxed => (tally.attempted, tally.queued) = (0, 1),
-        None if is_held(stored) => tally.held = 1,
+        None if row.status() == Status::Inboxed => (ramp_counts.attempted, ramp_counts.queued) = (0, 1),
+        None if is_held(stored) => ramp_counts.held = 1,
         None => {
-            (tally.unfinished, tally.failing) = (1, info.last_failure.is_some().into());
-            tally.oldest_ms = age_ms;
+            (ramp_counts.unfinished, ramp_counts.failing) = (1, info.last_failure.is_some().into());
+            ramp_counts.oldest_ms = age_ms;
         }
     }
-    tally
+    ramp_counts
 }
 
 /// Whether an operator or a rule keeps an unfinished invocation from running. A pause after failures is the fault of
@@ -98,23 +98,23 @@ fn place_of<'a>(
     schema: &'a Schema,
     candidate: DeploymentId,
     stored: &Stored,
-    tally: &RampCounts,
+    ramp_counts: &RampCounts,
 ) -> Option<(&'a Ramp, usize, Side)> {
     let Stored { row, info, .. } = stored;
     let (id, target) = (&info.id, &info.target);
-    let expected = || schema.deployment_for(id, target).filter(|_| tally.interrupted == 0);
+    let expected = || schema.deployment_for(id, target).filter(|_| ramp_counts.interrupted == 0);
     let (judged, ramp, side) = schema.side_of(stored.deployment().or_else(expected)?, &target.service)?;
     let stage = ramp.stage_at(Timestamp(row.created_at.max(row.execute_at)));
     // An invocation that is not pinned can move to the candidate when the share grows. If it failed or began to wait in
     // a stage that did not give it to the candidate, it counts for the current deployment.
     let has_changed_sides = row.pinned.is_none()
-        && (0 < tally.failing || stored.deployment().is_none())
+        && (0 < ramp_counts.failing || stored.deployment().is_none())
         && !ramp.includes(stage, candidate, id, target.key.as_deref())
         && schema.resolve(&target.service, &target.handler).is_ok_and(|it| it.deployment != candidate);
     let side = if has_changed_sides { Side::Current } else { side };
     // A held invocation that has had no attempt counts even if it is older than the ramp, which will still choose its
     // deployment.
-    let is_ahead = 0 < tally.held && stored.deployment().is_none();
+    let is_ahead = 0 < ramp_counts.held && stored.deployment().is_none();
     let is_in_ramp = is_ahead || ramp.started_at.0 <= begun_at(stored);
     (judged == candidate && is_in_ramp).then_some((ramp, stage, side))
 }

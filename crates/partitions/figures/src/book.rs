@@ -103,9 +103,9 @@ impl Figures {
         self.count(subject, now, |period| usage.add_to(period));
     }
 
-    /// Adds `tally` to the counts of a ramp, in the stage that was current at `at`. Does nothing if the subject's
+    /// Adds `ramp_counts` to the counts of a ramp, in the stage that was current at `at`. Does nothing if the subject's
     /// deployment is on neither side of a ramp.
-    pub fn count_for_ramp(&self, schema: &Schema, subject: Subject<'_>, at: Timestamp, tally: RampCounts) {
+    pub fn count_for_ramp(&self, schema: &Schema, subject: Subject<'_>, at: Timestamp, ramp_counts: RampCounts) {
         let Some((candidate, ramp, side)) = subject.deployment.and_then(|it| schema.side_of(it, subject.service))
         else {
             return;
@@ -116,7 +116,7 @@ impl Figures {
         if !ramps.contains_key(&key) {
             ramps.retain(|(id, at), _| schema.ramp(*id).is_some_and(|it| it.started_at == *at));
         }
-        ramps.entry(key).or_default().add(handler, ramp.stage_at(at), side, tally);
+        ramps.entry(key).or_default().add(handler, ramp.stage_at(at), side, ramp_counts);
     }
 
     /// Replaces what this node reports about the ramps that it judges.

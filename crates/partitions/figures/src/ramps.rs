@@ -66,23 +66,23 @@ pub struct Review {
 impl RampCount {
     /// Encodes the evidence of a ramp.
     pub fn all(candidate: DeploymentId, started_at: Timestamp, evidence: &Evidence) -> Vec<Self> {
-        let counts = evidence.tallies().map(|(handler, stage, side, tally)| Self {
+        let counts = evidence.all_counts().map(|(handler, stage, side, ramp_counts)| Self {
             candidate: candidate.to_string(),
             started_at: started_at.0,
             stage: stage as u64,
             at_candidate: side == Side::Candidate,
             handler: handler.to_owned(),
-            attempted: tally.attempted,
-            failing: tally.failing,
-            succeeded: tally.succeeded,
-            failed: tally.failed,
-            interrupted: tally.interrupted,
-            held: tally.held,
-            queued: tally.queued,
-            unfinished: tally.unfinished,
-            hanging: tally.hanging,
-            succeeded_ms: tally.succeeded_ms,
-            oldest_ms: tally.oldest_ms,
+            attempted: ramp_counts.attempted,
+            failing: ramp_counts.failing,
+            succeeded: ramp_counts.succeeded,
+            failed: ramp_counts.failed,
+            interrupted: ramp_counts.interrupted,
+            held: ramp_counts.held,
+            queued: ramp_counts.queued,
+            unfinished: ramp_counts.unfinished,
+            hanging: ramp_counts.hanging,
+            succeeded_ms: ramp_counts.succeeded_ms,
+            oldest_ms: ramp_counts.oldest_ms,
         });
         counts.collect()
     }
@@ -94,7 +94,7 @@ impl RampCount {
 
     /// Adds these counts to `evidence`. Counts without a handler, which come from older nodes, are ignored.
     pub fn add_to(&self, evidence: &mut Evidence) {
-        let tally = RampCounts {
+        let ramp_counts = RampCounts {
             attempted: self.attempted,
             failing: self.failing,
             succeeded: self.succeeded,
@@ -109,7 +109,7 @@ impl RampCount {
         };
         let side = if self.at_candidate { Side::Candidate } else { Side::Current };
         if let (Ok(stage), false) = (usize::try_from(self.stage), self.handler.is_empty()) {
-            evidence.add(self.handler.clone(), stage, side, tally);
+            evidence.add(self.handler.clone(), stage, side, ramp_counts);
         }
     }
 }

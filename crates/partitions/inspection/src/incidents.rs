@@ -24,7 +24,7 @@ pub struct Incidents {
 #[derive(Debug)]
 pub struct Incident {
     /// The count of all invocations of the incident.
-    pub tally: TroubleSum,
+    pub trouble_sum: TroubleSum,
     /// The numbers of invocations by what has happened to them.
     pub kinds: BTreeMap<TroubleKind, u64>,
     /// The numbers of invocations by deployment, as far as the deployment is known.
@@ -50,24 +50,24 @@ pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError
         // A leader of an older version answers without these counts, which makes the result incomplete.
         let troubles = answer.ok().and_then(|it| it.troubles).unwrap_or_default();
         incidents.complete &= troubles.complete;
-        for (part, tally) in troubles.counts {
-            incidents.add(part, &tally);
+        for (part, trouble_sum) in troubles.counts {
+            incidents.add(part, &trouble_sum);
         }
     }
     Ok(incidents)
 }
 
 impl Incidents {
-    fn add(&mut self, part: Part, tally: &TroubleSum) {
+    fn add(&mut self, part: Part, trouble_sum: &TroubleSum) {
         let known = self.found.entry(part.signature);
-        let incident = known.and_modify(|incident| incident.tally.add(tally)).or_insert_with(|| Incident {
-            tally: tally.clone(),
+        let incident = known.and_modify(|incident| incident.trouble_sum.add(trouble_sum)).or_insert_with(|| Incident {
+            trouble_sum: trouble_sum.clone(),
             kinds: BTreeMap::new(),
             deployments: BTreeMap::new(),
         });
-        *incident.kinds.entry(part.kind).or_default() += tally.count;
+        *incident.kinds.entry(part.kind).or_default() += trouble_sum.count;
         if let Some(deployment) = part.deployment {
-            *incident.deployments.entry(deployment).or_default() += tally.count;
+            *incident.deployments.entry(deployment).or_default() += trouble_sum.count;
         }
     }
 }

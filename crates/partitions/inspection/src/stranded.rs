@@ -41,7 +41,7 @@ pub async fn stranded(
             let since = Timestamp(stored.row.running_at);
             let one = TroubleSum { count: 1, since, latest: since, message: None };
             let known = found.entry((target.service.clone(), target.handler.clone(), id));
-            known.and_modify(|tally| tally.add(&one)).or_insert(one);
+            known.and_modify(|trouble_sum| trouble_sum.add(&one)).or_insert(one);
         }
     })
     .await?;

@@ -354,7 +354,7 @@ impl State {
             invoked.extend((row.status() == state::Status::Invoked).then_some(id));
             if let Some(trouble) = Trouble::of(&row) {
                 let (known, one) = (troubles.entry(Part::of(&trouble)), TroubleSum::of(&trouble));
-                known.and_modify(|tally| tally.add(&one)).or_insert(one);
+                known.and_modify(|trouble_sum| trouble_sum.add(&one)).or_insert(one);
             }
             let status = InvocationStatus::of_stored(row.status());
             let service = row.target.unwrap_or_default().service;

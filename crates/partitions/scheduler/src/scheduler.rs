@@ -318,8 +318,9 @@ impl Scheduler {
         }
     }
 
-    /// Adds an invocation to all counts and indexes for its lane and state, or removes it if `enters` is false. An
-    /// attempt leaves the levels of the rules here, but the caller has to count its start there.
+    /// Adds an invocation to all counts and indexes for its lane and state, or removes it if `enters` is false. When
+    /// an attempt ends, this frees its room under the rules. When one starts, the caller must count it under the rules
+    /// itself.
     fn count(&mut self, id: InvocationId, lane: LaneId, entry_state: EntryState, enters: bool) {
         let count = |count: &mut usize| *count = if enters { *count + 1 } else { *count - 1 };
         self.lanes.change(lane, |lane| {

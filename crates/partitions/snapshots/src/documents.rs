@@ -1,4 +1,5 @@
-//! The JSON documents of a repository. Readers ignore fields that later versions add.
+//! The JSON documents of a *repository*, the object store with the snapshots and backups of a cluster. Readers ignore
+//! fields that later versions add.
 
 use abide_types::Timestamp;
 use serde::de::DeserializeOwned;
@@ -58,7 +59,7 @@ impl Pointer {
     }
 
     /// The oldest snapshot. All retained snapshots include the records up to its LSN.
-    pub fn snapshot_lsn(&self) -> Option<&SnapshotRef> {
+    pub fn oldest(&self) -> Option<&SnapshotRef> {
         self.retained.first()
     }
 }
@@ -66,7 +67,7 @@ impl Pointer {
 /// A retained snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotRef {
-    /// A random id.
+    /// A ULID from [`new_id`].
     pub id: String,
     /// The last record that is included.
     pub lsn: u64,
@@ -91,7 +92,7 @@ pub struct SnapshotMetadata {
     pub partition: u16,
     /// The number of partitions in the cluster, which determines the partition of every key.
     pub partitions: u16,
-    /// A random id.
+    /// A ULID from [`new_id`].
     pub id: String,
     /// The last record that is included.
     pub lsn: u64,

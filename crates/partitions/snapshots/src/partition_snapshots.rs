@@ -202,7 +202,7 @@ impl PartitionSnapshots {
             tracing::warn!(partition = %self.partition, %error, "cannot delete all old snapshots; retrying after the next snapshot");
         }
         Ok(Saved {
-            snapshot_lsn: Lsn(pointer.snapshot_lsn().map_or(snapshot.lsn, |oldest| oldest.lsn)),
+            snapshot_lsn: Lsn(pointer.oldest().map_or(snapshot.lsn, |oldest| oldest.lsn)),
             snapshot,
             sent_bytes,
         })

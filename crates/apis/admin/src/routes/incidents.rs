@@ -74,9 +74,9 @@ async fn incidents(
     let has_all_causes = found.keys().all(|it| it.cause.is_some());
     let mut all: Vec<_> =
         found.into_iter().map(|(signature, incident)| body(&schema, &visible, signature, incident)).collect();
-    for ((service, handler, id), tally) in stranded.iter().flat_map(|it| it.iter()) {
+    for ((service, handler, id), trouble_sum) in stranded.iter().flat_map(|it| it.iter()) {
         if is_listed(service, handler) {
-            all.push(stranded_body(&schema, &visible, [service, handler], *id, tally));
+            all.push(stranded_body(&schema, &visible, [service, handler], *id, trouble_sum));
         }
     }
     all.sort_by_key(|it| (it.kind == Kind::Failed, it.kind == Kind::Stranded, Reverse(it.count)));
@@ -95,7 +95,7 @@ fn stranded_body(
     visible: &Visible,
     [service, handler]: [&str; 2],
     id: DeploymentId,
-    tally: &TroubleSum,
+    trouble_sum: &TroubleSum,
 ) -> Incident {
     let current = schema.resolve_retained(service, handler).ok();
     let move_to = current.map(|it| it.deployment).filter(|it| *it != id);
@@ -103,10 +103,10 @@ fn stranded_body(
         kind: Kind::Stranded,
         service: service.to_owned(),
         handler: handler.to_owned(),
-        count: tally.count,
-        since: time_of(tally.since),
-        latest: time_of(tally.latest),
-        deployments: releases(schema, visible, [service, handler], &[(id, tally.count)].into()),
+        count: trouble_sum.count,
+        since: time_of(trouble_sum.since),
+        latest: time_of(trouble_sum.latest),
+        deployments: releases(schema, visible, [service, handler], &[(id, trouble_sum.count)].into()),
         advice: move_to.map(|_| Advice::Move),
         move_to: move_to.map(|it| it.to_string()),
         ..Incident::default()
@@ -123,12 +123,12 @@ fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Grou
         service: signature.service,
         handler: signature.handler,
         error_code: Some(signature.documented_code).filter(|it| !it.is_empty()),
-        count: incident.tally.count,
+        count: incident.trouble_sum.count,
         retrying: count(TroubleKind::Retrying),
         paused: count(TroubleKind::Paused),
-        since: time_of(incident.tally.since),
-        latest: time_of(incident.tally.latest),
-        cause: incident.tally.message.or(signature.cause).filter(|it| !it.is_empty()),
+        since: time_of(incident.trouble_sum.since),
+        latest: time_of(incident.trouble_sum.latest),
+        cause: incident.trouble_sum.message.or(signature.cause).filter(|it| !it.is_empty()),
         deployments,
         action: advice.as_ref().and_then(action),
         move_to: None,

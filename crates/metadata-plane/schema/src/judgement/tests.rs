@@ -40,7 +40,7 @@ enum Fate {
 
 impl Fate {
     /// `count` such invocations, `seconds` after their start.
-    fn tally(self, count: u64, seconds: u64, patience: Duration) -> RampCounts {
+    fn ramp_counts(self, count: u64, seconds: u64, patience: Duration) -> RampCounts {
         let of = |fates: &[Self]| count * u64::from(fates.contains(&self));
         let succeeded = of(&[Self::Succeeds, Self::SucceedsAfterRetry]);
         let unfinished = of(&[Self::RetriesForever, Self::Hangs]);
@@ -172,12 +172,12 @@ impl Trial {
         self.open.retain(|call| {
             let (name, age) = (&self.handlers[call.handler].name, now - call.at);
             let fate = if age < call.seconds { Fate::Hangs } else { call.fate };
-            let tally = fate.tally(1, age, patience[call.handler]);
-            all.add(name.clone(), call.stage, call.side, tally);
-            if tally.unfinished == 0 {
-                self.ended.add(name.clone(), call.stage, call.side, tally);
+            let ramp_counts = fate.ramp_counts(1, age, patience[call.handler]);
+            all.add(name.clone(), call.stage, call.side, ramp_counts);
+            if ramp_counts.unfinished == 0 {
+                self.ended.add(name.clone(), call.stage, call.side, ramp_counts);
             }
-            0 < tally.unfinished
+            0 < ramp_counts.unfinished
         });
         all
     }
@@ -222,7 +222,7 @@ fn each_judgement_states_its_evidence() {
         for (stage, both) in stages.iter().enumerate() {
             ramp.step = stage;
             for ((count, fate), side) in both.iter().zip([Side::Candidate, Side::Current]) {
-                evidence.add("S/h".to_owned(), stage, side, fate.tally(*count, seconds, ramp.plan.every));
+                evidence.add("S/h".to_owned(), stage, side, fate.ramp_counts(*count, seconds, ramp.plan.every));
             }
         }
         format!("{:?}", evidence.judge(&ramp))
@@ -273,11 +273,11 @@ fn invocations_that_are_kept_from_completing_hold_a_ramp_without_ending_it() {
         let (mut evidence, ramp) = (Evidence::default(), ramp(&[50, 100]));
         for (side, later) in [(Side::Candidate, at_candidate), (Side::Current, at_current)] {
             for (count, fate) in [(earlier, Succeeds), later] {
-                let tally = RampCounts {
+                let ramp_counts = RampCounts {
                     attempted: if fate == WaitsForKey { 0 } else { count },
-                    ..fate.tally(count, 100, ramp.plan.every)
+                    ..fate.ramp_counts(count, 100, ramp.plan.every)
                 };
-                evidence.add("S/h".to_owned(), 0, side, tally);
+                evidence.add("S/h".to_owned(), 0, side, ramp_counts);
             }
         }
         format!("{:?}", evidence.judge(&ramp))

@@ -94,17 +94,17 @@ impl PartitionSummary {
 
 impl TroubleCounts {
     fn into_wire(self) -> wire::TroubleCounts {
-        let count = |(part, tally): (Part, TroubleSum)| wire::TroubleCount {
+        let count = |(part, trouble_sum): (Part, TroubleSum)| wire::TroubleCount {
             service: part.signature.service,
             handler: part.signature.handler,
             kind: index_of(&KINDS, part.kind),
             cause: part.signature.cause,
             documented_code: part.signature.documented_code,
             deployment: part.deployment.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
-            count: tally.count,
-            since: tally.since.0,
-            latest: tally.latest.0,
-            message: tally.message,
+            count: trouble_sum.count,
+            since: trouble_sum.since.0,
+            latest: trouble_sum.latest.0,
+            message: trouble_sum.message,
         };
         wire::TroubleCounts { counts: self.counts.into_iter().map(count).collect(), complete: self.complete }
     }
@@ -123,13 +123,13 @@ impl TroubleCounts {
                 kind,
                 deployment: deployment_id(&count.deployment).ok(),
             };
-            let tally = TroubleSum {
+            let trouble_sum = TroubleSum {
                 count: count.count,
                 since: Timestamp(count.since),
                 latest: Timestamp(count.latest),
                 message: count.message,
             };
-            Ok((part, tally))
+            Ok((part, trouble_sum))
         };
         Ok(Self {
             counts: troubles.counts.into_iter().map(count).collect::<Result<_, _>>()?,

@@ -30,8 +30,8 @@ pub(super) fn attempt_started(
     let is_first = active.started == 0 && row.starts <= 1 && row.pinned.is_none();
     if is_first {
         let due = Timestamp(row.created_at.max(row.execute_at));
-        let tally = RampCounts { attempted: 1, ..RampCounts::default() };
-        context.figures.count_for_ramp(&schema, subject(target, deployment), due, tally);
+        let ramp_counts = RampCounts { attempted: 1, ..RampCounts::default() };
+        context.figures.count_for_ramp(&schema, subject(target, deployment), due, ramp_counts);
     }
     active.is_in_ramp |= is_first || ramp.started_at.0 <= row.running_at;
 }
@@ -44,8 +44,8 @@ pub(super) fn attempt_failed(context: &Context, active: &mut ActiveInvocation, t
     context.figures.attempt_failed(subject, usage, context.now());
     if active.is_in_ramp && active.last_failure.is_none() {
         let at = active.last_start_at.unwrap_or_default();
-        let tally = RampCounts { failing: 1, ..RampCounts::default() };
-        context.figures.count_for_ramp(&context.schema.borrow(), subject, at, tally);
+        let ramp_counts = RampCounts { failing: 1, ..RampCounts::default() };
+        context.figures.count_for_ramp(&context.schema.borrow(), subject, at, ramp_counts);
     }
 }
 
@@ -73,16 +73,18 @@ pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, co
         return;
     };
     let due = Timestamp(now.0.saturating_sub(millis(completion.took)));
-    let mut tally = RampCounts::default();
+    let mut ramp_counts = RampCounts::default();
     // The phase tells whether the handler itself ended the invocation, because a kill does not wait for the attempt to
     // end. The failure's code cannot tell, because a handler can return 409, as a kill does.
     match attempted.filter(|it| matches!(it.phase, Phase::Ending) && !it.is_cancelled) {
-        Some(active) if has_failed => (tally.failed, tally.failing) = (1, active.last_failure.is_none().into()),
-        Some(_) => (tally.succeeded, tally.succeeded_ms) = (1, millis(completion.took)),
-        None if attempted.is_some() || ramp.started_at <= due => tally.interrupted = 1,
+        Some(active) if has_failed => {
+            (ramp_counts.failed, ramp_counts.failing) = (1, active.last_failure.is_none().into())
+        }
+        Some(_) => (ramp_counts.succeeded, ramp_counts.succeeded_ms) = (1, millis(completion.took)),
+        None if attempted.is_some() || ramp.started_at <= due => ramp_counts.interrupted = 1,
         None => return,
     }
-    context.figures.count_for_ramp(&schema, subject, due, tally);
+    context.figures.count_for_ramp(&schema, subject, due, ramp_counts);
 }
 
 fn subject(target: &InvocationTarget, deployment: Option<DeploymentId>) -> Subject<'_> {

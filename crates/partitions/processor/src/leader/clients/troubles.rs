@@ -32,7 +32,7 @@ struct Counted {
     /// See [`TroubleSum::message`].
     message: Option<String>,
     /// The counts by [`Trouble::until`], without their messages. Invariant: not empty.
-    tallies: BTreeMap<Timestamp, TroubleSum>,
+    sums: BTreeMap<Timestamp, TroubleSum>,
 }
 
 impl Troubles {
@@ -56,8 +56,8 @@ impl Troubles {
             all.change(Trouble::of(&row).as_ref(), Some(&trouble));
         }
         let counts = all.0.into_iter().filter_map(|(part, counted)| {
-            let (tally, message) = (sum(counted.tallies.values())?, counted.message);
-            Some((part, TroubleSum { message, ..tally }))
+            let (trouble_sum, message) = (sum(counted.sums.values())?, counted.message);
+            Some((part, TroubleSum { message, ..trouble_sum }))
         });
         TroubleCounts { counts: counts.collect(), complete: complete && retried.next().is_none() }
     }
@@ -77,12 +77,13 @@ impl Troubles {
         }
     }
 
-    /// A copy without the invocations whose retention has ended, and with one tally for each part.
+    /// A copy without the invocations whose retention has ended, and with one sum for each part.
     fn retained(&self, time: Timestamp) -> Self {
         let parts = self.0.iter().filter_map(|(part, counted)| {
-            let tallies = counted.tallies.iter().filter(|(until, _)| time < **until);
-            let tally = sum(tallies.map(|(_, tally)| tally))?;
-            let counted = Counted { message: counted.message.clone(), tallies: [(Timestamp(u64::MAX), tally)].into() };
+            let sums = counted.sums.iter().filter(|(until, _)| time < **until);
+            let trouble_sum = sum(sums.map(|(_, trouble_sum)| trouble_sum))?;
+            let counted =
+                Counted { message: counted.message.clone(), sums: [(Timestamp(u64::MAX), trouble_sum)].into() };
             Some((part.clone(), counted))
         });
         Self(parts.collect())
@@ -92,7 +93,7 @@ impl Troubles {
     pub(super) fn add_tally(&mut self, until: Timestamp, stored: &state::Tally) {
         if let Some((trouble, failures)) = Trouble::of_tally(until, stored).zip(stored.failures.as_ref()) {
             let first = TroubleSum::of(&trouble);
-            let mut tally = TroubleSum {
+            let mut trouble_sum = TroubleSum {
                 count: stored.count,
                 latest: Timestamp(failures.latest),
                 message: first.message.filter(|_| !failures.messages_differ),
@@ -100,9 +101,9 @@ impl Troubles {
             };
             let mut part = Part::of(&trouble);
             if stored.has_other_causes {
-                (part, tally.message) = (shared(part), None);
+                (part, trouble_sum.message) = (shared(part), None);
             }
-            self.add(part, until, tally);
+            self.add(part, until, trouble_sum);
         }
     }
 
@@ -111,13 +112,12 @@ impl Troubles {
         if !self.0.contains_key(&part) && !self.has_room(&part.signature) {
             (part, message) = (shared(part), None);
         }
-        let counted =
-            self.0.entry(part).or_insert_with(|| Counted { message: message.clone(), tallies: BTreeMap::new() });
+        let counted = self.0.entry(part).or_insert_with(|| Counted { message: message.clone(), sums: BTreeMap::new() });
         if counted.message != message {
             counted.message = None;
         }
-        let known = counted.tallies.entry(until);
-        known.and_modify(|tally| tally.add(&one)).or_insert(one);
+        let known = counted.sums.entry(until);
+        known.and_modify(|trouble_sum| trouble_sum.add(&one)).or_insert(one);
     }
 
     fn has_room(&self, new: &Signature) -> bool {
@@ -132,14 +132,14 @@ impl Troubles {
         let Entry::Occupied(mut counted) = self.0.entry(part) else {
             return false;
         };
-        let Entry::Occupied(mut tally) = counted.get_mut().tallies.entry(until) else {
+        let Entry::Occupied(mut trouble_sum) = counted.get_mut().sums.entry(until) else {
             return false;
         };
-        tally.get_mut().count -= 1;
-        if tally.get().count == 0 {
-            tally.remove();
+        trouble_sum.get_mut().count -= 1;
+        if trouble_sum.get().count == 0 {
+            trouble_sum.remove();
         }
-        if counted.get().tallies.is_empty() {
+        if counted.get().sums.is_empty() {
             counted.remove();
         }
         true
@@ -155,9 +155,9 @@ fn shared(part: Part) -> Part {
     }
 }
 
-fn sum<'a>(mut tallies: impl Iterator<Item = &'a TroubleSum>) -> Option<TroubleSum> {
-    let mut sum = tallies.next()?.clone();
-    tallies.for_each(|tally| sum.add(tally));
+fn sum<'a>(mut sums: impl Iterator<Item = &'a TroubleSum>) -> Option<TroubleSum> {
+    let mut sum = sums.next()?.clone();
+    sums.for_each(|trouble_sum| sum.add(trouble_sum));
     Some(sum)
 }
 
@@ -232,10 +232,10 @@ mod tests {
             deployment: None,
         });
         let report = troubles.report(retried, &store, Timestamp(time));
-        let lines = report.counts.into_iter().map(|(part, tally)| {
-            let cause = tally.message.or(part.signature.cause);
+        let lines = report.counts.into_iter().map(|(part, trouble_sum)| {
+            let cause = trouble_sum.message.or(part.signature.cause);
             let cause = cause.unwrap_or_else(|| "others".to_owned());
-            format!("{} {cause}: {}", part.signature.handler, tally.count)
+            format!("{} {cause}: {}", part.signature.handler, trouble_sum.count)
         });
         (lines.collect(), report.complete, store.reads.get())
     }

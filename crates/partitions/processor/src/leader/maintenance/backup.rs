@@ -21,7 +21,7 @@ use abide_types::{Lsn, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::snapshots::author;
-use super::tickets::{Ticket, Tickets};
+use super::tickets::{TicketState, Tickets};
 use crate::leader::partition::Partition;
 use crate::snapshots::{SnapshotError, cluster_id};
 
@@ -140,7 +140,7 @@ impl Backup {
             Err(error) => return Answer::Refused(error_chain(&error)),
         };
         hold.cut = Some((ticket, lsn));
-        tickets.set(ticket, Ticket::Running);
+        tickets.set(ticket, TicketState::Running);
         let author = author(partition);
         tasks.spawn(async move {
             let stored = async {
@@ -165,12 +165,12 @@ pub(super) fn on_stored(
     let outcome = match stored {
         Ok((snapshot, sent)) => {
             tracing::info!(partition = %partition.id, lsn = snapshot.lsn, sent, "partition backed up");
-            Ticket::Done(snapshot)
+            TicketState::Done(snapshot)
         }
         Err(error) => {
             let reason = error_chain(&error);
             tracing::warn!(partition = %partition.id, reason, "cannot back up the partition");
-            Ticket::Failed(reason)
+            TicketState::Failed(reason)
         }
     };
     tickets.set(ticket, outcome);

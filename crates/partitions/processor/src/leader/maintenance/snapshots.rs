@@ -12,7 +12,7 @@ use abide_snapshots::{Pointer, RepositoryError, Saved, SnapshotRef};
 use abide_types::{Epoch, Lsn, Timestamp, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
-use super::tickets::{Ticket, Tickets, to_json};
+use super::tickets::{TicketState, Tickets, to_json};
 use crate::leader::partition::Partition;
 use crate::node::chain_store::superseded;
 use crate::node::context::CLOCK_SKEW_MAX;
@@ -156,7 +156,7 @@ impl SnapshotSchedule {
             }
         };
         self.taking = Some(ticket);
-        tickets.set(ticket, Ticket::Running);
+        tickets.set(ticket, TicketState::Running);
         let author = author(partition);
         tasks.spawn(async move {
             let saved = async {
@@ -193,7 +193,7 @@ impl SnapshotSchedule {
             && request.min_lsn <= newest.lsn
         {
             let (lsn, ticket) = (newest.lsn, partition.context.snapshots.ticket());
-            tickets.set(ticket, Ticket::Done(newest.clone()));
+            tickets.set(ticket, TicketState::Done(newest.clone()));
             return (Some(Answer::Begun(Begun { ticket, lsn, epoch })), request.trim);
         }
         // A snapshot that is already running may lack the client's last changes, so the client has to ask again later.
@@ -265,11 +265,11 @@ impl SnapshotSchedule {
                 self.oldest = Some(saved.snapshot_lsn);
                 self.problem = None;
                 self.due_since = None;
-                tickets.set(ticket, Ticket::Done(saved.snapshot));
+                tickets.set(ticket, TicketState::Done(saved.snapshot));
                 trim
             }
             Err(error) => {
-                tickets.set(ticket, Ticket::Failed(error_chain(&error)));
+                tickets.set(ticket, TicketState::Failed(error_chain(&error)));
                 self.on_failure(partition, &error, "cannot take a snapshot");
                 false
             }

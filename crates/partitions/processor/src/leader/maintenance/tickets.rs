@@ -9,8 +9,8 @@ use abide_snapshots::SnapshotRef;
 /// The most tickets that are remembered. The oldest ones are dropped first.
 const TICKETS_MAX: usize = 64;
 
-/// What became of a snapshot.
-pub(super) enum Ticket {
+/// What became of the snapshot or backup with a ticket.
+pub(super) enum TicketState {
     Running,
     Done(SnapshotRef),
     Failed(String),
@@ -18,10 +18,10 @@ pub(super) enum Ticket {
 
 /// The latest tickets of this leader.
 #[derive(Default)]
-pub(super) struct Tickets(BTreeMap<u64, Ticket>);
+pub(super) struct Tickets(BTreeMap<u64, TicketState>);
 
 impl Tickets {
-    pub(super) fn set(&mut self, id: u64, ticket: Ticket) {
+    pub(super) fn set(&mut self, id: u64, ticket: TicketState) {
         self.0.insert(id, ticket);
         while TICKETS_MAX < self.0.len() {
             self.0.pop_first();
@@ -30,9 +30,9 @@ impl Tickets {
 
     pub(super) fn describe(&self, id: u64) -> Answer {
         match self.0.get(&id) {
-            Some(Ticket::Running) => Answer::Running(Empty {}),
-            Some(Ticket::Done(snapshot)) => Answer::Done(to_json(snapshot)),
-            Some(Ticket::Failed(reason)) => Answer::Failed(reason.clone()),
+            Some(TicketState::Running) => Answer::Running(Empty {}),
+            Some(TicketState::Done(snapshot)) => Answer::Done(to_json(snapshot)),
+            Some(TicketState::Failed(reason)) => Answer::Failed(reason.clone()),
             None => Answer::Failed("the partition has another leader now".to_owned()),
         }
     }
