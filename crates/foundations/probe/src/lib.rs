@@ -118,7 +118,7 @@ probes! {
     /// A schedule has skipped times that were too long ago.
     ScheduleMissedTimes,
     /// A leader has proposed to delete expired invocations.
-    RetentionPurged,
+    CleanupProposed,
     /// A leader has left pieces of a large value out of a command, because the partition has them.
     PiecesLeftOut,
     /// The state of an unused object was deleted.

@@ -1,4 +1,4 @@
-//! The background task `log-files`, which seals and frees the files of the write-ahead log, and prepares new ones.
+//! The thread `log-files`, which seals and frees the files of the write-ahead log, and prepares new ones.
 //!
 //! A full file is *retired*: either it is sealed, or its records are copied to the database. A sealed file is *emptied*
 //! when few of its records are left: these are copied to the database too. A file is renamed, reused or deleted only

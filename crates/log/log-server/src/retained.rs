@@ -42,7 +42,7 @@ const SPANS_MAX: usize = 64;
 
 /// The files of the write-ahead log that have records which the database lacks.
 ///
-/// The writer, the readers and the task for files share them. Their locks are taken in the order of [`Rank`].
+/// The writer, the readers and the thread `log-files` share them. Their locks are taken in the order of [`Rank`].
 pub(crate) struct Retained {
     pub disk: Arc<dyn Disk>,
     db: Arc<dyn Database>,

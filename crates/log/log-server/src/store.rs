@@ -93,7 +93,7 @@ pub(crate) struct Store {
     free: Arc<Mutex<Vec<WalFile>>>,
     asked_for_file: bool,
     metrics: Arc<Metrics>,
-    /// Sends work to the task `log-files`. Dropping the sender ends that task, so this field must precede
+    /// Sends work to the thread `log-files`. Dropping the sender ends that thread, so this field must precede
     /// `_file_manager_task`.
     file_manager: UnboundedSender<FileTask>,
     /// Dropping it waits for the task, so that the database closes with the last reader.
@@ -102,8 +102,8 @@ pub(crate) struct Store {
 
 /// After the commit of a batch above this size, its buffers are released instead of reused.
 const BATCH_KEPT_BYTES_MAX: usize = 4 << 20;
-/// The maximum number of full files that wait for the task `log-files`. The positions of their records take memory, and
-/// a restart must replay them.
+/// The maximum number of full files that wait for the thread `log-files`. The positions of their records take memory,
+/// and a restart must replay them.
 const FULL_FILES_MAX: usize = 8;
 
 impl Store {
@@ -264,7 +264,7 @@ impl Store {
         self.manage(FileTask::Review);
     }
 
-    /// Returns a sender for the task `log-files` that does not keep the task running.
+    /// Returns a sender for the thread `log-files` that does not keep the thread running.
     pub(crate) fn file_task(&self) -> WeakUnboundedSender<FileTask> {
         self.file_manager.downgrade()
     }
@@ -290,8 +290,8 @@ impl Store {
         self.retain(full)
     }
 
-    /// Passes a full file to the task `log-files`. If more than [`FULL_FILES_MAX`] files wait for that task, the writer
-    /// seals or copies the oldest one itself, which slows down the appends.
+    /// Passes a full file to the thread `log-files`. If more than [`FULL_FILES_MAX`] files wait for that thread, the
+    /// writer seals or copies the oldest one itself, which slows down the appends.
     fn retain(&self, full: FullFile) -> Result<(), StoreError> {
         let mut unsealed = self.retained.unsealed.lock();
         unsealed.full.push_back(full);

@@ -1,5 +1,5 @@
 //! The in-memory index of the files of the write-ahead log that are not sealed yet. These are the current file, and the
-//! full files that wait for the task `log-files`. A restart rebuilds this index by replaying them. Start at
+//! full files that wait for the thread `log-files`. A restart rebuilds this index by replaying them. Start at
 //! [`Unsealed::add`].
 
 use std::collections::{BTreeMap, VecDeque};

@@ -141,7 +141,7 @@ fn deleting_expired_rows_leaves_room_for_requests() {
     let settings = Settings::sized(0, 3, 1).with_slow_log();
     let outcome = run_settled(settings, |cluster, _| cluster.run_for(Duration::from_secs(5)));
     assert_eq!(outcome, Ok(()));
-    assert!(coverage::take().paths.contains_key(&Probe::RetentionPurged));
+    assert!(coverage::take().paths.contains_key(&Probe::CleanupProposed));
 }
 
 #[test]

@@ -177,7 +177,8 @@ impl Metadata {
         Ok(found.document.map(|document| versioned(document).1))
     }
 
-    /// Reads keys linearizably, with one request. Those that do not exist are left out.
+    /// Reads keys linearizably, and leaves out those that do not exist. This takes one request. An older server answers
+    /// only the first key, so each further key then needs its own request.
     pub async fn read_all(&self, keys: &[String]) -> Result<BTreeMap<String, Versioned>, MetadataError> {
         let Some((first, further)) = keys.split_first() else {
             return Ok(BTreeMap::new());

@@ -34,8 +34,10 @@ impl Reporter {
 pub(super) enum StreamEnd {
     /// The last effect was delivered. Wait for the end of the response.
     Drain,
-    /// The handler has not ended, but may finish its step. Wait for the end of the response, or for the next attempt.
+    /// The handler may still finish its step. Keep the stream open until the response ends. Reset it after the drain
+    /// timeout, or when the next attempt of the invocation starts.
     Unfinished,
-    /// The leader aborted the attempt, or the stream has failed. Reset it.
+    /// Reset the stream at once: the leader aborted the attempt, the stream failed, the journal was unreadable, or the
+    /// attempt ended during its replay.
     Aborted,
 }

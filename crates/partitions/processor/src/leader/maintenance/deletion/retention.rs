@@ -73,7 +73,7 @@ impl<'a> Retention<'a> {
             None
         };
         if let Some(cleanup) = cleanup {
-            probe::reached(Probe::RetentionPurged);
+            probe::reached(Probe::CleanupProposed);
             partition.proposals.propose(Kind::Cleanup(cleanup), Callback::None);
         }
         Ok(())
