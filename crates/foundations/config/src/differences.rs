@@ -11,9 +11,13 @@ impl Config {
     pub fn differences(&self, other: &Self) -> Vec<String> {
         let [one, another] = [self, other].map(|it| Table::try_from(it).unwrap_or_default());
         let mut keys = differences("", &one, &another);
-        if keys.is_empty() && self != other {
-            // Secrets are never serialized.
-            keys.push("a secret".to_owned());
+        // Secrets are never serialized.
+        let [one, another] = [self, other].map(|it| &it.worker.snapshots);
+        if one.aws_secret_access_key != another.aws_secret_access_key {
+            keys.push("worker.snapshots.aws-secret-access-key".to_owned());
+        }
+        if one.aws_session_token != another.aws_session_token {
+            keys.push("worker.snapshots.aws-session-token".to_owned());
         }
         keys
     }

@@ -63,8 +63,9 @@ impl Config {
         let file = path.map(read_file).transpose()?;
         let (mut tables, mut errors) = (Vec::new(), Vec::new());
         if let Some((path, text)) = &file {
-            let mut file =
-                parse_toml(text).map_err(|problem| ConfigError::Syntax { path: path.to_path_buf(), problem })?;
+            let syntax =
+                |problem: String| ConfigError::Syntax { path: path.to_path_buf(), problem: hide_secrets(&problem) };
+            let mut file = parse_toml(text).map_err(syntax)?;
             let origin = path.display().to_string();
             let obsolete = obsolete::upgrade(&mut file).into_iter();
             warnings.extend(obsolete.map(|key| Warning::obsolete(origin.clone(), key)));
@@ -199,6 +200,17 @@ impl Origin<'_> {
         let (path, text) = self.file.as_ref()?;
         Some(format!("{}:{}", path.display(), line_of(text, parts(key))?))
     }
+}
+
+/// Removes the values of secret options from a syntax error, which quotes its line. A reload writes the error to the
+/// log.
+fn hide_secrets(problem: &str) -> String {
+    let is_secret = |key: &str| ["secret", "token"].iter().any(|word| key.to_ascii_lowercase().contains(word));
+    let hide = |line: &str| match line.match_indices('=').find(|(at, _)| is_secret(&line[..*at])) {
+        Some((at, _)) => format!("{}= (hidden)\n", &line[..at]),
+        None => line.to_owned(),
+    };
+    problem.split_inclusive('\n').map(hide).collect()
 }
 
 /// Splits an error of the `config` library into the key and the description.

@@ -426,13 +426,10 @@ fn messages_name_invisible_characters_comments_and_variables_in_paths() {
     let error = error_message("", &[("ABIDE_DEFAULT_NUM_PARTITIONS", "24 # for now")]);
     assert!(error.contains("includes the comment after '#'"), "{error}");
     for (file, variables, words) in [
-        ("", &[("ABIDE_CLUSTER_NAME", "shop # ours")][..], "includes the comment after '#'"),
+        ("", &[("ABIDE_BASE_DIR", "data # ours")][..], "is read with that comment"),
         ("base-dir = '$HOME/abide'", &[], "variables are not replaced"),
     ] {
-        let text = match load_with_warnings(file, variables) {
-            Ok((_, warnings)) => warnings.concat(),
-            Err(error) => error.to_string(),
-        };
+        let text = load_with_warnings(file, variables).unwrap().1.concat();
         assert!(text.contains(words), "{text}");
     }
 }
@@ -442,4 +439,15 @@ fn two_configurations_differ_in_their_keys() {
     let (one, other) = (load("", &[]).unwrap(), load("cpu-limit = 2\ningress.bind-port = 1", &[]).unwrap());
     assert_eq!(one.differences(&other), ["cpu-limit", "ingress.bind-port"]);
     assert!(one.differences(&one).is_empty());
+    let mut rotated = other.clone();
+    rotated.worker.snapshots.aws_session_token = Some("new".to_owned());
+    assert_eq!(one.differences(&rotated), ["cpu-limit", "ingress.bind-port", "worker.snapshots.aws-session-token"]);
+}
+
+#[test]
+fn a_syntax_error_does_not_quote_a_secret() {
+    for line in ["aws-secret-access-key = \"hunter2", "s = { aws-region = 'a', aws-session-token = hunter2 }"] {
+        let error = error_message(&format!("[worker.snapshots]\n{line}\n"), &[]);
+        assert!(error.contains("line 2") && error.contains("= (hidden)") && !error.contains("hunter2"), "{error}");
+    }
 }
