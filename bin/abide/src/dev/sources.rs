@@ -20,7 +20,9 @@ const EXTENSIONS: [&str; 17] = [
 ];
 const NAMES: [&str; 6] = [".env", "go.mod", "package.json", "pom.xml", "requirements.txt", "tsconfig.json"];
 /// Folders with packages and the results of builds. Hidden folders and virtual environments of Python are also skipped.
-const SKIPPED: [&str; 8] = ["__pycache__", "build", "dist", "node_modules", "out", "target", "vendor", "venv"];
+const SKIPPED: [&str; 3] = ["__pycache__", "node_modules", "venv"];
+/// More such folders. Below a folder `src`, these are ordinary names, as in Java's `src/main/java/adapter/out`.
+const SKIPPED_OUTSIDE_SRC: [&str; 5] = ["build", "dist", "out", "target", "vendor"];
 
 /// The source files below a folder, as they were last seen.
 pub(super) struct Sources {
@@ -74,12 +76,12 @@ impl Sources {
 
 /// The source files below `folder`. The nearest ones come first, in case there are too many.
 fn list(folder: &Path) -> Vec<PathBuf> {
-    let (mut folders, mut files, mut entries) = (VecDeque::from([folder.to_owned()]), Vec::new(), 0);
-    while let Some(folder) = folders.pop_front().filter(|_| entries < ENTRIES_MAX) {
+    let (mut folders, mut files, mut entries) = (VecDeque::from([(folder.to_owned(), false)]), Vec::new(), 0);
+    while let Some((folder, is_in_src)) = folders.pop_front().filter(|_| entries < ENTRIES_MAX) {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             entries += 1;
-            if is_source_folder(&entry) {
-                folders.push_back(entry.path());
+            if is_source_folder(&entry, is_in_src) {
+                folders.push_back((entry.path(), is_in_src || entry.file_name() == "src"));
             } else if is_source_file(&entry) {
                 files.push(entry.path());
             }
@@ -88,12 +90,13 @@ fn list(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn is_source_folder(entry: &DirEntry) -> bool {
+fn is_source_folder(entry: &DirEntry, is_in_src: bool) -> bool {
     let name = entry.file_name();
     let name = name.to_string_lossy();
     entry.file_type().is_ok_and(|it| it.is_dir())
         && !name.starts_with('.')
         && !SKIPPED.contains(&&*name)
+        && (is_in_src || !SKIPPED_OUTSIDE_SRC.contains(&&*name))
         && !entry.path().join("pyvenv.cfg").exists()
 }
 
@@ -125,6 +128,7 @@ mod tests {
         assert!(!save("src/shop.ts", Some("a")));
         assert!(save("src/shop.ts", Some("ab")));
         assert!(save("src/shop.ts", None));
+        assert!(save("src/vendor/stripe.ts", Some("a")));
         assert!(save(".env", Some("A=1")));
         for other in [
             "orders.json",

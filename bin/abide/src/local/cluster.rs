@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{env, fs, io};
 
+use abide_terminal::note;
 use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
@@ -54,6 +55,8 @@ pub(crate) struct Cluster {
 struct ServerProcess {
     child: Child,
     log: PathBuf,
+    /// Whether [`Cluster::exited`] has reported the exit of this node.
+    has_exited: bool,
 }
 
 impl Cluster {
@@ -99,12 +102,20 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until all nodes have exited. Users can kill some of them in a drill.
+    /// Waits until all nodes have exited, and returns the failure of the last one. Users can kill some nodes in a
+    /// drill, so earlier exits are only reported.
     pub(crate) async fn exited(&mut self) -> Failure {
-        for node in &mut self.nodes {
-            let _ = node.child.wait().await;
+        loop {
+            let running = self.nodes.iter_mut().filter(|node| !node.has_exited);
+            let exits = running.map(|node| Box::pin(async move { (node.child.wait().await, node) }));
+            let ((status, node), _, others) = futures::future::select_all(exits).await;
+            if others.is_empty() {
+                return node.exited().await;
+            }
+            node.has_exited = true;
+            let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
+            note!("warning: a node has exited ({status}); its log is {}", node.log.display());
         }
-        self.nodes[0].exited().await
     }
 
     /// Stops the nodes, and removes their data if it is temporary. `cause` is the signal that ends this program.
@@ -142,7 +153,7 @@ impl ServerProcess {
                 io::ErrorKind::NotFound => Failure::NoServer,
                 _ => Failure::Io { what: format!("start {PROGRAM}"), source },
             })?;
-        Ok(Self { child, log })
+        Ok(Self { child, log, has_exited: false })
     }
 
     /// Waits until the server exits, which it should not.
@@ -218,4 +229,26 @@ fn program() -> PathBuf {
 
 fn cannot(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
     Failure::cannot(&format!("{what} {}", path.display()))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_cluster_fails_with_the_node_that_exits_last() {
+        let start = |script: &str| {
+            let child = Command::new("sh").args(["-c", script]).stdin(Stdio::piped()).spawn().unwrap();
+            ServerProcess { child, log: PathBuf::new(), has_exited: false }
+        };
+        let mut cluster = Cluster { nodes: vec![start("exit 3"), start("read -r _; exit 4")], temporary: None };
+        let input = cluster.nodes[1].child.stdin.take();
+        while !cluster.nodes[0].has_exited {
+            assert!(tokio::time::timeout(INTERVAL, cluster.exited()).await.is_err());
+        }
+        drop(input);
+        let failure = cluster.exited().await;
+        assert!(matches!(&failure, Failure::ServerExited { status, .. } if status.ends_with('4')), "{failure}");
+    }
 }
