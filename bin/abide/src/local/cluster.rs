@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use super::process::send;
+use super::process::{send, watchdog};
 use crate::cli::{ADMIN_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
 use crate::failure::Failure;
 use crate::server::Server;
@@ -57,6 +57,8 @@ struct ServerProcess {
     log: PathBuf,
     /// Whether [`Cluster::exited`] has reported the exit of this node.
     has_exited: bool,
+    /// Kills the node if this program ends without stopping it.
+    watchdog: Option<Child>,
 }
 
 impl Cluster {
@@ -109,6 +111,10 @@ impl Cluster {
             let running = self.nodes.iter_mut().filter(|node| !node.has_exited);
             let exits = running.map(|node| Box::pin(async move { (node.child.wait().await, node) }));
             let ((status, node), _, others) = futures::future::select_all(exits).await;
+            // Another process can get the id of the node.
+            if let Some(watchdog) = &mut node.watchdog {
+                let _ = watchdog.start_kill();
+            }
             if others.is_empty() {
                 return node.exited().await;
             }
@@ -153,7 +159,8 @@ impl ServerProcess {
                 io::ErrorKind::NotFound => Failure::NoServer,
                 _ => Failure::Io { what: format!("start {PROGRAM}"), source },
             })?;
-        Ok(Self { child, log, has_exited: false })
+        let watchdog = child.id().and_then(|id| watchdog(&id.to_string()));
+        Ok(Self { child, log, has_exited: false, watchdog })
     }
 
     /// Waits until the server exits, which it should not.
@@ -240,7 +247,7 @@ mod tests {
     async fn a_cluster_fails_with_the_node_that_exits_last() {
         let start = |script: &str| {
             let child = Command::new("sh").args(["-c", script]).stdin(Stdio::piped()).spawn().unwrap();
-            ServerProcess { child, log: PathBuf::new(), has_exited: false }
+            ServerProcess { child, log: PathBuf::new(), has_exited: false, watchdog: None }
         };
         let mut cluster = Cluster { nodes: vec![start("exit 3"), start("read -r _; exit 4")], temporary: None };
         let input = cluster.nodes[1].child.stdin.take();

@@ -42,7 +42,7 @@ impl Process {
     pub(crate) fn in_own_group(command: &mut Command) -> Result<Self, Failure> {
         let mut process = Self::in_foreground(command.process_group(0))?;
         process.group = pid(&process.child);
-        process.watchdog = process.group.and_then(watchdog);
+        process.watchdog = process.group.and_then(|group| watchdog(&format!("-{}", group.as_raw_nonzero())));
         Ok(process)
     }
 
@@ -97,12 +97,13 @@ impl Process {
     }
 }
 
-/// Starts a shell that kills `group` when its input closes. Returns `None` on a machine without a shell.
+/// Starts a shell that kills `target` when its input closes. The target is a process id, or the negated id of a group.
+/// Returns `None` on a machine without a shell.
 ///
-/// After `kill -9`, this program cannot stop its services, which would keep their ports. The system closes the shell's
+/// After `kill -9`, this program cannot stop its services and nodes, which would keep their ports. The system closes the shell's
 /// input however this program ends.
-fn watchdog(group: Pid) -> Option<Child> {
-    let script = format!("read -r _; kill -s KILL -- -{}", group.as_raw_nonzero());
+pub(super) fn watchdog(target: &str) -> Option<Child> {
+    let script = format!("read -r _; kill -s KILL -- {target}");
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &script]).process_group(0);
     shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()

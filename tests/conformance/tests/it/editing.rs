@@ -1,6 +1,7 @@
 //! `abide dev` keeps a call and its data through a day of editing each template.
 
 use std::fs;
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -152,17 +153,22 @@ async fn in_python() {
 }
 
 #[tokio::test]
-async fn a_service_ends_when_abide_dev_is_killed() {
+async fn the_service_and_the_node_end_when_abide_dev_is_killed() {
     let project = tempfile::tempdir().unwrap();
     // The lock is free only when the shell and its child have both ended.
     let mut dev =
         dev(project.path(), &["--", "sh", "-c", "exec 9>.lock; flock 9; echo lock$((1 + 1)); sleep 600; true"]);
     printed(&dev, "lock2", 1).await;
+    printed(&dev, "/ui/", 1).await;
+    let output = dev.output();
+    let admin = output.split("/ui/").next().and_then(|before| before.rsplit("//").next()).unwrap();
+    assert!(TcpStream::connect(admin).is_ok(), "{output}");
     let lock = fs::File::open(project.path().join(".lock")).unwrap();
     assert!(lock.try_lock().is_err());
     dev.signal("KILL");
     dev.wait_for_exit(STARTED_WITHIN).await;
     eventually("the service ends", async || lock.try_lock().map_err(|error| error.to_string())).await;
+    eventually("the node ends", async || require(TcpStream::connect(admin).is_err(), "it listens")).await;
 }
 
 #[tokio::test]
