@@ -23,7 +23,7 @@ pub(crate) fn open(path: &Path, options: StoreOptions) -> Result<Arc<PartitionSt
                 directory = %path.display(),
                 aside = %aside.display(),
                 reason,
-                "partition store is damaged: moved its files aside and rebuilding it"
+                "partition store is damaged: moved its files aside, with those of all partitions, and rebuilding them"
             );
             PartitionStores::open(path, options)
         }
