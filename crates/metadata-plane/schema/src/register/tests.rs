@@ -296,6 +296,18 @@ fn updating_a_deployment_keeps_its_recorded_services() {
 }
 
 #[test]
+fn overwriting_a_later_deployment_takes_no_service_from_an_earlier_one() {
+    let at_x = endpoint("http://x/", json!([object("a", "SERVICE")]));
+    let (schema, _) = register(&Schema::default(), at_x, &options(1)).unwrap();
+    let (schema, _) = register(&schema, endpoint("http://y/", json!([object("b", "SERVICE")])), &options(2)).unwrap();
+    let grown = endpoint("http://y/", json!([object("a", "SERVICE"), object("b", "SERVICE")]));
+    let schema = update_deployment(&schema, DeploymentId(2), grown, true).unwrap();
+    assert_eq!(schema.service("a").unwrap().deployment, DeploymentId(1));
+    let remaining = schema.without_deployment(DeploymentId(1)).unwrap();
+    assert_eq!(remaining.service("a").unwrap().deployment, DeploymentId(2));
+}
+
+#[test]
 fn documents_are_decoded_and_unknown_formats_rejected() {
     let services = json!([{
         "name": "a", "ty": "VIRTUAL_OBJECT", "documentation": "doc", "metadata": {"k": "v"},
