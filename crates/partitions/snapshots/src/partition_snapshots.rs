@@ -30,7 +30,7 @@ use crate::documents::{
 };
 use crate::error::RepositoryError;
 use crate::files::{self, KnownFiles};
-use crate::inventory::{Depth, Inventory, note_damage};
+use crate::inventory::{Depth, Inventory, note_damage, note_path};
 
 const POINTER: &str = "latest.json";
 pub(crate) const METADATA: &str = "metadata.json";
@@ -351,7 +351,8 @@ impl PartitionSnapshots {
         let mut keys = BTreeSet::new();
         for snapshot in &pointer.retained {
             let metadata = self.metadata(snapshot).await?;
-            keys.extend(metadata.files.into_iter().map(|file| file.key));
+            // A note of damage stays as long as its file, which could otherwise be reused without a check.
+            keys.extend(metadata.files.into_iter().flat_map(|file| [note_path(&file.key), file.key]));
         }
         let folders: BTreeSet<&str> = pointer.retained.iter().map(|kept| kept.folder.as_str()).collect();
         let newest = pointer.latest().map_or(0, |latest| latest.lsn);

@@ -224,6 +224,24 @@ async fn damaged_files_are_reported() {
     snapshots.verify(&next.snapshot).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_note_of_damage_stays_as_long_as_its_file() {
+    let world = World::new();
+    let snapshots = world.snapshots();
+    let publish = |lsn, content| snapshots.publish(world.snapshot(lsn, 1, &[content]), &world.known, 2, true);
+    let notes = || world.objects().iter().filter(|name| name.contains(".suspect")).count();
+    let first = publish(10, "a").await.unwrap().snapshot;
+    let file = world.objects().into_iter().find(|name| name.contains("/files/")).unwrap();
+    fs::write(world.directory.path().join("below").join(file), "x".repeat(1000)).unwrap();
+    snapshots.verify(&first).await.unwrap_err();
+    assert_eq!(notes(), 1);
+
+    publish(20, "b").await.unwrap();
+    assert_eq!(notes(), 1, "the first snapshot is still retained");
+    publish(30, "c").await.unwrap();
+    assert_eq!((notes(), world.stored_files()), (0, 2));
+}
+
 /// Stores a backup of one partition without its manifest. Returns the manifest and the number of
 /// uploaded bytes.
 async fn stored(world: &World, backups: &Backups, id: &str, lsn: u64, contents: &[&str]) -> (BackupManifest, u64) {
