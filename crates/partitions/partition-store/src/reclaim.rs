@@ -103,8 +103,11 @@ impl PartitionStores {
             } else {
                 Some(&pieces).filter(|_| all / 4 < most)
             };
-            if keys.is_none_or(|keys| self.reclaim_family(&family, keys, room).is_err()) {
-                self.note_deleted_pieces(partition, deleted.unwrap_or(0));
+            match (keys.map(|keys| self.reclaim_family(&family, keys, room)), deleted) {
+                (Some(Ok(())), _) => {}
+                // There was no room. The number stays unknown, so that the next search tries again.
+                (Some(Err(_)), None) => _ = self.deleted_pieces.lock().counts.remove(&partition),
+                (_, count) => self.note_deleted_pieces(partition, count.unwrap_or(0)),
             }
         }
     }
@@ -200,8 +203,9 @@ mod tests {
         words.collect()
     }
 
-    /// Deletes most large values of a table beside 100 times `rows` small rows, and searches once.
-    fn check_space_returns(table: Table, rows: u8) {
+    /// Deletes most large values of a table beside 100 times `rows` small rows. `before_last` gets the stores and a
+    /// function that searches with the given room. One more search then has to free the values.
+    fn check_space_returns(table: Table, rows: u8, before_last: impl FnOnce(&PartitionStores, &mut dyn FnMut(u64))) {
         let directory = tempfile::tempdir().unwrap();
         let options = StoreOptions::default();
         let stores = PartitionStores::open(directory.path(), options).unwrap();
@@ -210,8 +214,8 @@ mod tests {
         let key = |number| vec![table as u8, number];
         let values = || stores.property("rocksdb.live-blob-file-size").unwrap() / VALUE_BYTES;
         let mut now = Instant::now();
-        let mut search = || {
-            stores.reclaim_deleted(&|| u64::MAX, now);
+        let mut search = |room| {
+            stores.reclaim_deleted(&|| room, now);
             now += SEARCH_FLUSHES * options.flush_interval;
         };
         for number in 0..100 {
@@ -223,12 +227,13 @@ mod tests {
         }
         store.set_applied(Lsn(1));
         store.flush().unwrap();
-        (0..3).for_each(|_| search());
+        (0..3).for_each(|_| search(u64::MAX));
         (5..100).for_each(|number| store.delete(key(number)));
         store.set_applied(Lsn(2));
         store.flush().unwrap();
+        before_last(&stores, &mut search);
         assert_eq!(values(), 100);
-        search();
+        search(u64::MAX);
         assert_eq!(values(), 5);
         assert_eq!(store.get(&key(4)).unwrap().unwrap(), value(4));
     }
@@ -236,12 +241,22 @@ mod tests {
     /// The table files are too large for the regular compaction of this search.
     #[test]
     fn deleted_pieces_free_their_space_beside_rows_that_stay() {
-        check_space_returns(Table::Piece, 60);
+        check_space_returns(Table::Piece, 60, |_, _| {});
+    }
+
+    #[test]
+    fn an_unknown_number_of_deleted_pieces_is_remembered_until_there_is_room() {
+        check_space_returns(Table::Piece, 60, |stores, search| {
+            // The next search is the regular compaction. A restart then forgets the numbers.
+            search(0);
+            stores.deleted_pieces.lock().counts.clear();
+            search(0);
+        });
     }
 
     #[test]
     fn deleted_values_in_the_rows_of_earlier_versions_free_their_space() {
-        check_space_returns(Table::Journal, 2);
+        check_space_returns(Table::Journal, 2, |_, _| {});
     }
 
     #[test]
