@@ -6,6 +6,7 @@
 //! is also sent to other servers. Values of both formats can be in one store, and the first byte
 //! tells them apart. Start at [`Format`].
 
+mod error;
 mod legacy;
 
 use std::io;
@@ -14,6 +15,7 @@ use bincode::config::standard;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::error::InvalidValue;
 use crate::server::codec::Malformed;
 use crate::server::types::{Entry, LogId, Snapshot, SnapshotMeta, Vote};
 
@@ -28,19 +30,6 @@ pub(crate) enum Format {
     Protobuf,
     /// Requires `Feature::MetadataBincode`.
     Bincode,
-}
-
-/// A value that cannot be decoded.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum InvalidValue {
-    #[error(transparent)]
-    Protobuf(#[from] prost::DecodeError),
-    #[error(transparent)]
-    Legacy(#[from] legacy::InvalidMessage),
-    #[error(transparent)]
-    Bincode(#[from] bincode::error::DecodeError),
-    #[error(transparent)]
-    Malformed(#[from] Malformed),
 }
 
 impl Format {
@@ -107,21 +96,21 @@ impl Format {
 pub(crate) fn read_vote(value: &[u8]) -> Result<Vote, InvalidValue> {
     match value.strip_prefix(&[VERSION]) {
         Some(value) => whole(value),
-        None => Ok(legacy::read_vote(value)?),
+        None => legacy::read_vote(value),
     }
 }
 
 pub(crate) fn read_log_id(value: &[u8]) -> Result<LogId, InvalidValue> {
     match value.strip_prefix(&[VERSION]) {
         Some(value) => whole(value),
-        None => Ok(legacy::read_log_id(value)?),
+        None => legacy::read_log_id(value),
     }
 }
 
 pub(crate) fn read_entry(value: &[u8]) -> Result<Entry, InvalidValue> {
     match value.strip_prefix(&[VERSION]) {
         Some(value) => whole(value),
-        None => Ok(legacy::read_entry(value)?),
+        None => legacy::read_entry(value),
     }
 }
 
@@ -132,7 +121,7 @@ pub(crate) fn read_applied(value: &[u8]) -> Result<(SnapshotMeta, u64), InvalidV
         let last_delete: [u8; 8] = rest.try_into().map_err(|_| Malformed("version of the last deletion"))?;
         return Ok((applied, u64::from_be_bytes(last_delete)));
     }
-    Ok(legacy::read_applied(value)?)
+    legacy::read_applied(value)
 }
 
 pub(crate) fn read_snapshot(value: &[u8]) -> Result<Snapshot, InvalidValue> {
@@ -140,7 +129,7 @@ pub(crate) fn read_snapshot(value: &[u8]) -> Result<Snapshot, InvalidValue> {
         let (meta, image) = from_bincode(value)?;
         return Ok(Snapshot { meta, snapshot: Bytes::copy_from_slice(image) });
     }
-    Ok(legacy::read_snapshot(value)?)
+    legacy::read_snapshot(value)
 }
 
 fn to_bincode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {

@@ -5,20 +5,12 @@
 use abide_rpc::proto::metadata as pb;
 use prost::Message as _;
 
+use super::error::InvalidValue;
 use crate::server::codec::{
     Malformed, entry_from, entry_to, log_id_from, log_id_to, optional_log_id_from, stored_membership_from,
     stored_membership_to, vote_from, vote_to,
 };
 use crate::server::types::{Entry, LogId, Snapshot, SnapshotMeta, Vote};
-
-/// A value that is not the expected message.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum InvalidMessage {
-    #[error(transparent)]
-    Undecodable(#[from] prost::DecodeError),
-    #[error(transparent)]
-    Malformed(#[from] Malformed),
-}
 
 pub(super) fn vote(vote: &Vote) -> Vec<u8> {
     vote_to(vote).encode_to_vec()
@@ -44,24 +36,24 @@ pub(super) fn snapshot(snapshot: &Snapshot) -> Vec<u8> {
     pb::SnapshotRecord { last, membership, image: snapshot.snapshot.clone() }.encode_to_vec()
 }
 
-pub(super) fn read_vote(value: &[u8]) -> Result<Vote, InvalidMessage> {
+pub(super) fn read_vote(value: &[u8]) -> Result<Vote, InvalidValue> {
     Ok(vote_from(Some(&pb::Vote::decode(value)?))?)
 }
 
-pub(super) fn read_log_id(value: &[u8]) -> Result<LogId, InvalidMessage> {
+pub(super) fn read_log_id(value: &[u8]) -> Result<LogId, InvalidValue> {
     Ok(log_id_from(&pb::LogId::decode(value)?)?)
 }
 
-pub(super) fn read_entry(value: &[u8]) -> Result<Entry, InvalidMessage> {
+pub(super) fn read_entry(value: &[u8]) -> Result<Entry, InvalidValue> {
     Ok(entry_from(pb::Entry::decode(value)?)?)
 }
 
-pub(super) fn read_applied(value: &[u8]) -> Result<(SnapshotMeta, u64), InvalidMessage> {
+pub(super) fn read_applied(value: &[u8]) -> Result<(SnapshotMeta, u64), InvalidValue> {
     let record = pb::AppliedRecord::decode(value)?;
     Ok((meta_from(record.last.as_ref(), record.membership.as_ref())?, record.last_delete))
 }
 
-pub(super) fn read_snapshot(value: &[u8]) -> Result<Snapshot, InvalidMessage> {
+pub(super) fn read_snapshot(value: &[u8]) -> Result<Snapshot, InvalidValue> {
     let record = pb::SnapshotRecord::decode(value)?;
     Ok(Snapshot { meta: meta_from(record.last.as_ref(), record.membership.as_ref())?, snapshot: record.image })
 }
