@@ -111,10 +111,7 @@ impl Cluster {
             let running = self.nodes.iter_mut().filter(|node| !node.has_exited);
             let exits = running.map(|node| Box::pin(async move { (node.child.wait().await, node) }));
             let ((status, node), _, others) = futures::future::select_all(exits).await;
-            // Another process can get the id of the node.
-            if let Some(watchdog) = &mut node.watchdog {
-                let _ = watchdog.start_kill();
-            }
+            node.end_watchdog();
             if others.is_empty() {
                 return node.exited().await;
             }
@@ -139,6 +136,7 @@ impl Cluster {
         for node in &mut self.nodes {
             // Has no effect if it has exited. Committed data survives it otherwise.
             let _ = node.child.kill().await;
+            node.end_watchdog();
         }
     }
 }
@@ -161,6 +159,13 @@ impl ServerProcess {
             })?;
         let watchdog = child.id().and_then(|id| watchdog(&id.to_string()));
         Ok(Self { child, log, has_exited: false, watchdog })
+    }
+
+    /// Call this once the node has exited. The watchdog would otherwise kill any process that gets the node's id.
+    fn end_watchdog(&mut self) {
+        if let Some(watchdog) = &mut self.watchdog {
+            let _ = watchdog.start_kill();
+        }
     }
 
     /// Waits until the server exits, which it should not.
