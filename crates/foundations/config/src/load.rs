@@ -203,7 +203,7 @@ impl Origin<'_> {
 }
 
 /// Removes the values of secret options from a syntax error, which quotes its line. A reload writes the error to the
-/// log.
+/// log. The key in such a line can be mistyped too, so secrets are recognized by a word instead of by their full names.
 fn hide_secrets(problem: &str) -> String {
     let is_secret = |key: &str| ["secret", "token"].iter().any(|word| key.to_ascii_lowercase().contains(word));
     let hide = |line: &str| match line.match_indices('=').find(|(at, _)| is_secret(&line[..*at])) {

@@ -273,7 +273,7 @@ impl Config {
         limit.unwrap_or(self.networking.message_size_limit)
     }
 
-    /// Memory for the database of the partition store.
+    /// Memory for the database that all partition stores share.
     pub fn partition_store_memory(&self) -> ByteCount {
         self.database_memory(self.worker.storage.rocksdb_memory_ratio)
     }

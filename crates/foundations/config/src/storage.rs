@@ -49,7 +49,7 @@ impl Default for LogServerConfig {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct PartitionStoreConfig {
-    /// Share of `rocksdb-total-memory-size` for the partition store.
+    /// Share of `rocksdb-total-memory-size` for all partition stores of the node together.
     pub rocksdb_memory_ratio: f64,
     /// Amount of changes that a partition collects in memory before it passes them to the database.
     /// Higher values write less, because rows that are deleted soon never reach the database. Lower

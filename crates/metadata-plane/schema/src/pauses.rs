@@ -6,11 +6,11 @@ use crate::limits::RuleBook;
 use crate::schema::Schema;
 
 impl RuleBook {
-    /// Describes a pause that prevents the comparison of a ramp's candidate with the current deployments, if there is
-    /// one.
+    /// A ramp sends a share of the calls to a new deployment, the candidate, and compares their outcomes with those at
+    /// the current deployments. Returns a description of a pause that prevents this comparison, if there is one.
     ///
-    /// Rules for scopes, keys and clients are not considered. They stop only some invocations, which the evidence of
-    /// the ramp counts as held. The text names no service, because clients that may not read all services see it.
+    /// Rules for scopes, keys and clients are not considered. They stop only some invocations, and the ramp counts
+    /// those as having no result yet. The text names no service, because clients that may not read all services see it.
     pub fn pause_of_ramp(&self, schema: &Schema, candidate: DeploymentId, now: Timestamp) -> Option<&'static str> {
         if self.pauses_deployment(candidate, now) {
             return Some("a rule pauses the candidate");

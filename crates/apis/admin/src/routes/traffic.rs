@@ -242,8 +242,8 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
     let total: Comparison = handlers().map(|(_, both)| both).sum();
     let handlers = handlers().map(|(name, both)| RampHandler {
         name: name.to_owned(),
-        candidate: ramp_counts(both.candidate),
-        current: ramp_counts(both.current),
+        candidate: tally(both.candidate),
+        current: tally(both.current),
     });
     let missing = (!figures.has_all_leaders).then_some("the counts of a partition are missing");
     RampStatus {
@@ -251,8 +251,8 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
         percent: ramp.percent(),
         every: duration::format(ramp.plan.every),
         next_at: ramp.next_at().map(time_of),
-        candidate: ramp_counts(total.candidate),
-        current: ramp_counts(total.current),
+        candidate: tally(total.candidate),
+        current: tally(total.current),
         handlers: handlers.collect(),
         min_invocations: ramp.plan.invocations_min,
         held: match evidence.judge(ramp) {
@@ -263,15 +263,15 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
     }
 }
 
-fn ramp_counts(ramp_counts: RampCounts) -> RampTally {
+fn tally(counts: RampCounts) -> RampTally {
     RampTally {
-        attempted: ramp_counts.attempted,
-        failing: ramp_counts.failing,
-        succeeded: Some(ramp_counts.succeeded),
-        failed: ramp_counts.failed,
-        interrupted: ramp_counts.interrupted.saturating_add(ramp_counts.held),
-        unfinished: Some(ramp_counts.unfinished),
-        overdue: ramp_counts.hanging,
+        attempted: counts.attempted,
+        failing: counts.failing,
+        succeeded: Some(counts.succeeded),
+        failed: counts.failed,
+        interrupted: counts.interrupted.saturating_add(counts.held),
+        unfinished: Some(counts.unfinished),
+        overdue: counts.hanging,
     }
 }
 

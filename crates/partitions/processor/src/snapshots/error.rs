@@ -11,7 +11,7 @@ use abide_state_machine::StoreError;
 pub(crate) enum SnapshotError {
     #[error("cannot export the state")]
     Export(#[from] ExportError),
-    #[error("cannot export the state: the partition's task ended")]
+    #[error("cannot export the state: its thread ended without a result")]
     Gone,
     #[error("cannot read the files of the leader; check its disk, and let another replica lead")]
     Unreadable(#[source] ExportError),
