@@ -76,7 +76,9 @@ struct Counter;
 impl Counter {
     #[handler]
     async fn add(&self, ctx: ObjectContext<'_>, amount: i64) -> HandlerResult<i64> {
-        let count = ctx.get::<i64>("count").await?.unwrap_or(0) + amount;
+        let before = ctx.get::<i64>("count").await?.unwrap_or(0);
+        // A terminal error ends the invocation. After a panic, it would be retried and keep the key locked.
+        let count = before.checked_add(amount).ok_or(TerminalError::new_with_code(400, "the count would overflow"))?;
         ctx.set("count", count);
         Ok(count)
     }
