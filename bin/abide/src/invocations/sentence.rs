@@ -89,7 +89,7 @@ fn blocked(reason: Option<&str>) -> &'static str {
     match reason {
         Some("cluster-paused") => "waits because the cluster is paused",
         Some("queue-paused") => "waits because the queue of its scope is paused",
-        Some("service") => "waits because its service is slow to begin the attempts that it has",
+        Some("service") => "waits because its service has not yet begun to answer earlier attempts",
         Some("capacity") => "waits because its node is at its capacity",
         Some("commit") => "is about to start",
         _ => "waits for a free slot",

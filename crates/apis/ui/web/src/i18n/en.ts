@@ -745,7 +745,7 @@ export const en = {
         blocked: {
             "cluster-paused": "waits because the cluster is paused.",
             "queue-paused": "waits because the queue of its scope is paused.",
-            service: "waits because its service is slow to begin the attempts that it has.",
+            service: "waits because its service has not yet begun to answer earlier attempts.",
             capacity: "waits because its node is at its capacity.",
         },
         rule: (pattern: string) => `waits for the limits of ${pattern}.`,
