@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use abide_log::{BoxFuture, LogChain, Member as LogMember, Salvage, Segment, fence_quorum};
+use abide_log::{LogChain, Member as LogMember, Salvage, Segment, fence_quorum};
 use abide_metadata::{CommitError, Metadata, PartitionEntry, PartitionTable, Txn, View, keys};
 use abide_rpc::CallError;
 use abide_rpc::proto::cluster::{LogStatus, NodeStatus, ReplicaStatus};
@@ -251,8 +251,7 @@ pub async fn order(
     let epoch = entry.epoch;
     let key = keys::log(partition);
     let txn = Txn::new().expect(&key, found.version).put(&key, ordered.to_json()).replace(&table);
-    let commit: BoxFuture<'_, _> = Box::pin(metadata.commit(txn));
-    commit.await.map_err(RecoverLogError::Commit)?;
+    metadata.commit(txn).await.map_err(RecoverLogError::Commit)?;
     tracing::warn!(
         %partition, %epoch, leader = %leader.node, kept = found.kept, known = found.known,
         "an operator recovers the log from its remaining replicas"

@@ -2,7 +2,6 @@
 //!
 //! Start at [`change`] for one document, and at `apply` for a change that depends on the state of the cluster.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,13 +16,9 @@ pub(super) const MAX_ATTEMPTS: usize = 8;
 /// How long a change waits until this node's view contains it.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Boxes futures of the metadata client. They nest so deeply that the compiler rejects a future that contains them.
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// Reads the latest version of a document, not this node's view.
 pub(crate) async fn read(metadata: &Metadata, key: &str) -> Result<Option<Versioned>, OperationError> {
-    let read: Boxed<'_, _> = Box::pin(metadata.read(key));
-    Ok(read.await?)
+    Ok(metadata.read(key).await?)
 }
 
 /// Reads and parses the latest version of a document. A missing document is an empty one.
@@ -101,8 +96,7 @@ fn transaction(before: &ClusterSnapshot, after: &ClusterSnapshot) -> Txn {
 /// Commits a transaction. Returns `false` if a document has another version than the transaction expects. In both
 /// cases, it waits until this node's view has the version that decided.
 pub async fn commit(metadata: &Metadata, txn: Txn) -> Result<bool, OperationError> {
-    let commit: Boxed<'_, _> = Box::pin(metadata.commit(txn));
-    let (version, is_committed) = match commit.await {
+    let (version, is_committed) = match metadata.commit(txn).await {
         Ok(version) => (version, true),
         Err(CommitError::Conflict { actual, .. }) => (actual, false),
         Err(error) => return Err(OperationError::Commit(error)),
@@ -114,14 +108,12 @@ pub async fn commit(metadata: &Metadata, txn: Txn) -> Result<bool, OperationErro
 /// Waits a few seconds until this node's view has `version`. A late view is harmless, because transactions check
 /// versions.
 pub(crate) async fn wait_for_view(metadata: &Metadata, version: u64) {
-    let visible: Boxed<'_, _> = Box::pin(metadata.view_at_least(version, VIEW_TIMEOUT));
-    let _ = visible.await;
+    let _ = metadata.view_at_least(version, VIEW_TIMEOUT).await;
 }
 
 /// Waits until a removed node has lost its metadata vote. The leader of the metadata plane takes the vote in any case.
 pub(crate) async fn wait_for_vote_removal(metadata: &Metadata, node: NodeId) {
-    let removal: Boxed<'_, _> = Box::pin(metadata.remove_node(node));
-    if let Err(error) = removal.await {
+    if let Err(error) = metadata.remove_node(node).await {
         tracing::warn!(%node, %error, "a removed node still has its metadata vote");
     }
 }

@@ -4,7 +4,6 @@ use std::cell::{OnceCell, RefCell};
 use std::path::Path;
 use std::sync::Arc;
 
-use abide_log::BoxFuture;
 use abide_metadata::{Txn, keys};
 use abide_processor::STATE_MACHINE_VERSION;
 
@@ -124,8 +123,7 @@ impl Parts {
         cluster.operate(0, |metadata| async move {
             loop {
                 let txn = Txn::new().put(keys::LIMITS, rules.clone());
-                let commit: BoxFuture<'_, _> = Box::pin(metadata.commit(txn));
-                if commit.await.is_ok() {
+                if metadata.commit(txn).await.is_ok() {
                     return;
                 }
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use abide_rpc::proto::metadata as pb;
 use abide_supervisor::guard;
 use abide_types::{NodeId, Role};
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -25,6 +26,8 @@ use crate::view::View;
 
 /// Reads, watches and changes the metadata. Cheap to clone. Uses the server in this process if
 /// there is one, otherwise gRPC. Follows redirects to the leader and retries until a deadline.
+///
+/// The futures of requests are boxed. They contain much of Raft, which the compiler would check again for each caller.
 #[derive(Clone)]
 pub struct Metadata {
     inner: Arc<Inner>,
@@ -192,42 +195,54 @@ impl Metadata {
         Ok(found.document.into_iter().chain(found.further).map(versioned).collect())
     }
 
-    async fn find(&self, read: &Read) -> Result<pb::read_reply::Found, MetadataError> {
-        let route = &self.inner.route;
-        route.call(read, route.options.request_timeout).await.map_err(|error| match error {
-            CallError::NotDone(detail) | CallError::Unknown(detail) => MetadataError::Unavailable { detail },
-            CallError::Refused { address, detail } => MetadataError::Refused { address, detail },
+    fn find<'a>(&'a self, read: &'a Read) -> BoxFuture<'a, Result<pb::read_reply::Found, MetadataError>> {
+        Box::pin(async move {
+            let route = &self.inner.route;
+            route.call(read, route.options.request_timeout).await.map_err(|error| match error {
+                CallError::NotDone(detail) | CallError::Unknown(detail) => MetadataError::Unavailable { detail },
+                CallError::Refused { address, detail } => MetadataError::Refused { address, detail },
+            })
         })
     }
 
     /// Commits a transaction and returns the new version of the written keys. Retries do not apply
     /// it twice.
-    pub async fn commit(&self, txn: Txn) -> Result<u64, CommitError> {
-        let route = &self.inner.route;
-        let commit = Commit(transaction(txn));
-        match route.call(&commit, route.options.request_timeout).await {
-            Ok(Committed::At(version)) => Ok(version),
-            Ok(Committed::Conflict(conflict)) => {
-                Err(CommitError::Conflict { key: conflict.key, expected: conflict.expected, actual: conflict.actual })
+    pub fn commit(&self, txn: Txn) -> BoxFuture<'_, Result<u64, CommitError>> {
+        Box::pin(async move {
+            let route = &self.inner.route;
+            let commit = Commit(transaction(txn));
+            match route.call(&commit, route.options.request_timeout).await {
+                Ok(Committed::At(version)) => Ok(version),
+                Ok(Committed::Conflict(conflict)) => Err(CommitError::Conflict {
+                    key: conflict.key,
+                    expected: conflict.expected,
+                    actual: conflict.actual,
+                }),
+                Ok(Committed::Invalid(detail)) => Err(CommitError::Refused { detail }),
+                Err(CallError::NotDone(detail)) => Err(CommitError::Unavailable { detail }),
+                Err(CallError::Unknown(detail)) => Err(CommitError::Unknown { detail }),
+                Err(CallError::Refused { address, detail }) => {
+                    Err(CommitError::Refused { detail: format!("{address}: {detail}") })
+                }
             }
-            Ok(Committed::Invalid(detail)) => Err(CommitError::Refused { detail }),
-            Err(CallError::NotDone(detail)) => Err(CommitError::Unavailable { detail }),
-            Err(CallError::Unknown(detail)) => Err(CommitError::Unknown { detail }),
-            Err(CallError::Refused { address, detail }) => {
-                Err(CommitError::Refused { detail: format!("{address}: {detail}") })
-            }
-        }
+        })
     }
 
     /// Removes a node's vote in the metadata plane, then marks the node as removed.
-    pub async fn remove_node(&self, node: NodeId) -> Result<(), RemoveError> {
-        let route = &self.inner.route;
-        match route.call(&Remove(node), route.options.request_timeout).await {
-            Ok(Ok(_version)) => Ok(()),
-            Ok(Err(detail)) => Err(RemoveError::Refused(detail)),
-            Err(CallError::NotDone(detail) | CallError::Unknown(detail)) => Err(RemoveError::Unavailable { detail }),
-            Err(CallError::Refused { address, detail }) => Err(RemoveError::Refused(format!("{address}: {detail}"))),
-        }
+    pub fn remove_node(&self, node: NodeId) -> BoxFuture<'_, Result<(), RemoveError>> {
+        Box::pin(async move {
+            let route = &self.inner.route;
+            match route.call(&Remove(node), route.options.request_timeout).await {
+                Ok(Ok(_version)) => Ok(()),
+                Ok(Err(detail)) => Err(RemoveError::Refused(detail)),
+                Err(CallError::NotDone(detail) | CallError::Unknown(detail)) => {
+                    Err(RemoveError::Unavailable { detail })
+                }
+                Err(CallError::Refused { address, detail }) => {
+                    Err(RemoveError::Refused(format!("{address}: {detail}")))
+                }
+            }
+        })
     }
 
     /// Returns the status of each metadata server, or an error for unreachable ones.

@@ -121,8 +121,7 @@ fn store(
     cluster.operate(0, |metadata| async move {
         let schema = change(Timestamp::from_system(time_of_day())).expect("the change is valid");
         let txn = Txn::new().put(keys::SCHEMA, schema.to_json());
-        let commit: BoxFuture<'_, _> = Box::pin(metadata.commit(txn));
-        commit.await.expect("the cluster is settled");
+        metadata.commit(txn).await.expect("the cluster is settled");
     })?;
     let is_stored = |cluster: &ControlPlane| releases < stored(cluster, parts).releases().len();
     cluster.wait("the schema has not changed", RECOVERY_MAX, is_stored).map(drop)
