@@ -8,9 +8,11 @@ use abide_listener::{ByteBudget, ClientInfo, Closing, GrpcBody, Handler, HttpSer
 use abide_partition_client::PartitionClient;
 use abide_schema::Schema;
 use abide_tls::Tls;
+use futures::future::BoxFuture;
 use http::{Method, Request, Response};
 use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -67,6 +69,17 @@ impl Ingress {
             }
         })
         .await;
+    }
+
+    /// Does the same as [`Self::serve`] for a TCP port. Generic code is compiled in the crate of its caller, which a
+    /// development build does not optimize. This function keeps the path of a call in this crate.
+    pub fn serve_port(
+        self: Arc<Self>,
+        port: TcpListener,
+        tls: Option<Arc<Tls>>,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(self.serve(port, tls, shutdown))
     }
 }
 

@@ -95,7 +95,7 @@ impl ClientServers<'_> {
         }
         if let Some(port) = listeners.port {
             let tls = self.running.state.tls.clone();
-            self.spawn("ingress port", ingress.serve(port, tls, stop.clone()));
+            self.spawn("ingress port", ingress.serve_port(port, tls, stop.clone()));
         }
     }
 
