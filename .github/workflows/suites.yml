@@ -44,6 +44,10 @@ jobs:
             /var/cache/abide
           key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
           restore-keys: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-
+      - if: matrix.suite == 'kubernetes' || matrix.suite == 'macos'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Run the suite
         env:
           SUITE: ${{ matrix.suite }}

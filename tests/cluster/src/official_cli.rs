@@ -246,6 +246,7 @@ fn patterns() -> Vec<(Regex, &'static str)> {
         // Printed only after some time.
         (r"(?m) (Current attempt has been|It's been holding) .*$", ""),
         (r"\b(inv|dp|sub|vq)_1[0-9A-Za-z]{20,}", "<id>"),
+        (r"\b(x86_64|aarch64)-(unknown-linux-musl|apple-darwin)", "<platform>"),
         // Drawings.
         ("(?m)^[ →↓↗]+$", ""),
         ("[―─]{4,}", "―――"),

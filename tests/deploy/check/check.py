@@ -47,6 +47,9 @@ def run(command, **options):
 
 def check(name, function, *arguments):
     """Runs a check and prints its result."""
+    if name.endswith(".service") and sys.platform != "linux":
+        print(f"not run {name}: needs Linux")
+        return
     try:
         function(*arguments)
     except Invalid as error:

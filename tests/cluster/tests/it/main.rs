@@ -27,7 +27,6 @@ mod metrics;
 mod observability;
 mod official_cli;
 mod operator;
-#[cfg(target_os = "linux")]
 mod priorities;
 mod proxies;
 mod query;

@@ -28,7 +28,6 @@ fn a_chat_survives_a_reload_and_kills_in_a_browser() {
 }
 
 fn run_scenarios(file: &str) {
-    let browser = chromium().expect("Chromium is missing; run `scripts/bootstrap browser`");
     let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/apis/ui/web");
     assert!(
         web.join("node_modules").exists(),
@@ -38,16 +37,8 @@ fn run_scenarios(file: &str) {
     let status = Command::new(node())
         .args(["--test-reporter=spec", file])
         .current_dir(web)
-        .env("CHROMIUM", browser)
         .env("ABIDE_TEST_SERVER", server())
         .status()
         .expect("run Node.js");
     assert!(status.success(), "a scenario failed, see above");
-}
-
-fn chromium() -> Option<String> {
-    let find = "command -v chromium || command -v google-chrome";
-    let found = Command::new("sh").args(["-c", find]).output().ok()?;
-    let path = String::from_utf8(found.stdout).ok()?;
-    found.status.success().then(|| path.trim().to_owned())
 }

@@ -58,7 +58,7 @@ fn unpack(nodes: &Nodes, release: &Release, source: Source) -> Script {
     });
     let root = nodes.cluster.folder();
     let status = Command::new("tar")
-        .args(["--extract", "--gzip", "--no-same-owner", "--touch", "--file"])
+        .args(["--extract", "--gzip", "--no-same-owner", "-m", "--file"])
         .arg(&archive)
         .current_dir(root)
         .status();

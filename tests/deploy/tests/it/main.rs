@@ -6,6 +6,7 @@ mod cluster_script;
 mod docs;
 mod image;
 mod nginx;
+mod prerequisites;
 mod recipes;
 mod release;
 mod repository;

@@ -1,13 +1,18 @@
 // Opens views in a browser, and checks what every view has to fulfil.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { chromium } from "playwright-core";
 
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
-export const launch = () => chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium" });
+export function launch() {
+    const find = fileURLToPath(new URL("../../../../../scripts/find-browser", import.meta.url));
+    return chromium.launch({ executablePath: execFileSync(find, { encoding: "utf8" }).trim() });
+}
 
 /** What every page has once its first data is there. */
 export const content = (page) => page.locator("main .card:not(.loading-block), main .empty").first();
@@ -77,7 +82,7 @@ async function readLabels() {
         const flat = (value) => typeof value === "string" ? [value] : typeof value === "object" ? Object.values(value).flatMap(flat) : [];
         const chinese = new Set(flat(zh));
         export default flat(en).filter((text) => text && !chinese.has(text));`;
-    const resolveDir = new URL("../src/i18n", import.meta.url).pathname;
+    const resolveDir = fileURLToPath(new URL("../src/i18n", import.meta.url));
     const { outputFiles } = await build({
         stdin: { contents: source, resolveDir },
         bundle: true,

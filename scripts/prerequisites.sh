@@ -1,0 +1,187 @@
+# shellcheck shell=bash
+# Finds the programs and libraries that this machine lacks, all at once. scripts/bootstrap sources this file and calls
+# `require_prerequisites`. It defines `say`, `have`, `wants` and `rocksdb_is_missing`, and works in the root of the checkout.
+
+# Adds a package to `packages`. The arguments are its names for apt-get, dnf and brew, where `-` means that there is none.
+need() {
+    local names=-
+    case $manager in
+        apt-get) names=$1 ;;
+        dnf) names=$2 ;;
+        brew) names=$3 ;;
+    esac
+    if [[ $names == - ]]; then advise "install what Debian calls $1"; else packages+=" $names"; fi
+}
+
+# Adds a step that no package manager can take to `advice`.
+advise() { advice+=$'\n'"  - $1"; }
+
+# Sets `packages`, `advice`, and `optional` for the packages that only save time.
+find_missing() {
+    packages='' advice='' optional=''
+    find_missing_for_builds
+    find_missing_for_the_gate
+    find_missing_for_suites
+}
+
+find_missing_for_builds() {
+    local rust
+    rust=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+    if ! have cargo || ! is_at_least "$rust" rustc --version; then
+        if have rustup; then
+            advise "install Rust $rust: run \`rustup toolchain install\` in $PWD"
+        else
+            advise "install Rust $rust with rustup, from https://rustup.rs"
+        fi
+    elif wants lints && ! { cargo fmt --version && cargo clippy --version; } >/dev/null 2>&1; then
+        advise "run \`rustup component add rustfmt clippy\` in $PWD"
+    fi
+    if [[ $system == Darwin ]]; then
+        # Without these tools, `cc` and `git` exist too, but only open a dialog.
+        xcode-select --print-path >/dev/null 2>&1 || advise "install the compilers: run \`xcode-select --install\`"
+    else
+        have cc c++ make || need build-essential 'gcc-c++ make' -
+        # The Rust bindings of RocksDB are generated with libclang.
+        has_libclang || need clang clang-devel -
+    fi
+    have git || need git git git
+    # cluster.sh sends its requests with it.
+    have curl || need curl curl curl
+    # The Kafka client uses OpenSSL for TLS and SCRAM.
+    have pkg-config || need pkg-config pkgconf-pkg-config pkgconf
+    pkg-config --exists openssl 2>/dev/null || need libssl-dev openssl-devel openssl@3
+    # It downloads the RocksDB library, Kafka and the Java SDK.
+    if ! have mvn; then
+        if wants java kafka; then need maven maven maven; elif rocksdb_is_missing; then optional=' maven'; fi
+    fi
+}
+
+find_missing_for_the_gate() {
+    if wants ui browser typescript recipes cli stores streams peer; then
+        if have node && ! is_at_least 18.0 node --version; then
+            advise "install Node.js 18 or later, from https://nodejs.org"
+        elif ! have node npm; then
+            need 'nodejs npm' 'nodejs npm' node
+        fi
+    fi
+    if wants tools python recipes deploy stores fuzz && ! find_python >/dev/null; then
+        if have python3 && ! is_at_least 3.11 python3 --version; then
+            need python3.11-venv python3.11 python
+        else
+            need python3-venv python3 python
+        fi
+    fi
+    if wants tools; then
+        have shellcheck || need shellcheck ShellCheck shellcheck
+        # Tests run these programs. The `kill` of the shell does not serve them.
+        have openssl || need openssl openssl openssl@3
+        { type -P kill >/dev/null && have ps; } || need procps procps-ng -
+    fi
+    ! wants browser || scripts/find-browser >/dev/null 2>&1 || need chromium chromium google-chrome
+    # It checks the unit file.
+    ! wants deploy || [[ $system != Linux ]] || have systemd-analyze || need systemd systemd -
+}
+
+find_missing_for_suites() {
+    # On macOS, `javac` also exists without a JDK.
+    ! wants java kafka || javac -version >/dev/null 2>&1 || need default-jdk-headless java-devel temurin
+    ! wants go || have go || need golang-go golang go
+    # The commands of docs/moving-from-restate.md use it.
+    ! wants peer || have jq || need jq jq jq
+    # Network namespaces with firewalls and slow links, wrong clocks and small disks.
+    ! wants faults offline || have ip || need iproute2 iproute -
+    ! wants faults || have_daemon nft || need nftables nftables -
+    ! wants faults || have wirefilter vde_plug dpipe || need 'vde2 vde-wirefilter' - -
+    ! wants faults || compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || need faketime - -
+    ! wants faults || have_daemon mkfs.ext4 || need e2fsprogs e2fsprogs -
+    ! wants proxies || have_daemon nginx || need nginx-light nginx nginx
+    ! wants proxies || have_daemon haproxy || need haproxy haproxy haproxy
+    ! wants postgres || have initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
+        need postgresql postgresql-server postgresql
+    ! wants prometheus || have prometheus || need prometheus prometheus prometheus
+    ! wants conda || have micromamba || advise "install micromamba, from https://mamba.readthedocs.io"
+}
+
+# Only root has this folder in its PATH.
+have_daemon() { have "$1" || [[ -x /usr/sbin/$1 ]]; }
+
+# Reports whether a command prints at least some version, as in `is_at_least 3.11 python3 --version`.
+is_at_least() {
+    local major=${1%.*} minor=${1#*.} version='([0-9]+)\.([0-9]+)'
+    shift
+    [[ $("$@" 2>/dev/null) =~ $version ]] || return 1
+    ((BASH_REMATCH[1] > major || (BASH_REMATCH[1] == major && BASH_REMATCH[2] >= minor)))
+}
+
+# Prints a Python that can run the checks. They need `tomllib` of version 3.11, which the default of some systems lacks.
+find_python() {
+    local python
+    for python in python3 python3.14 python3.13 python3.12 python3.11; do
+        if "$python" -c 'import ensurepip, tomllib, venv' 2>/dev/null; then
+            echo "$python"
+            return
+        fi
+    done
+    return 1
+}
+
+# A system can have parts of LLVM without this library, such as libclang-cpp and llvm-config.
+has_libclang() {
+    local folder
+    [[ -z ${LIBCLANG_PATH:-} ]] || return 0
+    for folder in /usr/lib/llvm-*/lib /usr/lib/*-linux-gnu /usr/lib /usr/lib64 /usr/local/lib; do
+        ! compgen -G "$folder/libclang.so*" >/dev/null || return 0
+        ! compgen -G "$folder/libclang-[0-9]*.so*" >/dev/null || return 0
+    done
+    return 1
+}
+
+# Prints the one command that installs the missing packages.
+install_command() {
+    local sudo='sudo '
+    [[ $(id -u) != 0 ]] || sudo=''
+    case $manager in
+        apt-get)
+            printf '%sapt-get update; ' "$sudo"
+            echo "${sudo}apt-get -o DPkg::Lock::Timeout=300 install -y --no-install-recommends$packages$optional"
+            ;;
+        dnf) echo "${sudo}dnf install -y$packages$optional" ;;
+        brew) echo "brew install$packages$optional" ;;
+    esac
+}
+
+# Root and machines of CI install without a question. Elsewhere that is the user's decision.
+may_install() {
+    local answer=''
+    have "$manager" || return 1
+    [[ $(id -u) != 0 ]] || return 0
+    if [[ -n ${CI:-} ]]; then
+        [[ $manager == brew ]] || sudo -n true 2>/dev/null
+        return
+    fi
+    [[ -t 0 && -t 2 ]] || return 1
+    # A user who has declined the optional packages at the first start is not asked again.
+    [[ -n $packages || ! -f .cargo/local.toml ]] || return 1
+    say "this machine lacks packages, which this command installs:"$'\n'"    $(install_command)"
+    read -r -p "Run it now? [y/N] " answer || true
+    [[ $answer == [yY] || $answer == [yY][eE][sS] ]]
+}
+
+# Installs what is missing if it may. Exits with a list of all that is still missing then.
+require_prerequisites() {
+    local system manager=none packages advice optional
+    system=$(uname -s)
+    if [[ $system == Darwin ]]; then manager=brew; elif have dnf; then manager=dnf; elif have apt-get; then manager=apt-get; fi
+    find_missing
+    if [[ -n $packages$optional ]] && may_install; then
+        say "installing$packages$optional"
+        DEBIAN_FRONTEND=noninteractive sh -c "$(install_command)" >&2 || say "$manager has failed"
+        hash -r
+        find_missing
+    fi
+    [[ -n $packages$advice ]] || return 0
+    [[ -z $packages ]] || have "$manager" || advise "install Homebrew, from https://brew.sh"
+    [[ -z $packages$optional || $manager == none ]] || advise "install the missing packages:"$'\n'"    $(install_command)"
+    say "this machine lacks prerequisites. Take these steps, and then repeat your command:$advice"
+    exit 1
+}
