@@ -21,6 +21,7 @@ usage: cluster.sh COMMAND
   logs [node]     follow the logs of all nodes, or of one (1 or node1)
   clean [--yes]   stop all nodes and remove .cluster with all data
   demo            show that a handler completes after its leader is killed
+  bench           load the running cluster for ten seconds, and print its rate and latency
   help            show this text
 
 wipe and clean show what is lost. In a terminal, they ask for confirmation unless --yes is set.
@@ -32,7 +33,7 @@ Configuration, logs, pids and data are in .cluster beside this script.
 Environment:
   ABIDE_BIN                run the released programs in this folder, and build nothing
                            [default: the programs on the PATH; without any, build this checkout]
-  ABIDE_PROFILE            build this checkout: dev, or release for measurements [default: dev]
+  ABIDE_PROFILE            build this checkout: dev, or release for the highest speed [default: dev]
   ABIDE_START_SECONDS      seconds that start waits for a node [default: 60]
   ABIDE_INGRESS_BASE_PORT, ABIDE_ADMIN_BASE_PORT, ABIDE_NODE_BASE_PORT, ABIDE_SERVICES_PORT
                            ports [default: the last ones, or 8080, 9070, 9090, 9080]
@@ -61,7 +62,8 @@ else
 fi
 
 # All requests of this script go to this machine, which a proxy cannot reach.
-curl() { command curl --noproxy '*' "$@"; }
+# With `command curl`, bash 3.2 would exit after a failure even in a condition.
+curl() { env curl --noproxy '*' "$@"; }
 
 say() { printf '%s\n' "$*" >&2; }
 
@@ -80,10 +82,8 @@ misused() {
 
 # Sets `binaries`, the folder of abide-server and abidectl. Compiles only where no released ones are.
 find_binaries() {
-    local option=
     case ${ABIDE_PROFILE:-} in
-        '' | dev | debug) ;;
-        release) option=--release ;;
+        '' | dev | debug | release) ;;
         *) misused "invalid ABIDE_PROFILE '$ABIDE_PROFILE': use dev or release" ;;
     esac
     # ABIDE_BINARIES is the former name of ABIDE_BIN.
@@ -95,8 +95,13 @@ find_binaries() {
     elif [[ -z ${ABIDE_PROFILE:-} ]] && binaries=$(released_binaries); then
         [[ ! -f $root/Cargo.toml ]] || say "using abide-server in $binaries (set ABIDE_PROFILE=dev to build this checkout)"
     else
-        binaries=$("$root/scripts/build" $option)
+        binaries=$(build_checkout)
     fi
+}
+
+# Prints the folder of the programs.
+build_checkout() {
+    if [[ ${ABIDE_PROFILE:-} == release ]]; then "$root/scripts/build" --release; else "$root/scripts/build"; fi
 }
 
 # Prints the folder of installed programs: beside this script, as in a release archive, or on the PATH.
@@ -225,7 +230,8 @@ number() {
 birth_of() {
     local stat fields
     if [[ ! -d /proc/self ]]; then
-        stat=$(ps -o state=,lstart= -p "$1") || return 1
+        # The time zone and the language of a later call can be other ones.
+        stat=$(TZ=UTC LC_ALL=C ps -o state=,lstart= -p "$1") || return 1
         [[ $stat != Z* ]] || return 1
         read -ra fields <<<"$stat"
         (IFS=- && echo "${fields[*]:1}")
@@ -275,8 +281,12 @@ launch() {
     ) &
     pid=$!
     disown "$pid"
-    { birth_of "$pid" || echo gone; } >"$state/pids/$name.birth"
-    echo "$pid" >"$(pid_file "$name")"
+    record_process "$name" "$pid"
+}
+
+record_process() {
+    { birth_of "$2" || echo gone; } >"$state/pids/$1.birth"
+    echo "$2" >"$(pid_file "$1")"
 }
 
 signal_process() {
@@ -499,6 +509,7 @@ stop() {
     done
     stop_process services &
     pids+=($!)
+    stop_process bench-services
     wait "${pids[@]}"
     # Another cluster may have taken the ports since.
     ! grep -qsFx "$(folder_line)" "$(announcement)" || rm -f "$(announcement)"
@@ -629,6 +640,14 @@ clean() {
     say "removed $state"
 }
 
+bench() {
+    (($# == 0)) || misused "bench takes no arguments"
+    [[ -f $root/scripts/cluster-bench.sh ]] || die "cannot find the load generator: run cluster.sh in a clone of the repository"
+    # shellcheck source=scripts/cluster-bench.sh
+    source "$root/scripts/cluster-bench.sh"
+    run_bench
+}
+
 # --- demo ----------------------------------------------------------------------------------------
 
 headline() { printf '\n%s== %s%s\n' "$bold" "$*" "$plain"; }
@@ -735,7 +754,7 @@ demo() {
     printf '\n%sThe leader was killed, the result arrived, and every step ran exactly once.%s\n' "$green" "$plain"
     echo "See what happened at $(web_ui 1)invocations/$invocation"
     echo "The cluster is still running. See cluster.sh status; stop it with cluster.sh stop."
-    [[ ! -d $binaries/deps ]] || echo "To put the programs on your PATH, run scripts/install."
+    [[ ! -d $binaries/deps ]] || echo "To see its speed, run cluster.sh bench. To put the programs on your PATH, run scripts/install."
 }
 
 wait_for_step() {
@@ -763,6 +782,7 @@ case $command in
     logs) logs "$@" ;;
     clean) clean "$@" ;;
     demo) demo ;;
+    bench) bench "$@" ;;
     help | -h | --help) usage ;;
     *) misused "invalid command '$command'" ;;
 esac

@@ -56,6 +56,9 @@ impl Session {
             let path = path.unwrap_or_else(|| beside_the_test(program));
             symlink(path, binaries.join(program))?;
         }
+        for program in ["abide-load", "abide-bench-endpoint"] {
+            symlink(beside_the_test(program), binaries.join(program))?;
+        }
         // Hides the progress of transfers and limits their time.
         fs::write(folder.path().join(".curlrc"), "silent\nshow-error\nmax-time = 120\n")?;
         let ports = DOCUMENTED.map(|_| free_ports(RANGE));

@@ -14,7 +14,7 @@ use restate_sdk::prelude::*;
 /// Serves the handlers for benchmarks.
 #[derive(Parser)]
 struct Arguments {
-    /// Address to listen on.
+    /// Address to listen on. Port 0 selects a free one.
     #[arg(long, default_value = "127.0.0.1:9180")]
     listen: SocketAddr,
 }
@@ -188,8 +188,11 @@ impl BenchDocument {
 }
 
 #[tokio::main]
-async fn main() {
+async fn main() -> std::io::Result<()> {
     let arguments = Arguments::parse();
     let endpoint = Endpoint::builder().bind(Bench).bind(BenchWorkflow).bind(BenchCounter).bind(BenchDocument).build();
-    HttpServer::new(endpoint).listen_and_serve(arguments.listen).await;
+    let listener = tokio::net::TcpListener::bind(arguments.listen).await?;
+    eprintln!("listening at http://{}", listener.local_addr()?);
+    HttpServer::new(endpoint).serve(listener).await;
+    Ok(())
 }

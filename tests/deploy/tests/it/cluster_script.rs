@@ -126,3 +126,28 @@ async fn the_tools_find_the_cluster_without_its_first_node_and_despite_a_proxy()
     ])
     .await;
 }
+
+#[tokio::test]
+async fn the_benchmark_checks_its_results_and_leaves_no_service() {
+    let report =
+        "loading 2 of 3 nodes ...\nrate ... calls a second\nlatency median ...\nresults ... 0 wrong or failed, ...";
+    run(&[
+        ("./cluster.sh bench", 1, "error: cannot find a node that serves: run cluster.sh start"),
+        ("./cluster.sh start --secure && ./cluster.sh stop 1", 0, ""),
+        ("./cluster.sh bench", 0, report),
+        (&format!("{TOOL} services list"), 0, "there are no services yet; ..."),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn without_proc_running_nodes_are_found_in_another_time_zone() {
+    run(&[
+        ("sed 's|/proc/|/absent/|' cluster.sh >mac.sh && grep -q /absent/self mac.sh", 0, ""),
+        ("TZ=AAA-8 bash mac.sh start 1 && pid=$(cat .cluster/pids/node1.pid)", 0, ""),
+        ("TZ=BBB+5 bash mac.sh clean --yes", 0, ""),
+        // Fails if the node is still running, and ends it then.
+        ("if curl localhost:9070/health; then kill $pid; exit 1; fi", 0, ""),
+    ])
+    .await;
+}

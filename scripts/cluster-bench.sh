@@ -1,0 +1,99 @@
+# shellcheck shell=bash disable=SC2154 # The variables are those of cluster.sh.
+# The command `cluster.sh bench`, which sources this file. It registers the services of the load generator, loads all
+# serving nodes, and removes the services again. Start at `run_bench`.
+
+bench_seconds=10
+bench_in_flight=256
+# The path in the URL of the deployment, by which a later run recognizes what a killed one has left.
+bench_path=/cluster-sh-bench
+
+run_bench() {
+    local i programs result serving=() options=()
+    load_shape
+    for ((i = 1; i <= nodes; i++)); do
+        if pid_of "node$i" >/dev/null && is_serving "$i"; then serving+=("$i"); fi
+    done
+    ((${#serving[@]} > 0)) || die "cannot find a node that serves: run cluster.sh start"
+    bench_admin=$(scheme)://127.0.0.1:$(admin_port "${serving[0]}")
+    ! pid_of bench >/dev/null || die "another cluster.sh bench is running"
+    record_process bench $$
+
+    programs=${ABIDE_BIN:-${ABIDE_BINARIES:-$(build_checkout)}}
+    [[ -x $programs/abide-load && -x $programs/abide-bench-endpoint ]] ||
+        die "cannot find abide-load and abide-bench-endpoint in $programs: unset ABIDE_BIN to build them"
+
+    trap remove_bench_services EXIT
+    trap 'exit 130' INT TERM
+    remove_bench_services
+    register_bench_services "$(cd "$programs" && pwd)"
+    for i in "${serving[@]}"; do
+        options+=(--url "$(scheme)://127.0.0.1:$(ingress_port "$i")")
+        # A registration reaches the other nodes a moment later.
+        wait_until post_to "$(scheme)://127.0.0.1:$(ingress_port "$i")/Bench/echo" 1 >/dev/null ||
+            die "node$i does not complete a call; see abidectl status"
+    done
+    ! is_secure || options+=(--cacert "$certificates/ca.pem" --token "$(<"$state/admin-token")")
+
+    say "loading ${#serving[@]} of $nodes nodes for $bench_seconds s: calls with three recorded steps, $bench_in_flight at a time"
+    # Each call in flight keeps a connection to each node, and macOS allows 256 files by default.
+    [[ $(ulimit -n) == unlimited || $(ulimit -n) -ge 10240 ]] || ulimit -n 10240 2>/dev/null || ulimit -n hard
+    result=$("$programs/abide-load" --workload steps --in-flight $bench_in_flight --duration $bench_seconds "${options[@]}")
+    report_bench "$result"
+}
+
+register_bench_services() {
+    local service answer log=$state/logs/bench-services.log
+    for service in Bench BenchCounter BenchDocument BenchWorkflow; do
+        ! request 10 --fail --output /dev/null "$bench_admin/services/$service" ||
+            die "cannot register the services of the benchmark: they would replace your service $service"
+    done
+    : >"$log"
+    launch bench-services "$1/abide-bench-endpoint" --listen 127.0.0.1:0
+    wait_until grep -q '^listening at ' "$log" || die "the services of the benchmark did not start; see $log"
+    answer=$(post_to "$bench_admin/deployments" "{\"uri\": \"$(sed -n 's/^listening at //p' "$log")$bench_path\"}") ||
+        die "cannot register the services of the benchmark: ${answer:-no answer}; see abidectl status"
+}
+
+remove_bench_services() {
+    local deployment
+    deployment=$(query_value "select id as value from sys_deployment where endpoint like 'http://127.0.0.1:%$bench_path%'")
+    if [[ -n $deployment ]]; then
+        # The calls of an interrupted load would fail for ever without their deployment.
+        ! pid_of bench-services >/dev/null || wait_until bench_calls_have_ended || true
+        request 10 --fail --output /dev/null --request DELETE "$bench_admin/deployments/$deployment?force=true" ||
+            say "warning: cannot remove the deployment $deployment; the next cluster.sh bench does"
+    fi
+    stop_process bench-services
+}
+
+bench_calls_have_ended() {
+    local calls="sys_invocation where target_service_name = 'Bench' and status <> 'completed'"
+    [[ $(query_value "select count(*) as value from $calls") == 0 ]]
+}
+
+# Prints the line of JSON of the load generator for people. Fails unless all results were right.
+report_bench() {
+    local errors succeeded refused
+    errors=$(field errors <<<"$1") succeeded=$(field succeeded <<<"$1") refused=$(field refused <<<"$1")
+    echo "rate     $(whole rate "$1") calls a second"
+    echo "latency  median $(whole p50_ms "$1") ms, 90 % within $(whole p90_ms "$1") ms, 99 % within $(whole p99_ms "$1") ms"
+    echo "results  $succeeded right, $errors wrong or failed, $refused refused"
+    ((errors == 0)) || die "$errors calls have failed or returned a wrong result; see cluster.sh logs"
+    ((succeeded > 0)) || die "no call has completed; see abidectl status"
+}
+
+whole() { field "$1" <<<"$2" | cut -d . -f 1; }
+
+post_to() { request 10 --fail-with-body --header 'content-type: application/json' --header 'accept: application/json' --data "$2" "$1"; }
+
+# Prints the column `value` of a query with one row, or nothing.
+query_value() { post_to "$bench_admin/query" "{\"query\": \"$1\"}" | field value || true; }
+
+# Repeats a command until it succeeds, for up to 30 seconds.
+wait_until() {
+    local deadline=$((SECONDS + 30))
+    until "$@"; do
+        ((SECONDS < deadline)) || return 1
+        sleep 0.1
+    done
+}
