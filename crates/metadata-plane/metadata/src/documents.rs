@@ -43,6 +43,11 @@ pub mod keys {
         format!("origin/{partition}")
     }
 
+    /// The IDs of the snapshots of a partition that this cluster has made.
+    pub fn snapshots(partition: PartitionId) -> String {
+        format!("snapshots/{partition}")
+    }
+
     /// The log chain of a partition.
     pub fn log(partition: PartitionId) -> String {
         format!("log/{partition}")

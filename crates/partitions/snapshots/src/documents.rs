@@ -104,6 +104,10 @@ pub struct SnapshotMetadata {
     pub created_at: u64,
     /// The files.
     pub files: Vec<SnapshotFile>,
+    /// Whether the ID was added to [`OwnSnapshots`](crate::OwnSnapshots). The field is not in the pointer, because
+    /// version 0.4.0 would drop it there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recorded: bool,
 }
 
 /// A file of a snapshot.

@@ -38,15 +38,15 @@ pub enum RepositoryError {
         /// This cluster.
         own: String,
     },
-    /// A leader with a higher epoch has published a snapshot, or another one did so concurrently.
-    /// Nothing was published.
-    #[error("{path} was published by {epoch}, which is not older than this leader")]
+    /// Another leader has published a snapshot concurrently. Nothing was published.
+    #[error("another leader has changed {path}")]
     Superseded {
         /// The pointer.
         path: String,
-        /// The epoch in the pointer, or that of this leader if the pointer has changed concurrently.
-        epoch: abide_types::Epoch,
     },
+    /// The leader has a successor, or the metadata plane does not serve. Nothing was published.
+    #[error("cannot record the snapshot in the metadata: {0}")]
+    NotRecorded(String),
     /// A document is invalid or not supported by this version.
     #[error("invalid document {path}: {reason}")]
     Malformed {

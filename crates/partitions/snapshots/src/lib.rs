@@ -20,6 +20,7 @@ mod error;
 mod files;
 mod inventory;
 mod partition_snapshots;
+mod provenance;
 mod s3;
 mod settings;
 
@@ -33,4 +34,5 @@ pub use error::RepositoryError;
 pub use files::KnownFiles;
 pub use inventory::Depth;
 pub use partition_snapshots::{LocalFile, NewSnapshot, PartitionSnapshots, Saved};
+pub use provenance::{OwnSnapshots, Provenance, RecordSnapshots};
 pub use settings::{RetryPolicy, StoreSettings};

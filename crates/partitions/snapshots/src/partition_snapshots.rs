@@ -14,6 +14,9 @@
 //! retained snapshot uses and that were written under its own or earlier epochs. So the files that
 //! a later leader has started to write are kept, and an earlier leader finds a changed pointer and
 //! cannot publish.
+//!
+//! After it has read the pointer, a leader records its snapshot in the metadata, which rejects a deposed leader. If the
+//! pointer has a higher epoch all the same, it is from another history, and the leader takes it over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -31,6 +34,7 @@ use crate::documents::{
 use crate::error::RepositoryError;
 use crate::files::{self, KnownFiles};
 use crate::inventory::{Depth, Inventory, note_damage, note_path};
+use crate::provenance::{Provenance, RecordSnapshots};
 
 const POINTER: &str = "latest.json";
 pub(crate) const METADATA: &str = "metadata.json";
@@ -41,6 +45,7 @@ pub(crate) const FILES: &str = "files";
 pub struct PartitionSnapshots {
     destination: Destination,
     cluster: ClusterId,
+    former_fingerprints: Vec<String>,
     partition: PartitionId,
     root: String,
 }
@@ -94,10 +99,17 @@ impl PartitionSnapshots {
         Self::below(destination, cluster, partition, "")
     }
 
+    /// Also accepts the documents that the cluster has written before a recovery gave it a new fingerprint.
+    #[must_use]
+    pub fn with_former_fingerprints(self, former_fingerprints: Vec<String>) -> Self {
+        Self { former_fingerprints, ..self }
+    }
+
     pub(crate) fn below(destination: &Destination, cluster: ClusterId, partition: PartitionId, root: &str) -> Self {
         Self {
             destination: destination.clone(),
             cluster,
+            former_fingerprints: Vec::new(),
             partition,
             root: match root {
                 "" => partition.to_string(),
@@ -133,7 +145,7 @@ impl PartitionSnapshots {
     }
 
     fn check_owner(&self, path: &str, cluster: &ClusterId, partition: u16) -> Result<(), RepositoryError> {
-        if *cluster != self.cluster {
+        if *cluster != self.cluster && !self.former_fingerprints.contains(&cluster.fingerprint) {
             return Err(RepositoryError::OtherCluster {
                 path: path.to_string(),
                 found: cluster.to_string(),
@@ -158,6 +170,7 @@ impl PartitionSnapshots {
         &self,
         new: NewSnapshot,
         known: &Arc<KnownFiles>,
+        records: &dyn RecordSnapshots,
         num_retained: usize,
         cleanup: bool,
     ) -> Result<Saved, RepositoryError> {
@@ -170,21 +183,15 @@ impl PartitionSnapshots {
             }
             pointer => pointer?,
         };
-        let epoch = new.epoch;
-        if let Some(pointer) = &pointer
-            && epoch.0 < pointer.epoch
-        {
-            return Err(RepositoryError::Superseded { path: path.to_string(), epoch: Epoch(pointer.epoch) });
-        }
-        // The LSNs are not compared: a log that was lost and recreated starts below the stored
-        // snapshots.
+        let (id, epoch) = (new_id(), new.epoch);
         let retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
-        let (mut kept, present) = self.valid_snapshots(retained).await?;
+        let own = records.record(self.partition, epoch, &id, &retained).await?;
+        let (mut kept, present) = self.valid_snapshots(retained, |it| own.judge(it, epoch)).await?;
         let key_of = |sha256: &str| match present.get(sha256) {
             Some(key) => key.clone(),
             None => format!("{:020}-{sha256}", epoch.0),
         };
-        let (snapshot, sent_bytes) = self.store(new, known, key_of).await?;
+        let (snapshot, sent_bytes) = self.store(new, Some(id), known, key_of).await?;
         kept.push(snapshot.clone());
         let surplus = kept.len().saturating_sub(num_retained.max(1));
         kept.drain(..surplus);
@@ -196,7 +203,7 @@ impl PartitionSnapshots {
             retained: kept,
         };
         if !self.destination.replace(&path, encode(&pointer), version).await? {
-            return Err(RepositoryError::Superseded { path: path.to_string(), epoch });
+            return Err(RepositoryError::Superseded { path });
         }
         if cleanup && let Err(error) = self.clean_up(&pointer).await {
             tracing::warn!(partition = %self.partition, %error, "cannot delete all old snapshots; retrying after the next snapshot");
@@ -208,16 +215,20 @@ impl PartitionSnapshots {
         })
     }
 
-    /// Returns those of the `retained` snapshots whose metadata is valid, and a map from the checksums of their files
-    /// to the keys.
+    /// Returns those of the `retained` snapshots whose metadata is valid and not foreign, and a map from the checksums
+    /// of their files to the keys.
     async fn valid_snapshots(
         &self,
         retained: Vec<SnapshotRef>,
+        judge: impl Fn(&SnapshotMetadata) -> Provenance,
     ) -> Result<(Vec<SnapshotRef>, BTreeMap<String, String>), RepositoryError> {
         let mut files = BTreeMap::new();
         let mut valid = Vec::new();
         for snapshot in retained {
             match self.metadata(&snapshot).await {
+                Ok(metadata) if judge(&metadata) == Provenance::Foreign => {
+                    tracing::warn!(partition = %self.partition, snapshot = snapshot.folder, "dropping a snapshot of another history");
+                }
                 Ok(metadata) => {
                     let stored = metadata.files.into_iter();
                     files.extend(stored.map(|file| (file.sha256, file.key)));
@@ -234,10 +245,11 @@ impl PartitionSnapshots {
 
     /// Uploads the files of a snapshot that are missing or damaged at the destination, and then its metadata document.
     /// `key_of` returns the key for a file with a given checksum. Returns the snapshot and the number of uploaded
-    /// bytes.
+    /// bytes. The snapshot of a backup has no `recorded_id`, because its manifest names it.
     pub(crate) async fn store(
         &self,
         new: NewSnapshot,
+        recorded_id: Option<String>,
         known: &Arc<KnownFiles>,
         key_of: impl Fn(&str) -> String,
     ) -> Result<(SnapshotRef, u64), RepositoryError> {
@@ -261,7 +273,7 @@ impl PartitionSnapshots {
             }
             files.push(stored);
         }
-        let id = new_id();
+        let (recorded, id) = (recorded_id.is_some(), recorded_id.unwrap_or_else(new_id));
         let folder = format!("lsn_{:020}-snap_{id}", new.lsn.0);
         let metadata = SnapshotMetadata {
             format: FORMAT,
@@ -274,6 +286,7 @@ impl PartitionSnapshots {
             node: new.node,
             created_at: new.created_at,
             files,
+            recorded,
         };
         let document = encode(&metadata);
         let metadata_sha256 = sha256(&document);

@@ -94,6 +94,7 @@ pub(crate) struct Context {
     pub(crate) slot_queue: Arc<SlotQueue>,
     pub(crate) options: ProcessorOptions,
     pub(crate) snapshots: Arc<SnapshotRepository>,
+    pub(crate) snapshot_records: Arc<dyn abide_snapshots::RecordSnapshots>,
     pub(crate) disk_full: DiskFull,
     pub(crate) fatal: Fatal,
     pub(crate) now: Clock,

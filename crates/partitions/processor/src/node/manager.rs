@@ -30,7 +30,7 @@ use crate::node::value_memory::ValueMemory;
 use crate::replica::{self, Replica};
 use crate::reporting::metrics::Metrics;
 use crate::reporting::status::{PartitionStatus, Statuses};
-use crate::snapshots::SnapshotRepository;
+use crate::snapshots::{SnapshotRecords, SnapshotRepository};
 use crate::store_writes::may_block;
 
 /// What the partitions of a node need.
@@ -106,6 +106,7 @@ impl PartitionManager {
                 value_memory: ValueMemory::new(&dependencies.options),
                 options: dependencies.options,
                 snapshots: dependencies.archive,
+                snapshot_records: Arc::new(SnapshotRecords(dependencies.metadata.clone())),
                 disk_full: dependencies.disk_full,
                 fatal: dependencies.fatal,
                 now: abide_clock::times,

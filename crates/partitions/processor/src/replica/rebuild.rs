@@ -1,9 +1,9 @@
 //! Replaces a partition's store that is damaged, lost, or ends before the log begins.
 //!
-//! The sources are tried in this order: the latest snapshot that is recent enough, another replica (the leader first),
-//! and the log alone. `evidence` decides what is recent enough. The store keeps its own rows until the new ones are
-//! complete (see [`PartitionStore::begin_load`]), so a source can fail at any moment. Start at [`rebuild`];
-//! `readers::transfer` has the sender.
+//! The sources are tried in this order: the latest snapshot of this history that is recent enough, another replica (the
+//! leader first), the log alone, and a snapshot of an earlier version, whose history is unknown. `evidence` decides what
+//! is recent enough. The store keeps its own rows until the new ones are complete (see [`PartitionStore::begin_load`]),
+//! so a source can fail at any moment. Start at [`rebuild`]; `readers::transfer` has the sender.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use abide_rpc::proto::partition::{
     FetchState, Progress, Request, StateAnswer, StatePiece, post, request, state_answer,
 };
 use abide_rpc::{CallError, Service};
+use abide_snapshots::Provenance;
 use abide_state_machine::StoreError;
 use abide_types::{Epoch, Lsn, NodeId, PartitionId, error_chain};
 use bytes::Bytes;
@@ -130,31 +131,36 @@ async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Caus
     let mut warn_at = abide_clock::now();
     loop {
         let mut failures = Vec::new();
-        if restore::restore_latest(context, store, &requirement, &mut failures).await? {
+        if restore::restore_latest(context, store, &requirement, Provenance::Own, &mut failures).await? {
             return Ok(true);
         }
-        let restore_failure = (!failures.is_empty()).then(|| failures.join("; "));
-        let sources = other_replicas(context, partition);
-        if fetch_from_any(context, store, &sources, &requirement, &mut failures).await? {
+        let (sources, mut refusals) = (other_replicas(context, partition), Vec::new());
+        if fetch_from_any(context, store, &sources, &requirement, &mut refusals).await? {
             return Ok(true);
         }
         if is_log_complete(context, &requirement).await {
-            tracing::warn!(%partition, ?failures, "no other replica sends its state; replaying the log");
+            tracing::warn!(%partition, ?failures, ?refusals, "no other replica sends its state; replaying the log");
             may_block(|| store.begin_empty())?;
             return Ok(true);
         }
+        if restore::restore_latest(context, store, &requirement, Provenance::Unproven, &mut failures).await? {
+            tracing::warn!(%partition, ?refusals, "the only source was a snapshot without evidence of its history; if the data directories were put back after it was made, restore a backup");
+            return Ok(true);
+        }
         if let Cause::Damaged(_) = cause {
-            tracing::warn!(%partition, ?failures, "nothing can replace the damaged store; keeping it");
+            tracing::warn!(%partition, ?failures, ?refusals, "nothing can replace the damaged store; keeping it");
             return Ok(false);
         }
         if sources.is_empty() && failures.is_empty() && Lsn::ZERO < requirement.first {
             let first = requirement.first;
             return Err(PartitionError::Lost { first });
         }
+        failures.dedup();
+        let restore_failure = (!failures.is_empty()).then(|| failures.join("; "));
         context.statuses.report(partition, |status| status.restore_failure = restore_failure);
         if warn_at <= abide_clock::now() {
             warn_at = abide_clock::now() + WARN_INTERVAL;
-            tracing::warn!(%partition, ?failures, "no state from a snapshot or another replica; trying again");
+            tracing::warn!(%partition, ?failures, ?refusals, "no state from a snapshot or another replica; trying again");
         }
         backoff.wait().await;
     }

@@ -2,7 +2,7 @@
 
 use abide_partition_store::{ExportError, Exported, PartitionStore};
 use abide_probe::{self as probe, Probe};
-use abide_snapshots::{Backups, PartitionSnapshots, SnapshotRef};
+use abide_snapshots::{Backups, PartitionSnapshots, Provenance, SnapshotRef};
 use abide_state_machine::StoreError;
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
@@ -11,7 +11,7 @@ use super::progress;
 use crate::error::PartitionError;
 use crate::node::chain_store::superseded;
 use crate::node::context::Context;
-use crate::snapshots::{Origin, SnapshotError, read_pointer};
+use crate::snapshots::{Origin, SnapshotError, read_retained};
 use crate::store_writes::may_block;
 
 /// Bytes of rows that are loaded at a time.
@@ -33,9 +33,11 @@ pub(super) fn origin(context: &Context, partition: PartitionId) -> Option<Origin
 
 /// Whether any snapshot meets the requirement, judging by its LSN alone. No files are downloaded.
 pub(super) async fn has_snapshot(context: &Context, requirement: &Requirement) -> bool {
-    for (_, snapshot, _) in sources(context, requirement.partition, &mut Vec::new()).await {
-        if check_position(context, requirement, &snapshot).await.is_ok() {
-            return true;
+    for wanted in [Provenance::Own, Provenance::Unproven] {
+        for (_, snapshot, _) in sources(context, requirement.partition, wanted, &mut Vec::new()).await {
+            if check_position(context, requirement, &snapshot).await.is_ok() {
+                return true;
+            }
         }
     }
     false
@@ -47,16 +49,17 @@ async fn check_position(context: &Context, requirement: &Requirement, snapshot: 
     requirement.check(context, Lsn(snapshot.lsn), Epoch(u64::MAX)).await
 }
 
-/// Fills the store from the first usable snapshot that meets the requirement. Returns whether there was one, and adds
-/// the problems of the others to `failures`.
+/// Fills the store from the first usable snapshot of the `wanted` provenance that meets the requirement. Returns
+/// whether there was one, and adds the problems of the others to `failures`.
 pub(super) async fn restore_latest(
     context: &Context,
     store: &mut PartitionStore,
     requirement: &Requirement,
+    wanted: Provenance,
     failures: &mut Vec<String>,
 ) -> Result<bool, PartitionError> {
     let partition = store.partition();
-    for (snapshots, snapshot, log) in sources(context, partition, failures).await {
+    for (snapshots, snapshot, log) in sources(context, partition, wanted, failures).await {
         if let Err(reason) = check_position(context, requirement, &snapshot).await {
             failures.push(format!("cannot use the snapshot {}: {reason}", snapshot.folder));
             continue;
@@ -86,20 +89,30 @@ pub(super) async fn restore_latest(
 async fn sources(
     context: &Context,
     partition: PartitionId,
+    wanted: Provenance,
     failures: &mut Vec<String>,
 ) -> Vec<(PartitionSnapshots, SnapshotRef, Log)> {
     let mut sources = Vec::new();
-    let repository = &context.snapshots;
-    if let Some(snapshots) = repository.snapshots_of(&context.view(), partition) {
-        match read_pointer(&snapshots).await {
-            Ok(pointer) => {
-                let retained = pointer.into_iter().flat_map(|pointer| pointer.retained);
-                sources.extend(retained.rev().map(|it| (snapshots.clone(), it, Log::Own)));
+    if wanted == Provenance::Unproven && !is_last_resort(context, partition) {
+        return sources;
+    }
+    let (repository, view) = (&context.snapshots, context.view());
+    if let Some(snapshots) = repository.snapshots_of(&view, partition) {
+        let retained = read_retained(&snapshots, &view, partition).await;
+        let retained = retained.map_err(|error| failures.push(format!("the latest snapshot: {}", error_chain(&error))));
+        for (snapshot, provenance) in retained.unwrap_or_default().snapshots.into_iter().rev() {
+            let folder = &snapshot.folder;
+            match provenance {
+                _ if provenance == wanted => sources.push((snapshots.clone(), snapshot, Log::Own)),
+                Provenance::Foreign if wanted == Provenance::Own => {
+                    failures.push(format!("{folder} belongs to another history of this cluster"));
+                }
+                Provenance::Unproven => failures.push(format!("{folder} has no evidence of its history")),
+                Provenance::Own | Provenance::Foreign => {}
             }
-            Err(error) => failures.push(format!("the latest snapshot: {}", error_chain(&error))),
         }
     }
-    if let Some(origin) = origin(context, partition) {
+    if let Some(origin) = origin(context, partition).filter(|_| wanted == Provenance::Own) {
         match repository.destination(&origin.url) {
             Ok(destination) => {
                 let snapshots = Backups::at(destination).shelf(&origin.cluster, partition);
@@ -109,6 +122,20 @@ async fn sources(
         }
     }
     sources
+}
+
+/// Whether this replica may load a snapshot without evidence, if no other replica sends its state.
+///
+/// A replica that does not answer may only be starting. A follower therefore waits for its leader, and a leader waits
+/// until it reaches a write quorum, without which the partition cannot serve anyway.
+fn is_last_resort(context: &Context, partition: PartitionId) -> bool {
+    let (view, peers) = (context.view(), context.fabric.peers().borrow().clone());
+    let (Some(cluster), Some(entry)) = (&view.cluster, view.partition_table.partitions.get(&partition)) else {
+        return false;
+    };
+    let others = entry.replicas.iter().filter(|node| **node != context.node.node);
+    let reached = others.filter(|node| peers.get(node).is_some_and(|peer| peer.connected)).count();
+    entry.leader == Some(context.node) && entry.quorum(cluster.replication) <= 1 + reached
 }
 
 /// Fetches a snapshot, checks that it fits the partition's log and loads its rows. Returns their number.

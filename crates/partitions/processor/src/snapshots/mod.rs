@@ -9,11 +9,13 @@
 mod error;
 mod export;
 mod options;
+mod records;
 mod repository;
 mod scans;
 
 pub(crate) use error::SnapshotError;
 pub(crate) use export::SnapshotAuthor;
 pub use options::{ArchiveOptions, Origin};
+pub(crate) use records::SnapshotRecords;
 pub use repository::SnapshotRepository;
-pub(crate) use repository::{cluster_id, read_pointer};
+pub(crate) use repository::{Retained, cluster_id, read_retained};

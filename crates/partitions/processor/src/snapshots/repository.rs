@@ -11,16 +11,17 @@ use abide_metadata::View;
 use abide_pacing::Bandwidth;
 use abide_partition_store::{Export, PartitionStore};
 use abide_snapshots::{
-    Backups, ClusterId, Destination, KnownFiles, PartitionSnapshots, Pointer, RepositoryError, Saved, SnapshotMetadata,
-    SnapshotRef,
+    Backups, ClusterId, Destination, KnownFiles, PartitionSnapshots, Provenance, RecordSnapshots, RepositoryError,
+    Saved, SnapshotMetadata, SnapshotRef,
 };
 use abide_state_machine::StoreError;
-use abide_types::{Lsn, PartitionId, Timestamp};
+use abide_types::{Epoch, Lsn, PartitionId, Timestamp};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::error::SnapshotError;
 use super::export::{Exporting, SnapshotAuthor, Staged, remove};
 use super::options::ArchiveOptions;
+use super::records::own_snapshots;
 use super::scans::{ExportChecks, check_files};
 use crate::store_writes::may_block;
 
@@ -78,7 +79,8 @@ impl SnapshotRepository {
     pub(crate) fn snapshots_of(&self, view: &View, partition: PartitionId) -> Option<PartitionSnapshots> {
         let cluster = cluster_id(view)?;
         let destination = self.destination.as_ref()?;
-        Some(PartitionSnapshots::new(destination, cluster, partition))
+        let former = view.cluster.as_ref()?.former_fingerprints.clone();
+        Some(PartitionSnapshots::new(destination, cluster, partition).with_former_fingerprints(former))
     }
 
     /// Returns a new *ticket*: the ID of an export, with which a client asks about its upload. Tickets are unique in
@@ -124,6 +126,7 @@ impl SnapshotRepository {
     pub(crate) async fn publish(
         &self,
         snapshots: PartitionSnapshots,
+        records: &dyn RecordSnapshots,
         export: &Export,
         author: SnapshotAuthor,
     ) -> Result<Saved, SnapshotError> {
@@ -131,7 +134,7 @@ impl SnapshotRepository {
         checked.map_err(SnapshotError::Unreadable)?;
         let (retained, cleanup) = (self.options.num_retained, self.options.cleanup);
         let snapshot = author.snapshot(export, Timestamp::from_system(abide_clock::time_of_day()));
-        let stored = snapshots.publish(snapshot, &self.known, retained, cleanup);
+        let stored = snapshots.publish(snapshot, &self.known, records, retained, cleanup);
         within(TRANSFERRED_WITHIN, stored).await
     }
 
@@ -186,7 +189,38 @@ pub(crate) fn cluster_id(view: &View) -> Option<ClusterId> {
     Some(ClusterId::new(&cluster.name, cluster.fingerprint))
 }
 
-/// The retained snapshots of a partition; `None` before the first one.
-pub(crate) async fn read_pointer(snapshots: &PartitionSnapshots) -> Result<Option<Pointer>, SnapshotError> {
-    within(LOOKED_UP_WITHIN, snapshots.pointer()).await
+/// The snapshots of a partition that the repository lists.
+#[derive(Default)]
+pub(crate) struct Retained {
+    /// The epoch of the leader that wrote the list.
+    pub(crate) epoch: Epoch,
+    /// The oldest first.
+    pub(crate) snapshots: Vec<(SnapshotRef, Provenance)>,
+}
+
+/// Reads the list of a partition's snapshots, and judges their history by `view`.
+pub(crate) async fn read_retained(
+    snapshots: &PartitionSnapshots,
+    view: &View,
+    partition: PartitionId,
+) -> Result<Retained, SnapshotError> {
+    let own = own_snapshots(view, partition);
+    let epoch = view.partition_table.partitions.get(&partition).map(|it| it.epoch).unwrap_or_default();
+    let read = async {
+        let Some(pointer) = snapshots.pointer().await? else {
+            return Ok(Retained::default());
+        };
+        let mut judged = Vec::new();
+        for snapshot in pointer.retained {
+            let provenance = match snapshots.metadata(&snapshot).await {
+                Ok(metadata) => own.judge(&metadata, epoch),
+                // No leader trims for it, and a replica that tries it reports the damage.
+                Err(error) if error.is_damage() => Provenance::Unproven,
+                Err(error) => return Err(error),
+            };
+            judged.push((snapshot, provenance));
+        }
+        Ok(Retained { epoch: Epoch(pointer.epoch), snapshots: judged })
+    };
+    within(LOOKED_UP_WITHIN, read).await
 }

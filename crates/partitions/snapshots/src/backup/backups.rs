@@ -75,7 +75,7 @@ impl Backups {
         known: &Arc<KnownFiles>,
     ) -> Result<(SnapshotRef, u64), RepositoryError> {
         let shelf = self.shelf(cluster, partition);
-        shelf.store(new, known, |sha256| sha256.to_owned()).await
+        shelf.store(new, None, known, |sha256| sha256.to_owned()).await
     }
 
     /// Writes the manifest, which completes the backup.

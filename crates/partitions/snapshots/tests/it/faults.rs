@@ -15,6 +15,7 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
+use crate::Leader;
 use crate::faulty_store::{self, Bucket, Damage, Fault, MODIFIED_AT};
 
 type Outcome<T = ()> = Result<T, RepositoryError>;
@@ -128,7 +129,7 @@ impl World {
     }
 
     async fn publish(&self, hour: u64) -> Outcome {
-        self.snapshots.publish(self.state(hour), &self.known, 1, true).await.map(drop)
+        self.snapshots.publish(self.state(hour), &self.known, &Leader::Current, 1, true).await.map(drop)
     }
 
     /// Returns the hour of the state.

@@ -7,6 +7,36 @@ mod faulty_store;
 mod partition_snapshots;
 mod stores;
 
+use abide_snapshots::{OwnSnapshots, RecordSnapshots, RepositoryError, SnapshotRef};
+use abide_types::{Epoch, PartitionId};
+use futures::future::BoxFuture;
+
+/// What the metadata of a cluster says to a leader.
+#[derive(Clone, Copy)]
+enum Leader {
+    /// It leads, and the cluster has made all retained snapshots.
+    Current,
+    /// It leads, and the cluster has made none of them.
+    PutBack,
+    Deposed,
+}
+
+impl RecordSnapshots for Leader {
+    fn record<'a>(
+        &'a self,
+        _: PartitionId,
+        _: Epoch,
+        _: &'a str,
+        retained: &'a [SnapshotRef],
+    ) -> BoxFuture<'a, Result<OwnSnapshots, RepositoryError>> {
+        Box::pin(std::future::ready(match self {
+            Self::Current => Ok(OwnSnapshots { ids: retained.iter().map(|it| it.id.clone()).collect() }),
+            Self::PutBack => Ok(OwnSnapshots::default()),
+            Self::Deposed => Err(RepositoryError::NotRecorded("deposed".to_owned())),
+        }))
+    }
+}
+
 fn unlimited() -> abide_pacing::Bandwidth {
     abide_pacing::Bandwidth::new(u64::MAX)
 }

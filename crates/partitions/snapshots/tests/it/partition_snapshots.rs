@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use abide_snapshots::{
     BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, History, KnownFiles, LocalFile, NewSnapshot,
-    PartitionSnapshots, RepositoryError, Retention, StoreSettings,
+    OwnSnapshots, PartitionSnapshots, Provenance, RepositoryError, Retention, StoreSettings,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use tempfile::TempDir;
+
+use crate::Leader;
 
 struct World {
     directory: TempDir,
@@ -84,12 +86,12 @@ async fn only_new_files_are_uploaded_and_unused_ones_are_deleted() {
     let snapshots = world.snapshots();
     assert_eq!(snapshots.pointer().await.unwrap(), None);
     let first = world.snapshot(10, 1, &["a", "b"]);
-    let first = snapshots.publish(first, &world.known, 1, true).await.unwrap();
+    let first = snapshots.publish(first, &world.known, &Leader::Current, 1, true).await.unwrap();
     assert_eq!((first.sent_bytes, first.snapshot.bytes), (2000, 2000));
     assert_eq!(first.snapshot_lsn, Lsn(10));
 
     let second = world.snapshot(20, 1, &["b", "c"]);
-    let second = snapshots.publish(second, &world.known, 1, true).await.unwrap();
+    let second = snapshots.publish(second, &world.known, &Leader::Current, 1, true).await.unwrap();
     assert_eq!((second.sent_bytes, second.snapshot.bytes), (1000, 2000));
     assert_eq!(second.snapshot_lsn, Lsn(20));
     assert_eq!(world.stored_files(), 2, "{:?}", world.objects());
@@ -113,7 +115,8 @@ async fn the_configured_number_of_snapshots_is_retained() {
     let mut snapshot_lsn = Vec::new();
     for lsn in [10, 20, 30, 40] {
         let new = world.snapshot(lsn, 1, &["a"]);
-        snapshot_lsn.push(snapshots.publish(new, &world.known, 3, true).await.unwrap().snapshot_lsn.0);
+        snapshot_lsn
+            .push(snapshots.publish(new, &world.known, &Leader::Current, 3, true).await.unwrap().snapshot_lsn.0);
     }
     assert_eq!(snapshot_lsn, [10, 10, 10, 20]);
     let pointer = snapshots.pointer().await.unwrap().unwrap();
@@ -127,7 +130,7 @@ async fn without_cleanup_nothing_is_deleted() {
     let snapshots = world.snapshots();
     for (lsn, content) in [(10, "a"), (20, "b")] {
         let new = world.snapshot(lsn, 1, &[content]);
-        snapshots.publish(new, &world.known, 1, false).await.unwrap();
+        snapshots.publish(new, &world.known, &Leader::Current, 1, false).await.unwrap();
     }
     assert_eq!(world.stored_files(), 2);
 }
@@ -137,19 +140,61 @@ async fn a_former_leader_cannot_publish_or_delete() {
     let world = World::new();
     let snapshots = world.snapshots();
     let new = world.snapshot(30, 7, &["a"]);
-    snapshots.publish(new, &world.known, 1, true).await.unwrap();
+    snapshots.publish(new, &world.known, &Leader::Current, 1, true).await.unwrap();
     let late = world.snapshot(20, 6, &["b"]);
-    let refused = snapshots.publish(late, &world.known, 1, true).await.unwrap_err();
-    assert!(matches!(refused, RepositoryError::Superseded { epoch: Epoch(7), .. }), "{refused}");
+    let refused = snapshots.publish(late, &world.known, &Leader::Deposed, 1, true).await.unwrap_err();
+    assert!(matches!(refused, RepositoryError::NotRecorded(_)), "{refused}");
     assert_eq!(snapshots.pointer().await.unwrap().unwrap().latest().unwrap().lsn, 30);
     // Files of a leader with a higher epoch are kept, regardless of which leader deletes.
     let files = world.directory.path().join("below/3/files");
     fs::write(files.join(format!("{:020}-beef", 9)), "later").unwrap();
     fs::write(files.join(format!("{:020}-beef", 5)), "earlier").unwrap();
     let new = world.snapshot(40, 8, &["a"]);
-    snapshots.publish(new, &world.known, 1, true).await.unwrap();
+    snapshots.publish(new, &world.known, &Leader::Current, 1, true).await.unwrap();
     let left: Vec<_> = world.objects().into_iter().filter(|name| name.ends_with("beef")).collect();
     assert_eq!(left, [format!("3/files/{:020}-beef", 9)]);
+}
+
+#[tokio::test]
+async fn a_leader_replaces_the_snapshots_of_another_history_whatever_their_numbers() {
+    for (lsn, epoch) in [(30, 7), (20, 6), (40, 8)] {
+        let world = World::new();
+        let snapshots = world.snapshots();
+        snapshots.publish(world.snapshot(30, 7, &["a"]), &world.known, &Leader::Current, 3, true).await.unwrap();
+        let new = world.snapshot(lsn, epoch, &["b"]);
+        let saved = snapshots.publish(new, &world.known, &Leader::PutBack, 3, true).await.unwrap();
+        assert_eq!(saved.snapshot_lsn, Lsn(lsn));
+        assert_eq!(snapshots.pointer().await.unwrap().unwrap().retained, [saved.snapshot]);
+    }
+}
+
+#[tokio::test]
+async fn a_recovered_cluster_takes_its_pointer_over_and_fences_its_former_self() {
+    let world = World::new();
+    let former = world.snapshots();
+    let recovered = PartitionSnapshots::new(&world.destination(), ClusterId::new("test", 0xdef), PartitionId(3))
+        .with_former_fingerprints(vec![cluster().fingerprint]);
+    for (snapshots, succeeds) in [(&former, true), (&recovered, true), (&former, false)] {
+        let saved = snapshots.publish(world.snapshot(10, 1, &["a"]), &world.known, &Leader::Current, 3, true).await;
+        assert_eq!(saved.is_ok(), succeeds, "{saved:?}");
+    }
+    assert_eq!(recovered.pointer().await.unwrap().unwrap().retained.len(), 2);
+}
+
+#[tokio::test]
+async fn a_snapshot_stays_proven_while_it_is_retained() {
+    let world = World::new();
+    let snapshots = world.snapshots();
+    let saved = snapshots.publish(world.snapshot(10, 4, &["a"]), &world.known, &Leader::Current, 1, true).await;
+    let retained = [saved.unwrap().snapshot];
+    let mut metadata = snapshots.metadata(&retained[0]).await.unwrap();
+    let mut own = OwnSnapshots { ids: vec![metadata.id.clone()] };
+    (0..100).for_each(|attempt| own.add(&format!("failed{attempt}"), &retained));
+    assert_eq!((own.judge(&metadata, Epoch(4)), own.ids.len()), (Provenance::Own, 9));
+    own.add("next", &[]);
+    assert_eq!(own.judge(&metadata, Epoch(4)), Provenance::Foreign);
+    metadata.recorded = false;
+    assert_eq!([4, 3].map(|it| own.judge(&metadata, Epoch(it))), [Provenance::Unproven, Provenance::Foreign]);
 }
 
 #[tokio::test]
@@ -159,7 +204,9 @@ async fn concurrent_publications_are_serialized() {
     for lsn in 1..=8 {
         let (snapshots, known) = (world.snapshots(), Arc::clone(&world.known));
         let new = world.snapshot(lsn, 1, &["a"]);
-        tasks.push(tokio::spawn(async move { snapshots.publish(new, &known, 100, true).await.is_ok() }));
+        tasks.push(tokio::spawn(
+            async move { snapshots.publish(new, &known, &Leader::Current, 100, true).await.is_ok() },
+        ));
     }
     let mut published = 0;
     for task in tasks {
@@ -174,9 +221,12 @@ async fn concurrent_publications_are_serialized() {
 async fn snapshots_of_another_cluster_are_rejected() {
     let world = World::new();
     let new = world.snapshot(10, 1, &["a"]);
-    world.snapshots().publish(new.clone(), &world.known, 1, true).await.unwrap();
+    world.snapshots().publish(new.clone(), &world.known, &Leader::Current, 1, true).await.unwrap();
     let other = PartitionSnapshots::new(&world.destination(), ClusterId::new("test", 0xdef), PartitionId(3));
-    for error in [other.pointer().await.unwrap_err(), other.publish(new, &world.known, 1, true).await.unwrap_err()] {
+    for error in [
+        other.pointer().await.unwrap_err(),
+        other.publish(new, &world.known, &Leader::Current, 1, true).await.unwrap_err(),
+    ] {
         let text = error.to_string();
         assert_eq!(
             text,
@@ -190,7 +240,7 @@ async fn damaged_files_are_reported() {
     let world = World::new();
     let snapshots = world.snapshots();
     let new = world.snapshot(10, 1, &["a"]);
-    let saved = snapshots.publish(new, &world.known, 1, true).await.unwrap().snapshot;
+    let saved = snapshots.publish(new, &world.known, &Leader::Current, 1, true).await.unwrap().snapshot;
     let objects = world.objects();
     let file = objects.iter().find(|name| name.contains("/files/")).unwrap();
     let path = world.directory.path().join("below").join(file);
@@ -219,7 +269,7 @@ async fn damaged_files_are_reported() {
     assert!(matches!(error, RepositoryError::Damaged { .. }), "{error}");
     // An invalid snapshot does not prevent the next one.
     let new = world.snapshot(20, 1, &["a"]);
-    let next = snapshots.publish(new, &world.known, 2, true).await.unwrap();
+    let next = snapshots.publish(new, &world.known, &Leader::Current, 2, true).await.unwrap();
     assert_eq!(next.snapshot_lsn, Lsn(20));
     snapshots.verify(&next.snapshot).await.unwrap();
 }
@@ -228,7 +278,8 @@ async fn damaged_files_are_reported() {
 async fn a_note_of_damage_stays_as_long_as_its_file() {
     let world = World::new();
     let snapshots = world.snapshots();
-    let publish = |lsn, content| snapshots.publish(world.snapshot(lsn, 1, &[content]), &world.known, 2, true);
+    let publish =
+        |lsn, content| snapshots.publish(world.snapshot(lsn, 1, &[content]), &world.known, &Leader::Current, 2, true);
     let notes = || world.objects().iter().filter(|name| name.contains(".suspect")).count();
     let first = publish(10, "a").await.unwrap().snapshot;
     let file = world.objects().into_iter().find(|name| name.contains("/files/")).unwrap();

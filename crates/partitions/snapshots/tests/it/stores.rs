@@ -15,6 +15,8 @@ use abide_snapshots::{
 use abide_types::{Epoch, Lsn, PartitionId};
 use tempfile::TempDir;
 
+use crate::Leader;
+
 /// An emulator, started by `tests/stores/store.py`. It stops when this is dropped.
 struct Server {
     process: Child,
@@ -116,11 +118,11 @@ async fn check_snapshots(destination: &Destination, dir: &Path) {
     // Larger than one part of a multipart upload.
     let files = [("large.sst", 20 << 20), ("small.sst", 100)];
     let first = snapshot(dir, 10, 1, &files);
-    let first = snapshots.publish(first, &known, 1, true).await.unwrap();
+    let first = snapshots.publish(first, &known, &Leader::Current, 1, true).await.unwrap();
     assert_eq!(first.sent_bytes, (20 << 20) + 100);
     let files = [("large.sst", 20 << 20), ("other.sst", 200)];
     let second = snapshot(dir, 20, 2, &files);
-    let second = snapshots.publish(second, &known, 1, true).await.unwrap();
+    let second = snapshots.publish(second, &known, &Leader::Current, 1, true).await.unwrap();
     assert_eq!(second.sent_bytes, 200);
 
     let to = TempDir::new().unwrap();
@@ -135,14 +137,16 @@ async fn check_snapshots(destination: &Destination, dir: &Path) {
     );
 
     let late = snapshot(dir, 15, 1, &[("small.sst", 100)]);
-    let refused = snapshots.publish(late, &known, 1, true).await.unwrap_err();
-    assert!(matches!(refused, RepositoryError::Superseded { .. }), "{refused}");
+    let refused = snapshots.publish(late, &known, &Leader::Deposed, 1, true).await.unwrap_err();
+    assert!(matches!(refused, RepositoryError::NotRecorded(_)), "{refused}");
 
     let mut tasks = Vec::new();
     for lsn in 21..=26 {
         let (snapshots, known) = (snapshots.clone(), Arc::clone(&known));
         let new = snapshot(dir, lsn, 2, &[("small.sst", 100)]);
-        tasks.push(tokio::spawn(async move { snapshots.publish(new, &known, 100, false).await.is_ok() }));
+        tasks.push(tokio::spawn(
+            async move { snapshots.publish(new, &known, &Leader::Current, 100, false).await.is_ok() },
+        ));
     }
     let mut published = 1;
     for task in tasks {

@@ -1,16 +1,16 @@
 //! Operations that run beside the leader's loop, and their outcomes.
 
-use abide_snapshots::{Pointer, Saved, SnapshotRef};
+use abide_snapshots::{Saved, SnapshotRef};
 use tokio::task::JoinSet;
 
-use crate::snapshots::SnapshotError;
+use crate::snapshots::{Retained, SnapshotError};
 
 /// The outcome of an operation.
 pub(crate) enum Outcome {
     /// The attempt to remove trimmed segments from the log's chain has ended, successfully or not.
     ChainTrimmed,
     /// The list of the partition's retained snapshots was read from the repository.
-    SnapshotsRead(Result<Option<Pointer>, SnapshotError>),
+    SnapshotsRead(Result<Retained, SnapshotError>),
     /// The upload of the snapshot with this ticket has ended.
     SnapshotStored(u64, Result<Saved, SnapshotError>),
     /// The upload of the partition's part of a backup, with this ticket, has ended. A success includes the number of

@@ -175,7 +175,7 @@ impl<'a> Maintenance<'a> {
     pub(crate) fn on_outcome(&mut self, outcome: Outcome, partition: &mut Partition<'_>, sequencer: &mut Sequencer) {
         match outcome {
             Outcome::ChainTrimmed => {}
-            Outcome::SnapshotsRead(pointer) => self.snapshots.on_read(pointer, partition),
+            Outcome::SnapshotsRead(read) => self.snapshots.on_read(read, partition),
             Outcome::SnapshotStored(ticket, saved) => {
                 if self.snapshots.on_stored(ticket, saved, partition, &mut self.tickets) {
                     self.trim_to_snapshot(partition, sequencer);

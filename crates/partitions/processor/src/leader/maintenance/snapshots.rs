@@ -8,8 +8,8 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition::{ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer};
-use abide_snapshots::{Pointer, RepositoryError, Saved, SnapshotRef};
-use abide_types::{Epoch, Lsn, Timestamp, error_chain};
+use abide_snapshots::{Provenance, RepositoryError, Saved, SnapshotRef};
+use abide_types::{Lsn, Timestamp, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::tickets::{TicketState, Tickets, to_json};
@@ -18,7 +18,7 @@ use crate::node::chain_store::superseded;
 use crate::node::context::CLOCK_SKEW_MAX;
 use crate::node::context::Context;
 use crate::reporting::status::SnapshotHealth;
-use crate::snapshots::{SnapshotAuthor, SnapshotError, read_pointer};
+use crate::snapshots::{Retained, SnapshotAuthor, SnapshotError, read_retained};
 
 /// An overdue snapshot never counts as a problem before this time. That leaves time for a second attempt, even if
 /// snapshots are scheduled only by records.
@@ -26,8 +26,10 @@ const OVERDUE_MIN: Duration = Duration::from_secs(60);
 
 /// What the leader knows of its snapshots.
 pub(super) struct SnapshotSchedule {
-    /// The retained snapshots, the oldest first; `None` until the repository was read.
+    /// The retained snapshots of this history, the oldest first; `None` until the repository was read.
     retained: Option<Vec<SnapshotRef>>,
+    /// The other snapshots in the repository, until this leader has stored one. The log is not trimmed for them.
+    unusable: Vec<(SnapshotRef, Provenance)>,
     /// The LSN of the oldest snapshot in the repository after the last upload. `retained` can lack that snapshot,
     /// because a former leader may have added it after the repository was read.
     oldest: Option<Lsn>,
@@ -49,6 +51,7 @@ impl SnapshotSchedule {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             retained: None,
+            unusable: Vec::new(),
             oldest: None,
             reading: false,
             taking: None,
@@ -98,7 +101,8 @@ impl SnapshotSchedule {
         if self.retained.is_none() {
             if !self.reading && self.not_before <= now {
                 self.reading = true;
-                tasks.spawn(async move { Outcome::SnapshotsRead(read_pointer(&snapshots).await) });
+                let (view, id) = (context.view(), partition.id);
+                tasks.spawn(async move { Outcome::SnapshotsRead(read_retained(&snapshots, &view, id).await) });
             }
             return;
         }
@@ -113,12 +117,16 @@ impl SnapshotSchedule {
 
     fn is_due(&self, now: Instant, partition: &Partition<'_>) -> bool {
         let options = &partition.context.snapshots.options;
+        let scheduled = options.interval.is_some() || options.records.is_some();
         if self.retained.is_none() {
             // While the repository cannot be read, assume that a snapshot is due.
-            let scheduled = options.interval.is_some() || options.records.is_some();
             return scheduled && self.problem.is_some();
         }
         let newest = self.newest();
+        if newest.is_none() && !self.unusable.is_empty() {
+            // The log may have been trimmed for a snapshot that no longer exists.
+            return scheduled;
+        }
         let contained = newest.map_or(0, |newest| newest.lsn);
         let new_records = partition.store.applied().0.saturating_sub(contained);
         let age = match newest {
@@ -128,10 +136,7 @@ impl SnapshotSchedule {
         let by_time = options.interval.map(|interval| interval <= age);
         let by_records = options.records.map(|records| records <= new_records);
         // Without new records the last snapshot stays up to date.
-        0 < new_records
-            && (by_time.is_some() || by_records.is_some())
-            && by_time.unwrap_or(true)
-            && by_records.unwrap_or(true)
+        0 < new_records && scheduled && by_time.unwrap_or(true) && by_records.unwrap_or(true)
     }
 
     /// Starts a snapshot, and returns its ticket and the last record that it contains. Returns `None` if there is no
@@ -161,7 +166,7 @@ impl SnapshotSchedule {
         tasks.spawn(async move {
             let saved = async {
                 let (export, _staged) = exporting.done().await?;
-                context.snapshots.publish(snapshots, &export, author).await
+                context.snapshots.publish(snapshots, &*context.snapshot_records, &export, author).await
             };
             let saved = saved.await;
             drop(permit);
@@ -208,23 +213,27 @@ impl SnapshotSchedule {
         (answer, false)
     }
 
-    pub(super) fn on_read(&mut self, pointer: Result<Option<Pointer>, SnapshotError>, partition: &Partition<'_>) {
+    pub(super) fn on_read(&mut self, read: Result<Retained, SnapshotError>, partition: &Partition<'_>) {
         self.reading = false;
-        match pointer {
-            Ok(pointer) => {
-                let applied = partition.store.applied().0;
-                let epoch = Epoch(pointer.as_ref().map_or(0, |pointer| pointer.epoch));
+        match read {
+            // A snapshot on request has been stored during the read, whose result is outdated.
+            _ if self.retained.is_some() => {}
+            Ok(Retained { epoch, snapshots }) => {
                 let chain = partition.context.chains.subscribe(partition.id).borrow().clone();
-                let mut retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
-                let before = retained.len();
-                // The log can lack records of a snapshot if its data was lost and it began again.
-                retained.retain(|snapshot| snapshot.lsn <= applied);
-                // A recovery can also have replaced the records of a snapshot. No replica restores such a snapshot.
-                retained.retain(|it| superseded(&chain, epoch, Lsn(it.lsn)).is_none());
-                if retained.len() < before {
-                    tracing::error!(partition = %partition.id, applied, "ignoring snapshots with records that this log does not have");
+                let retained = self.retained.insert(Vec::new());
+                for (snapshot, provenance) in snapshots {
+                    // A log that was lost begins again, and a recovery can have replaced records.
+                    let lsn = Lsn(snapshot.lsn);
+                    let is_in_log = lsn <= partition.store.applied() && superseded(&chain, epoch, lsn).is_none();
+                    match provenance {
+                        Provenance::Own if is_in_log => retained.push(snapshot),
+                        Provenance::Unproven if is_in_log => self.unusable.push((snapshot, provenance)),
+                        _ => {
+                            tracing::warn!(partition = %partition.id, snapshot = snapshot.folder, "ignoring a snapshot of another history");
+                            self.unusable.push((snapshot, Provenance::Foreign));
+                        }
+                    }
                 }
-                self.retained = Some(retained);
                 self.problem = None;
             }
             // The pointer, which lists the snapshots, is damaged. Continue without it, because the next snapshot
@@ -262,6 +271,7 @@ impl SnapshotSchedule {
                 // retained one.
                 let surplus = retained.len().saturating_sub(retained_max);
                 retained.drain(..surplus);
+                self.unusable.clear();
                 self.oldest = Some(saved.snapshot_lsn);
                 self.problem = None;
                 self.due_since = None;
@@ -301,9 +311,12 @@ impl SnapshotSchedule {
     }
 
     pub(super) fn describe(&self, partition: &Partition<'_>) -> Answer {
+        let unproven = self.unusable.iter().filter(|it| it.1 == Provenance::Unproven).map(|it| &it.0);
+        let mut listed: Vec<_> = unproven.chain(self.retained.iter().flatten()).cloned().collect();
+        listed.sort_by_key(|it| it.lsn);
         Answer::Status(ArchiveStatus {
             destination: partition.context.snapshots.url().unwrap_or_default().to_owned(),
-            retained: to_json(self.retained.as_deref().unwrap_or_default()),
+            retained: to_json(&listed),
             known: self.retained.is_some(),
             problem: self.problem.clone().unwrap_or_default(),
         })

@@ -209,6 +209,7 @@ impl World {
             slot_queue: Arc::default(),
             options,
             snapshots: snapshots.expect("no destination"),
+            snapshot_records: Arc::new(super::memory_log::NoSnapshots),
             disk_full: Arc::new(|| false),
             fatal: Arc::new(|reason| panic!("{reason}")),
             now: times,
