@@ -110,8 +110,13 @@ impl SegmentWriter {
         tokio::select! {
             biased;
             () = self.mailbox.take(&mut self.replies) => {}
-            // The result of a task that panicked is lost.
-            Some(Ok(outcome)) = self.tasks.join_next() => self.on_outcome(outcome),
+            Some(ended) = self.tasks.join_next() => match ended {
+                Ok(outcome) => self.on_outcome(outcome),
+                // The writer would wait for this outcome for ever. It fails instead, and its partition restarts.
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                // The runtime is shutting down.
+                Err(_) => {}
+            },
         }
     }
 

@@ -387,11 +387,14 @@ fn below(prefix: &ObjectPath, path: &str) -> ObjectPath {
 fn bucket_of(scheme: &str, bucket: &str, settings: &StoreSettings) -> Result<Arc<dyn ObjectStore>, StoreError> {
     // Keep the provider if the process has already installed one.
     let _ = rustls::crypto::ring::default_provider().install_default();
+    let first_pause =
+        settings.retry.initial_interval.min(settings.retry.max_interval).max(std::time::Duration::from_millis(1));
     let retry = RetryConfig {
+        // The library draws each pause from `init_backoff..last pause * base`, and panics if that range is empty.
         backoff: BackoffConfig {
-            init_backoff: settings.retry.initial_interval,
-            max_backoff: settings.retry.max_interval,
-            base: settings.retry.factor,
+            init_backoff: first_pause,
+            max_backoff: settings.retry.max_interval.max(first_pause),
+            base: settings.retry.factor.clamp(1.000_001, 1e6),
         },
         max_retries: settings.retry.max_attempts,
         ..RetryConfig::default()

@@ -19,6 +19,8 @@ pub(crate) enum SnapshotError {
     Repository(#[from] RepositoryError),
     #[error("the snapshot repository did not finish within {0:?}")]
     TimedOut(Duration),
+    #[error("the client of the snapshot repository panicked; see the log of the node")]
+    Panicked,
     #[error("{0}")]
     NoRoom(String),
     #[error("this node's store failed")]

@@ -179,8 +179,8 @@ async fn within<T>(
     limit: Duration,
     operation: impl Future<Output = Result<T, RepositoryError>>,
 ) -> Result<T, SnapshotError> {
-    let done = abide_clock::timeout(limit, operation).await;
-    Ok(done.map_err(|_| SnapshotError::TimedOut(limit))??)
+    let done = abide_clock::timeout(limit, abide_supervisor::catch(operation)).await;
+    Ok(done.map_err(|_| SnapshotError::TimedOut(limit))?.map_err(|_| SnapshotError::Panicked)??)
 }
 
 /// The name of this cluster in repositories.

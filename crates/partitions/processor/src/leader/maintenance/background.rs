@@ -1,7 +1,7 @@
 //! Operations that run beside the leader's loop, and their outcomes.
 
 use abide_snapshots::{Saved, SnapshotRef};
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use crate::snapshots::{Retained, SnapshotError};
 
@@ -30,7 +30,25 @@ impl BackgroundTasks {
 
     /// Waits for the next outcome; `None` if nothing runs.
     pub(super) async fn next_outcome(&mut self) -> Option<Outcome> {
-        // The outcome of a task that panicked is lost.
-        self.0.join_next().await.and_then(Result::ok)
+        match self.0.join_next().await?.map_err(JoinError::try_into_panic) {
+            Ok(outcome) => Some(outcome),
+            // The leader would wait for this outcome for ever. It fails instead, and its partition restarts.
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            // The runtime is shutting down.
+            Err(Err(_)) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    #[should_panic(expected = "a bug")]
+    async fn the_panic_of_an_operation_reaches_the_leader() {
+        let mut tasks = BackgroundTasks::default();
+        tasks.spawn(async { panic!("a bug") });
+        tasks.next_outcome().await;
     }
 }
