@@ -1,5 +1,6 @@
 //! `abidectl nodes list`.
 
+use abide_rpc::ReplicaRole;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeStatus};
 use serde_json::json;
 
@@ -46,8 +47,8 @@ fn row(entry: &NodeEntry) -> Vec<String> {
         liveness,
         or_dash(status.map(|status| since(status.uptime_ms))),
         or_dash(metadata_state(status)),
-        or_dash(status.map(|status| count(status, "leader"))),
-        or_dash(status.map(|status| count(status, "follower"))),
+        or_dash(status.map(|status| count(status, ReplicaRole::Leader))),
+        or_dash(status.map(|status| count(status, ReplicaRole::Follower))),
         entry.address.clone(),
         entry.roles.join(" "),
     ]
@@ -92,8 +93,8 @@ fn object(entry: &NodeEntry) -> serde_json::Value {
         "metadata_version": status.map(|status| status.metadata_version),
         "uptime_ms": status.map(|status| status.uptime_ms),
         "metadata_server": metadata_state(status),
-        "leads": status.map(|status| count(status, "leader")),
-        "follows": status.map(|status| count(status, "follower")),
+        "leads": status.map(|status| count(status, ReplicaRole::Leader)),
+        "follows": status.map(|status| count(status, ReplicaRole::Follower)),
     })
 }
 
@@ -102,8 +103,8 @@ fn metadata_state(status: Option<&NodeStatus>) -> Option<String> {
     Some(server.state.clone())
 }
 
-fn count(status: &NodeStatus, role: &str) -> usize {
-    status.replicas.iter().filter(|replica| replica.role == role).count()
+fn count(status: &NodeStatus, role: ReplicaRole) -> usize {
+    status.replicas.iter().filter(|replica| replica.role() == role).count()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! `abidectl partitions list` and `abidectl partitions locate`.
 
 use abide_rpc::proto::cluster::{ClusterStatus, LogCopy, PartitionEntry, ReplicaStatus};
+use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{InvocationId, PartitionKey, partition_of};
 use serde_json::{Value, json};
 
@@ -54,7 +55,7 @@ pub(crate) fn replicas(cluster: &ClusterStatus, sort: Sort, json: bool) -> Strin
         })
     });
     let mut rows: Vec<_> = rows.collect();
-    let is_active = |status: &ReplicaStatus| status.state == "active";
+    let is_active = |status: &ReplicaStatus| status.state() == ReplicaState::Active;
     match sort {
         Sort::Partition => rows.sort_by_key(|(partition, id, _)| (*partition, rank(cluster, *id))),
         Sort::Node => rows.sort_by_key(|(_, id, _)| rank(cluster, *id)),
@@ -239,7 +240,7 @@ fn state(cluster: &ClusterStatus, entry: &PartitionEntry) -> String {
         return "no-leader".to_owned();
     };
     match replica(cluster, leader, entry.partition) {
-        Some(status) if status.role == "leader" => status.state.clone(),
+        Some(status) if status.role() == ReplicaRole::Leader => status.state.clone(),
         Some(_) => "taking-over".to_owned(),
         None => "unreachable".to_owned(),
     }

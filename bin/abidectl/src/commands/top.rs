@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
+use abide_rpc::ReplicaRole;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeLoad};
 use serde_json::{Value, json};
 
@@ -85,7 +86,7 @@ fn rows<'a>(before: &ClusterStatus, now: &'a ClusterStatus) -> Vec<Row<'a>> {
         let load = loads.get(&key).copied();
         let leads = status.map(|status| {
             let held = status.replicas.iter();
-            held.filter(|replica| replica.role == "leader").count()
+            held.filter(|replica| replica.role() == ReplicaRole::Leader).count()
         });
         let lag = status.map(|status| status.replicas.iter().map(partitions::lag).max());
         Row { entry, load, rates: load.and_then(|load| rates(before.get(&key), &load)), leads, lag: lag.flatten() }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeLoad, PartitionEntry, ReplicaStatus};
+use abide_rpc::{ReplicaRole, ReplicaState};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -252,7 +253,7 @@ impl ClusterStats {
         let active = cluster
             .partitions
             .iter()
-            .filter(|entry| leader_of(cluster, entry).is_some_and(|leader| leader.state == "active"))
+            .filter(|entry| leader_of(cluster, entry).is_some_and(|leader| leader.state() == ReplicaState::Active))
             .count();
         Self {
             cluster_name: cluster.cluster_name.clone(),
@@ -317,10 +318,10 @@ fn some(text: &str) -> Option<String> {
 
 fn member(node: &NodeEntry) -> ClusterMember {
     let status = node.status.as_ref();
-    let count = |role: &str| {
+    let count = |role: ReplicaRole| {
         status.map(|status| {
             let held = status.replicas.iter();
-            held.filter(|replica| replica.role == role).count()
+            held.filter(|replica| replica.role() == role).count()
         })
     };
     let server = status.and_then(|status| status.metadata_server.as_ref());
@@ -355,8 +356,8 @@ fn member(node: &NodeEntry) -> ClusterMember {
             free_bytes: disk.free_bytes,
             free_bytes_min: disk.free_bytes_min,
         }),
-        leads: count("leader"),
-        follows: count("follower"),
+        leads: count(ReplicaRole::Leader),
+        follows: count(ReplicaRole::Follower),
         load: status.and_then(|status| status.load.as_ref()).map(load),
     }
 }
@@ -386,7 +387,7 @@ fn replica_of(cluster: &ClusterStatus, node: u32, partition: u32) -> Option<&Rep
 
 fn leader_of<'a>(cluster: &'a ClusterStatus, entry: &PartitionEntry) -> Option<&'a ReplicaStatus> {
     let replica = replica_of(cluster, entry.leader, entry.partition)?;
-    (replica.role == "leader").then_some(replica)
+    (replica.role() == ReplicaRole::Leader).then_some(replica)
 }
 
 fn partition(cluster: &ClusterStatus, entry: &PartitionEntry) -> ClusterPartition {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use abide_log::{LogChain, Member as LogMember, Salvage, Segment, fence_quorum};
 use abide_metadata::{CommitError, Metadata, PartitionEntry, PartitionTable, Txn, View, keys};
 use abide_rpc::CallError;
+use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::{LogStatus, NodeStatus, ReplicaStatus};
 use abide_rpc::proto::recovery::log_voter::State;
 use abide_rpc::proto::recovery::{LogSurvey, LogVoter, PartitionStore, RecoverLog};
@@ -166,7 +167,7 @@ fn stores(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> Vec<P
 /// Whether a store can serve as the basis of a recovery. The store of a replica that is rebuilding or has stopped
 /// cannot.
 fn is_complete(store: &PartitionStore) -> bool {
-    !matches!(store.state.as_str(), "rebuilding" | "stopped")
+    ReplicaState::named(&store.state).has_usable_store()
 }
 
 /// Returns the first record that no reachable, complete store has applied, or 0 if there is no such store.

@@ -72,7 +72,7 @@ impl Drain<'_> {
             return obstacle(0, format!("{node} has not started its replica"));
         };
         let behind = self.lag(partition, status);
-        if matches!(status.state.as_str(), "rebuilding" | "stopped") {
+        if !status.state().has_usable_store() {
             let what = format!("the replica on {node} is {}: {}", status.state, status.problem);
             return obstacle(behind, what);
         }

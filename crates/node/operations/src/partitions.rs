@@ -216,7 +216,7 @@ fn check(cluster: &ClusterSnapshot, partition: PartitionId, leader: Option<NodeI
     let of_partition = |replica: &&ReplicaStatus| replica.partition == u32::from(partition.0);
     let detail = match status.replicas.iter().find(of_partition) {
         None => "it has not started its replica".to_owned(),
-        Some(replica) if !["active", "taking-over"].contains(&replica.state.as_str()) => {
+        Some(replica) if !replica.state().is_current() => {
             format!("it is {}", replica.state)
         }
         Some(replica) => {

@@ -9,6 +9,7 @@ use abide_rpc::proto::cluster::ReplicaStatus;
 use abide_rpc::proto::partition::{Request, request};
 use abide_rpc::proto::snapshots::SalvageReply;
 use abide_rpc::{CallError, Service};
+use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{NodeId, PartitionId};
 use prost::Message as _;
 
@@ -55,9 +56,9 @@ fn choose(replicas: &BTreeMap<NodeId, Option<ReplicaStatus>>) -> Result<NodeId, 
                 ));
             }
             Some(replica) if !replica.damage.is_empty() => {
-                damaged.push((replica.role == "leader", replica.applied, *node));
+                damaged.push((replica.role() == ReplicaRole::Leader, replica.applied, *node));
             }
-            Some(replica) if replica.state == "rebuilding" => {}
+            Some(replica) if replica.state() == ReplicaState::Rebuilding => {}
             Some(_) => {
                 return Err(format!("no damage is known on {node}; damaged replicas copy its store without a salvage"));
             }

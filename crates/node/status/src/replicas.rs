@@ -8,6 +8,7 @@ use abide_log::LocalLog;
 pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
 use abide_rpc::proto::cluster::{HotSpot, LogCopy, ReplicaStatus, SnapshotState, Throughput};
+use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{Lsn, PartitionId};
 
 use crate::state::Member;
@@ -56,8 +57,7 @@ pub fn report(member: &Member) -> ReplicaReport {
             report.caught_up.insert(partition);
             continue;
         }
-        let state = replica(partition, status, committed(member, partition)).state;
-        if matches!(&*state, "catching-up" | "rebuilding" | "stopped") {
+        if !replica(partition, status, committed(member, partition)).state().is_current() {
             report.behind.insert(partition);
         }
     }
@@ -80,17 +80,19 @@ fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Ls
     };
     let lag = status.applied.next().until(tail);
     let (role, state) = match status.role {
-        PartitionRole::Leader => ("leader", "active"),
-        PartitionRole::TakingOver => ("leader", "taking-over"),
-        PartitionRole::Follower if is_learning || lag > MAX_LAG_RECORDS => ("follower", "catching-up"),
-        PartitionRole::Follower => ("follower", "active"),
-        PartitionRole::Rebuilding => ("follower", "rebuilding"),
-        PartitionRole::Stopped => ("follower", "stopped"),
+        PartitionRole::Leader => (ReplicaRole::Leader, ReplicaState::Active),
+        PartitionRole::TakingOver => (ReplicaRole::Leader, ReplicaState::TakingOver),
+        PartitionRole::Follower if is_learning || lag > MAX_LAG_RECORDS => {
+            (ReplicaRole::Follower, ReplicaState::CatchingUp)
+        }
+        PartitionRole::Follower => (ReplicaRole::Follower, ReplicaState::Active),
+        PartitionRole::Rebuilding => (ReplicaRole::Follower, ReplicaState::Rebuilding),
+        PartitionRole::Stopped => (ReplicaRole::Follower, ReplicaState::Stopped),
     };
     ReplicaStatus {
         partition: partition.0.into(),
-        role: role.to_owned(),
-        state: state.to_owned(),
+        role: role.name().to_owned(),
+        state: state.name().to_owned(),
         epoch: status.epoch.0,
         applied: status.applied.0,
         durable: status.durable.0,

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use abide_rpc::ReplicaRole;
 use abide_rpc::proto::cluster::{ChainSegment, ClusterStatus, LogReplica, NodeEntry, PartitionEntry, ReplicaStatus};
 use abide_types::{PartitionId, partition_range};
 use futures::future::BoxFuture;
@@ -143,7 +144,7 @@ fn replicas(status: ClusterStatus) -> Vec<Replica> {
 fn applied_rule_books(status: &ClusterStatus) -> BTreeMap<u32, Option<u64>> {
     let statuses = status.nodes.iter().filter_map(|node| node.status.as_ref());
     let mut leaders: Vec<&ReplicaStatus> =
-        statuses.flat_map(|status| &status.replicas).filter(|replica| replica.role == "leader").collect();
+        statuses.flat_map(|status| &status.replicas).filter(|replica| replica.role() == ReplicaRole::Leader).collect();
     leaders.sort_by_key(|leader| leader.epoch);
     let versions = leaders.iter().map(|leader| (leader.partition, leader.rule_book_version));
     versions.collect()

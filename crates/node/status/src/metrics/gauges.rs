@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::cluster::NodeStatus;
+use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::Timestamp;
 use metrics::{counter, gauge};
 
@@ -46,7 +47,10 @@ impl Gauges {
 
 fn cluster(member: &Member, status: &NodeStatus) {
     let partitions = member.partition_count();
-    let led = status.replicas.iter().filter(|replica| replica.role == "leader" && replica.state == "active");
+    let led = status
+        .replicas
+        .iter()
+        .filter(|replica| replica.role() == ReplicaRole::Leader && replica.state() == ReplicaState::Active);
     gauge!("restate_num_partitions").set(f64::from(partitions));
     gauge!("restate_num_active_partitions").set(count(status.replicas.len()));
     gauge!("restate_num_active_partition_leaders").set(count(led.count()));

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, NodeEntry};
 
 use super::report::{
@@ -91,7 +92,7 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
 pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = cluster.nodes.iter().filter(|node| is_reachable(node));
     let replicas = statuses.flat_map(|node| node.status.iter().flat_map(|it| &it.replicas));
-    let stalled = replicas.filter(|it| it.state == "active" && BEHIND_MS_MAX < it.uncommitted_ms);
+    let stalled = replicas.filter(|it| it.state() == ReplicaState::Active && BEHIND_MS_MAX < it.uncommitted_ms);
     let (mut partitions, mut slow) = (BTreeSet::new(), BTreeSet::new());
     for leader in stalled {
         partitions.insert(leader.partition);

@@ -1,5 +1,6 @@
 //! Tells planned moves, which are no problem, from those that are stuck.
 
+use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry, ReplicaStatus};
 use abide_types::PartitionId;
 
@@ -38,9 +39,9 @@ pub(super) fn is_handover(cluster: &ClusterStatus, entry: &PartitionEntry, leade
         cluster.moves.as_ref().is_some_and(|it| 0 < it.replicas_copying + it.replicas_waiting + it.leaders_waiting);
     let has_other_table =
         leader.status.as_ref().is_some_and(|status| status.metadata_version != cluster.metadata_version);
-    let is_recent = |replica: &ReplicaStatus| match replica.state.as_str() {
-        "taking-over" => replica.epoch_age_ms.is_some_and(|age| age <= HANDOVER_MS_MAX),
-        "active" => replica.epoch != entry.epoch && has_other_table,
+    let is_recent = |replica: &ReplicaStatus| match replica.state() {
+        ReplicaState::TakingOver => replica.epoch_age_ms.is_some_and(|age| age <= HANDOVER_MS_MAX),
+        ReplicaState::Active => replica.epoch != entry.epoch && has_other_table,
         _ => false,
     };
     is_balancing && cluster.nodes.iter().all(is_reachable) && replica(leader, entry.partition).is_some_and(is_recent)
@@ -56,8 +57,8 @@ fn check_copies(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) 
         return;
     };
     let disk = node.status.as_ref().and_then(|status| status.disk.as_ref());
-    let mut failures = copies.iter().map(|copy| match copy.state.as_str() {
-        "stopped" => copy.problem.as_str(),
+    let mut failures = copies.iter().map(|copy| match copy.state() {
+        ReplicaState::Stopped => copy.problem.as_str(),
         _ => copy.restore_failure.as_str(),
     });
     let cause = match failures.find(|failure| !failure.is_empty()) {

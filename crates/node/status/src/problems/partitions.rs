@@ -1,6 +1,7 @@
 //! Checks that each partition has a quorum, a leader and enough complete copies.
 
 use abide_rpc::proto::cluster::{ClusterStatus, PartitionEntry};
+use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{NodeId, PartitionId};
 
 use super::moves::is_handover;
@@ -23,18 +24,18 @@ pub(crate) fn correct_states(cluster: &mut ClusterStatus, layout: &Layout, survi
         let borrowers = layout.borrowers(id);
         for node in &mut cluster.nodes {
             let mut replicas = node.status.iter_mut().flat_map(|it| &mut it.replicas);
-            let active = replicas.find(|it| it.partition == entry.partition && it.state == "active");
+            let active = replicas.find(|it| it.partition == entry.partition && it.state() == ReplicaState::Active);
             let Some(replica) = active else {
                 continue;
             };
-            if replica.role == "leader" && !has_quorum {
-                "no-quorum".clone_into(&mut replica.state);
-            } else if replica.role == "follower"
+            if replica.role() == ReplicaRole::Leader && !has_quorum {
+                ReplicaState::NoQuorum.name().clone_into(&mut replica.state);
+            } else if replica.role() == ReplicaRole::Follower
                 && borrowers.contains(&NodeId(node.node))
                 && replica.epoch == entry.epoch
                 && Some(BORROWING_MS_MAX) < replica.epoch_age_ms
             {
-                "catching-up".clone_into(&mut replica.state);
+                ReplicaState::CatchingUp.name().clone_into(&mut replica.state);
             }
         }
     }
@@ -194,7 +195,9 @@ fn leadership(cluster: &ClusterStatus, entry: &PartitionEntry) -> Leadership {
         return Leadership::None;
     };
     match replica(leader, entry.partition) {
-        Some(replica) if replica.role == "leader" && replica.state == "active" => Leadership::Active,
+        Some(replica) if replica.role() == ReplicaRole::Leader && replica.state() == ReplicaState::Active => {
+            Leadership::Active
+        }
         _ if is_handover(cluster, entry, leader) => Leadership::HandingOver,
         _ => Leadership::FailingOver,
     }

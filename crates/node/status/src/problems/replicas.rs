@@ -1,6 +1,7 @@
 //! Checks the state of each node's replicas.
 
 use abide_input::text::shell_word;
+use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, ReplicaStatus};
 
 use super::moves::has_spare_replica;
@@ -12,13 +13,14 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
         let replicas = node.status.iter().flat_map(|status| &status.replicas);
         let (mut behind, mut rebuilding, mut failing) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas {
-            match replica.state.as_str() {
+            match replica.state() {
                 _ if !replica.damage.is_empty() => report_damage(cluster, node, replica, report),
-                "stopped" => report_stop(node, replica, report),
-                "rebuilding" if !replica.restore_failure.is_empty() => failing.push(replica),
-                "rebuilding" | "catching-up" if has_spare_replica(cluster, survival, replica.partition) => {}
-                "rebuilding" => rebuilding.push(replica.partition),
-                "catching-up" => behind.push(replica.partition),
+                ReplicaState::Stopped => report_stop(node, replica, report),
+                ReplicaState::Rebuilding if !replica.restore_failure.is_empty() => failing.push(replica),
+                ReplicaState::Rebuilding | ReplicaState::CatchingUp
+                    if has_spare_replica(cluster, survival, replica.partition) => {}
+                ReplicaState::Rebuilding => rebuilding.push(replica.partition),
+                ReplicaState::CatchingUp => behind.push(replica.partition),
                 _ => {}
             }
         }
@@ -51,7 +53,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
 /// A damaged store is repaired from any intact replica. Without one, it is the last copy and needs an operator.
 fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaStatus, report: &mut Report) {
     let (partition, cause) = (damaged.partition, &damaged.damage);
-    let is_intact = |it: &ReplicaStatus| it.damage.is_empty() && !matches!(&*it.state, "rebuilding" | "stopped");
+    let is_intact = |it: &ReplicaStatus| it.damage.is_empty() && it.state().has_usable_store();
     let mut reachable = cluster.nodes.iter().filter(|node| is_reachable(node));
     let has_source = reachable.any(|node| replica(node, partition).is_some_and(is_intact));
     let (severity, code, advice) = if has_source {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use abide_log::{LogChain, Segment, StorageId, fence_quorum};
 use abide_metadata::{View, keys};
 use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, NodeEntry, NodeStatus, PartitionEntry, ReplicaStatus};
+use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{Lsn, NodeId, PartitionId};
 
 use super::layout::{ClosedSegment, Condition, Layout, Liveness, Node, Partition, Quorum, Store};
@@ -116,7 +117,8 @@ impl Observed<'_> {
             partition.fence = partition.next_fence.take().unwrap_or_default();
             let leader = NodeId(self.entry.leader);
             let replica = self.replica(leader);
-            let leads = replica.is_some_and(|it| it.role == "leader" && it.state != "taking-over");
+            let leads =
+                replica.is_some_and(|it| it.role() == ReplicaRole::Leader && it.state() != ReplicaState::TakingOver);
             partition.leader = leads.then_some(leader);
             let copies = replica.iter().flat_map(|it| &it.log_copies);
             let stalled = copies.filter(|copy| STALLED_MS < copy.behind_ms);
@@ -159,17 +161,19 @@ impl Observed<'_> {
     /// The store of `node`, unless it has to be copied from elsewhere.
     fn store(&self, node: NodeId) -> Option<Store> {
         let replica = self.replica(node)?;
-        if replica.state == "rebuilding" || Lsn(replica.applied).next() < self.first_lsn(node) {
+        if matches!(replica.state(), ReplicaState::Rebuilding | ReplicaState::Unknown)
+            || Lsn(replica.applied).next() < self.first_lsn(node)
+        {
             return None;
         }
         let has_damaged_log = self.log(node).is_some_and(|log| 0 < log.damaged_records);
         Some(Store {
             applied: Lsn(replica.applied),
             durable: Lsn(replica.durable),
-            condition: match replica.state.as_str() {
+            condition: match replica.state() {
                 _ if !replica.damage.is_empty() => Condition::Damaged,
-                "stopped" => Condition::Stopped,
-                "catching-up" => Condition::Lacking,
+                ReplicaState::Stopped => Condition::Stopped,
+                ReplicaState::CatchingUp => Condition::Lacking,
                 _ if has_damaged_log => Condition::Lacking,
                 _ => Condition::Current,
             },
