@@ -200,9 +200,7 @@ hint: move the data to the remaining nodes first:
 # Stops the nodes that are left out, and fails unless they were drained. Only a running cluster knows that.
 shrink() {
     local i members member deadline=$((SECONDS + start_seconds_max))
-    local ctl=("$binaries/abidectl" --address "http://127.0.0.1:$(node_port 1)")
-    ! is_secure || ctl+=(--certificates "$certificates")
-    until members=$("${ctl[@]}" nodes list --json 2>/dev/null); do
+    until members=$(abidectl nodes list --json 2>/dev/null); do
         require_process 1
         ((SECONDS < deadline)) || refuse_shrinking "the remaining nodes have no majority"
         sleep 0.2
@@ -210,7 +208,7 @@ shrink() {
     for ((i = nodes + 1; i <= was_nodes; i++)); do
         member=$(grep "\"name\": *\"node$i\"" <<<"$members") || continue
         [[ $(field state <<<"$member") != active ]] || refuse_shrinking "node$i was not drained, and partitions need its data"
-        "${ctl[@]}" nodes drain "node$i" --wait --timeout 10 --yes >/dev/null 2>&1 ||
+        abidectl nodes drain "node$i" --wait --timeout 10 --yes >/dev/null 2>&1 ||
             refuse_shrinking "the drain of node$i has not finished"
     done
     for ((i = nodes + 1; i <= was_nodes; i++)); do stop_process "node$i"; done
@@ -485,6 +483,8 @@ start() {
     start_nodes
     status
     say "web UI: $(web_ui 1)"
+    [[ $(abidectl upgrade status --json 2>/dev/null | field state) != waiting ]] ||
+        say "this cluster can still return to its former release; to enable the new features now, run: abidectl upgrade finalize"
     is_secure || return 0
     say "certificates: $certificates, token of the administrator: $(admin_token)"
     say "for other users and programs: export ABIDE_CACERT=$certificates/ca.pem ABIDE_TOKEN=$(admin_token) \\"
@@ -657,7 +657,10 @@ post_json() { curl --silent --show-error --fail-with-body --max-time "${3:-30}" 
 # The value of a string or number in one line of JSON. Enough for what abidectl prints.
 field() { sed -n "s/.*\"$1\":[ ]*\"\{0,1\}\([^\",}]*\)\"\{0,1\}.*/\1/p" | head -n 1; }
 
-abidectl() { "$binaries/abidectl" --address "http://127.0.0.1:$(node_port "$survivor")" "$@"; }
+abidectl() {
+    ! is_secure || set -- --certificates "$certificates" "$@"
+    "$binaries/abidectl" --address "http://127.0.0.1:$(node_port "${survivor:-1}")" "$@"
+}
 
 # The number of the node that leads the partition of an invocation.
 leader_of() {

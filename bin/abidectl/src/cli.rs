@@ -22,7 +22,9 @@ use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::access::{Access, Ca, Token};
 pub(crate) use self::arguments::NodeNames;
-pub(crate) use self::cluster::{Config, LogFilter, LogFilterCommand, MetadataServer, Nodes, Provision, SetConfig, Top};
+pub(crate) use self::cluster::{
+    Config, LogFilter, LogFilterCommand, MetadataServer, Nodes, Provision, SetConfig, Top, Upgrade,
+};
 pub(crate) use self::logs::{Dump, Logs};
 pub(crate) use self::metadata::{Document, Metadata};
 pub(crate) use self::partitions::{Leadership, Partitions, Placement, Sort};
@@ -144,6 +146,9 @@ pub(crate) enum Command {
     /// Show and change the replication of the cluster
     #[command(subcommand)]
     Config(Config),
+    /// Show, postpone or finalize an upgrade
+    #[command(subcommand)]
+    Upgrade(Upgrade),
     /// Show and change the log filters of running nodes
     #[command(after_help = examples::LOG_FILTER_EXAMPLES)]
     LogFilter(LogFilter),

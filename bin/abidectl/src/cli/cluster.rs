@@ -152,3 +152,13 @@ pub(crate) enum LogFilterCommand {
     /// Restore the configured log filter
     Reset,
 }
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Upgrade {
+    /// Show whether nodes can still return to the former release, and until when
+    Status,
+    /// Postpone the finalization until you run `abidectl upgrade finalize`
+    Hold,
+    /// Enable the formats of the new release now, which cannot be undone
+    Finalize,
+}

@@ -9,7 +9,7 @@ use super::{Cli, Command};
 /// The headings of the list of commands.
 pub(super) const GROUPS: [(&str, &[&str]); 5] = [
     ("Monitoring", &["status", "top", "sql", "health"]),
-    ("Cluster management", &["provision", "nodes", "partitions", "config", "log-filter", "access"]),
+    ("Cluster management", &["provision", "nodes", "partitions", "config", "upgrade", "log-filter", "access"]),
     ("Data protection", &["snapshots", "backup", "recover"]),
     ("Internals", &["logs", "metadata", "metadata-server", "storage"]),
     ("Other commands", &["completions", "help"]),

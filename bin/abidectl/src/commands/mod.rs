@@ -30,6 +30,7 @@ mod status;
 mod tokens;
 mod top;
 mod trim;
+mod upgrade;
 
 #[cfg(test)]
 mod samples;
@@ -67,6 +68,7 @@ pub(crate) async fn run(cli: &Cli) -> Result<String, Failure> {
         Command::Logs(command) => logs(&node, command, cli).await,
         Command::Config(cli::Config::Get) => config::get(&node, json).await,
         Command::Config(cli::Config::Set(wanted)) => config::set(&node, wanted, cli).await,
+        Command::Upgrade(command) => upgrade::run(&node, command, cli).await,
         Command::Metadata(command) => metadata(&node, command, cli).await,
         Command::MetadataServer(command) => metadata_server(&node, command, cli).await,
         Command::Storage(cli::Storage::Compact(wanted)) => compact::run(&node, wanted, json).await,

@@ -20,7 +20,8 @@ macro_rules! features {
         }
 
         impl Feature {
-            const ALL: &[Self] = &[$(Self::$feature),+];
+            /// All features of this program, in the order of their declaration.
+            pub const ALL: &[Self] = &[$(Self::$feature),+];
 
             const fn since(self) -> Since {
                 match self {
@@ -124,6 +125,10 @@ features! {
     RampEvidence = Announced("ramp-evidence"),
     /// A new replica copies its partition as a learner, without a vote. Older nodes run only the replicas that vote.
     Learners = Announced("learners"),
+    // All further features wait for the finalization of an upgrade.
+    /// No node loads a snapshot that the cluster has not recorded, as older programs do. Leaders record their snapshots
+    /// without waiting for the feature, which only keeps those programs from returning.
+    RecordedSnapshots = Announced("recorded-snapshots"),
 }
 
 impl Feature {
@@ -146,6 +151,14 @@ impl Feature {
         match self.since() {
             Since::Announced(name) => Some(name),
             Since::Version(_) => None,
+        }
+    }
+
+    /// Whether the feature is newer than version 0.4.0, so that it waits for the finalization of an upgrade.
+    pub const fn needs_finalization(self) -> bool {
+        match self.since() {
+            Since::Version(version) => 8 < version,
+            Since::Announced(_) => Self::RecordedSnapshots as u8 <= self as u8,
         }
     }
 

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_metadata::{Metadata, MetadataServer, View};
+use abide_metadata::{Metadata, MetadataServer, Upgrade, View};
 use abide_rpc::Fabric;
-use abide_types::{NodeId, NodeIncarnation};
+use abide_types::{NodeId, NodeIncarnation, Timestamp};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -36,6 +36,9 @@ const TAKEOVER_ROUND_TRIPS: u32 = 10;
 /// How long new copies wait after a node has begun to drain. When several nodes are drained one after the other, the
 /// replicas of the first must not move to the second.
 const DRAIN_DELAY: Duration = Duration::from_secs(1);
+
+/// A single node has no events, and must still notice that the time of an upgrade has passed.
+const IDLE_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct Driver {
     own: NodeIncarnation,
@@ -110,7 +113,7 @@ impl Driver {
                 due = earliest(due, elections.update(now, server, leading, &self.monitor));
             }
             if leading == Some(self.own.node) {
-                due = earliest(due, self.decide(now, &view, &heard));
+                due = earliest(due, self.decide(now, &view, &heard)).or(Some(now + IDLE_MAX));
             } else {
                 self.leader_state = None;
             }
@@ -145,9 +148,17 @@ impl Driver {
         cluster.unfit = self.monitor.unfit(view);
         cluster.moved_at = self.moves.latest().clone();
         cluster.limits = self.options.move_limits;
-        let document = view.cluster.as_ref()?;
-        if let Some(document) = features::due(document, &view.nodes) {
-            self.begin(Change::Features(document), view);
+        // A finalization cannot be undone, so it needs all members and a clock that is not in doubt.
+        let is_calm =
+            health.values().all(|it| it.answers()) && abide_clock::agreement::fault().is_none() && !view.is_paused();
+        let time = Timestamp::from_system(abide_clock::time_of_day());
+        if let Some((document, upgrade)) =
+            features::due(view.cluster.as_ref()?, &Upgrade::of(view), &view.nodes, time, is_calm)
+        {
+            // The change can contain the time, so it would differ at each event and replace its predecessor.
+            if !matches!(self.leader_state.as_ref()?.job, Some(Job { change: Change::Features(..), .. })) {
+                self.begin(Change::Features(document, upgrade), view);
+            }
             return None;
         }
         if let Some(until) = self.waits_for_nodes(now, &cluster, view) {

@@ -1,26 +1,30 @@
-//! Enables state machine versions and features as soon as all members support them.
+//! Enables the state machine versions and features that all members support, and finalizes upgrades after their time.
 //!
 //! A version or feature is never disabled, because logs and stores contain data that depends on it. A program that does
 //! not support it can therefore no longer join. A member that has not reported its features counts as the oldest
 //! version. Start at [`due`].
 
-use abide_metadata::{ClusterDocument, Nodes};
+use abide_metadata::{ClusterDocument, Formats, Nodes, Upgrade};
+use abide_types::Timestamp;
 
-/// Returns the cluster document with newly supported features enabled; `None` if there are none.
-pub(crate) fn due(cluster: &ClusterDocument, nodes: &Nodes) -> Option<ClusterDocument> {
-    let oldest = nodes.members().map(|(_, entry)| entry.supports.state_machine.max(1)).min()?;
-    let mut members = nodes.members();
-    let (_, first) = members.next()?;
-    let mut known = first.supports.features.clone();
-    for (_, entry) in members {
-        known.retain(|feature| entry.supports.features.contains(feature));
+/// Returns both documents as they should be at `now`; `None` if neither changes. The time of an upgrade passes in any
+/// case, but it ends in a finalization only if the cluster `is_calm`.
+pub(crate) fn due(
+    cluster: &ClusterDocument,
+    upgrade: &Upgrade,
+    nodes: &Nodes,
+    now: Timestamp,
+    is_calm: bool,
+) -> Option<(ClusterDocument, Upgrade)> {
+    let mut next = upgrade.clone();
+    if !upgrade.waiting(cluster, &Formats::of_members(nodes)).is_empty() {
+        let finalize_at = next.observe(nodes, now);
+        if finalize_at <= now && is_calm && !upgrade.is_held {
+            next.finalize(nodes);
+        }
     }
-    let mut next = cluster.clone();
-    if cluster.state_machine_in_force() < oldest {
-        next.state_machine = oldest;
-    }
-    next.features.extend(known);
-    (next != *cluster).then_some(next)
+    let enabled = next.enable(cluster, nodes);
+    (enabled != *cluster || next != *upgrade).then_some((enabled, next))
 }
 
 #[cfg(test)]
@@ -57,8 +61,55 @@ mod tests {
         nodes
     }
 
+    fn finalized(cluster: &ClusterDocument, nodes: &Nodes) -> Option<ClusterDocument> {
+        let mut upgrade = Upgrade::default();
+        upgrade.finalize(&members(&[(8, "abc")]));
+        due(cluster, &upgrade, nodes, Timestamp(0), true).map(|it| it.0)
+    }
+
+    /// The hour at which two upgraded nodes enable version 9. `event` changes them, and says whether all are alive.
+    fn finalized_at(mut upgrade: Upgrade, event: impl Fn(u64, &mut NodeEntry) -> bool) -> Option<u64> {
+        let (mut cluster, mut nodes) = (ClusterDocument::default(), members(&[(9, "a"), (9, "a")]));
+        (0..100).find(|hour| {
+            let is_calm = event(*hour, nodes.nodes.get_mut(&NodeId(2)).unwrap());
+            if let Some(next) = due(&cluster, &upgrade, &nodes, Timestamp(hour * 3_600_000), is_calm) {
+                (cluster, upgrade) = next;
+            }
+            assert_eq!(cluster.state_machine, if cluster.features.contains("a") { 9 } else { 8 });
+            cluster.state_machine == 9
+        })
+    }
+
+    #[test]
+    fn an_upgrade_is_finalized_after_a_day_unless_a_node_is_dead_or_it_is_held() {
+        let mut upgrade = Upgrade::default();
+        assert_eq!(finalized_at(upgrade.clone(), |_, _| true), Some(24));
+        assert_eq!(finalized_at(upgrade.clone(), |hour, _| 30 <= hour), Some(30));
+        upgrade.is_held = true;
+        assert_eq!(finalized_at(upgrade, |_, _| true), None);
+    }
+
+    #[test]
+    fn a_downgrade_resets_the_time_even_if_it_is_not_seen_and_a_restart_does_not() {
+        for (starts, expected) in [(1, 24), (2, 34)] {
+            let restart = |hour, node: &mut NodeEntry| {
+                node.generation.0 += if hour == 10 { starts } else { 0 };
+                true
+            };
+            assert_eq!(finalized_at(Upgrade::default(), restart), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_restored_cluster_keeps_the_formats_of_its_backup() {
+        let backed_up =
+            ClusterDocument { state_machine: 9, features: ["a".to_owned()].into(), ..ClusterDocument::default() };
+        assert_eq!(finalized_at(Upgrade::of_restored(&backed_up), |_, _| true), Some(0));
+        assert_eq!(finalized_at(Upgrade::of_restored(&ClusterDocument::default()), |_, _| true), Some(24));
+    }
+
     fn switched(known: &[(u32, &str)]) -> Option<(u32, String)> {
-        let next = due(&ClusterDocument::default(), &members(known))?;
+        let next = finalized(&ClusterDocument::default(), &members(known))?;
         let features: Vec<&str> = next.features.iter().map(String::as_str).collect();
         Some((next.state_machine_in_force(), features.concat()))
     }
@@ -75,7 +126,7 @@ mod tests {
         assert_eq!(switched(&[(3, "a"), (0, "")]), None);
         let mut nodes = members(&[(3, "a"), (0, "")]);
         nodes.nodes.get_mut(&NodeId(2)).unwrap().state = NodeState::Removed;
-        let next = due(&ClusterDocument::default(), &nodes).unwrap();
+        let next = finalized(&ClusterDocument::default(), &nodes).unwrap();
         assert_eq!(next.state_machine, 3);
     }
 
@@ -83,6 +134,6 @@ mod tests {
     fn features_are_never_disabled() {
         let cluster =
             ClusterDocument { state_machine: 4, features: ["a".to_owned()].into(), ..ClusterDocument::default() };
-        assert_eq!(due(&cluster, &members(&[(3, "")])), None);
+        assert_eq!(finalized(&cluster, &members(&[(3, "")])), None);
     }
 }

@@ -5,7 +5,9 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use abide_metadata::{ClusterDocument, CommitError, Document as _, Metadata, MetadataServer, Nodes, Txn, View};
+use abide_metadata::{
+    ClusterDocument, CommitError, Document as _, Metadata, MetadataServer, Nodes, Txn, Upgrade, View,
+};
 use abide_types::PartitionId;
 
 use crate::cluster::Placement;
@@ -16,7 +18,7 @@ use crate::observed;
 pub(crate) enum Change {
     /// Enables the features that all members support. The change fails if the list of nodes has changed in the
     /// meantime, because a new node may lack these features.
-    Features(ClusterDocument),
+    Features(ClusterDocument, Upgrade),
     /// Changes the partition table.
     Placements(BTreeMap<PartitionId, Placement>),
 }
@@ -41,7 +43,9 @@ impl Job {
         within: Duration,
     ) -> Self {
         let txn = match &change {
-            Change::Features(document) => Txn::new().expect(Nodes::KEY, view.nodes.version).replace(document),
+            Change::Features(document, upgrade) => {
+                Txn::new().expect(Nodes::KEY, view.nodes.version).replace(document).replace(upgrade)
+            }
             Change::Placements(placements) => Txn::new().replace(&observed::changed(&view.partition_table, placements)),
         };
         let (server, metadata, description) = (server.clone(), metadata.clone(), change.clone());
@@ -91,7 +95,7 @@ async fn commit(server: &MetadataServer, txn: Txn, change: &Change) -> Option<u6
 
 fn log(change: &Change, took: Duration) {
     match change {
-        Change::Features(document) => tracing::info!(
+        Change::Features(document, _) => tracing::info!(
             state_machine = document.state_machine_in_force(),
             features = ?document.features,
             "enabled features that all nodes support"

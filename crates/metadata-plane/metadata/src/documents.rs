@@ -22,6 +22,8 @@ pub mod keys {
     pub const PARTITION_TABLE: &str = "partition-table";
     /// [`PartitionRules`](super::PartitionRules).
     pub const PARTITION_RULES: &str = "partition-rules";
+    /// [`Upgrade`](crate::Upgrade).
+    pub const UPGRADE: &str = "upgrade";
     /// Deployments and services.
     pub const SCHEMA: &str = "schema";
     /// Concurrency limits of scopes.
@@ -107,6 +109,8 @@ macro_rules! document {
         }
     };
 }
+
+pub(crate) use document;
 
 /// Settings of the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -22,6 +22,7 @@ mod options;
 mod server;
 mod transport;
 mod txn;
+mod upgrade;
 mod view;
 mod voters;
 
@@ -40,5 +41,6 @@ pub use metadata_server::MetadataServer;
 pub use options::{MetadataOptions, NodeDescription, ProvisionSettings};
 pub use server::{Conflicts, Holdings, LogPosition, ServerState, ServerStatus};
 pub use txn::Txn;
+pub use upgrade::{Formats, Upgrade};
 pub use view::View;
 pub use voters::VoterSelection;

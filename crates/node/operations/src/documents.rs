@@ -3,7 +3,7 @@
 use abide_access::Tokens;
 use abide_log::LogChain;
 use abide_metadata::{
-    ClusterDocument, Document, Metadata, Nodes, PartitionRules, PartitionTable, Txn, Versioned, keys,
+    ClusterDocument, Document, Metadata, Nodes, PartitionRules, PartitionTable, Txn, Upgrade, Versioned, keys,
 };
 use abide_rpc::proto::operations::{PutDocument, PutDocumentReply};
 use abide_types::error_chain;
@@ -68,6 +68,7 @@ fn check(key: &str, before: Option<&Versioned>, new: &Versioned) -> Result<(), O
         keys::ACCESS => {
             Tokens::from_json(&new.value).map_err(|error| invalid(error.to_string()))?;
         }
+        keys::UPGRADE => drop(parse::<Upgrade>(new)?),
         keys::NODES => drop(parse::<Nodes>(new)?),
         keys::PARTITION_TABLE => drop(parse::<PartitionTable>(new)?),
         keys::PARTITION_RULES => drop(parse::<PartitionRules>(new)?),

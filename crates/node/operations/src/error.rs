@@ -24,6 +24,8 @@ pub enum OperationError {
     Missing(&'static str),
     #[error("the change would stop {what}, because too few of the remaining nodes work")]
     WouldStop { what: String },
+    #[error("cannot finalize the upgrade: the new version does not run on {nodes}")]
+    NotUpgraded { nodes: String },
     #[error("without {nodes}, only {left} nodes can hold replicas, but a write requires {quorum}")]
     TooFewNodes { nodes: String, left: usize, quorum: usize, forcible: bool },
     #[error("{node} is alive and not drained")]
@@ -94,6 +96,7 @@ impl OperationError {
             | Self::NotDrained { .. }
             | Self::StillHolds { .. }
             | Self::WouldStop { .. }
+            | Self::NotUpgraded { .. }
             | Self::RecordsAtRisk { .. }
             | Self::LastVoter { .. }
             | Self::NoMetadataServer { .. }
@@ -141,6 +144,7 @@ impl OperationError {
             Self::StillHolds { node, .. } => format!(
                 "run `abidectl nodes drain {node} --wait` to replace its replicas first, or use `--force` to remove it now and replace them afterwards; other nodes have every record"
             ),
+            Self::NotUpgraded { .. } => "upgrade and start each node, or remove those that are lost".into(),
             Self::WouldStop { .. } => "start or remove the nodes that `abidectl status` reports, or add a node".into(),
             Self::RecordsAtRisk { .. } => {
                 "start a lost node again with its disk; `abidectl logs describe` shows what each node stores".into()

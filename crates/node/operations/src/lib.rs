@@ -27,4 +27,5 @@ mod salvage;
 mod samples;
 pub mod services;
 mod snapshots;
+mod upgrade;
 mod wording;

@@ -2,7 +2,7 @@
 //!
 //! [`current`] asks the nodes and looks for problems; `abidectl status` and the admin API show its result.
 
-use abide_metadata::keys;
+use abide_metadata::{Upgrade, keys};
 use abide_processor::Origin;
 use abide_rpc::proto::cluster::{BrokenLink, ClusterStatus, Restored, Tolerance};
 use abide_types::{NodeId, PartitionId, Timestamp};
@@ -71,6 +71,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
             backup: origin.backup,
             lacks_schedule: schedule.is_undecided(),
         }),
+        upgrade: Some(crate::upgrade::status(&Upgrade::of(&view), &document, &view.nodes)),
         backups: schedule.status(now),
         paused: view.raw(keys::PAUSED).is_some(),
         broken_links: member

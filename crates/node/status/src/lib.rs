@@ -32,3 +32,4 @@ mod ready;
 pub mod replicas;
 pub mod state;
 pub mod survival;
+pub mod upgrade;

@@ -17,6 +17,7 @@ use crate::errors::{JoinError, ProvisionError};
 use crate::options::ProvisionSettings;
 use crate::transport::host_and_port;
 use crate::txn::Txn;
+use crate::upgrade::Upgrade;
 
 /// The node that creates a cluster gets the first ID.
 const FIRST: NodeId = NodeId(1);
@@ -221,6 +222,9 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
     );
     let mut first =
         Txn::new().expect(ClusterDocument::KEY, 0).replace(&nodes).put(ClusterDocument::KEY, cluster.to_bytes());
+    if spec.documents.is_empty() {
+        first = first.put(Upgrade::KEY, Upgrade::of_new_cluster().to_bytes());
+    }
     if has_many_keys && spec.documents.is_empty() {
         first = first.put(keys::MANY_SERVICE_KEYS, bytes::Bytes::from_static(b"{}"));
     }

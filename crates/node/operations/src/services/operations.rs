@@ -5,15 +5,15 @@ use std::sync::Arc;
 use abide_node_status::state::{Member, NodeState};
 use abide_rpc::proto::operations::operations_server::Operations;
 use abide_rpc::proto::operations::{
-    ChangeNode, ChangeNodeReply, ChangeRules, ChangeRulesReply, ClusterConfig, GetConfig, GetHoldings, GetRules,
-    Holdings, Plan, PutDocument, PutDocumentReply, Reassign, ReassignReply, RulesReply, SetConfig, SetConfigReply,
-    TrimPartition, TrimReply,
+    ChangeNode, ChangeNodeReply, ChangeRules, ChangeRulesReply, ClusterConfig, FinalizeUpgradeRequest, GetConfig,
+    GetHoldings, GetRules, HoldUpgradeRequest, Holdings, Plan, PutDocument, PutDocumentReply, Reassign, ReassignReply,
+    RulesReply, SetConfig, SetConfigReply, TrimPartition, TrimReply,
 };
 use tonic::{Request, Response, Status};
 
 use super::changes::Changed;
 use crate::cluster_snapshot::ClusterSnapshot;
-use crate::{config, documents, holdings, logs, nodes, partitions};
+use crate::{config, documents, holdings, logs, nodes, partitions, upgrade};
 
 /// Logs each change and passes it to [`crate::operations`].
 pub(super) struct OperationsService {
@@ -105,6 +105,20 @@ impl Operations for OperationsService {
             tracing::info!(?request, "an operator changed the cluster's configuration");
         }
         Ok(Response::new(reply))
+    }
+
+    async fn hold_upgrade(&self, _: Request<HoldUpgradeRequest>) -> Result<Response<Plan>, Status> {
+        Ok(Response::new(upgrade::hold(&self.state.joined()?.metadata).await?))
+    }
+
+    async fn finalize_upgrade(&self, request: Request<FinalizeUpgradeRequest>) -> Result<Response<Plan>, Status> {
+        let (member, cluster) = self.cluster().await?;
+        let dry_run = request.get_ref().dry_run;
+        let plan = upgrade::finalize(&cluster, &member.metadata, dry_run).await?;
+        if !dry_run && !plan.nothing_to_do {
+            tracing::info!("an operator finalized the upgrade");
+        }
+        Ok(Response::new(plan))
     }
 
     async fn put(&self, request: Request<PutDocument>) -> Result<Response<PutDocumentReply>, Status> {

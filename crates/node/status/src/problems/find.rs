@@ -27,6 +27,7 @@ pub(crate) fn problems(cluster: &ClusterStatus, layout: &Layout, survival: &Surv
     snapshots::check(cluster, &mut report);
     backups::check(cluster, &mut report);
     nodes::check_versions(cluster, &mut report);
+    nodes::check_upgrade(cluster, &mut report);
     exposure::check(cluster, &mut report);
     spread::check(cluster, &mut report);
     report.into_problems()

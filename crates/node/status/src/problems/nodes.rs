@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeStatus};
 use abide_types::PartitionId;
 
-use super::report::{Report, Severity, duration, is_reachable, node_name, node_subject};
+use super::report::{Report, Severity, duration, is_reachable, node_name, node_subject, time};
 use crate::survival::Survival;
 
 /// How long a panic is reported. After that, an operator should not have to restart the node to hide it.
@@ -180,4 +180,25 @@ pub(super) fn check_versions(cluster: &ClusterStatus, report: &mut Report) {
             "finish the upgrade",
         );
     }
+}
+
+/// Reports an upgrade that all nodes have, and that can still be undone.
+pub(super) fn check_upgrade(cluster: &ClusterStatus, report: &mut Report) {
+    let Some(upgrade) = cluster.upgrade.as_ref().filter(|it| !it.waiting.is_empty() && it.outdated_nodes.is_empty())
+    else {
+        return;
+    };
+    let at = upgrade.finalize_at.map(time).unwrap_or_default();
+    let (end, advice) = if upgrade.is_held {
+        ("is held".to_owned(), "run `abidectl upgrade finalize` when you no longer need the way back")
+    } else {
+        (
+            format!("is finalized at {at}"),
+            "wait, or run `abidectl upgrade finalize` to do it now; `abidectl upgrade hold` postpones it",
+        )
+    };
+    let message = format!("nodes can still return to the former release; the upgrade {end}");
+    report
+        .add(Severity::Notice, "upgrade-not-finalized", vec!["cluster".to_owned()], message, advice)
+        .with("time", &at);
 }

@@ -143,6 +143,11 @@ pub(super) fn duration(millis: u64) -> String {
     format!("{count} {unit}{plural}")
 }
 
+/// `2027-03-01T12:00:00Z` for milliseconds since 1970.
+pub(super) fn time(millis: u64) -> String {
+    jiff::Timestamp::from_second((millis / 1000).cast_signed()).unwrap_or(jiff::Timestamp::MAX).to_string()
+}
+
 /// Whether a node reported its status and is not considered dead.
 pub(super) fn is_reachable(node: &NodeEntry) -> bool {
     node.status.is_some() && node.liveness != "dead"

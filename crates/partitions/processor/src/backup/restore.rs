@@ -2,7 +2,7 @@
 //! starts from its snapshot.
 
 use abide_encryption::BackupKey;
-use abide_metadata::{ClusterDocument, Document as _, Versioned, keys};
+use abide_metadata::{ClusterDocument, Document as _, Upgrade, Versioned, keys};
 use abide_rpc::proto::snapshots::{Backup, Document, PlanRestoreReply, RestoredFrom};
 use abide_snapshots::{BackedUpDocument, BackupManifest};
 use abide_types::{PartitionId, error_chain};
@@ -28,6 +28,8 @@ pub fn plan_restore(
             let stored = Versioned { version: 0, value };
             let cluster = ClusterDocument::from_versioned(&stored);
             let cluster = cluster.map_err(|error| invalid(&key, error_chain(&error)))?;
+            let value = Upgrade::of_restored(&cluster).to_bytes();
+            reply.documents.push(Document { key: keys::UPGRADE.to_owned(), value });
             let replication = cluster.replication;
             reply.replicas = replication.replicas.into();
             reply.write_quorum = replication.write_quorum.into();
