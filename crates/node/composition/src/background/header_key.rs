@@ -1,12 +1,13 @@
 //! Provides the key that encrypts the secret headers in journals. See [`abide_encryption`].
 //!
-//! The first node that finds no key in the metadata creates one, when all nodes support the feature.
+//! The first node that finds no key in the metadata creates one, when all nodes support the feature. Start at
+//! [`prepare`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_encryption::{HeaderCipher, KEY_BYTES, generate_key};
-use abide_metadata::{Metadata, Txn, View, keys};
+use abide_metadata::{Metadata, Txn, Upgrade, View, keys};
 use abide_types::Feature;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -16,8 +17,28 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long after its creation the key is used. Other nodes receive it within a fraction of a second.
 const USE_AFTER: Duration = Duration::from_secs(10);
 
-/// Sets the key if it exists already, so that the first attempt of this node can use it.
-pub(crate) fn set_if_known(cipher: &HeaderCipher, view: &View) -> bool {
+/// Runs before this node serves or starts an attempt, so that its first secret is already encrypted.
+///
+/// A new cluster has no node that lacks the feature, and each node waits here for the key. Only the upgrade of a cluster
+/// without the feature needs the delay in [`follow`].
+pub(crate) async fn prepare(metadata: &Metadata, cipher: &HeaderCipher) {
+    let mut views = metadata.watch();
+    let finalized = Upgrade::of(&metadata.view()).finalized;
+    let is_final = Feature::EncryptedCalls.name().is_some_and(|name| finalized.features.contains(name));
+    while !set_if_known(cipher, &metadata.view()) {
+        if !is_final {
+            return;
+        }
+        create(metadata).await;
+        let _ = tokio::time::timeout(RETRY_AFTER, views.changed()).await;
+    }
+    cipher.enable();
+    if is_final || metadata.view().has(Feature::EncryptedCalls) {
+        cipher.enable_for_calls();
+    }
+}
+
+fn set_if_known(cipher: &HeaderCipher, view: &View) -> bool {
     let key = view.raw(keys::HEADER_KEY);
     key.is_some_and(|key| cipher.set_key(&key.value))
 }

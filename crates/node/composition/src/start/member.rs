@@ -72,8 +72,7 @@ impl<'a> MemberParts<'a> {
         let invoker = Arc::new(Invoker::new(invoker, schema.clone()));
         member.invoker.get_or_init(|| Arc::clone(&invoker));
         let partitions = self.partition_count().await;
-        // Before the first attempt, which needs it.
-        header_key::set_if_known(&cipher, &self.metadata.view());
+        header_key::prepare(&self.metadata, &cipher).await;
         let stop = &self.running.background;
         let follow = header_key::follow(self.metadata.clone(), cipher, stop.clone());
         tokio::spawn(guard("header key", follow));
