@@ -96,7 +96,8 @@ pub struct Member {
     pub eligible: bool,
     /// Whether the node has announced that it is stopping.
     pub leaving: bool,
-    /// The node's health, according to the failure detector.
+    /// The node's health, according to the failure detector. A node without a log server counts as lost, because it
+    /// can neither vote nor serve the records on its disk.
     pub health: Health,
 }
 

@@ -100,7 +100,11 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
                 location: entry.location.clone(),
                 eligible: hosts && entry.state == NodeState::Active,
                 leaving: reports.leaving.contains(&incarnation),
-                health: health.get(&node).copied().unwrap_or(Health::Suspect),
+                health: if entry.roles.contains(&Role::LogServer) {
+                    health.get(&node).copied().unwrap_or(Health::Suspect)
+                } else {
+                    Health::Lost
+                },
             },
         );
         if let Some(report) = reports.replicas.get(&incarnation) {

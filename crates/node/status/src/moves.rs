@@ -9,9 +9,9 @@ use abide_controller::{Cluster, Health, Member, MoveLimits, Placement, Rule, Spr
 use abide_metadata::{PartitionRule, PartitionRules};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{ClusterStatus, Moves, NodeEntry, PartitionEntry};
-use abide_types::{Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId};
+use abide_types::{Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId, Role};
 
-use crate::problems::report::{can_hold_replicas, replica};
+use crate::problems::report::{can_hold_replicas, has_role, replica};
 
 /// Replacing a replica takes two plans, so this is enough for partitions with many replicas.
 const PLANS_MAX: usize = 32;
@@ -92,6 +92,7 @@ fn member(status: &ClusterStatus, node: &NodeEntry) -> Member {
         eligible: can_hold_replicas(node),
         leaving: own.is_some_and(|own| own.state == "stopping"),
         health: match node.liveness.as_str() {
+            _ if !has_role(node, Role::LogServer) => Health::Lost,
             // It keeps what it has, and gets nothing for the sake of balance.
             "alive" if is_unreliable => Health::Alive,
             "alive" => Health::Stable,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeStatus};
-use abide_types::PartitionId;
+use abide_types::{PartitionId, Role};
 
-use super::report::{Report, Severity, duration, is_reachable, node_name, node_subject, time};
+use super::report::{Report, Severity, duration, has_role, is_reachable, node_name, node_subject, time};
 use crate::survival::Survival;
 
 /// How long a panic is reported. After that, an operator should not have to restart the node to hide it.
@@ -39,6 +39,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
         }
     }
     for node in &cluster.nodes {
+        check_roles(cluster, node, report);
         check_failure(node, report);
         check_panics(node, report);
     }
@@ -66,6 +67,20 @@ fn check_reachability(node: &NodeEntry, allows_removal: bool, report: &mut Repor
             vec![node_subject(node.node)],
             format!("{} does not answer: {}", node_name(node), node.unreachable),
             "check that the process is running and that the nodes can connect to each other's node ports",
+        );
+    }
+}
+
+/// Reports a node that was restarted without a role that its replicas need.
+fn check_roles(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) {
+    let missing = [Role::LogServer, Role::Worker].into_iter().find(|role| !has_role(node, *role));
+    if let Some(role) = missing.filter(|_| cluster.partitions.iter().any(|it| it.replicas.contains(&node.node))) {
+        report.add(
+            Severity::Warning,
+            "role-missing",
+            vec![node_subject(node.node)],
+            format!("{} still has replicas, but runs without the role {role}", node_name(node)),
+            "start it with that role again, or wait until other nodes have replaced its replicas",
         );
     }
 }

@@ -2,7 +2,7 @@
 
 use abide_rpc::proto::cluster::{ClusterStatus, PartitionEntry};
 use abide_rpc::{ReplicaRole, ReplicaState};
-use abide_types::{NodeId, PartitionId};
+use abide_types::{NodeId, PartitionId, Role};
 
 use super::moves::is_handover;
 use super::report::{Report, Severity, can_hold_replicas, reachable_leader, replica};
@@ -94,7 +94,7 @@ impl Partitions {
                 Leadership::None => groups.without_leader.push(partition),
             }
             let voters = entry.replicas.iter();
-            let reachable = voters.filter(|it| layout.answers(NodeId(**it))).count();
+            let reachable = voters.filter(|it| layout.works_as(NodeId(**it), Role::LogServer)).count();
             if reachable < entry.replicas.len() && judged.verdict.tolerance.nodes == 0 {
                 groups.at_risk.push(partition);
             } else if reachable < target {

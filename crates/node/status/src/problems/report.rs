@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry, Problem, ReplicaStatus};
+use abide_types::Role;
 
 /// The number of partitions that a message lists. Longer lists become a count.
 const MAX_LISTED: usize = 8;
@@ -155,8 +156,12 @@ pub(super) fn is_reachable(node: &NodeEntry) -> bool {
 
 /// Whether a node has the roles for replicas and is not draining.
 pub(crate) fn can_hold_replicas(node: &NodeEntry) -> bool {
-    let has = |role: &str| node.roles.iter().any(|has| has == role);
-    has("worker") && has("log-server") && node.state == "active"
+    has_role(node, Role::Worker) && has_role(node, Role::LogServer) && node.state == "active"
+}
+
+/// Whether a node had a role at its last start.
+pub(crate) fn has_role(node: &NodeEntry, role: Role) -> bool {
+    node.roles.contains(&role.to_string())
 }
 
 /// The leader of a partition, if it is reachable.

@@ -169,7 +169,7 @@ fn a_dead_leader_is_reported_until_the_failover_ends() {
     cluster.partitions[1].leader = 3;
     assert_eq!(found(&cluster)[2], "warning partitions-taking-over: partition 1");
     status(&mut cluster, 3).replicas[1].role = "leader".to_owned();
-    assert!(found(&cluster).iter().all(|problem| !problem.contains("partition 1:")));
+    assert!(!found(&cluster).iter().any(|problem| problem.ends_with(": partition 1")));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use abide_controller::Spread;
 use abide_log::fence_quorum;
-use abide_types::{Lsn, NodeId, PartitionId};
+use abide_types::{Lsn, NodeId, PartitionId, Role};
 
 use super::verdict::{PartitionVerdict, Survival, Tolerance, Verdict};
 
@@ -31,6 +31,8 @@ pub(super) struct Node {
     pub(super) location: String,
     /// Whether its log server rejects records.
     pub(super) is_full: bool,
+    /// The roles of its last start. A node that has dropped a role answers, but casts no vote for it.
+    pub(super) roles: Vec<Role>,
 }
 
 /// Whether a node can take part in a quorum.
@@ -137,7 +139,7 @@ impl Layout {
     pub fn live_voters(&self, partition: PartitionId) -> BTreeSet<NodeId> {
         let voters = self.partitions.get(&partition).into_iter();
         let voters = voters.flat_map(|it| it.write.nodes.iter().copied());
-        voters.filter(|node| self.answers(*node)).collect()
+        voters.filter(|node| self.works_as(*node, Role::LogServer)).collect()
     }
 
     /// The voters of `partition` that have yet to read a closed segment from other nodes.
@@ -181,19 +183,24 @@ impl Layout {
         self.nodes.get(&node).is_some_and(|node| node.liveness != Liveness::Down)
     }
 
+    /// Whether `node` answers and has `role`.
+    pub fn works_as(&self, node: NodeId, role: Role) -> bool {
+        self.answers(node) && self.nodes[&node].roles.contains(&role)
+    }
+
     fn judge_metadata(&self) -> Verdict {
         let sets = &self.voter_sets;
         let voters: BTreeSet<&NodeId> = sets.iter().flat_map(|set| &set.nodes).collect();
-        let serves = Quorum::all_met(sets, |node| self.answers(node));
+        let serves = Quorum::all_met(sets, |node| self.works_as(node, Role::MetadataServer));
         Verdict {
             serves,
-            copies: voters.iter().filter(|node| self.answers(***node)).count(),
-            tolerance: self.tolerance(serves, sets),
+            copies: voters.iter().filter(|node| self.works_as(***node, Role::MetadataServer)).count(),
+            tolerance: self.tolerance(serves, sets, Role::MetadataServer),
         }
     }
 
     fn judge(&self, partition: &Partition) -> PartitionVerdict {
-        let answers = |node: NodeId| self.answers(node);
+        let answers = |node: NodeId| self.works_as(node, Role::LogServer);
         let stores = || partition.stores.iter().filter(|(node, _)| answers(**node));
         let can_fence = partition.fence.is_met(answers);
         let has_leader = partition.leader.is_some_and(answers);
@@ -225,7 +232,7 @@ impl Layout {
         let best = intact.map(|(_, store)| store.durable).max();
         let start = best.or((!partition.is_trimmed).then_some(Lsn::ZERO));
         PartitionVerdict {
-            verdict: Verdict { serves, copies: count, tolerance: self.tolerance(serves, &quorums) },
+            verdict: Verdict { serves, copies: count, tolerance: self.tolerance(serves, &quorums, Role::LogServer) },
             has_quorum,
             has_all_records: can_fence && start.is_some_and(|start| partition.is_readable_after(start, answers)),
             flushed_copies: copies(|store| store.durable).len(),
@@ -233,17 +240,17 @@ impl Layout {
     }
 
     /// The failures that leave all `quorums` met. A part that does not serve tolerates none.
-    fn tolerance(&self, serves: bool, quorums: &[Quorum]) -> Tolerance {
-        let reserves = quorums.iter().map(|quorum| self.reserve(quorum));
+    fn tolerance(&self, serves: bool, quorums: &[Quorum], role: Role) -> Tolerance {
+        let reserves = quorums.iter().map(|quorum| self.reserve(quorum, role));
         let reserve = reserves.reduce(Tolerance::and);
         reserve.filter(|_| serves).unwrap_or(Tolerance { nodes: 0, zones: reserve.and_then(|it| it.zones).map(|_| 0) })
     }
 
     /// The failures that leave `quorum` met, if they hit the zones with the most of its nodes.
-    fn reserve(&self, quorum: &Quorum) -> Tolerance {
+    fn reserve(&self, quorum: &Quorum, role: Role) -> Tolerance {
         let members = || quorum.nodes.iter().filter_map(|id| Some((*id, self.nodes.get(id)?)));
         let mut working: BTreeMap<NodeId, &Node> = members().collect();
-        working.retain(|_, node| node.liveness == Liveness::Up);
+        working.retain(|_, node| node.liveness == Liveness::Up && node.roles.contains(&role));
         // Two nodes without a link cannot form a quorum together.
         for (one, other) in &self.broken_links {
             if working.contains_key(one) {

@@ -88,6 +88,7 @@ fn node(entry: &NodeEntry) -> Node {
             Some(_) => Liveness::Up,
         },
         location: entry.location.clone(),
+        roles: entry.roles.iter().filter_map(|role| role.parse().ok()).collect(),
         is_full: status.is_some_and(|it| it.disk.as_ref().is_some_and(|disk| disk.is_full)),
     }
 }

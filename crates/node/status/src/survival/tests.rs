@@ -7,8 +7,12 @@ use super::{Layout, Liveness, Quorum, Tolerance};
 
 /// One node for each letter of `zones`. All of them vote in the metadata plane, and are voters of one partition.
 fn layout(zones: &str, write_quorum: usize) -> Layout {
-    let node =
-        |zone: char| Node { liveness: Liveness::Up, location: zone.to_string().replace('?', ""), is_full: false };
+    let node = |zone: char| Node {
+        liveness: Liveness::Up,
+        location: zone.to_string().replace('?', ""),
+        is_full: false,
+        roles: abide_types::Role::ALL.to_vec(),
+    };
     let ids: Vec<NodeId> = (1..=zones.len() as u32).map(NodeId).collect();
     let mut partition = Partition::default();
     partition.begin_epoch(&ids, write_quorum);

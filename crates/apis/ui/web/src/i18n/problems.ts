@@ -178,6 +178,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请检查该节点的日志、磁盘以及它与其他副本之间的网络；复制完成之前，旧副本会一直保留",
         ],
         "upgrade-not-finalized": [`节点仍可退回之前的版本；${values.time ? `升级将于 ${values.time} 最终确认` : "升级的最终确认已暂缓"}`, "运行 `abidectl upgrade finalize` 可立即确认，运行 `abidectl upgrade hold` 可暂缓"],
+        "role-missing": [`${names} 仍持有副本，但缺少所需的角色`, "请使用原来的角色重新启动该节点，或等待其他节点接替它的副本"],
         "drain-blocked": [
             `${partitions}的副本无法迁出：副本位置已冻结，或没有其他节点可以接收`,
             "请运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",

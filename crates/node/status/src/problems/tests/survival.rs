@@ -145,3 +145,16 @@ fn nodes_without_a_location_are_a_notice_unless_they_are_a_trial_on_one_machine(
     assert_eq!(unlocated(3, "abide-0"), ["notice locations-unknown: N1, N2, N3"]);
     assert_eq!(unlocated(4, "127.0.0.1"), ["notice locations-unknown: N1, N2, N3, N4"]);
 }
+
+#[test]
+fn a_node_counts_only_for_the_roles_that_it_has() {
+    let tolerance =
+        |cluster: &super::ClusterStatus| super::Layout::of(cluster, &super::Chains::new()).survival().tolerance().nodes;
+    assert_eq!(tolerance(&healthy()), 1);
+    for role in ["log-server", "metadata-server"] {
+        let mut cluster = healthy();
+        cluster.nodes[2].roles.retain(|it| it != role);
+        assert_eq!(tolerance(&cluster), 0, "{role}");
+        assert_eq!(found(&cluster).contains(&"warning role-missing: N3".to_owned()), role == "log-server");
+    }
+}
