@@ -13,6 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .btree_map("Problem.values")
+        .btree_map("Behind.sizes")
         .include_file("protos.rs")
         .compile_fds(descriptors)?;
     Ok(())

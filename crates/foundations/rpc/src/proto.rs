@@ -28,3 +28,10 @@ impl cluster::PartitionEntry {
         self.replicas.iter().chain(learners)
     }
 }
+
+impl cluster::DiskStatus {
+    /// The bytes that can be written before the disk is *nearly full*, with only twice the required space left.
+    pub fn room(&self) -> Option<u64> {
+        Some(self.free_bytes?.saturating_sub(self.free_bytes_min.saturating_mul(2)))
+    }
+}

@@ -9,6 +9,8 @@ use abide_clock::Instant;
 use abide_log::fence_quorum;
 use abide_types::{Epoch, Generation, NodeId, NodeIncarnation, PartitionId};
 
+use crate::space::{ReplicaReport, Space};
+
 /// All inputs of a plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Cluster {
@@ -43,11 +45,13 @@ pub struct Cluster {
     /// When the leader of each partition last moved to another node, as far as this is known. Balancing first moves the
     /// partitions that have stayed in place for the longest time.
     pub moved_at: BTreeMap<PartitionId, Instant>,
+    /// The room on the disks, without which no copy begins.
+    pub space: Space,
     /// The pins and freezes that operators have set.
     pub rules: BTreeMap<PartitionId, Rule>,
     /// The limits on the number of moves that one node takes part in at a time.
     pub limits: MoveLimits,
-    /// Whether the plan may contain moves that only improve the balance.
+    /// Whether the plan may contain moves that only improve the balance or the spread over locations.
     pub balances: bool,
     /// Whether all nodes support learners, so that a new replica can copy a partition before it gets a vote.
     pub has_learners: bool,
@@ -190,6 +194,12 @@ impl Default for MoveLimits {
 }
 
 impl Cluster {
+    /// Adds what `node` has reported about its disk. The table must be complete.
+    pub fn add_space(&mut self, node: NodeId, report: &ReplicaReport) {
+        self.space
+            .add(node, report, |partition| self.table.get(&partition).is_some_and(|it| it.replicas.contains(&node)));
+    }
+
     /// The health of `node`. A node that is not a member is lost.
     pub fn health(&self, node: NodeId) -> Health {
         self.nodes.get(&node).map_or(Health::Lost, |member| member.health)

@@ -13,8 +13,9 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::Health;
 use crate::driver::Driver;
 use crate::monitor::{Connectivity, Monitor};
-use crate::observed::{ReplicaReport, Reports};
+use crate::observed::Reports;
 use crate::options::{ControllerOptions, ControllerParts};
+use crate::space::ReplicaReport;
 
 /// A running controller. It stops when it is dropped.
 pub struct Controller {

@@ -22,6 +22,7 @@ mod options;
 mod plan;
 pub mod recover_logs;
 mod replicas;
+mod space;
 mod step;
 mod takeovers;
 
@@ -30,6 +31,7 @@ pub use controller::Controller;
 pub use links::Link;
 pub use liveness::{Contact, Detector, LivenessOptions};
 pub use monitor::Connectivity;
-pub use observed::ReplicaReport;
 pub use options::{ControllerOptions, ControllerParts};
 pub use plan::plan;
+pub use replicas::{Shortfalls, shortfalls};
+pub use space::{ReplicaReport, Space};

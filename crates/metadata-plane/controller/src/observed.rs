@@ -13,6 +13,7 @@ use abide_types::{Feature, NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::cluster::{Cluster, Health, Member, Placement, Rule, Spread};
 use crate::liveness::Contact;
+use crate::space::ReplicaReport;
 
 /// Reports received from the nodes.
 #[derive(Debug, Clone, Default)]
@@ -23,15 +24,6 @@ pub(crate) struct Reports {
     pub(crate) replicas: BTreeMap<NodeIncarnation, ReplicaReport>,
     /// The latest report of each node about its connections and its clock, with the time of its arrival.
     pub(crate) heard: BTreeMap<NodeIncarnation, (Instant, Heard)>,
-}
-
-/// The state of the replicas of one node.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ReplicaReport {
-    /// Replicas that have not caught up.
-    pub behind: BTreeSet<PartitionId>,
-    /// Replicas that have all records.
-    pub caught_up: BTreeSet<PartitionId>,
 }
 
 impl Reports {
@@ -88,8 +80,6 @@ pub(crate) fn contacts(
 pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &Reports) -> Option<Cluster> {
     let document = view.cluster.as_ref()?;
     let mut nodes = BTreeMap::new();
-    let mut behind = BTreeSet::new();
-    let mut caught_up = BTreeSet::new();
     for (node, entry) in view.nodes.members() {
         let incarnation = entry.incarnation(node);
         let hosts = [Role::Worker, Role::LogServer].iter().all(|role| entry.roles.contains(role));
@@ -107,17 +97,12 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
                 },
             },
         );
-        if let Some(report) = reports.replicas.get(&incarnation) {
-            let of = |partition: &PartitionId| (*partition, node);
-            behind.extend(report.behind.iter().map(of));
-            caught_up.extend(report.caught_up.iter().map(of));
-        }
     }
     let table = view.partition_table.partitions.iter();
     let replication = document.replication;
     let configured = |count: u8| (count > 0).then_some(usize::from(count));
     let rules = view.partition_rules.partitions.iter();
-    Some(Cluster {
+    let mut cluster = Cluster {
         replicas: configured(replication.replicas),
         write_quorum: configured(replication.write_quorum),
         spread: Spread { zones: replication.zones.into(), regions: replication.regions.into() },
@@ -125,11 +110,18 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
         partitions: document.partitions,
         nodes,
         table: table.map(|(partition, entry)| (*partition, placement(entry))).collect(),
-        behind,
-        caught_up,
         has_learners: document.has(Feature::Learners),
         ..Cluster::default()
-    })
+    };
+    for (node, entry) in view.nodes.members() {
+        if let Some(report) = reports.replicas.get(&entry.incarnation(node)) {
+            let of = |partition: &PartitionId| (*partition, node);
+            cluster.behind.extend(report.behind.iter().map(of));
+            cluster.caught_up.extend(report.caught_up.iter().map(of));
+            cluster.add_space(node, report);
+        }
+    }
+    Some(cluster)
 }
 
 fn placement(entry: &PartitionEntry) -> Placement {

@@ -9,6 +9,38 @@ use abide_types::{NodeId, PartitionId};
 
 use crate::cluster::Cluster;
 
+/// Where the placement in the table is worse than the nodes would allow.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Shortfalls {
+    /// The partitions whose voters could be spread over locations better.
+    pub crowded: Vec<PartitionId>,
+    /// The partitions that need another replica, for which no node has room.
+    pub without_room: Vec<PartitionId>,
+    /// The bytes that nodes have yet to receive for the replicas in the table.
+    pub incoming: BTreeMap<NodeId, u64>,
+}
+
+/// Judges the table of `cluster` by the rules with which the planner selects nodes.
+pub fn shortfalls(cluster: &Cluster) -> Shortfalls {
+    let replicas = Replicas::of(cluster);
+    let mut found = Shortfalls::default();
+    let takers = || cluster.nodes.keys().copied().filter(|node| cluster.takes_replicas(*node));
+    for (partition, placement) in &cluster.table {
+        let (voters, goal) = (&placement.replicas, placement.goal());
+        if voters.iter().any(|from| takers().any(|to| replicas.improves_spread(voters, *from, to))) {
+            found.crowded.push(*partition);
+        }
+        if goal.iter().filter(|node| cluster.keeps_replicas(**node)).count() < replicas.wanted
+            && !cluster.rule(*partition).placement_frozen
+            && takers().any(|node| !goal.contains(&node) && cluster.space.room(node).is_some())
+            && replicas.best_node(*partition, goal).is_none()
+        {
+            found.without_room.push(*partition);
+        }
+    }
+    Shortfalls { incoming: replicas.incoming, ..found }
+}
+
 /// The replica sets selected so far.
 pub(crate) struct Replicas<'a> {
     cluster: &'a Cluster,
@@ -18,6 +50,8 @@ pub(crate) struct Replicas<'a> {
     load: BTreeMap<NodeId, usize>,
     /// The number of partitions that each pair of nodes has in common. Each pair is stored in both orders.
     shared: BTreeMap<(NodeId, NodeId), usize>,
+    /// The bytes that each node has yet to receive for its replicas.
+    incoming: BTreeMap<NodeId, u64>,
 }
 
 impl<'a> Replicas<'a> {
@@ -29,6 +63,7 @@ impl<'a> Replicas<'a> {
             sets: BTreeMap::new(),
             load: homes.map(|node| (*node, 0)).collect(),
             shared: BTreeMap::new(),
+            incoming: BTreeMap::new(),
         };
         for partition in (0..cluster.partitions).map(PartitionId) {
             let goal = cluster.table.get(&partition).map_or(&[][..], |it| it.goal());
@@ -116,7 +151,7 @@ impl<'a> Replicas<'a> {
                 continue;
             }
             others.retain(|node| *node != learner && cluster.keeps_replicas(*node));
-            if let Some(best) = self.best_node(&others)
+            if let Some(best) = self.best_node(partition, &others)
                 && self.neighbours(&others, best) < self.neighbours(&others, learner)
             {
                 self.remove(partition, learner);
@@ -134,7 +169,7 @@ impl<'a> Replicas<'a> {
             if kept.len() >= self.wanted {
                 return;
             }
-            let Some(node) = self.best_node(&kept) else {
+            let Some(node) = self.best_node(partition, &kept) else {
                 return;
             };
             self.add(partition, node);
@@ -148,9 +183,9 @@ impl<'a> Replicas<'a> {
         for _ in 0..self.wanted {
             let set = &self.sets[&partition];
             let fresh = if self.places(set, region_of) < demanded.regions.min(self.wanted) {
-                self.node_at_other_location(set, region_of)
+                self.node_at_other_location(partition, set, region_of)
             } else if self.places(set, zone_of) < demanded.zones.min(self.wanted) {
-                self.node_at_other_location(set, zone_of)
+                self.node_at_other_location(partition, set, zone_of)
             } else {
                 return;
             };
@@ -178,11 +213,16 @@ impl<'a> Replicas<'a> {
     }
 
     /// Returns the least loaded node that can take a replica in a region or zone that `set` does not cover yet.
-    fn node_at_other_location(&self, set: &[NodeId], place: fn(&str) -> &str) -> Option<NodeId> {
+    fn node_at_other_location(
+        &self,
+        partition: PartitionId,
+        set: &[NodeId],
+        place: fn(&str) -> &str,
+    ) -> Option<NodeId> {
         let taken = |at: &str| set.iter().any(|node| place(self.location(*node)) == at);
         self.load
             .iter()
-            .filter(|(node, _)| self.cluster.takes_replicas(**node))
+            .filter(|(node, _)| self.can_take(partition, **node))
             .filter(|(node, _)| {
                 let at = place(self.location(**node));
                 !at.is_empty() && !taken(at)
@@ -242,15 +282,31 @@ impl<'a> Replicas<'a> {
     /// Returns the best node for a further replica of `set`, or `None` if no node can take one. The best node has the
     /// fewest replicas of `set` in its zone and region. Ties go to the least loaded node, and then to the one that
     /// shares the fewest partitions with `set`.
-    fn best_node(&self, set: &[NodeId]) -> Option<NodeId> {
+    fn best_node(&self, partition: PartitionId, set: &[NodeId]) -> Option<NodeId> {
         self.load
             .iter()
-            .filter(|(node, _)| self.cluster.takes_replicas(**node) && !set.contains(node))
+            .filter(|(node, _)| self.can_take(partition, **node) && !set.contains(node))
             .min_by_key(|(node, load)| {
                 let neighbours = self.neighbours(set, **node);
                 (neighbours, **load, self.shared_with(set, **node), **node)
             })
             .map(|(node, _)| *node)
+    }
+
+    /// Whether `node` takes replicas, and has room for one of `partition` beside its other new ones.
+    fn can_take(&self, partition: PartitionId, node: NodeId) -> bool {
+        let (space, incoming) = (&self.cluster.space, self.incoming.get(&node).copied().unwrap_or_default());
+        let room = space.room(node).unwrap_or_default().saturating_sub(incoming);
+        self.cluster.takes_replicas(node) && space.needed(partition, node) <= room
+    }
+
+    /// Whether `set` is known to be spread over locations better with `to` in place of `from`.
+    fn improves_spread(&self, set: &[NodeId], from: NodeId, to: NodeId) -> bool {
+        if self.location(to).is_empty() || set.contains(&to) {
+            return false;
+        }
+        let others: Vec<NodeId> = set.iter().copied().filter(|node| *node != from).collect();
+        self.neighbours(&others, to) < self.neighbours(&others, from)
     }
 
     /// Counts the partitions that `node` has in common with each node of `set`, and returns the sum.
@@ -305,6 +361,8 @@ impl<'a> Replicas<'a> {
         }
         set.push(node);
         set.sort_unstable();
+        let incoming = self.incoming.entry(node).or_default();
+        *incoming = incoming.saturating_add(self.cluster.space.needed(partition, node));
         self.load.entry(node).and_modify(|load| *load += 1);
     }
 
@@ -315,6 +373,8 @@ impl<'a> Replicas<'a> {
             self.shared.entry(pair).and_modify(|shared| *shared -= 1);
         }
         self.load.entry(node).and_modify(|load| *load -= 1);
+        let needed = self.cluster.space.needed(partition, node);
+        self.incoming.entry(node).and_modify(|incoming| *incoming = incoming.saturating_sub(needed));
     }
 
     fn leader(&self, partition: PartitionId) -> Option<NodeId> {

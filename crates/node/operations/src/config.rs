@@ -72,7 +72,9 @@ fn plan(cluster: &ClusterSnapshot, request: &SetConfig) -> Result<Planned<SetCon
         entry.write_quorum = u8::try_from(entry.quorum(current)).unwrap_or(u8::MAX);
     }
     let mut notes = notes(current, wanted);
-    notes.extend(Effects::of(cluster, &after).check()?);
+    let effects = Effects::of(cluster, &after);
+    notes.extend(effects.check_space(true)?);
+    notes.extend(effects.check()?);
     let reply = SetConfigReply { before: Some(show(cluster)), after: Some(show(&after)), notes };
     let after = (!request.dry_run && current != wanted).then_some(after);
     Ok(Planned { reply, after })

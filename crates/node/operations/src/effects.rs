@@ -7,11 +7,32 @@
 use std::collections::BTreeMap;
 
 use abide_node_status::survival::{Forecast, Layout, Outage, Tolerance};
-use abide_types::PartitionId;
+use abide_types::{NodeId, PartitionId};
 
 use super::cluster_snapshot::ClusterSnapshot;
 use super::error::OperationError;
 use super::wording::{counted, list_partitions};
+
+const MIB: u64 = 1 << 20;
+
+/// What a node has yet to copy, and the room for it.
+struct Incoming {
+    node: NodeId,
+    bytes: u64,
+    room: u64,
+}
+
+impl std::fmt::Display for Incoming {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{} needs {} MiB for new replicas, and has room for {} MiB",
+            self.node,
+            self.bytes.div_ceil(MIB),
+            self.room / MIB
+        )
+    }
+}
 
 /// The forecasts without and with a change.
 pub(crate) struct Effects {
@@ -37,6 +58,10 @@ impl Effects {
 
     /// Refuses a change that stops something. Otherwise returns a warning for each tolerance that it lowers.
     pub(crate) fn check(&self) -> Result<Vec<String>, OperationError> {
+        // The planner keeps within the room, so only a placement that an operator has chosen can exceed it.
+        if let Some(copy) = self.copies().find(|copy| copy.room < copy.bytes) {
+            return Err(OperationError::NoRoom(copy.to_string()));
+        }
         let outage = self.with.outage.beyond(&self.without.outage);
         if outage.is_empty() {
             return Ok(self.warnings());
@@ -45,6 +70,35 @@ impl Effects {
         let partitions = (!outage.partitions.is_empty()).then(|| list_partitions(outage.partitions.iter().copied()));
         let parts: Vec<String> = metadata.into_iter().chain(partitions).collect();
         Err(OperationError::WouldStop { what: parts.join(" and ") })
+    }
+
+    /// Says what each node will receive. Refuses a change that needs more room, unless its moves `may_wait`.
+    pub(crate) fn check_space(&self, may_wait: bool) -> Result<Vec<String>, OperationError> {
+        let mut lines: Vec<String> = self.copies().map(|copy| format!("{copy}.")).collect();
+        let (before, after) = (&self.without.shortfalls.without_room, &self.with.shortfalls.without_room);
+        if after.iter().all(|partition| before.contains(partition)) {
+            return Ok(lines);
+        }
+        let space = &self.with.space;
+        let size: u64 = after.iter().map(|partition| space.size(*partition)).sum();
+        let rooms: Vec<String> = space.rooms().map(|(node, room)| format!("{node} {} MiB", room / MIB)).collect();
+        let (partitions, size) = (list_partitions(after.iter().copied()), size.div_ceil(MIB));
+        let lack =
+            format!("no node can take a new replica of {partitions} ({size} MiB); room now: {}", rooms.join(", "));
+        if !may_wait {
+            return Err(OperationError::NoRoom(lack));
+        }
+        lines.push(format!("Warning: moves will wait for disk space, because {lack}."));
+        Ok(lines)
+    }
+
+    /// The nodes that receive more data because of the change.
+    fn copies(&self) -> impl Iterator<Item = Incoming> {
+        self.with.shortfalls.incoming.iter().filter_map(|(&node, &bytes)| {
+            let before = self.without.shortfalls.incoming.get(&node).copied().unwrap_or_default();
+            let (_, room) = self.with.space.rooms().find(|it| it.0 == node)?;
+            (before < bytes).then_some(Incoming { node, bytes, room })
+        })
     }
 
     fn warnings(&self) -> Vec<String> {

@@ -24,6 +24,8 @@ pub enum OperationError {
     Missing(&'static str),
     #[error("the change would stop {what}, because too few of the remaining nodes work")]
     WouldStop { what: String },
+    #[error("too little disk space: {0}")]
+    NoRoom(String),
     #[error("cannot finalize the upgrade: the new version does not run on {nodes}")]
     NotUpgraded { nodes: String },
     #[error("without {nodes}, only {left} nodes can hold replicas, but a write requires {quorum}")]
@@ -96,6 +98,7 @@ impl OperationError {
             | Self::NotDrained { .. }
             | Self::StillHolds { .. }
             | Self::WouldStop { .. }
+            | Self::NoRoom(_)
             | Self::NotUpgraded { .. }
             | Self::RecordsAtRisk { .. }
             | Self::LastVoter { .. }
@@ -145,6 +148,7 @@ impl OperationError {
                 "run `abidectl nodes drain {node} --wait` to replace its replicas first, or use `--force` to remove it now and replace them afterwards; other nodes have every record"
             ),
             Self::NotUpgraded { .. } => "upgrade and start each node, or remove those that are lost".into(),
+            Self::NoRoom(_) => "free or add disk space, or start another node".into(),
             Self::WouldStop { .. } => "start or remove the nodes that `abidectl status` reports, or add a node".into(),
             Self::RecordsAtRisk { .. } => {
                 "start a lost node again with its disk; `abidectl logs describe` shows what each node stores".into()

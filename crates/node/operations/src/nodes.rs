@@ -101,6 +101,8 @@ fn judge(
     }
     let effects = Effects::of(before, after);
     let mut lines = Vec::new();
+    // A lost node must be removable, whatever room its successors have.
+    lines.extend(effects.check_space(request.force || request.change() != Change::Drain)?);
     if request.change() == Change::Drain {
         lines.extend(check_replicas_left(after, &effects, nodes, request.force)?);
     }

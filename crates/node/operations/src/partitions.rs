@@ -342,6 +342,13 @@ mod tests {
     }
 
     #[test]
+    fn a_placement_needs_room() {
+        let request = Reassign { replicas: ["1", "2", "4"].map(String::from).into(), ..Reassign::default() };
+        assert!(warnings(&crate::samples::with_room(100), &request).is_ok());
+        assert!(matches!(warnings(&crate::samples::with_room(99), &request), Err(OperationError::NoRoom(_))));
+    }
+
+    #[test]
     fn a_leader_must_be_among_the_new_replicas() {
         let entry = placed(Some(2), &[]).unwrap();
         assert_eq!(entry.leader.unwrap().node, NodeId(2));

@@ -111,6 +111,14 @@ pub(crate) fn set_voters(cluster: &mut ClusterSnapshot, voters: &[u32]) {
     }
 }
 
+/// Four nodes. The partition has 100 MiB, and the fourth node has no replica and this room.
+pub(crate) fn with_room(mib: u64) -> ClusterSnapshot {
+    let mut cluster = cluster(4);
+    status(&mut cluster, 1).replicas[0].store_bytes = 100 << 20;
+    status(&mut cluster, 4).disk.get_or_insert_default().free_bytes = Some(mib << 20);
+    cluster
+}
+
 /// The entry of a node in the metadata.
 pub(crate) fn entry(cluster: &mut ClusterSnapshot, node: u32) -> &mut NodeEntry {
     let nodes = Arc::make_mut(&mut cluster.nodes);

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use abide_controller::{Cluster, Health, Member, MoveLimits, Placement, Rule, Spread, plan};
+use abide_controller::{Cluster, Health, Member, MoveLimits, Placement, ReplicaReport, Rule, Spread, plan, shortfalls};
 use abide_metadata::{PartitionRule, PartitionRules};
 use abide_rpc::proto::cluster::clock_status::Fault;
-use abide_rpc::proto::cluster::{ClusterStatus, Moves, NodeEntry, PartitionEntry};
+use abide_rpc::proto::cluster::{ClusterStatus, Moves, NodeEntry, NodeStatus, PartitionEntry};
 use abide_types::{Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::problems::report::{can_hold_replicas, has_role, replica};
@@ -20,8 +20,10 @@ const PLANS_MAX: usize = 32;
 pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
     let mut cluster = planner_input(status, rules);
     let before = cluster.table.clone();
+    let numbers = |partitions: Vec<PartitionId>| partitions.into_iter().map(|it| it.0.into()).collect();
+    let crowded = numbers(shortfalls(&cluster).crowded);
     settle(&mut cluster);
-    let mut moves = Moves::default();
+    let mut moves = Moves { crowded, without_room: numbers(shortfalls(&cluster).without_room), ..Moves::default() };
     let is_draining = |id: &NodeId| status.nodes.iter().any(|node| node.node == id.0 && node.state == "draining");
     // The first placement of a partition copies nothing.
     for (partition, before) in before.iter().filter(|(_, it)| !it.replicas.is_empty()) {
@@ -65,7 +67,7 @@ pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> C
     let nodes = status.nodes.iter();
     let table = status.partitions.iter();
     let rules = rules.partitions.iter();
-    Cluster {
+    let mut cluster = Cluster {
         replicas: configured(status.replicas),
         write_quorum: configured(status.write_quorum),
         spread: Spread { zones: status.zones as usize, regions: status.regions as usize },
@@ -77,6 +79,21 @@ pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> C
         balances: true,
         has_learners: status.features.iter().any(|name| Feature::Learners.name() == Some(name)),
         ..Cluster::default()
+    };
+    for (node, own) in status.nodes.iter().filter_map(|it| Some((NodeId(it.node), it.status.as_ref()?))) {
+        cluster.add_space(node, &space(own));
+    }
+    cluster
+}
+
+/// What a node with this status reports to the controller about its disk.
+fn space(status: &NodeStatus) -> ReplicaReport {
+    let replicas = status.replicas.iter().map(|it| (PartitionId(it.partition as u16), it));
+    ReplicaReport {
+        behind: replicas.clone().filter(|(_, it)| !it.state().is_current()).map(|(id, _)| id).collect(),
+        sizes: replicas.map(|(id, it)| (id, it.store_bytes)).collect(),
+        room: status.disk.and_then(|disk| disk.room()),
+        ..ReplicaReport::default()
     }
 }
 

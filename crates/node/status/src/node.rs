@@ -4,8 +4,7 @@ use abide_clock::agreement::{self, ClockFault};
 use abide_metadata::{MetadataServer, ServerState};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{
-    ClockStatus, DiskStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage, PanicStatus, VoterSet,
-    outage,
+    ClockStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage, PanicStatus, VoterSet, outage,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -30,7 +29,7 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         logs: member.map(logs).unwrap_or_default(),
         lost_logs: member.and_then(lost_logs).unwrap_or_default(),
         load: None,
-        disk: member.and_then(|member| disk(state, member)),
+        disk: member.and_then(|member| replicas::disk(state, member)),
         unready: Some(ready::unready_reason(state).unwrap_or_default()),
         panics: Some(panics()),
         open_addresses: exposure::open_addresses(&state.config, &state.ports),
@@ -96,15 +95,6 @@ fn panics() -> PanicStatus {
         None => return PanicStatus::default(),
     };
     PanicStatus { count: panics.count, last_age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX), last_location }
-}
-
-fn disk(state: &NodeState, member: &Member) -> Option<DiskStatus> {
-    let server = member.log_server.as_ref()?;
-    Some(DiskStatus {
-        is_full: server.status().is_full,
-        free_bytes: server.free_bytes(),
-        free_bytes_min: state.config.log_server.min_free_space.0,
-    })
 }
 
 fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {

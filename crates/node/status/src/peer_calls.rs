@@ -53,7 +53,12 @@ pub fn replicas_notice(report: &ReplicaReport) -> notice::Body {
         let numbers = partitions.iter().map(|partition| u32::from(partition.0));
         numbers.collect()
     };
-    notice::Body::Behind(Behind { partitions: numbers(&report.behind), caught_up: numbers(&report.caught_up) })
+    notice::Body::Behind(Behind {
+        partitions: numbers(&report.behind),
+        caught_up: numbers(&report.caught_up),
+        sizes: report.sizes.iter().map(|(partition, bytes)| (partition.0.into(), *bytes)).collect(),
+        room: report.room,
+    })
 }
 
 /// Asks all members of the cluster for their status.

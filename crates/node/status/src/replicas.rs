@@ -1,5 +1,6 @@
 //! The status of the partition replicas on this node.
 
+use std::sync::Weak;
 use std::time::Duration;
 
 use abide_clock::now;
@@ -7,11 +8,11 @@ use abide_controller::ReplicaReport;
 use abide_log::LocalLog;
 pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
-use abide_rpc::proto::cluster::{HotSpot, LogCopy, ReplicaStatus, SnapshotState, Throughput};
+use abide_rpc::proto::cluster::{DiskStatus, HotSpot, LogCopy, ReplicaStatus, SnapshotState, Throughput};
 use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{Lsn, PartitionId};
 
-use crate::state::Member;
+use crate::state::{Member, NodeState};
 
 /// A follower that has more records left to apply is shown as catching up.
 const MAX_LAG_RECORDS: u64 = 2000;
@@ -25,6 +26,7 @@ pub fn statuses(member: &Member) -> Vec<ReplicaStatus> {
     let statuses = statuses.map(|(partition, status)| ReplicaStatus {
         stalled_ms: (!processors.has_caught_up(partition, &status))
             .then(|| millis(stalled(member, partition, &status))),
+        store_bytes: store_bytes(member, partition),
         ..replica(partition, status, committed(member, partition))
     });
     statuses.collect()
@@ -46,13 +48,14 @@ fn stalled(member: &Member, partition: PartitionId, status: &PartitionStatus) ->
     }
 }
 
-/// The replicas of this node that lag, and those that have caught up.
-pub fn report(member: &Member) -> ReplicaReport {
-    let mut report = ReplicaReport::default();
+/// The replicas of this node that lag, those that have caught up, and the room for further ones.
+pub fn report(state: &NodeState, member: &Member) -> ReplicaReport {
+    let mut report = ReplicaReport { room: disk(state, member).and_then(|it| it.room()), ..ReplicaReport::default() };
     let Some(processors) = member.processors.get() else {
         return report;
     };
     for (partition, status) in processors.statuses() {
+        report.sizes.insert(partition, store_bytes(member, partition));
         if processors.has_caught_up(partition, &status) {
             report.caught_up.insert(partition);
             continue;
@@ -62,6 +65,19 @@ pub fn report(member: &Member) -> ReplicaReport {
         }
     }
     report
+}
+
+pub(super) fn disk(state: &NodeState, member: &Member) -> Option<DiskStatus> {
+    let server = member.log_server.as_ref()?;
+    Some(DiskStatus {
+        is_full: server.status().is_full,
+        free_bytes: server.free_bytes(),
+        free_bytes_min: state.config.log_server.min_free_space.0,
+    })
+}
+
+fn store_bytes(member: &Member, partition: PartitionId) -> u64 {
+    member.stores.as_ref().and_then(Weak::upgrade).map_or(0, |stores| stores.bytes_of(partition))
 }
 
 fn committed(member: &Member, partition: PartitionId) -> Option<Lsn> {
@@ -110,6 +126,7 @@ fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Ls
             _ => Vec::new(),
         },
         copied_bytes: status.copied_bytes,
+        store_bytes: 0,
         stalled_ms: None,
         epoch_age_ms: Some(millis(now() - status.epoch_since)),
         throughput: (status.role == PartitionRole::Leader).then(|| throughput(status.throughput)),

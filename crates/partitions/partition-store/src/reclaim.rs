@@ -169,7 +169,7 @@ impl PartitionStores {
         self.number(family, "rocksdb.live-sst-files-size").min(STEP_BYTES_MAX)
     }
 
-    fn number(&self, family: &impl AsColumnFamilyRef, property: &str) -> u64 {
+    pub(crate) fn number(&self, family: &impl AsColumnFamilyRef, property: &str) -> u64 {
         let value = self.db().property_int_value_cf(family, property);
         value.ok().flatten().unwrap_or(0)
     }

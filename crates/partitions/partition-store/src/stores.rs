@@ -277,6 +277,18 @@ impl PartitionStores {
         sum
     }
 
+    /// The approximate bytes that a copy of a partition needs. 0 in a simulation, where the threads of RocksDB must not
+    /// influence any message.
+    pub fn bytes_of(&self, partition: PartitionId) -> u64 {
+        let Some(family) = self.db.cf_handle(&family_name(partition)).filter(|_| self.options.simulation.is_none())
+        else {
+            return 0;
+        };
+        let number = |property| self.number(&family, property);
+        let blobs = number("rocksdb.live-blob-file-size").saturating_sub(number("rocksdb.live-blob-file-garbage-size"));
+        blobs + number("rocksdb.live-sst-files-size") + number("rocksdb.cur-size-all-mem-tables")
+    }
+
     /// Compacts all open partitions into as few files as possible. Blocks for about the time that
     /// it takes to read and write all data. The stores can be used meanwhile.
     pub fn compact(&self) {

@@ -1,6 +1,7 @@
 //! Scenarios with the resulting plans.
 
 mod learners;
+mod needs;
 mod properties;
 mod scaling;
 mod tolerance;

@@ -1,5 +1,5 @@
-//! Moves replicas from the nodes with the most to those with the fewest, as many at a time as the nodes can copy. Start
-//! at [`Replicas::balance`].
+//! Moves replicas out of crowded locations, and then from the nodes with the most to those with the fewest, as many at
+//! a time as the nodes can copy. Start at [`Replicas::balance`].
 
 use std::collections::BTreeSet;
 
@@ -27,12 +27,38 @@ impl Replicas<'_> {
             partitions: self.sets.iter().filter(changes).map(|it| *it.0).collect(),
             copies: Copies::of(self.cluster),
         };
-        while let Some((partition, from, to)) = self.improvement(&moving) {
-            self.remove(partition, from);
-            self.add(partition, to);
-            moving.partitions.insert(partition);
-            moving.copies.start(partition, to);
+        for partition in (0..self.cluster.partitions).map(PartitionId) {
+            if let Some((from, to)) = self.better_spread(partition, &moving) {
+                self.start_move((partition, from, to), &mut moving);
+            }
         }
+        while let Some(found) = self.improvement(&moving) {
+            self.start_move(found, &mut moving);
+        }
+    }
+
+    fn start_move(&mut self, (partition, from, to): (PartitionId, NodeId, NodeId), moving: &mut Moving<'_>) {
+        self.remove(partition, from);
+        self.add(partition, to);
+        moving.partitions.insert(partition);
+        moving.copies.start(partition, to);
+    }
+
+    /// Finds a move that spreads `partition` over locations better, as after nodes got their locations late. Returns
+    /// the current node and the new one.
+    fn better_spread(&self, partition: PartitionId, moving: &Moving<'_>) -> Option<(NodeId, NodeId)> {
+        let set = &self.sets[&partition];
+        let movable = set.iter().copied().filter(|from| self.may_move(partition, *from, moving));
+        let from = movable.max_by_key(|from| (self.neighbours(set, *from), self.load.get(from)))?;
+        let takers = self.load.keys().copied().filter(|to| self.improves_spread(set, from, *to));
+        let takers = takers.filter(|to| self.receives(*to, moving) && self.can_take(partition, *to));
+        Some((from, takers.min_by_key(|to| (self.neighbours(set, *to), self.load[to], self.shared_with(set, *to)))?))
+    }
+
+    /// Whether `node` can begin a copy now that the cluster could do without.
+    fn receives(&self, node: NodeId, moving: &Moving<'_>) -> bool {
+        let cluster = self.cluster;
+        cluster.takes_replicas(node) && cluster.health(node) == Health::Stable && moving.copies.can_receive(node)
     }
 
     /// Finds a replica to move to a node that has at least two replicas fewer than its current node. Returns the
@@ -43,10 +69,7 @@ impl Replicas<'_> {
         // Only responding nodes give up replicas. A dead node keeps its replicas, because it will probably return.
         let mut nodes: Vec<_> = loads.filter(|it| cluster.health(it.1).answers()).collect();
         nodes.sort_unstable();
-        let takes = |(_, node): &&(usize, NodeId)| {
-            cluster.takes_replicas(*node) && cluster.health(*node) == Health::Stable && moving.copies.can_receive(*node)
-        };
-        let takers: Vec<(usize, NodeId)> = nodes.iter().filter(takes).copied().collect();
+        let takers: Vec<(usize, NodeId)> = nodes.iter().filter(|it| self.receives(it.1, moving)).copied().collect();
         nodes.iter().rev().find_map(|&(most, from)| {
             let takers = takers.iter().take_while(|(least, _)| least + 2 <= most);
             // While other moves are in progress, the best nodes may have no room. A move to the next best node might
@@ -73,21 +96,21 @@ impl Replicas<'_> {
 
     /// The partitions whose replica on `from` may move now.
     fn offered_by(&self, from: NodeId, moving: &Moving<'_>) -> Vec<PartitionId> {
-        let cluster = self.cluster;
-        let may_move = |(partition, set): &(&PartitionId, &Vec<NodeId>)| {
-            let (partition, rule) = (**partition, cluster.rule(**partition));
-            let is_held = rule.placement_frozen
-                || rule.pinned == Some(from)
-                || rule.leadership_frozen && self.leader(partition) == Some(from);
-            let is_healthy =
-                |node: &NodeId| cluster.health(*node).answers() && !cluster.behind.contains(&(partition, *node));
-            !is_held
-                && !moving.partitions.contains(&partition)
-                && moving.copies.can_send(partition, 1)
-                && set.iter().all(is_healthy)
-        };
-        let stored = self.sets.iter().filter(|(_, set)| set.contains(&from));
-        stored.filter(may_move).map(|it| *it.0).collect()
+        let stored = self.sets.iter().filter(|(_, set)| set.contains(&from)).map(|it| *it.0);
+        stored.filter(|partition| self.may_move(*partition, from, moving)).collect()
+    }
+
+    fn may_move(&self, partition: PartitionId, from: NodeId, moving: &Moving<'_>) -> bool {
+        let (cluster, rule) = (self.cluster, self.cluster.rule(partition));
+        let is_held = rule.placement_frozen
+            || rule.pinned == Some(from)
+            || rule.leadership_frozen && self.leader(partition) == Some(from);
+        let is_healthy =
+            |node: &NodeId| cluster.health(*node).answers() && !cluster.behind.contains(&(partition, *node));
+        !is_held
+            && !moving.partitions.contains(&partition)
+            && moving.copies.can_send(partition, 1)
+            && self.sets[&partition].iter().all(is_healthy)
     }
 
     /// Selects the `offered` partition whose replica should move from `from` to `to`, without making its spread over
@@ -96,7 +119,7 @@ impl Replicas<'_> {
     fn best_for(&self, offered: &[PartitionId], from: NodeId, to: NodeId) -> Option<PartitionId> {
         let fits = |partition: &PartitionId| {
             let set = &self.sets[partition];
-            !set.contains(&to) && self.keeps_spread(set, from, to)
+            !set.contains(&to) && self.can_take(*partition, to) && self.keeps_spread(set, from, to)
         };
         offered.iter().copied().filter(fits).min_by_key(|partition| {
             let leads = self.leader(*partition) == Some(from);

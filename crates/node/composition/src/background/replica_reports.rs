@@ -1,6 +1,7 @@
 //! Reports to the metadata servers which replicas of this node lag and which have caught up.
 //!
-//! The controller moves leaders only to replicas that have caught up. Start at [`run`].
+//! The controller moves leaders only to replicas that have caught up, and replicas only to nodes with room.
+//! Start at [`run`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_report = ReplicaReport::default();
-    let mut checks_since_report = 0;
+    let mut checks_since_report = REPEAT_AFTER_CHECKS;
     loop {
         let connected = tokio::select! {
             () = stop.cancelled() => return,
@@ -36,9 +37,9 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
                 Err(_) => return,
             },
         };
-        let report = replicas::report(member);
+        let report = replicas::report(&state, member);
         checks_since_report += 1;
-        if report == last_report && !connected && checks_since_report < REPEAT_AFTER_CHECKS {
+        if report.has_states_of(&last_report) && !connected && checks_since_report < REPEAT_AFTER_CHECKS {
             continue;
         }
         checks_since_report = 0;

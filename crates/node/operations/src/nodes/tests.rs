@@ -9,7 +9,7 @@ use abide_rpc::proto::cluster::{NodeStatus, ReplicaStatus};
 
 use super::*;
 use crate::holdings;
-use crate::samples::{cluster, entry, kill, place, set_progress, set_voters, status};
+use crate::samples::{cluster, entry, kill, place, set_progress, set_voters, status, with_room};
 
 fn set_state(cluster: &mut ClusterSnapshot, node: u32, state: NodeState) {
     entry(cluster, node).state = state;
@@ -270,4 +270,12 @@ fn a_drain_lists_its_obstacles() {
     assert_eq!(waits(&cluster, &close), "0 N4 89: N4 has flushed records up to 0, but the old segments end at 89\n");
     let flushed = statuses(&[(2, "active", 999, 999), (3, "active", 999, 999), (4, "active", 999, 89)]);
     assert_eq!(waits(&cluster, &flushed), "0 N0 0: the old segments of the log are about to be trimmed\n");
+}
+
+#[test]
+fn a_drain_shows_the_space_and_needs_room() {
+    assert!(drain(&with_room(100), 3, false).contains("N4 needs 100 MiB for new replicas, and has room for 100 MiB."));
+    let lack = "no node can take a new replica of partition 0 (100 MiB); room now: N4 99 MiB";
+    assert_eq!(drain(&with_room(99), 3, false), format!("error: too little disk space: {lack}\n"));
+    assert!(drain(&with_room(99), 3, true).contains(&format!("moves will wait for disk space, because {lack}")));
 }

@@ -50,8 +50,14 @@ impl Handler for PeerService {
         let node = NodeIncarnation { node: from, generation: Generation(notice.generation) };
         match notice.body {
             Some(notice::Body::Leaving(Leaving {})) => member.controller.leaving(node),
-            Some(notice::Body::Behind(Behind { partitions, caught_up })) => {
-                let report = ReplicaReport { behind: partition_ids(partitions), caught_up: partition_ids(caught_up) };
+            Some(notice::Body::Behind(Behind { partitions, caught_up, sizes, room })) => {
+                let sizes = sizes.into_iter().filter_map(|(id, bytes)| Some((PartitionId(id.try_into().ok()?), bytes)));
+                let report = ReplicaReport {
+                    behind: partition_ids(partitions),
+                    caught_up: partition_ids(caught_up),
+                    sizes: sizes.collect(),
+                    room,
+                };
                 member.controller.replicas(node, report);
             }
             Some(notice::Body::Failed(Failed { reason })) => {

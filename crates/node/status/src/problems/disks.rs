@@ -4,9 +4,6 @@ use abide_rpc::proto::cluster::ClusterStatus;
 
 use super::report::{Report, Severity, node_name, node_subject};
 
-/// A disk is reported as nearly full when its free space is below this multiple of the required minimum.
-const NEARLY_FULL_FACTOR: u64 = 2;
-
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     for node in &cluster.nodes {
         let disk = node.status.as_ref().and_then(|status| status.disk.as_ref());
@@ -15,7 +12,6 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         };
         let free = disk.free_bytes.map_or_else(|| "?".to_owned(), |free| (free >> 20).to_string());
         let required = disk.free_bytes_min >> 20;
-        let nearly_full = disk.free_bytes_min.saturating_mul(NEARLY_FULL_FACTOR);
         if disk.is_full {
             report.add(
                 Severity::Critical,
@@ -27,7 +23,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
                 ),
                 "free disk space, purge invocations or wait until data expires; the node then accepts writes again on its own. `log-server.min-free-space` sets the limit",
             );
-        } else if disk.free_bytes.is_some_and(|free| free < nearly_full) {
+        } else if disk.room() == Some(0) {
             report.add(
                 Severity::Warning,
                 "disk-nearly-full",

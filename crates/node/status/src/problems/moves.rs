@@ -4,7 +4,9 @@ use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry, ReplicaStatus};
 use abide_types::PartitionId;
 
-use super::report::{Report, Severity, duration, is_reachable, list_partitions, node_name, node_subject, replica};
+use super::report::{
+    Report, Severity, can_hold_replicas, duration, is_reachable, list_partitions, node_name, node_subject, replica,
+};
 use crate::survival::Survival;
 
 /// How long all copies of a node may be without progress.
@@ -17,13 +19,38 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
         check_copies(cluster, node, report);
     }
+    let Some(moves) = &cluster.moves else {
+        return;
+    };
     report.add_partitions(
         Severity::Notice,
-        "drain-blocked",
-        cluster.moves.as_ref().map_or(&[][..], |it| &it.stranded),
-        |partitions| format!("frozen, or no other node can take the replica of a draining node: {partitions}"),
-        "run `abidectl partitions placement show`; unfreeze the partitions, or start more nodes",
+        "moves-without-room",
+        &moves.without_room,
+        |partitions| format!("no node has the disk space for a new replica: {partitions}"),
+        "free or add disk space, or start another node; the moves then begin by themselves",
     );
+    report.add_partitions(
+        Severity::Notice,
+        "replicas-not-spread",
+        &moves.crowded,
+        |partitions| format!("the replicas could be spread over zones and regions better: {partitions}"),
+        "wait until they have moved; that needs disk space on the other nodes, and a placement that is not frozen",
+    );
+    let stranded: Vec<u32> = moves.stranded.iter().copied().filter(|it| !moves.without_room.contains(it)).collect();
+    let absent = cluster.nodes.iter().filter(|node| can_hold_replicas(node) && !is_reachable(node));
+    let absent = absent.map(node_name).collect::<Vec<_>>().join(", ");
+    let (cause, advice) = if absent.is_empty() {
+        (
+            "frozen, or no other node can take the replica of a draining node".to_owned(),
+            "run `abidectl partitions placement show`; unfreeze the partitions, or start more nodes",
+        )
+    } else {
+        (
+            format!("frozen, or the replica of a draining node cannot move without {absent}"),
+            "start the nodes that do not answer, or remove those that are lost for good",
+        )
+    };
+    report.add_partitions(Severity::Notice, "drain-blocked", &stranded, |it| format!("{cause}: {it}"), advice);
 }
 
 /// Whether a partition that moves has enough replicas without those that are still copying.

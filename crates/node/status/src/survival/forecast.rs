@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_controller::{Cluster, Health, Placement, plan};
+use abide_controller::{Cluster, Health, Placement, Shortfalls, Space, plan, shortfalls};
 use abide_metadata::{Nodes, PartitionRules, VoterSelection};
 use abide_probe::flaw::{self, Flaw};
 use abide_rpc::proto::cluster::ClusterStatus;
@@ -43,6 +43,10 @@ pub struct Forecast {
     pub layout: Layout,
     /// The parts that do not serve at the beginning or after some step.
     pub outage: Outage,
+    /// What the moves copy, and what they cannot achieve.
+    pub shortfalls: Shortfalls,
+    /// The disks before the first move.
+    pub space: Space,
 }
 
 impl Forecast {
@@ -81,12 +85,12 @@ impl Forecast {
             outage.metadata |= !Quorum::all_met(&next, |node| layout.answers(node));
             layout.voter_sets = next;
         }
-        Self { layout, outage }
+        Self { layout, outage, shortfalls: Shortfalls::default(), space: Space::default() }
     }
 
     fn move_replicas(&mut self, input: ForecastInput<'_>) {
         let mut cluster = planner_input(input.status, input.rules);
-        // A move for balance keeps the number of replicas and their spread.
+        // A move for balance keeps the number of replicas, and never makes their spread worse.
         cluster.balances = false;
         for (node, member) in &mut cluster.nodes {
             if input.health.get(node) == Some(&Health::Lost) {
@@ -106,6 +110,7 @@ impl Forecast {
                 cluster.table.insert(id, placement);
             }
         }
+        (self.shortfalls, self.space) = (shortfalls(&cluster), cluster.space.clone());
         // A move that waits for a dead node ends like this when the node returns or is replaced.
         for (id, Placement { next, .. }) in &cluster.table {
             if !next.is_empty() && !self.outage.partitions.contains(id) {

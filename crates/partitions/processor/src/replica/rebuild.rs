@@ -267,7 +267,7 @@ async fn fetch(
             checked.map_err(FetchError::Unsuitable)?;
             may_block(|| store.begin_load()).map_err(FetchError::Store)?;
         }
-        restore::check_room(context, store).map_err(FetchError::Unsuitable)?;
+        restore::check_room(context).map_err(FetchError::Unsuitable)?;
         count += rows.len();
         let slices = rows.iter().map(|(key, value)| (&key[..], &value[..]));
         may_block(|| store.load(slices)).map_err(FetchError::Store)?;

@@ -192,7 +192,7 @@ async fn load(
         if rows.is_empty() {
             break;
         }
-        check_room(context, store).map_err(SnapshotError::NoRoom)?;
+        check_room(context).map_err(SnapshotError::NoRoom)?;
         count += rows.len();
         let slices = rows.iter().map(|(key, value)| (&key[..], &value[..]));
         may_block(|| store.load(slices)).map_err(SnapshotError::Store)?;
@@ -206,14 +206,9 @@ async fn load(
     Ok(count)
 }
 
-/// Fails if the disk is full while new rows are loaded beside the present ones. Continuing the second copy would stop
-/// the node's log server as well.
-pub(super) fn check_room(context: &Context, store: &PartitionStore) -> Result<(), String> {
-    if store.has_content() && (context.disk_full)() {
-        Err("the disk has no room for it beside the present store".to_owned())
-    } else {
-        Ok(())
-    }
+/// Fails if the disk is full while new rows are loaded. Continuing the copy would stop the node's log server as well.
+pub(super) fn check_room(context: &Context) -> Result<(), String> {
+    if (context.disk_full)() { Err("the disk has no room for it".to_owned()) } else { Ok(()) }
 }
 
 /// Completes a load, and lets its rows replace the former ones.

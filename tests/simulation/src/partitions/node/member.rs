@@ -97,7 +97,7 @@ impl Composition {
                 program.accept(&member.fabric),
                 self.follow_releases(&schema, &partitions),
                 reports::support(member, version),
-                reports::replicas(member, &self.machine),
+                reports::replicas(state, member, &self.machine),
                 surroundings.ingress.serve(host, partitions.router()),
             )
         };

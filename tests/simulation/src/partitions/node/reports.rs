@@ -7,7 +7,7 @@ use abide_clock::{now, sleep, sleep_until};
 use abide_metadata::{Nodes, Supports};
 use abide_node_operations::commit;
 use abide_node_status::peer_calls;
-use abide_node_status::state::Member;
+use abide_node_status::state::{Member, NodeState};
 use abide_probe::flaw::{self, Flaw};
 use abide_processor::STATE_MACHINE_VERSION;
 use abide_rpc::proto::cluster::notice;
@@ -44,7 +44,7 @@ pub(super) async fn support(member: &Member, version: u32) {
 }
 
 /// Reports to the controllers which replicas could lead: after a change, when a node connects, and at intervals.
-pub(super) async fn replicas(member: &Member, machine: &Machine) {
+pub(super) async fn replicas(state: &NodeState, member: &Member, machine: &Machine) {
     let mut peers = member.fabric.peers();
     let (mut check_at, mut repeat_at) = (now(), now());
     loop {
@@ -53,8 +53,8 @@ pub(super) async fn replicas(member: &Member, machine: &Machine) {
             Ok(()) = peers.changed() => repeat_at = now(),
             () = sleep_until(check_at) => check_at = now() + REPORT_INTERVAL,
         }
-        let report = abide_node_status::replicas::report(member);
-        if report == machine.running.lock().report && now() < repeat_at {
+        let report = abide_node_status::replicas::report(state, member);
+        if report.has_states_of(&machine.running.lock().report) && now() < repeat_at {
             continue;
         }
         repeat_at = now() + REPEAT_AFTER;

@@ -179,9 +179,11 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "upgrade-not-finalized": [`节点仍可退回之前的版本；${values.time ? `升级将于 ${values.time} 最终确认` : "升级的最终确认已暂缓"}`, "运行 `abidectl upgrade finalize` 可立即确认，运行 `abidectl upgrade hold` 可暂缓"],
         "role-missing": [`${names} 仍持有副本，但缺少所需的角色`, "请使用原来的角色重新启动该节点，或等待其他节点接替它的副本"],
+        "moves-without-room": [`没有节点有足够的磁盘空间存放${partitions}的新副本`, "请释放或增加磁盘空间，或启动更多节点；之后迁移会自动开始"],
+        "replicas-not-spread": [`${partitions}的副本可以更均匀地分布到各可用区和区域`, "请等待迁移完成；这需要其他节点有足够的磁盘空间，且副本位置未被冻结"],
         "drain-blocked": [
-            `${partitions}的副本无法迁出：副本位置已冻结，或没有其他节点可以接收`,
-            "请运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",
+            `${partitions}的副本无法迁出：副本位置已冻结、有节点没有响应，或没有其他节点可以接收`,
+            "请先启动没有响应的节点；再运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",
         ],
         "ports-unprotected": [
             `任何能够访问 ${names} 的人都可以控制整个集群`,
