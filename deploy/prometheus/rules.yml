@@ -35,6 +35,23 @@ groups:
           summary: "work in cluster {{ $labels.cluster_name }} may wait because of {{ $labels.code }}"
           description: "Next step: {{ $labels.advice }}. `abidectl status` has the details."
 
+      - alert: AbideToleranceFell
+        expr: >-
+          max by (cluster_name, unit) (abide_cluster_tolerance)
+          < max by (cluster_name, unit) (max_over_time(abide_cluster_tolerance[1d]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "cluster {{ $labels.cluster_name }} survives the failure of fewer {{ $labels.unit }} than during the last day"
+          description: "Run `abidectl status` to see the cause, before you stop another node."
+
+      - alert: AbideCredentialExpires
+        expr: max by (cluster_name, code, advice) (abide_cluster_problem{code=~"certificate-expires|token-expires"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a credential of cluster {{ $labels.cluster_name }} expires soon"
+          description: "Next step: {{ $labels.advice }}. `abidectl status` has its name and the time."
+
       - alert: AbidePanicked
         expr: increase(abide_panics_total[10m]) > 0
         labels: {severity: warning}

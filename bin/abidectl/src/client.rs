@@ -208,7 +208,7 @@ impl Node {
 }
 
 /// Reads the certificates of an operator, which `abidectl access ca init` creates.
-async fn load_certificates(folder: &Path) -> Result<Arc<Certificates>, Failure> {
+pub(crate) async fn load_certificates(folder: &Path) -> Result<Arc<Certificates>, Failure> {
     let files = CertificateFiles {
         certificate: folder.join("operator.pem"),
         key: folder.join("operator.key"),

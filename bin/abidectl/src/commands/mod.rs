@@ -59,7 +59,13 @@ pub(crate) async fn run(cli: &Cli) -> Result<String, Failure> {
     let node = Node::connect(&cli.target).await?;
     match &cli.command {
         Command::Health => health::check(&node, json).await,
-        Command::Status { extra } => status::show(&node.describe().await?, *extra, json),
+        Command::Status { extra } => {
+            let mut cluster = node.describe().await?;
+            if let Some(folder) = &cli.target.certificates {
+                status::check_own_certificate(folder, &mut cluster).await?;
+            }
+            status::show(&cluster, *extra, json)
+        }
         Command::Top(options) => top::run(&node, options, json).await,
         Command::Sql { query, jsonl } => sql::query(&node, query, json || *jsonl).await,
         Command::LogFilter(options) => log_filter::run(&node, options, json).await,

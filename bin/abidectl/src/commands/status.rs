@@ -7,6 +7,7 @@ use abide_rpc::proto::cluster::{ClusterStatus, Moves, Problem, Tolerance};
 use serde_json::{Value, json};
 
 use crate::cli::Sort;
+use crate::client::load_certificates;
 use crate::commands::{nodes, partitions};
 use crate::failure::Failure;
 use crate::output::{count, json_lines, known_node, or_dash, size};
@@ -15,6 +16,28 @@ use crate::output::{count, json_lines, known_node, or_dash, size};
 pub(crate) fn show(cluster: &ClusterStatus, extra: bool, json: bool) -> Result<String, Failure> {
     let text = if json { json_lines(objects(cluster, extra)) } else { page(cluster, extra) };
     if is_healthy(cluster) { Ok(text) } else { Err(Failure::Problems { text }) }
+}
+
+/// Adds a problem if the certificate of this operator will expire soon. No node has that certificate.
+pub(crate) async fn check_own_certificate(
+    folder: &std::path::Path,
+    cluster: &mut ClusterStatus,
+) -> Result<(), Failure> {
+    let lifetime = load_certificates(folder).await?.lifetimes().certificate;
+    let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    if let Some(ending) = lifetime.filter(|it| it.is_ending(now)) {
+        let (file, until) = (folder.join("operator.pem"), crate::output::time(ending.until));
+        let problem = Problem {
+            severity: "warning".to_owned(),
+            code: "certificate-expires".to_owned(),
+            subjects: vec!["operator".to_owned()],
+            message: format!("your certificate {} is valid only until {until}", file.display()),
+            advice: "renew it as docs/security.md describes".to_owned(),
+            ..Problem::default()
+        };
+        cluster.problems.insert(cluster.problems.partition_point(|it| it.severity != "notice"), problem);
+    }
+    Ok(())
 }
 
 fn is_healthy(cluster: &ClusterStatus) -> bool {

@@ -13,6 +13,8 @@ use rustls::server::{ServerSessionMemoryCache, WebPkiClientVerifier};
 use rustls::{CipherSuite, ClientConfig, RootCertStore, ServerConfig};
 use tokio_util::sync::CancellationToken;
 
+use crate::expiry::Lifetimes;
+
 /// The interval at which the files are compared with what was read.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Sessions that clients can resume without a complete handshake. A port accepts as many connections.
@@ -73,6 +75,7 @@ pub struct Certificates {
 #[derive(Clone)]
 struct Loaded {
     content: Content,
+    lifetimes: Lifetimes,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
 }
@@ -133,6 +136,11 @@ impl Certificates {
         }
     }
 
+    /// When the certificates in use expire.
+    pub fn lifetimes(&self) -> Lifetimes {
+        self.loaded.read().lifetimes
+    }
+
     pub(crate) fn server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.loaded.read().server)
     }
@@ -164,7 +172,9 @@ fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, Certi
         reason: reason.to_string(),
     };
     let mut roots = RootCertStore::empty();
-    for authority in certificates(&files.authority, &content.authority)? {
+    let authorities = certificates(&files.authority, &content.authority)?;
+    let lifetimes = Lifetimes::of(&chain, &authorities);
+    for authority in authorities {
         roots.add(authority).map_err(|error| unusable(&error))?;
     }
     let provider = Arc::new(provider());
@@ -190,7 +200,7 @@ fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, Certi
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)
         .map_err(|error| unusable(&error))?;
-    Ok(Loaded { content, server: Arc::new(server), client: Arc::new(client) })
+    Ok(Loaded { content, lifetimes, server: Arc::new(server), client: Arc::new(client) })
 }
 
 /// The algorithms, the fastest cipher for this processor first.

@@ -6,6 +6,7 @@
 
 mod certificates;
 mod channel;
+mod expiry;
 mod identity;
 mod resolver;
 mod stream;
@@ -13,6 +14,7 @@ mod tls;
 
 pub use certificates::{CertificateError, CertificateFiles, Certificates};
 pub use channel::{connect_channel, connect_channel_as_client};
+pub use expiry::{Lifetime, Lifetimes};
 pub use identity::{PeerIdentity, Role, name_of, own_name_of};
 pub use resolver::open;
 pub use stream::Stream;

@@ -70,6 +70,11 @@ impl Tls {
         self.mode == TlsMode::Required
     }
 
+    /// The certificates of this node.
+    pub fn certificates(&self) -> &Certificates {
+        &self.certificates
+    }
+
     /// Accepts a connection, with TLS if the client wants it.
     ///
     /// # Errors

@@ -72,6 +72,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
             lacks_schedule: schedule.is_undecided(),
         }),
         upgrade: Some(crate::upgrade::status(&Upgrade::of(&view), &document, &view.nodes)),
+        ending_tokens: crate::credentials::tokens(&view).filter(|it| it.is_ending).collect(),
         backups: schedule.status(now),
         paused: view.raw(keys::PAUSED).is_some(),
         broken_links: member

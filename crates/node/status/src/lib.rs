@@ -6,6 +6,7 @@
 
 pub mod backup_schedule;
 pub mod cluster;
+mod credentials;
 pub mod document_refresh;
 pub mod exposure;
 pub mod failures;

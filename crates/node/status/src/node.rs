@@ -35,6 +35,7 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         open_addresses: exposure::open_addresses(&state.config, &state.ports),
         clock: agreement::fault().map(clock),
         outages: member.map(outages).unwrap_or_default(),
+        credentials: crate::credentials::of_node(state),
         files: Some(file_status(state)),
     }
 }

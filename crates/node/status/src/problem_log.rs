@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_rpc::proto::cluster::Problem;
+use abide_rpc::proto::cluster::{Problem, Tolerance};
 use abide_types::Role;
 use metrics::gauge;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -42,9 +42,12 @@ pub async fn run(state: Arc<NodeState>, stop: CancellationToken) {
             logged.clear();
         }
         if !leads && !has_history {
+            show_tolerance(None);
             continue;
         }
-        let found = cluster::current(&state, member, false).await.problems;
+        let status = cluster::current(&state, member, false).await;
+        show_tolerance(status.tolerance);
+        let found = status.problems;
         if leads {
             count(&logged, &found);
             for_each_change(&logged, &found, log);
@@ -56,6 +59,12 @@ pub async fn run(state: Arc<NodeState>, stop: CancellationToken) {
             });
             recorded = found;
         }
+    }
+}
+
+fn show_tolerance(tolerance: Option<Tolerance>) {
+    for (unit, count) in [("nodes", tolerance.map(|it| it.nodes)), ("zones", tolerance.and_then(|it| it.zones))] {
+        gauge!("abide_cluster_tolerance", "unit" => unit).set(count.map_or(-1.0, f64::from));
     }
 }
 

@@ -40,6 +40,7 @@ impl Gauges {
         self.partitions.update(member, &status);
         queues(member);
         backups(member);
+        credentials(member, &status);
         storage::update(member);
         metadata(member, &status);
     }
@@ -67,6 +68,14 @@ fn cluster(member: &Member, status: &NodeStatus) {
     let isolated = others.peek().is_some() && others.all(|(_, health)| !health.answers());
     gauge!("restate_failure_detector_lonely").set(flag(isolated));
     gauge!("abide_metadata_version").set(number(member.metadata.view().version));
+}
+
+fn credentials(member: &Member, status: &NodeStatus) {
+    let token = crate::credentials::tokens(&member.metadata.view()).map(|it| it.expires_at).min();
+    let own = |name| (name, status.credentials.iter().find(|it| it.name == name).map(|it| it.expires_at));
+    for (kind, at) in [own("certificate"), own("authority"), ("token", token)] {
+        gauge!("abide_credential_expiry_timestamp_seconds", "kind" => kind).set(number(at.unwrap_or(0) / 1000));
+    }
 }
 
 fn metadata(member: &Member, status: &NodeStatus) {

@@ -4,6 +4,7 @@
 //! never disagree. Each problem is reported once and lists everything that it affects.
 
 mod backups;
+mod credentials;
 mod disks;
 mod expiry;
 mod exposure;

@@ -1,0 +1,25 @@
+//! Announces the certificates and tokens that will expire soon.
+
+use abide_rpc::proto::cluster::ClusterStatus;
+
+use super::report::{Report, Severity, node_name, node_subject, time};
+
+pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
+    for node in &cluster.nodes {
+        for ending in node.status.iter().flat_map(|it| &it.credentials).filter(|it| it.is_ending) {
+            let until = time(ending.expires_at);
+            let message = format!("the TLS {} of {} is valid only until {until}", ending.name, node_name(node));
+            let advice = "renew it as docs/security.md describes; the node reads the new files without a restart";
+            report
+                .add(Severity::Warning, "certificate-expires", vec![node_subject(node.node)], message, advice)
+                .with("time", &until);
+        }
+    }
+    // Only a notice, because many tokens are meant to expire.
+    for token in &cluster.ending_tokens {
+        let (subject, until) = (format!("token {:?}", token.name), time(token.expires_at));
+        let message = format!("the {subject} is valid only until {until}");
+        let advice = "give its clients a new token if they still need one, and revoke this one";
+        report.add(Severity::Notice, "token-expires", vec![subject], message, advice).with("time", &until);
+    }
+}
