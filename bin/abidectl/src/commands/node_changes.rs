@@ -63,19 +63,23 @@ pub(crate) async fn run(node: &Node, names: &cli::NodeNames, request: Request, c
             confirm(&plan, &Answer::Yes, cli.yes)?;
         }
     }
-    if !due.is_empty() {
-        ask(node, &names, request, false).await?;
-    }
+    // Another operator may have changed a node since the plan, so the output follows this reply.
+    let applied = if due.is_empty() { due } else { ask(node, &names, request, false).await?.0 };
     if request.change == Change::Remove {
-        return Ok(removed(due.iter(), cli.json));
+        return Ok(removed(applied.iter(), cli.json));
+    }
+    if let Some(limit) = request.wait {
+        for name in &names {
+            follow(node, name, limit).await?;
+        }
     }
     let mut outcomes = Vec::new();
     for name in names {
-        let holdings = match request.wait {
+        // The first node can have been undrained during the wait for the last one.
+        outcomes.push(match request.wait {
             Some(limit) => follow(node, name, limit).await?,
             None => holdings(node, name).await?,
-        };
-        outcomes.push(holdings);
+        });
     }
     if cli.json {
         return Ok(json_lines(outcomes.iter().map(object)));
@@ -124,7 +128,14 @@ async fn follow(asked: &Node, name: &str, limit: Duration) -> Result<Holdings, F
     let mut reported: Option<(String, Instant)> = None;
     loop {
         let held = holdings(asked, name).await?;
-        if is_empty(&held) || held.state != "draining" {
+        if held.state != "draining" {
+            return Err(Failure::Operation {
+                detail: format!("the drain was cancelled: {}", sentence(&held)),
+                hint: "do not stop the node; find out who has undrained it before you drain it again".to_owned(),
+                misused: false,
+            });
+        }
+        if is_empty(&held) {
             return Ok(held);
         }
         let (now, sentence) = (Instant::now(), sentence(&held));

@@ -80,6 +80,15 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
         documents: plan.documents.into_iter().map(document).collect(),
     };
     let fingerprint = node.provision(spec).await?;
+    let needed = match replication.write_quorum {
+        0 => replication.replicas / 2 + 1,
+        quorum => quorum,
+    };
+    if 1 < needed {
+        note!(
+            "no partition serves until {needed} nodes have joined, because of the replication; start the other nodes, or run `abidectl config set --replication 1` to serve with this one alone"
+        );
+    }
     remind_of_schedule(from.url);
     if json {
         return Ok(json_lines([json!({

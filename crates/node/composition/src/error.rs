@@ -113,9 +113,11 @@ pub enum NodeError {
     },
     /// Another process has registered as this node, so the other nodes reject this one.
     #[error(
-        "another start of {node} was registered after this one; check that no other process uses a copy of the data directory, then start the node again"
+        "another start of {node} was registered after this one, at {address}; stop that process if it uses a copy of the data directory, then start the node again"
     )]
     LaterStart {
+        /// The node port of the later start.
+        address: String,
         /// This node.
         node: NodeId,
     },

@@ -68,7 +68,7 @@ fn check_membership(view: &View, member: &Member) -> Option<NodeError> {
     }
     // The registration of a process that was killed can be committed after that of its successor.
     if member.joined.generation < entry.generation {
-        return Some(NodeError::LaterStart { node });
+        return Some(NodeError::LaterStart { node, address: entry.address.clone() });
     }
     let cluster = view.cluster.as_ref()?;
     let required = cluster.state_machine_in_force();
