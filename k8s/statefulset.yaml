@@ -89,8 +89,8 @@ spec:
               value: $(POD_NAME).abide-cluster.$(POD_NAMESPACE).svc:5122
             - name: ABIDE_KUBERNETES__STATEFUL_SET
               value: abide
-            # Without a limit, the node would size itself for all cores of the machine.
-            - name: ABIDE_CPU_LIMIT
+            # Without a limit, the node would size itself for all cores of the machine. `cpu-limit` has priority.
+            - name: ABIDE_CPU_REQUEST
               valueFrom:
                 resourceFieldRef:
                   resource: requests.cpu

@@ -118,7 +118,7 @@ impl Config {
         let nodes = self.nodes_per_machine.get() as usize;
         let cores = (machine.cores / nodes).max(SHARED_CORES_MIN.min(machine.cores));
         Machine {
-            cores: self.cpu_limit.map_or(cores, |cores| cores.get() as usize),
+            cores: self.cpu_limit.or(self.cpu_request).map_or(cores, |cores| cores.get() as usize),
             memory: self.memory_share(machine.memory),
             ..machine
         }

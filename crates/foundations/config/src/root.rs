@@ -88,6 +88,9 @@ pub struct Config {
     /// budgets. [default: the quota of the cgroup, or the cores
     /// that the process can run on]
     pub cpu_limit: Option<NonZeroU32>,
+    /// Number of CPU cores that the node's container has requested. It applies in place of `cpu-limit` if that is not
+    /// set. [default: none]
+    pub cpu_request: Option<NonZeroU32>,
     /// Memory that this node may use. The defaults of the other options for memory are shares of it.
     /// [default: the limit of the cgroup, or the memory of the machine]
     pub memory_limit: Option<ByteCount>,
@@ -191,6 +194,7 @@ impl Default for Config {
             bind_address: None,
             advertised_address: None,
             cpu_limit: None,
+            cpu_request: None,
             nodes_per_machine: NonZeroU32::MIN,
             memory_limit: None,
             rocksdb_total_memory_size: ByteCount::mib(1024),

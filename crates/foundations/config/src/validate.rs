@@ -256,6 +256,7 @@ impl Config {
             check(is_valid, key, value, format!("use {min} to {PARALLELISM_MAX}"))
         };
         parallel("cpu-limit", self.cpu_limit, 1)?;
+        parallel("cpu-request", self.cpu_request, 1)?;
         parallel("ingress.partitions-per-turn", self.ingress.partitions_per_turn, 1)?;
         parallel("log-server.reader-threads", log.reader_threads, 1)?;
         parallel("worker.storage.spill-threads", storage.spill_threads, 1)?;
