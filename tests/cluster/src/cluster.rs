@@ -336,6 +336,7 @@ impl Cluster {
             .arg(config)
             .current_dir(self.folder.path())
             .env("DO_NOT_TRACK", "1")
+            .env("CHECK_ABIDE_INVARIANTS", "1")
             .envs(environment.into_iter().flatten().cloned());
         let node = &mut self.nodes[index];
         let process = Process::start(&node.name, &mut command, &log).expect("start the server");
@@ -434,8 +435,6 @@ impl Cluster {
     pub fn assert_running(&mut self) {
         for index in 0..self.nodes.len() {
             assert!(self.is_running(index), "node {index} exited");
-            let output = self.output(index);
-            assert!(!output.contains("panicked at"), "node {index} panicked:\n{output}");
         }
     }
 
@@ -580,6 +579,21 @@ impl Cluster {
     /// The folder with configuration, logs and data.
     pub fn folder(&self) -> &Path {
         self.folder.path()
+    }
+}
+
+/// A partition that panics restarts, so a test could pass without noticing.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            return;
+        }
+        for Node { name, .. } in &self.nodes {
+            let log = fs::read(self.folder.path().join(format!("{name}.log"))).unwrap_or_default();
+            if let Some((_, panic)) = String::from_utf8_lossy(&log).split_once("panicked at") {
+                panic!("{name} panicked at{panic:.2000}");
+            }
+        }
     }
 }
 
