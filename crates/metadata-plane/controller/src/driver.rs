@@ -157,7 +157,7 @@ impl Driver {
         {
             // The change can contain the time, so it would differ at each event and replace its predecessor.
             if !matches!(self.leader_state.as_ref()?.job, Some(Job { change: Change::Features(..), .. })) {
-                self.begin(Change::Features(document, upgrade), view);
+                self.begin(Change::Features(Box::new(document), upgrade), view);
             }
             return None;
         }

@@ -18,7 +18,7 @@ use crate::observed;
 pub(crate) enum Change {
     /// Enables the features that all members support. The change fails if the list of nodes has changed in the
     /// meantime, because a new node may lack these features.
-    Features(ClusterDocument, Upgrade),
+    Features(Box<ClusterDocument>, Upgrade),
     /// Changes the partition table.
     Placements(BTreeMap<PartitionId, Placement>),
 }
@@ -44,7 +44,7 @@ impl Job {
     ) -> Self {
         let txn = match &change {
             Change::Features(document, upgrade) => {
-                Txn::new().expect(Nodes::KEY, view.nodes.version).replace(document).replace(upgrade)
+                Txn::new().expect(Nodes::KEY, view.nodes.version).replace(&**document).replace(upgrade)
             }
             Change::Placements(placements) => Txn::new().replace(&observed::changed(&view.partition_table, placements)),
         };

@@ -120,6 +120,7 @@ impl OperationError {
         }
     }
 
+    #[allow(clippy::too_many_lines, reason = "a flat match")]
     fn hint(&self) -> String {
         match self {
             Self::UnknownNode(_) => {
