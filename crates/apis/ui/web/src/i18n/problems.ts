@@ -177,12 +177,30 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `向 ${names} 复制副本没有进展${cause}`,
             "请检查该节点的日志、磁盘以及它与其他副本之间的网络；复制完成之前，旧副本会一直保留",
         ],
-        "upgrade-not-finalized": [`节点仍可退回之前的版本；${values.time ? `升级将于 ${values.time} 最终确认` : "升级的最终确认已暂缓"}`, "运行 `abidectl upgrade finalize` 可立即确认，运行 `abidectl upgrade hold` 可暂缓"],
-        "role-missing": [`${names} 仍持有副本，但缺少所需的角色`, "请使用原来的角色重新启动该节点，或等待其他节点接替它的副本"],
-        "moves-without-room": [`没有节点有足够的磁盘空间存放${partitions}的新副本`, "请释放或增加磁盘空间，或启动更多节点；之后迁移会自动开始"],
-        "replicas-not-spread": [`${partitions}的副本可以更均匀地分布到各可用区和区域`, "请等待迁移完成；这需要其他节点有足够的磁盘空间，且副本位置未被冻结"],
-        "certificate-expires": [`${names} 的 TLS 证书或其颁发机构的有效期截至 ${values.time}`, "请按照 docs/security.md 更新证书；节点无需重启即可读取新文件"],
-        "token-expires": [`${names} 的有效期截至 ${values.time}`, "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌"],
+        "upgrade-not-finalized": [
+            `节点仍可退回之前的版本；${values.time ? `升级将于 ${values.time} 最终确认` : "升级的最终确认已暂缓"}`,
+            "运行 `abidectl upgrade finalize` 可立即确认，运行 `abidectl upgrade hold` 可暂缓",
+        ],
+        "role-missing": [
+            `${names} 仍持有副本，但缺少所需的角色`,
+            "请使用原来的角色重新启动该节点，或等待其他节点接替它的副本",
+        ],
+        "moves-without-room": [
+            `没有节点有足够的磁盘空间存放${partitions}的新副本`,
+            "请释放或增加磁盘空间，或启动更多节点；之后迁移会自动开始",
+        ],
+        "replicas-not-spread": [
+            `${partitions}的副本可以更均匀地分布到各可用区和区域`,
+            "请等待迁移完成；这需要其他节点有足够的磁盘空间，且副本位置未被冻结",
+        ],
+        "certificate-expires": [
+            `${names} 的 TLS 证书或其颁发机构的有效期截至 ${values.time}`,
+            "请按照 docs/security.md 更新证书；节点无需重启即可读取新文件",
+        ],
+        "token-expires": [
+            `${names} 的有效期截至 ${values.time}`,
+            "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌",
+        ],
         "drain-blocked": [
             `${partitions}的副本无法迁出：副本位置已冻结、有节点没有响应，或没有其他节点可以接收`,
             "请先启动没有响应的节点；再运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",
