@@ -82,10 +82,7 @@ misused() {
 
 # Sets `binaries`, the folder of abide-server and abidectl. Compiles only where no released ones are.
 find_binaries() {
-    case ${ABIDE_PROFILE:-} in
-        '' | dev | debug | release) ;;
-        *) misused "invalid ABIDE_PROFILE '$ABIDE_PROFILE': use dev or release" ;;
-    esac
+    check_profile
     # ABIDE_BINARIES is the former name of ABIDE_BIN.
     binaries=${ABIDE_BIN:-${ABIDE_BINARIES:-}}
     if [[ -n $binaries ]]; then
@@ -97,6 +94,10 @@ find_binaries() {
     else
         binaries=$(build_checkout)
     fi
+}
+
+check_profile() {
+    [[ " dev debug release " == *" ${ABIDE_PROFILE:-dev} "* ]] || misused "invalid ABIDE_PROFILE '$ABIDE_PROFILE': use dev or release"
 }
 
 # Prints the folder of the programs.

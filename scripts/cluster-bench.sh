@@ -8,16 +8,13 @@ bench_in_flight=256
 bench_path=/cluster-sh-bench
 
 run_bench() {
-    local i programs result serving=() options=()
+    local i programs result options=()
     load_shape
-    for ((i = 1; i <= nodes; i++)); do
-        if pid_of "node$i" >/dev/null && is_serving "$i"; then serving+=("$i"); fi
-    done
-    ((${#serving[@]} > 0)) || die "cannot find a node that serves: run cluster.sh start"
-    bench_admin=$(scheme)://127.0.0.1:$(admin_port "${serving[0]}")
+    find_serving_nodes || die "cannot find a node that serves: run cluster.sh start"
     ! pid_of bench >/dev/null || die "another cluster.sh bench is running"
     record_process bench $$
 
+    check_profile
     programs=${ABIDE_BIN:-${ABIDE_BINARIES:-$(build_checkout)}}
     [[ -x $programs/abide-load && -x $programs/abide-bench-endpoint ]] ||
         die "cannot find abide-load and abide-bench-endpoint in $programs: unset ABIDE_BIN to build them"
@@ -41,6 +38,16 @@ run_bench() {
     report_bench "$result"
 }
 
+# Sets `serving` to their numbers, and `bench_admin` to the admin URL of the first. Fails if there is none.
+find_serving_nodes() {
+    local i
+    serving=()
+    for ((i = 1; i <= nodes; i++)); do
+        if pid_of "node$i" >/dev/null && is_serving "$i"; then serving+=("$i"); fi
+    done
+    ((${#serving[@]} > 0)) && bench_admin=$(scheme)://127.0.0.1:$(admin_port "${serving[0]}")
+}
+
 register_bench_services() {
     local service answer log=$state/logs/bench-services.log
     for service in Bench BenchCounter BenchDocument BenchWorkflow; do
@@ -55,15 +62,19 @@ register_bench_services() {
 }
 
 remove_bench_services() {
-    local deployment
-    deployment=$(query_value "select id as value from sys_deployment where endpoint like 'http://127.0.0.1:%$bench_path%'")
-    if [[ -n $deployment ]]; then
-        # The calls of an interrupted load would fail for ever without their deployment.
-        ! pid_of bench-services >/dev/null || wait_until bench_calls_have_ended || true
-        request 10 --fail --output /dev/null --request DELETE "$bench_admin/deployments/$deployment?force=true" ||
-            say "warning: cannot remove the deployment $deployment; the next cluster.sh bench does"
-    fi
+    # A node can have failed during the load.
+    { find_serving_nodes && remove_bench_deployment; } ||
+        say "warning: cannot remove the services of the benchmark; the next cluster.sh bench does"
     stop_process bench-services
+}
+
+remove_bench_deployment() {
+    local id
+    id=$(query_value "select id as value from sys_deployment where endpoint like 'http://127.0.0.1:%$bench_path%'") || return
+    [[ -n $id ]] || return 0
+    # The calls of an interrupted load would fail for ever without their deployment.
+    ! pid_of bench-services >/dev/null || wait_until bench_calls_have_ended || true
+    request 10 --fail --output /dev/null --request DELETE "$bench_admin/deployments/$id?force=true"
 }
 
 bench_calls_have_ended() {
@@ -86,8 +97,8 @@ whole() { field "$1" <<<"$2" | cut -d . -f 1; }
 
 post_to() { request 10 --fail-with-body --header 'content-type: application/json' --header 'accept: application/json' --data "$2" "$1"; }
 
-# Prints the column `value` of a query with one row, or nothing.
-query_value() { post_to "$bench_admin/query" "{\"query\": \"$1\"}" | field value || true; }
+# Prints the column `value` of a query with at most one row.
+query_value() { post_to "$bench_admin/query" "{\"query\": \"$1\"}" | field value; }
 
 # Repeats a command until it succeeds, for up to 30 seconds.
 wait_until() {

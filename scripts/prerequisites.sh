@@ -25,7 +25,7 @@ find_missing() {
 }
 
 find_missing_for_builds() {
-    local rust
+    local rust curl=7.76
     rust=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
     if ! have cargo || ! is_at_least "$rust" rustc --version; then
         if have rustup; then
@@ -45,8 +45,13 @@ find_missing_for_builds() {
         has_libclang || need clang clang-devel -
     fi
     have git || need git git git
-    # cluster.sh sends its requests with it.
-    have curl || need curl curl curl
+    # cluster.sh needs its option `--fail-with-body`, and the commands of the manual need `--json`.
+    ! wants cli postgres || curl=7.82
+    if is_too_old $curl curl curl; then
+        advise "install curl $curl or later, from https://curl.se"
+    else
+        have curl || need curl curl curl
+    fi
     # The Kafka client uses OpenSSL for TLS and SCRAM.
     have pkg-config || need pkg-config pkgconf-pkg-config pkgconf
     pkg-config --exists openssl 2>/dev/null || need libssl-dev openssl-devel openssl@3
@@ -58,26 +63,33 @@ find_missing_for_builds() {
 
 find_missing_for_the_gate() {
     if wants ui browser typescript recipes cli stores streams peer; then
-        if have node && ! is_at_least 18.0 node --version; then
+        if is_too_old 18.0 node nodejs; then
             advise "install Node.js 18 or later, from https://nodejs.org"
         elif ! have node npm; then
             need 'nodejs npm' 'nodejs npm' node
         fi
     fi
     if wants tools python recipes deploy stores fuzz && ! find_python >/dev/null; then
-        if have python3 && ! is_at_least 3.11 python3 --version; then
+        if is_too_old 3.11 python3 python3; then
             need python3.11-venv python3.11 python
         else
             need python3-venv python3 python
         fi
     fi
     if wants tools; then
+        [[ -e .git ]] || advise "work in a clone of git, because the checks read its list of files"
         have shellcheck || need shellcheck ShellCheck shellcheck
         # Tests run these programs. The `kill` of the shell does not serve them.
         have openssl || need openssl openssl openssl@3
         { type -P kill >/dev/null && have ps; } || need procps procps-ng -
     fi
-    ! wants browser || scripts/find-browser >/dev/null 2>&1 || need chromium chromium google-chrome
+    if wants browser && ! scripts/find-browser >/dev/null 2>&1; then
+        if [[ -n ${CHROMIUM:-} ]]; then
+            advise "correct or unset the variable CHROMIUM: '$CHROMIUM' does not start"
+        else
+            need chromium chromium google-chrome
+        fi
+    fi
     # It checks the unit file.
     ! wants deploy || [[ $system != Linux ]] || have systemd-analyze || need systemd systemd -
 }
@@ -86,6 +98,8 @@ find_missing_for_suites() {
     # On macOS, `javac` also exists without a JDK.
     ! wants java kafka || javac -version >/dev/null 2>&1 || need default-jdk-headless java-devel temurin
     ! wants go || have go || need golang-go golang go
+    # The tests of the SDKs run it.
+    ! wants python || have timeout || need coreutils coreutils coreutils
     # The commands of docs/moving-from-restate.md use it.
     ! wants peer || have jq || need jq jq jq
     # Network namespaces with firewalls and slow links, wrong clocks and small disks.
@@ -111,6 +125,17 @@ is_at_least() {
     shift
     [[ $("$@" 2>/dev/null) =~ $version ]] || return 1
     ((BASH_REMATCH[1] > major || (BASH_REMATCH[1] == major && BASH_REMATCH[2] >= minor)))
+}
+
+# Reports whether a program is below a version, or would be if apt-get installed its package.
+is_too_old() {
+    local version=$1 program=$2 package=$3 found=''
+    if have "$program"; then
+        found=$("$program" --version 2>/dev/null) || true
+    elif [[ $manager == apt-get ]]; then
+        found=$(LC_ALL=C apt-cache policy "$package" 2>/dev/null | grep 'Candidate: [0-9]') || true
+    fi
+    [[ -n $found ]] && ! is_at_least "$version" echo "$found"
 }
 
 # Prints a Python that can run the checks. They need `tomllib` of version 3.11, which the default of some systems lacks.
@@ -171,7 +196,13 @@ may_install() {
 require_prerequisites() {
     local system manager=none packages advice optional
     system=$(uname -s)
-    if [[ $system == Darwin ]]; then manager=brew; elif have dnf; then manager=dnf; elif have apt-get; then manager=apt-get; fi
+    if [[ $system == Darwin ]]; then
+        manager=brew
+    elif have dnf && ! { have apt-get && [[ -f /etc/debian_version ]]; }; then
+        manager=dnf
+    elif have apt-get; then
+        manager=apt-get
+    fi
     find_missing
     if [[ -n $packages$optional ]] && may_install; then
         say "installing$packages$optional"

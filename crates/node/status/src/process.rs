@@ -70,7 +70,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn this_process_has_memory_and_threads() {
         let process = Process::read();
         assert!(process.is_some_and(|process| process.resident_bytes > 0 && process.threads > 0));

@@ -23,7 +23,7 @@ impl Machine {
         let home = tempfile::tempdir().unwrap();
         let checkout = home.path().join(folder);
         fs::create_dir_all(checkout.join(".cargo")).unwrap();
-        for name in ["scripts", "cluster.sh", "Cargo.toml", "Cargo.lock"] {
+        for name in ["scripts", "cluster.sh", "Cargo.toml", "Cargo.lock", ".git"] {
             symlink(root().join(name), checkout.join(name)).unwrap();
         }
         fs::create_dir(home.path().join("bin")).unwrap();
@@ -59,7 +59,7 @@ impl Machine {
             .current_dir(&self.checkout)
             .env_clear()
             .envs([("HOME", self.home.path()), ("PATH", &self.home.path().join("bin"))])
-            .envs([("LIBCLANG_PATH", "/"), ("CHROMIUM", "chromium")])
+            .envs([("LIBCLANG_PATH", "/"), ("APPLICATIONS", "/absent")])
             .envs(["INGRESS", "ADMIN", "NODE"].map(|it| (format!("ABIDE_{it}_BASE_PORT"), free_ports(3).to_string())))
             .output()
             .unwrap();
@@ -102,6 +102,15 @@ fn programs_that_are_too_old_count_as_missing() {
     machine.add("node npm", "echo v12.22.9");
     machine.add("python3", "[ \"$1\" = --version ] && echo Python 3.10.12");
     machine.check("scripts/test", 1, &["install Rust 1.", "install Node.js 18", "python3.11-venv"]);
+    // The package of the system would be too old as well.
+    fs::remove_file(machine.home.path().join("bin/node")).unwrap();
+    machine.add("apt-cache", "echo '  Candidate: 12.22.9~dfsg-1'");
+    machine.add("curl", "echo curl 7.81.0");
+    machine.check(
+        "CHROMIUM=/gone scripts/test",
+        1,
+        &["install Node.js 18", "install curl 7.82", "'/gone' does not start"],
+    );
 }
 
 #[test]
