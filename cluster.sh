@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs an Abide cluster on this machine, from any directory.
 set -euo pipefail
+unset CDPATH
 
 usage() {
     cat <<'USAGE'
@@ -266,19 +267,19 @@ running_nodes() {
 
 # Starts a command in the background, detached from the terminal, with its output in a log file.
 launch() {
-    local name=$1 pid
+    local name=$1 pid detach='setsid'
     shift
+    # macOS has no setsid. Job control gives the process its own group, so that Ctrl-C does not reach it.
+    type setsid >/dev/null 2>&1 || { detach='nohup' && set -m; }
     (
         cd "$state"
         # The server would read the variables of this script as its own options.
         unset ABIDE_PROFILE ABIDE_BIN ABIDE_BINARIES ABIDE_START_SECONDS ABIDE_ADMIN_URL ABIDE_INGRESS_URL
         unset ABIDE_INGRESS_BASE_PORT ABIDE_ADMIN_BASE_PORT ABIDE_NODE_BASE_PORT ABIDE_RELAY_BASE_PORT ABIDE_SERVICES_PORT
-        # macOS has no setsid.
-        detach='setsid'
-        command -v setsid >/dev/null || detach='nohup'
         exec "$detach" "$@" >>"$state/logs/$name.log" 2>&1 </dev/null
     ) &
     pid=$!
+    set +m
     disown "$pid"
     record_process "$name" "$pid"
 }

@@ -70,16 +70,21 @@ remove_bench_services() {
 
 remove_bench_deployment() {
     local id
-    id=$(query_value "select id as value from sys_deployment where endpoint like 'http://127.0.0.1:%$bench_path%'") || return
+    id=$(query_ids "select id from sys_deployment where endpoint like 'http://127.0.0.1:%$bench_path%'") || return
     [[ -n $id ]] || return 0
     # The calls of an interrupted load would fail for ever without their deployment.
-    ! pid_of bench-services >/dev/null || wait_until bench_calls_have_ended || true
+    wait_until end_bench_calls || return
     request 10 --fail --output /dev/null --request DELETE "$bench_admin/deployments/$id?force=true"
 }
 
-bench_calls_have_ended() {
-    local calls="sys_invocation where target_service_name = 'Bench' and status <> 'completed'"
-    [[ $(query_value "select count(*) as value from $calls") == 0 ]]
+# Kills the unfinished calls. Succeeds if there were none.
+end_bench_calls() {
+    local id ids urls=() calls="sys_invocation where target_service_name = 'Bench' and status <> 'completed'"
+    ids=$(query_ids "select id from $calls") || return
+    [[ -n $ids ]] || return 0
+    for id in $ids; do urls+=("$bench_admin/invocations/$id/kill"); done
+    request 10 --request PATCH "${urls[@]}" >/dev/null
+    return 1
 }
 
 # Prints the line of JSON of the load generator for people. Fails unless all results were right.
@@ -88,8 +93,8 @@ report_bench() {
     errors=$(field errors <<<"$1") succeeded=$(field succeeded <<<"$1") refused=$(field refused <<<"$1")
     echo "rate     $(whole rate "$1") calls a second"
     echo "latency  median $(whole p50_ms "$1") ms, 90 % within $(whole p90_ms "$1") ms, 99 % within $(whole p99_ms "$1") ms"
-    echo "results  $succeeded right, $errors wrong or failed, $refused refused"
-    ((errors == 0)) || die "$errors calls have failed or returned a wrong result; see cluster.sh logs"
+    echo "results  $succeeded right, $errors wrong or failed, $refused refused (with the warm-up)"
+    ((errors == 0)) || die "$errors calls got no answer or a wrong one; see the first error above, and cluster.sh status"
     ((succeeded > 0)) || die "no call has completed; see abidectl status"
 }
 
@@ -97,8 +102,8 @@ whole() { field "$1" <<<"$2" | cut -d . -f 1; }
 
 post_to() { request 10 --fail-with-body --header 'content-type: application/json' --header 'accept: application/json' --data "$2" "$1"; }
 
-# Prints the column `value` of a query with at most one row.
-query_value() { post_to "$bench_admin/query" "{\"query\": \"$1\"}" | field value; }
+# Prints the column `id` of a query, one row in each line.
+query_ids() { post_to "$bench_admin/query" "{\"query\": \"$1\"}" | tr '{' '\n' | sed -n 's/^"id":"\([^"]*\)".*/\1/p'; }
 
 # Repeats a command until it succeeds, for up to 30 seconds.
 wait_until() {

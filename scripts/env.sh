@@ -5,6 +5,8 @@
 # `continue_in_cache`, which moves them to a checkout that outlives the run; see scripts/in-cache.
 # Libraries are set in .cargo/local.toml, which scripts/bootstrap writes.
 
+# With it, `cd` would print the folder.
+unset CDPATH
 abide_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 abide_cache=${ABIDE_CI_CACHE:-/var/cache/abide}
 

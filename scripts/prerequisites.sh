@@ -10,7 +10,11 @@ need() {
         dnf) names=$2 ;;
         brew) names=$3 ;;
     esac
-    if [[ $names == - ]]; then advise "install what Debian calls $1"; else packages+=" $names"; fi
+    if [[ $names == - ]]; then
+        advise "install what Debian calls $1"
+    elif [[ "$packages " != *" $names "* ]]; then
+        packages+=" $names"
+    fi
 }
 
 # Adds a step that no package manager can take to `advice`.
@@ -30,6 +34,8 @@ find_missing_for_builds() {
     if ! have cargo || ! is_at_least "$rust" rustc --version; then
         if have rustup; then
             advise "install Rust $rust: run \`rustup toolchain install\` in $PWD"
+        elif [[ -f ~/.cargo/env ]]; then
+            advise "put Rust on your PATH: run \`source ~/.cargo/env\`"
         else
             advise "install Rust $rust with rustup, from https://rustup.rs"
         fi
@@ -86,6 +92,8 @@ find_missing_for_the_gate() {
     if wants browser && ! scripts/find-browser >/dev/null 2>&1; then
         if [[ -n ${CHROMIUM:-} ]]; then
             advise "correct or unset the variable CHROMIUM: '$CHROMIUM' does not start"
+        elif have chromium || have chromium-browser; then
+            advise "Chromium does not start, as on Ubuntu without snaps: install Google Chrome, or set CHROMIUM to another one"
         else
             need chromium chromium google-chrome
         fi
@@ -164,7 +172,7 @@ has_libclang() {
 # Prints the one command that installs the missing packages.
 install_command() {
     local sudo='sudo '
-    [[ $(id -u) != 0 ]] || sudo=''
+    [[ $(id -u) != 0 ]] && have sudo || sudo=''
     case $manager in
         apt-get)
             printf '%sapt-get update; ' "$sudo"
@@ -180,6 +188,7 @@ may_install() {
     local answer=''
     have "$manager" || return 1
     [[ $(id -u) != 0 ]] || return 0
+    [[ $manager == brew ]] || have sudo || return 1
     if [[ -n ${CI:-} ]]; then
         [[ $manager == brew ]] || sudo -n true 2>/dev/null
         return
@@ -194,7 +203,7 @@ may_install() {
 
 # Installs what is missing if it may. Exits with a list of all that is still missing then.
 require_prerequisites() {
-    local system manager=none packages advice optional
+    local system manager=none packages advice optional as_root=''
     system=$(uname -s)
     if [[ $system == Darwin ]]; then
         manager=brew
@@ -210,9 +219,13 @@ require_prerequisites() {
         hash -r
         find_missing
     fi
-    [[ -n $packages$advice ]] || return 0
+    [[ $manager == brew ]] || have sudo || as_root=' as root'
+    if [[ -z $packages$advice ]]; then
+        [[ -z $optional || $manager == none ]] || say "to shorten the first build, run$as_root: $(install_command)"
+        return
+    fi
     [[ -z $packages ]] || have "$manager" || advise "install Homebrew, from https://brew.sh"
-    [[ -z $packages$optional || $manager == none ]] || advise "install the missing packages:"$'\n'"    $(install_command)"
+    [[ -z $packages$optional || $manager == none ]] || advise "install the missing packages$as_root:"$'\n'"    $(install_command)"
     say "this machine lacks prerequisites. Take these steps, and then repeat your command:$advice"
     exit 1
 }

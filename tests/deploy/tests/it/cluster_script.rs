@@ -141,6 +141,14 @@ async fn the_benchmark_checks_its_results_and_leaves_no_service() {
 }
 
 #[tokio::test]
+async fn a_benchmark_that_loses_its_services_leaves_no_call() {
+    let unfinished = "abidectl sql --json \"select count(*) as n from sys_invocation where status <> 'completed'\"";
+    let interrupted = "./cluster.sh bench 2>log & until grep -qs ^loading log; do sleep 0.1; done; \
+        kill -9 $(cat .cluster/pids/bench-services.pid); wait $!";
+    run(&[("./cluster.sh start 1", 0, ""), (interrupted, 1, ""), (unfinished, 0, r#"{"n":0}"#)]).await;
+}
+
+#[tokio::test]
 async fn without_proc_running_nodes_are_found_in_another_time_zone() {
     run(&[
         ("sed 's|/proc/|/absent/|' cluster.sh >mac.sh && grep -q /absent/self mac.sh", 0, ""),

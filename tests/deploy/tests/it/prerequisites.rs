@@ -35,7 +35,7 @@ impl Machine {
         let machine = Machine { home, checkout };
         machine.add("id", "echo 1000");
         machine.add("uname", &format!("echo {system}"));
-        machine.add(manager, "echo UNASKED");
+        machine.add(&format!("sudo {manager}"), "echo UNASKED");
         machine
     }
 
