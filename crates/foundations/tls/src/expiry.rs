@@ -21,7 +21,8 @@ pub struct Lifetime {
 pub struct Lifetimes {
     /// The certificate of its chain that expires first.
     pub certificate: Option<Lifetime>,
-    /// The authority that has signed the chain. Other authorities in the file do not count.
+    /// The first to expire of the authorities with the name of the chain's issuer. During a rotation, the old and the
+    /// new one have the same name, so the old one counts until it is removed.
     pub authority: Option<Lifetime>,
 }
 
@@ -40,7 +41,7 @@ impl Lifetimes {
         let signers = authorities.filter(|authority| chain.iter().any(|it| it.issuer == authority.subject));
         Self {
             certificate: chain.iter().map(|it| it.lifetime).min_by_key(|it| it.until),
-            authority: signers.map(|it| it.lifetime).max_by_key(|it| it.until),
+            authority: signers.map(|it| it.lifetime).min_by_key(|it| it.until),
         }
     }
 }
@@ -93,7 +94,10 @@ mod tests {
             params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
         };
         // Years from 2050 on have another encoding.
-        let found = Lifetimes::of(&[certificate("own", 2030)], &[certificate("other", 2200), certificate("own", 2100)]);
+        let found = Lifetimes::of(
+            &[certificate("own", 2030)],
+            &[certificate("other", 2020), certificate("own", 2200), certificate("own", 2100)],
+        );
         assert_eq!(found.certificate, Some(Lifetime { from: 946_684_800_000, until: 1_893_456_000_000 }));
         assert_eq!(found.authority.unwrap().until, 4_102_444_800_000);
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use abide_node_status::peer_calls::NodeStatuses;
 use abide_node_status::replicas::MAX_SETTLED_LAG_RECORDS;
+use abide_node_status::survival::Forecast;
 use abide_rpc::proto::cluster::ReplicaStatus;
 use abide_rpc::proto::operations::Obstacle;
 use abide_types::{NodeId, PartitionId};
@@ -23,7 +24,8 @@ pub(super) fn find(
     node: NodeId,
     partitions: &BTreeSet<PartitionId>,
 ) -> Vec<Obstacle> {
-    let drain = Drain { cluster, statuses, node };
+    let without_room = cluster.forecast(Forecast::without_moves).shortfalls.without_room;
+    let drain = Drain { cluster, statuses, node, without_room };
     let obstacles = partitions.iter().flat_map(|partition| drain.obstacles(*partition));
     obstacles.take(MAX_OBSTACLES).collect()
 }
@@ -33,6 +35,7 @@ struct Drain<'a> {
     statuses: &'a NodeStatuses,
     /// The node that is drained.
     node: NodeId,
+    without_room: Vec<PartitionId>,
 }
 
 impl Drain<'_> {
@@ -47,6 +50,9 @@ impl Drain<'_> {
         let rule = self.cluster.rules.partitions.get(&partition);
         if let Some(reason) = rule.and_then(|rule| rule.placement_frozen.as_deref()) {
             return obstacle(&format!("its placement is frozen: {reason}"));
+        }
+        if self.without_room.contains(&partition) {
+            return obstacle("no other node has the disk space for the replica; free some, or start another node");
         }
         if entry.next.is_empty() || entry.next.contains(&self.node) {
             return obstacle("the controller has not started to move the replica");

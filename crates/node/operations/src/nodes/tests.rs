@@ -278,4 +278,7 @@ fn a_drain_shows_the_space_and_needs_room() {
     let lack = "no node can take a new replica of partition 0 (100 MiB); room now: N4 99 MiB";
     assert_eq!(drain(&with_room(99), 3, false), format!("error: too little disk space: {lack}\n"));
     assert!(drain(&with_room(99), 3, true).contains(&format!("moves will wait for disk space, because {lack}")));
+    let mut waiting = with_room(99);
+    set_state(&mut waiting, 3, NodeState::Draining);
+    assert!(holdings::describe(&waiting, "3").unwrap().waits[0].what.contains("disk space"));
 }

@@ -88,6 +88,11 @@ impl Forecast {
         Self { layout, outage, shortfalls: Shortfalls::default(), space: Space::default() }
     }
 
+    /// Like [`Self::of_voters`], with the shortfalls of the present partition table.
+    pub fn without_moves(input: ForecastInput<'_>) -> Self {
+        Self { shortfalls: shortfalls(&planner_input(input.status, input.rules)), ..Self::of_voters(input) }
+    }
+
     fn move_replicas(&mut self, input: ForecastInput<'_>) {
         let mut cluster = planner_input(input.status, input.rules);
         // A move for balance keeps the number of replicas, and never makes their spread worse.

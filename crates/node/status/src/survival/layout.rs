@@ -111,6 +111,7 @@ impl Layout {
         let partitions = self.partitions.iter();
         Survival {
             metadata: self.judge_metadata(),
+            ingress: self.judge_ingress(),
             partitions: partitions.map(|(id, it)| (*id, self.judge(it))).collect(),
         }
     }
@@ -186,6 +187,14 @@ impl Layout {
     /// Whether `node` answers and has `role`.
     pub fn works_as(&self, node: NodeId, role: Role) -> bool {
         self.answers(node) && self.nodes[&node].roles.contains(&role)
+    }
+
+    fn judge_ingress(&self) -> Option<Tolerance> {
+        let nodes = self.nodes.iter().filter(|(_, node)| node.roles.contains(&Role::HttpIngress));
+        let any = Quorum { nodes: nodes.map(|(id, _)| *id).collect(), needed: 1 };
+        let reserve = (!any.nodes.is_empty()).then(|| self.reserve(&any, Role::HttpIngress))?;
+        // An ingress without a location stores nothing, so it must not hide what the data survives.
+        Some(Tolerance { zones: reserve.zones.or(Some(reserve.nodes)), ..reserve })
     }
 
     fn judge_metadata(&self) -> Verdict {

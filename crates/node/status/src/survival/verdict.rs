@@ -9,6 +9,8 @@ use abide_types::PartitionId;
 pub struct Survival {
     /// The metadata plane. Its copies are the voters that answer.
     pub metadata: Verdict,
+    /// The failures that leave clients an ingress. `None` if no member has that role.
+    pub ingress: Option<Tolerance>,
     /// All partitions, including those that are not placed yet.
     pub partitions: BTreeMap<PartitionId, PartitionVerdict>,
 }
@@ -62,7 +64,7 @@ impl Survival {
     /// What the cluster as a whole survives, which is what its weakest part survives.
     pub fn tolerance(&self) -> Tolerance {
         let partitions = self.partitions.values().map(|it| it.verdict.tolerance);
-        partitions.fold(self.metadata.tolerance, Tolerance::and)
+        partitions.chain(self.ingress).fold(self.metadata.tolerance, Tolerance::and)
     }
 
     /// The parts that do not serve.

@@ -100,7 +100,12 @@ async fn sources(
     if let Some(snapshots) = repository.snapshots_of(&view, partition) {
         let retained = read_retained(&snapshots, &view, partition).await;
         let retained = retained.map_err(|error| failures.push(format!("the latest snapshot: {}", error_chain(&error))));
-        for (snapshot, provenance) in retained.unwrap_or_default().snapshots.into_iter().rev() {
+        let retained = retained.unwrap_or_default().snapshots;
+        // The download of a proven snapshot may have failed only for the moment.
+        if wanted == Provenance::Unproven && retained.iter().any(|it| it.1 == Provenance::Own) {
+            return sources;
+        }
+        for (snapshot, provenance) in retained.into_iter().rev() {
             let folder = &snapshot.folder;
             match provenance {
                 _ if provenance == wanted => sources.push((snapshots.clone(), snapshot, Log::Own)),

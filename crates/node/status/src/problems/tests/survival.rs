@@ -151,6 +151,9 @@ fn a_node_counts_only_for_the_roles_that_it_has() {
     let tolerance =
         |cluster: &super::ClusterStatus| super::Layout::of(cluster, &super::Chains::new()).survival().tolerance().nodes;
     assert_eq!(tolerance(&healthy()), 1);
+    let mut one_ingress = healthy();
+    one_ingress.nodes[0].roles.push("http-ingress".to_owned());
+    assert_eq!(tolerance(&one_ingress), 0);
     for role in ["log-server", "metadata-server"] {
         let mut cluster = healthy();
         cluster.nodes[2].roles.retain(|it| it != role);
