@@ -759,7 +759,8 @@ demo() {
     printf '\n%sThe leader was killed, the result arrived, and every step ran exactly once.%s\n' "$green" "$plain"
     echo "See what happened at $(web_ui 1)invocations/$invocation"
     echo "The cluster is still running. See cluster.sh status; stop it with cluster.sh stop."
-    [[ ! -d $binaries/deps ]] || echo "To see its speed, run cluster.sh bench. To put the programs on your PATH, run scripts/install."
+    [[ ! -f $root/Cargo.toml ]] || echo "To see its speed, run cluster.sh bench."
+    [[ ! -d $binaries/deps ]] || echo "To put the programs on your PATH, run scripts/install."
 }
 
 wait_for_step() {
