@@ -65,7 +65,20 @@ impl<'a> Work<'a> {
             work.large_values().await;
             work.sealed_log_file().await;
         }
+        if nodes.has_route("/api/v1/stream-messages").await {
+            work.stream().await;
+        }
         work.script
+    }
+
+    /// An open stream, which takes a further message later.
+    async fn stream(&mut self) {
+        let settings = json!({ "streams": true, "stream_retention": "36500d" });
+        self.now(Request::new("admin PATCH /services/Account").body(settings).once_enabled()).await;
+        let request = |method| Request::new(format!("ingress {method} /api/v1/streams/Account/ada/log"));
+        self.now(request("PUT").body(["before"])).await;
+        self.later(request("POST").body("after"));
+        self.later(request("GET").returns(["before", "after"]));
     }
 
     async fn labels(&mut self) {

@@ -32,8 +32,10 @@ async fn a_rolling_upgrade_with_a_downgrade_fails_no_request() {
 /// Starts a cluster under load, restarts one node after the other with the given server, and audits the responses.
 /// After each restart, the replicas must be equal.
 async fn roll(first: &Path, steps: &[(usize, &Path)]) {
-    let (mut cluster, users) = start(first).await;
+    let (mut cluster, users) = start(first, &[]).await;
     let mut draws = Draws::default();
+    let routes = cluster.ask(0, Method::GET, "/openapi", &Value::Null).await.text();
+    let has_streams = routes.contains("/api/v1/stream-messages");
     let (mut servers, mut streamed) = ([first; NODES], 0);
     for &(node, server) in steps {
         draws.add(&cluster).await;
@@ -49,7 +51,7 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
         if servers.iter().all(|server| *server == current) {
             append_to_stream(&cluster, node, streamed).await;
             streamed += 1;
-        } else if server == current {
+        } else if server == current && !has_streams {
             let refused = cluster.ask(node, Method::PATCH, "/services/Dice", &json!({"streams": true})).await;
             refused.expect_status(501);
             cluster.api().get(&stream_url(&cluster, node)).await.expect_status(503);
@@ -88,12 +90,13 @@ async fn append_to_stream(cluster: &Cluster, node: usize, number: u64) {
     assert_eq!(api.get(&url).await.json(), json!(Vec::from_iter(0..=number)));
 }
 
-async fn start(server: &Path) -> (Cluster, Clients) {
+async fn start(server: &Path, environment: &[(String, String)]) -> (Cluster, Clients) {
     let config = "worker.storage.flush-interval = \"1s\"";
     let options = Options::small().with_config(config);
     let mut cluster = Cluster::prepare(NODES, options);
     for node in 0..NODES {
         cluster.set_program(node, server.to_owned());
+        cluster.set_environment(node, environment.to_vec());
     }
     cluster.start_nodes().await;
     Draws::register(&cluster).await;
@@ -107,13 +110,83 @@ async fn start(server: &Path) -> (Cluster, Clients) {
     (cluster, users)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_can_be_undone_until_it_is_finalized() {
+    let old = Release { commit: "80deabb".to_owned() }.programs().path("abide-server");
+    let new = Programs::current().path("abide-server");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let url = |name| format!("file://{}/{name}", folder.path().display());
+    let (mut cluster, users) =
+        start(&old, &[("ABIDE_WORKER__SNAPSHOTS__DESTINATION".to_owned(), url("snapshots"))]).await;
+    let waits = |rows: &[Value]| rows[0]["state"] == "waiting";
+
+    switch(&mut cluster, &users, &new).await;
+    let first = observe::rows(&cluster, "upgrade status", waits).await;
+    observe::healthy(&cluster).await;
+    observe::problem(&cluster, 0, "upgrade-not-finalized").await;
+    cluster.operator(&["backup", "create", "--to", &url("backups")]).await;
+
+    let logged = cluster.output(2).len();
+    switch(&mut cluster, &users, &old).await;
+    assert!(cluster.output(2)[logged..].contains("restored from a snapshot"), "0.4.0 reads the new snapshots");
+    cluster.operator(&["backup", "verify", "--at", &url("backups")]).await;
+
+    switch(&mut cluster, &users, &new).await;
+    let second = observe::rows(&cluster, "upgrade status", waits).await;
+    assert!(first[0]["finalize_at"].as_u64() < second[0]["finalize_at"].as_u64(), "{first:?} {second:?}");
+    assert_eq!(cluster.operator("upgrade hold").await[0]["finalize_at"], Value::Null);
+    cluster.terminate(2).await;
+    let refused = cluster.tool(0, "upgrade finalize --yes").await;
+    assert!(refused.stderr.contains("the new version does not run on N"), "{refused:?}");
+    cluster.start_node(2);
+    observe::succeeds(&cluster, 0, "upgrade finalize --yes").await;
+
+    cluster.terminate(2).await;
+    cluster.set_program(2, old);
+    cluster.start_node(2);
+    observe::logged(&cluster, 2, "this version is too old").await;
+    cluster.set_program(2, new);
+    cluster.kill_and_restart(2).await;
+    users.wait_for_progress("after the finalization").await;
+    users.pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS)).await;
+    users.stop_and_audit().await;
+}
+
+/// Takes snapshots, and then gives each node another server. The last node is killed and loses its partition stores.
+async fn switch(cluster: &mut Cluster, users: &Clients, server: &Path) {
+    observe::eventually("the logs are trimmed", async || {
+        cluster.try_operator("snapshots create --trim-log").await?;
+        let logs = cluster.try_operator("logs describe").await?;
+        observe::require(logs.iter().all(|log| Some(1) < observe::trimmed_everywhere(log)), logs)
+    })
+    .await;
+    for node in 0..NODES {
+        cluster.set_program(node, server.to_owned());
+        if node + 1 < NODES {
+            cluster.terminate(node).await;
+            cluster.start_node(node);
+            cluster.wait_until_node_serves(node).await;
+        } else {
+            // These clients count a broken connection as a failure.
+            let crash = async {
+                cluster.kill(node);
+                std::fs::remove_dir_all(cluster.data(node).join("partitions")).expect("remove the stores");
+                cluster.kill_and_restart(node).await;
+            };
+            users.pause_during(crash).await;
+        }
+        users.wait_for_progress("with the node restarted").await;
+    }
+    users.pause_during(compare_replicas(cluster, Options::FEW_PARTITIONS)).await;
+}
+
 /// Release 0.3.0 lets a new replica vote at once, and later versions make it a learner. A move can begin under the
 /// first rule and end under the second.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_continues_across_a_rolling_upgrade() {
     let commit = "09ad67a".to_owned();
     let old = Release { commit }.programs().path("abide-server");
-    let (mut cluster, users) = start(&old).await;
+    let (mut cluster, users) = start(&old, &[]).await;
     large_values::write(&cluster).await;
     // The successor copies too slowly to finish before the upgrade does.
     let limits = [("COPY_BANDWIDTH_LIMIT", "256 KiB"), ("CONCURRENT_COPIES_LIMIT", "1")];
