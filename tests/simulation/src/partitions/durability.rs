@@ -129,7 +129,10 @@ impl Durability {
             return Ok(());
         }
         let (count, wanted) = (retained.len(), self.settings.archive.num_retained);
-        if !(wanted.min(former.len() + 1)..=wanted).contains(&count) {
+        // Recovered metadata can lack its record of the last snapshots, which the next one then replaces.
+        let is_recovered = former.last().map(|it| &it.cluster) != retained.last().map(|it| &it.cluster);
+        let least = if is_recovered { 1 } else { wanted.min(former.len() + 1) };
+        if !(least..=wanted).contains(&count) {
             return Err(format!("{count} of {wanted} snapshots are retained").into());
         }
         let latest = &retained[count - 1];
