@@ -152,8 +152,9 @@ impl Driver {
         let is_calm =
             health.values().all(|it| it.answers()) && abide_clock::agreement::fault().is_none() && !view.is_paused();
         let time = Timestamp::from_system(abide_clock::time_of_day());
-        if let Some((document, upgrade)) =
-            features::due(view.cluster.as_ref()?, &Upgrade::of(view), &view.nodes, time, is_calm)
+        let document = view.cluster.as_ref()?;
+        if features::may_be_due(document, &view.nodes)
+            && let Some((document, upgrade)) = features::due(document, &Upgrade::of(view), &view.nodes, time, is_calm)
         {
             // The change can contain the time, so it would differ at each event and replace its predecessor.
             if !matches!(self.leader_state.as_ref()?.job, Some(Job { change: Change::Features(..), .. })) {

@@ -7,6 +7,12 @@
 use abide_metadata::{ClusterDocument, Formats, Nodes, Upgrade};
 use abide_types::Timestamp;
 
+/// Whether each member supports something that is not enabled. This is cheap enough for each event, unlike [`due`].
+pub(crate) fn may_be_due(cluster: &ClusterDocument, nodes: &Nodes) -> bool {
+    let mut supports = nodes.members().map(|(_, entry)| &entry.supports);
+    supports.all(|it| cluster.state_machine_in_force() < it.state_machine || !it.features.is_subset(&cluster.features))
+}
+
 /// Returns both documents as they should be at `now`; `None` if neither changes. The time of an upgrade passes in any
 /// case, but it ends in a finalization only if the cluster `is_calm`.
 pub(crate) fn due(
