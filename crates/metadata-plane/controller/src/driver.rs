@@ -154,11 +154,11 @@ impl Driver {
         let time = Timestamp::from_system(abide_clock::time_of_day());
         let document = view.cluster.as_ref()?;
         if features::may_be_due(document, &view.nodes)
-            && let Some((document, upgrade)) = features::due(document, &Upgrade::of(view), &view.nodes, time, is_calm)
+            && let Some((next, upgrade)) = features::due(document, &Upgrade::of(view), &view.nodes, time, is_calm)
         {
             // The change can contain the time, so it would differ at each event and replace its predecessor.
             if !matches!(self.leader_state.as_ref()?.job, Some(Job { change: Change::Features(..), .. })) {
-                self.begin(Change::Features(Box::new(document), upgrade), view);
+                self.begin(Change::Features((next != **document).then(|| Box::new(next)), upgrade), view);
             }
             return None;
         }

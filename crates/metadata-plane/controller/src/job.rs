@@ -17,8 +17,8 @@ use crate::observed;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
     /// Enables the features that all members support. The change fails if the list of nodes has changed in the
-    /// meantime, because a new node may lack these features.
-    Features(Box<ClusterDocument>, Upgrade),
+    /// meantime, because a new node may lack these features. Without a document, only the upgrade's timer changes.
+    Features(Option<Box<ClusterDocument>>, Upgrade),
     /// Changes the partition table.
     Placements(BTreeMap<PartitionId, Placement>),
 }
@@ -44,7 +44,11 @@ impl Job {
     ) -> Self {
         let txn = match &change {
             Change::Features(document, upgrade) => {
-                Txn::new().expect(Nodes::KEY, view.nodes.version).replace(&**document).replace(upgrade)
+                let txn = Txn::new().expect(Nodes::KEY, view.nodes.version).replace(upgrade);
+                match document {
+                    Some(document) => txn.replace(&**document),
+                    None => txn,
+                }
             }
             Change::Placements(placements) => Txn::new().replace(&observed::changed(&view.partition_table, placements)),
         };
@@ -95,7 +99,8 @@ async fn commit(server: &MetadataServer, txn: Txn, change: &Change) -> Option<u6
 
 fn log(change: &Change, took: Duration) {
     match change {
-        Change::Features(document, _) => tracing::info!(
+        Change::Features(None, _) => tracing::info!("all nodes are upgraded; new features wait for the finalization"),
+        Change::Features(Some(document), _) => tracing::info!(
             state_machine = document.state_machine_in_force(),
             features = ?document.features,
             "enabled features that all nodes support"

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 
 use abide_log::{LogChain, Member as LogMember, Salvage, Segment, fence_quorum};
 use abide_metadata::{CommitError, Metadata, PartitionEntry, PartitionTable, Txn, View, keys};
-use abide_rpc::CallError;
-use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::{LogStatus, NodeStatus, ReplicaStatus};
 use abide_rpc::proto::recovery::log_voter::State;
 use abide_rpc::proto::recovery::{LogSurvey, LogVoter, PartitionStore, RecoverLog};
+use abide_rpc::{CallError, ReplicaState};
 use abide_types::{Epoch, Lsn, NodeId, NodeIncarnation, PartitionId, Role};
 
 /// The status of each member of the cluster, or why it is unknown.
