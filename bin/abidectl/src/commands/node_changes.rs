@@ -131,7 +131,7 @@ async fn follow(asked: &Node, name: &str, limit: Duration) -> Result<Holdings, F
         if held.state != "draining" {
             return Err(Failure::Operation {
                 detail: format!("the drain was cancelled: {}", sentence(&held)),
-                hint: "do not stop the node; find out who has undrained it before you drain it again".to_owned(),
+                hint: "keep the node running, and check why it was undrained before you drain it again".to_owned(),
                 misused: false,
             });
         }

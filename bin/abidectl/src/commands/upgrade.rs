@@ -29,7 +29,7 @@ pub(crate) async fn run(node: &Node, command: &Upgrade, cli: &Cli) -> Result<Str
 }
 
 async fn status(node: &Node) -> Result<UpgradeStatus, Failure> {
-    let outdated = || node.refused("this node is not upgraded yet; set `--address` to one that is".to_owned());
+    let outdated = || node.refused("this node is not upgraded yet; set `--address` to an upgraded node".to_owned());
     node.describe().await?.upgrade.ok_or_else(outdated)
 }
 
@@ -54,7 +54,10 @@ fn show(upgrade: &UpgradeStatus, json: bool) -> String {
         (!waiting.is_empty()).then(|| format!("Waiting for the finalization: {}.", waiting.join(", "))),
         is_held.then(|| "The next finalization is held until you run `abidectl upgrade finalize`.".to_owned()),
         finalize_at.map(|at| {
-            format!("It happens at {} if all nodes are alive. `abidectl upgrade finalize` does it now.", time(at))
+            format!(
+                "The upgrade is finalized at {} if all nodes are alive. `abidectl upgrade finalize` does it now.",
+                time(at)
+            )
         }),
     ];
     lines.into_iter().flatten().map(|line| line + "\n").collect()

@@ -8,8 +8,7 @@ use abide_node_status::state::Member;
 use abide_rpc::proto::cluster::ReplicaStatus;
 use abide_rpc::proto::partition::{Request, request};
 use abide_rpc::proto::snapshots::SalvageReply;
-use abide_rpc::{CallError, Service};
-use abide_rpc::{ReplicaRole, ReplicaState};
+use abide_rpc::{CallError, ReplicaRole, ReplicaState, Service};
 use abide_types::{NodeId, PartitionId};
 use prost::Message as _;
 

@@ -27,7 +27,7 @@ use crate::view::View;
 /// Reads, watches and changes the metadata. Cheap to clone. Uses the server in this process if
 /// there is one, otherwise gRPC. Follows redirects to the leader and retries until a deadline.
 ///
-/// The futures of requests are boxed. They contain much of Raft, which the compiler would check again for each caller.
+/// The futures of requests are boxed. They nest so deeply that the compiler rejects some futures that contain them.
 #[derive(Clone)]
 pub struct Metadata {
     inner: Arc<Inner>,

@@ -47,7 +47,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     } else {
         (
             format!("frozen, or the replica of a draining node cannot move without {absent}"),
-            "start the nodes that do not answer, or remove those that are lost for good",
+            "start the nodes that do not answer, or remove them if they are lost; `abidectl partitions placement show` lists frozen partitions",
         )
     };
     report.add_partitions(Severity::Notice, "drain-blocked", &stranded, |it| format!("{cause}: {it}"), advice);
