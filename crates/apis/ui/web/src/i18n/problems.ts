@@ -8,6 +8,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
     const listed = values.partitions?.split(",") ?? [];
     const partitions = listed.length > 8 ? `${number(listed.length)} 个分区` : `分区 ${listed.join("、")}`;
     const cause = values.cause ? `：${values.cause}` : "";
+    const expires = values.time ? `的有效期截至 ${values.time}` : "即将过期";
     const seconds = Number(values.offset_ms) / 1000;
     const offset = `${seconds > 0 ? "快" : "慢"} ${number(Math.abs(seconds))} 秒`;
     const remove = `重新启动该节点；如果无法恢复且其余节点仍构成多数，请运行 \`abidectl nodes remove ${names} --force\``;
@@ -194,13 +195,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请等待迁移完成；这需要其他节点有足够的磁盘空间，且副本位置未被冻结",
         ],
         "certificate-expires": [
-            `${names} 的 TLS 证书或其颁发机构的有效期截至 ${values.time}`,
+            `${names} 的 TLS 证书或其颁发机构${expires}`,
             "请按照 docs/security.md 更新证书；节点无需重启即可读取新文件",
         ],
-        "token-expires": [
-            `${names} 的有效期截至 ${values.time}`,
-            "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌",
-        ],
+        "token-expires": [`${names} ${expires}`, "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌"],
         "drain-blocked": [
             `${partitions}的副本无法迁出：副本位置已冻结、有节点没有响应，或没有其他节点可以接收`,
             "请先启动没有响应的节点；再运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",
