@@ -26,6 +26,7 @@ pub async fn run(state: Arc<NodeState>, stop: CancellationToken) {
     let Some(member) = state.member.get() else {
         return;
     };
+    show_tolerance(None);
     let has_history = state.config.roles.contains(&Role::Admin);
     let mut checks = interval_at(Instant::now() + FIRST_CHECK_AFTER, CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);

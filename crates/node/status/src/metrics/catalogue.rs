@@ -95,7 +95,7 @@ pub const FAMILIES: &[Family] = &[
     counter("abide_panics_total", &[], "Tasks of this process that ended in a panic. The log has the location and the message."),
     gauge("abide_cluster_problems", &["severity"], "Problems of the cluster, as `abidectl status` lists them. Only the leader of the metadata servers counts them, or each server that reaches no leader. Other nodes report 0."),
     gauge("abide_cluster_problem", &["severity", "code", "advice"], "1 while the cluster has a problem with this code, on the same nodes. The last label is the next step.").when("after the first problem"),
-    gauge("abide_cluster_tolerance", &["unit"], "Further nodes, or zones, that can fail. -1 if a node has no location, and on nodes that neither have the role admin nor lead the metadata servers.").when("ten seconds after the start"),
+    gauge("abide_cluster_tolerance", &["unit"], "Further nodes, or zones, that can fail. -1 if unknown: during the first ten seconds, or for zones if a node has no location. Only nodes with the role admin and the metadata leader know it."),
     gauge("abide_credential_expiry_timestamp_seconds", &["kind"], "When the certificate of this node, its authority, or the next token expires. 0 if there is none."),
     gauge("restate_num_partitions", &[], "Partitions of the cluster."),
     gauge("restate_num_active_partitions", &[], "Partition replicas on this node."),
