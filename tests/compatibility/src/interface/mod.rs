@@ -58,6 +58,9 @@ pub fn missing_settings() -> Vec<String> {
 pub async fn missing_in_a_cluster() -> Vec<String> {
     let mut released = released(API);
     released.remove(|_, entry| entry.ends_with(RELEASED_BREAK));
+    // A ramp lists its handlers after its first inspection, which races with the command that starts the ramp.
+    // `abide deployments list` waits for that inspection, and must have the same fields.
+    released.remove(|line, entry| line.starts_with("abide deployments ramp") && entry.starts_with(".ramp.handlers[]"));
     released.missing_in(&tour::list(Programs::current(), &released).await)
 }
 
