@@ -211,7 +211,8 @@ fn tokens(expression: &str) -> Result<Vec<Token>, String> {
 }
 
 /// The functions that the expressions use.
-const FUNCTIONS: [&str; 8] = ["histogram_quantile", "rate", "increase", "predict_linear", "sum", "max", "min", "avg"];
+const FUNCTIONS: [&str; 9] =
+    ["histogram_quantile", "max_over_time", "rate", "increase", "predict_linear", "sum", "max", "min", "avg"];
 /// Keywords that are followed by labels in parentheses.
 const GROUPINGS: [&str; 3] = ["by", "on", "without"];
 
