@@ -336,6 +336,7 @@ impl Cluster {
             .arg(config)
             .current_dir(self.folder.path())
             .env("DO_NOT_TRACK", "1")
+            .env("CHECK_ABIDE_INVARIANTS", "1")
             .envs(environment.into_iter().flatten().cloned());
         let node = &mut self.nodes[index];
         let process = Process::start(&node.name, &mut command, &log).expect("start the server");
@@ -429,7 +430,7 @@ impl Cluster {
         }
     }
 
-    /// Panics if a node has exited.
+    /// Panics if a node has exited or panicked.
     #[track_caller]
     pub fn assert_running(&mut self) {
         for index in 0..self.nodes.len() {

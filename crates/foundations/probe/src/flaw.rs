@@ -25,16 +25,40 @@ pub enum Flaw {
     IncompleteCopyVotes,
     /// A new leader cuts a backup, although the hold has ended with its predecessor.
     CutWithoutHold,
+    /// Each snapshot at the destination counts as one of this history.
+    SnapshotOfAnyHistory,
+    /// After a recovery of the metadata, the cluster's earlier snapshots count as those of another cluster.
+    FormerFingerprintIsForeign,
+    /// Replicas that share a zone stay where they are.
+    LateZonesNeverSpread,
+    /// A replica moves to a node whose disk has no room for it.
+    MovesIgnoreRoom,
+    /// The deletion of a backup also deletes the files of another one whose list of files it cannot read.
+    SweepIgnoresFailedRead,
+    /// A leader says that a page of a stream is up to date without confirming that it still leads.
+    UnconfirmedStreamRead,
+    /// A page from a node's cache of a stream is marked as up to date, although further appends follow.
+    PartialPageIsUpToDate,
+    /// A cancellation that a node repeats after a failover counts as a second one.
+    CancellationWithoutId,
 }
 
 impl Flaw {
     /// All defects.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 13] = [
         Self::VotersWithoutMajority,
         Self::WaitIgnoresCopies,
         Self::RemovedNodeStillCounts,
         Self::IncompleteCopyVotes,
         Self::CutWithoutHold,
+        Self::SnapshotOfAnyHistory,
+        Self::FormerFingerprintIsForeign,
+        Self::LateZonesNeverSpread,
+        Self::MovesIgnoreRoom,
+        Self::SweepIgnoresFailedRead,
+        Self::UnconfirmedStreamRead,
+        Self::PartialPageIsUpToDate,
+        Self::CancellationWithoutId,
     ];
 }
 

@@ -1,6 +1,6 @@
 //! Checks the invariants that hold after each pass of the leader's loop. Start at [`Invariants::check`].
 //!
-//! The checks read the store, so they run only in tests and in the simulation.
+//! The checks read the store, so they run only in tests, in the simulation, and in the servers that tests start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -30,9 +30,16 @@ const ROWS_A_RECORD: u64 = 64;
 /// after them.
 const ROUNDING: Duration = Duration::from_millis(2);
 
+/// The variable with which tests turn the checks on in a real server. Names that begin with `ABIDE_` are options.
+const VARIABLE: &str = "CHECK_ABIDE_INVARIANTS";
+/// A real server pauses this many times as long as a check took, so that tests with large stores keep their speed.
+const PAUSE_FACTOR: u32 = 100;
+
 /// The rows that the leader's memory has to agree with, as of one record.
 #[derive(Default)]
 pub(crate) struct Invariants {
+    /// When a real server checks next. `None` elsewhere, where each pass is checked.
+    next_check: Option<Instant>,
     applied: Lsn,
     /// The record after which all rows are checked again.
     next_whole_check: Lsn,
@@ -47,9 +54,12 @@ pub(crate) struct Invariants {
 }
 
 impl Invariants {
-    /// Returns a checker in tests and in the simulation, and `None` in a real server.
+    /// Returns a checker in tests and in the simulation, and `None` in a server without [`VARIABLE`].
     pub(crate) fn if_checked() -> Option<Box<Self>> {
-        (cfg!(test) || abide_clock::simulated::is_active()).then(Box::default)
+        if cfg!(test) || abide_clock::simulated::is_active() {
+            return Some(Box::default());
+        }
+        std::env::var_os(VARIABLE).map(|_| Box::new(Self { next_check: Some(abide_clock::now()), ..Self::default() }))
     }
 
     /// Checks an active leader that is about to wait. `needed` returns the time at which a part has work.
@@ -77,6 +87,11 @@ impl Invariants {
     ) -> Result<(), StoreError> {
         let (applied, proposals) = (partition.store.applied(), &partition.proposals);
         assert!(partition.store.durable_applied() <= applied, "only applied records are durable");
+        self.time = self.time.max(partition.context.now());
+        let begun = abide_clock::now();
+        if Some(begun) < self.next_check {
+            return Ok(());
+        }
         sequencer.check_invariants();
         proposals.check_invariants(applied, sequencer, maintenance.holds());
         if self.applied != applied {
@@ -84,7 +99,6 @@ impl Invariants {
             self.check_rows(partition, parts)?;
             self.read(partition)?;
         }
-        self.time = self.time.max(partition.context.now());
         let timers = &parts.timers;
         timers.check_invariants(&self.timers, proposals, self.time);
         parts.outbox.check_invariants(&self.outbox, proposals);
@@ -92,6 +106,11 @@ impl Invariants {
         parts.attempts.check_invariants(&self.invoked, &self.deferred, proposals.commands());
         parts.waiters.check_invariants();
         maintenance.check_invariants(partition);
+        if let Some(next_check) = &mut self.next_check {
+            *next_check = begun + (abide_clock::now() - begun) * PAUSE_FACTOR;
+            // Deadlines can be compared only on a clock that stands still during a pass.
+            return Ok(());
+        }
         for deadline in Deadline::ALL {
             let (set, needed) = (partition.deadlines.get(deadline), needed(deadline));
             assert!(

@@ -54,6 +54,8 @@ pub(crate) enum Callback {
     },
     /// Return the reply of the state machine, or confirm that the command is durable if it has none.
     Reply(Responder),
+    /// Forget the timer with this key, which a client fires early, and confirm that.
+    Wake(bytes::Bytes, Responder),
     /// Answer a query again, now that this leader is confirmed.
     Read(Box<Request>, Responder),
     /// Answer a command that changes a stream, and return its permit to the stream's limit on waiting commands.
@@ -81,6 +83,7 @@ impl Callback {
         match self {
             Self::Invoke { responder, .. }
             | Self::Reply(responder)
+            | Self::Wake(_, responder)
             | Self::Read(_, responder)
             | Self::ChangeStream(_, _, responder)
             | Self::ReadStream(_, responder)
@@ -274,6 +277,13 @@ impl<'a> Proposals<'a> {
         let appended = self.in_flight.iter().flat_map(|record| &record.batch.commands);
         let waiting = self.waiting.iter().map(|next| &next.command);
         appended.chain(waiting).filter_map(|command| command.kind.as_ref())
+    }
+
+    /// Whether a client has proposed to fire the timer with this key.
+    pub(crate) fn wakes(&self, key: &[u8]) -> bool {
+        let appended = self.in_flight.iter().flat_map(|record| &record.callbacks);
+        let mut callbacks = appended.chain(self.waiting.iter().map(|next| &next.callback));
+        callbacks.any(|callback| matches!(callback, Callback::Wake(woken, _) if woken == key))
     }
 
     /// Checks that the records in flight are exactly those of the log after `applied`, and that no command waits

@@ -50,6 +50,10 @@ pub(crate) fn on_applied(
                 responder.answer(Response::IngestOutcome(IngestOutcome { known: known.load(Ordering::Relaxed) }));
             }
         }
+        (Callback::Wake(key, responder), reply) => {
+            parts.timers.disarm(&key);
+            responder.answer(response_to(reply));
+        }
         (Callback::Reply(responder), reply) => responder.answer(response_to(reply)),
         (Callback::ChangeStream(id, permit, responder), reply) => {
             parts.stream_writers.release(id, permit);

@@ -10,6 +10,7 @@ use abide_partition_client::Responder;
 use abide_partition_client::api::IngestOutcome;
 use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_client::scan::AttemptInfo;
+use abide_probe::flaw::{self, Flaw};
 use abide_scheduler::{Admitted, Call, Refusal, Scheduler};
 use abide_state_machine::StoreError;
 use abide_state_machine::keys::{self, TimerKind};
@@ -45,7 +46,11 @@ pub(crate) fn on_request(
         Request::ReadStream(request) => parts.stream_readers.read(partition, request, responder),
         Request::Propose(mut command) => {
             if prepare(partition, &parts.attempts, &mut command) {
-                partition.proposals.propose(command, Callback::Reply(responder))
+                let callback = match &command {
+                    Kind::FireTimer(fire) => Callback::Wake(fire.key.clone(), responder),
+                    _ => Callback::Reply(responder),
+                };
+                partition.proposals.propose(command, callback)
             } else {
                 responder.answer(Response::Stopped("invalid command".to_owned()))
             }
@@ -150,6 +155,9 @@ fn admit(
 fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -> bool {
     match command {
         Kind::Operate(operate) => {
+            if flaw::is_planted(Flaw::CancellationWithoutId) {
+                operate.request_id.clear();
+            }
             let id = InvocationId::from_bytes(&operate.id);
             if operate.operation() == state::Operation::Pause
                 && let Some(attempt) = id.and_then(|id| attempts_of(partition, attempts, &id))

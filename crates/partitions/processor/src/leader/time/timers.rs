@@ -164,13 +164,13 @@ impl Timers {
     }
 
     /// Checks that each of the `stored` timers is in memory, beyond the horizon, or about to fire, and that none fires
-    /// early.
+    /// early by itself.
     pub(crate) fn check_invariants(&self, stored: &BTreeSet<Bytes>, proposals: &Proposals<'_>, time: Timestamp) {
         let has_been_due = |key: &Bytes| due(key) <= Some(time);
         let (mut firing, mut stepping) = (BTreeSet::new(), BTreeSet::new());
         for command in proposals.commands() {
             if let Kind::FireTimer(FireTimer { key }) = command {
-                assert!(has_been_due(key), "{:?} is due when it fires", keys::parse_timer(key));
+                assert!(has_been_due(key) || proposals.wakes(key), "{:?} is due when it fires", keys::parse_timer(key));
                 firing.insert(key);
             } else if let Kind::StepSchedule(step) = command {
                 stepping.insert(&step.id[..]);
