@@ -111,6 +111,16 @@ pub enum NodeError {
         /// This node.
         node: NodeId,
     },
+    /// Another process runs as this node.
+    #[error(
+        "the node '{name}' already runs at {address}, so this process would be its duplicate; for a further node, set another `node-name`"
+    )]
+    Duplicate {
+        /// The name in the data directory.
+        name: String,
+        /// The node port of the other process.
+        address: String,
+    },
     /// Another process has registered as this node, so the other nodes reject this one.
     #[error(
         "another start of {node} was registered after this one, at {address}; stop that process if it uses a copy of the data directory, then start the node again"

@@ -6,6 +6,7 @@
 
 mod clients;
 mod databases;
+mod duplicate;
 mod join;
 mod member;
 pub(crate) mod running;
@@ -58,10 +59,11 @@ pub(crate) async fn start(
     backups::read_key(&config).map_err(NodeError::Component)?;
     let (tracer, exporting) = options::tracing(&config)?;
     let access = options::access(&config)?;
-    let listeners = Listeners::bind(&config)?;
-    let ports = listeners.bound_ports(&config);
     let background = CancellationToken::new();
     let tls = tls::load(&config, &background).await?;
+    duplicate::refuse(&config, tls.clone()).await?;
+    let listeners = Listeners::bind(&config)?;
+    let ports = listeners.bound_ports(&config);
     warn_if_open(&config, &ports);
     let audit = AuditLog::open(config.node_dir().join("audit")).map_err(NodeError::Audit)?;
     let state = NodeState::new(config, tls, ports, log_filter, audit, commit);

@@ -36,6 +36,7 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         clock: agreement::fault().map(clock),
         outages: member.map(outages).unwrap_or_default(),
         credentials: crate::credentials::of_node(state),
+        duplicate: incarnation.and_then(|it| state.duplicates.of(it.node)),
         files: Some(file_status(state)),
     }
 }

@@ -133,6 +133,8 @@ pub struct NodeState {
     pub history: ClusterHistory,
     /// The failures that other nodes reported.
     pub failures: Failures,
+    /// The last other process that tried to start as this node.
+    pub duplicates: Failures,
     /// Writes the current metrics as text.
     pub metrics: OnceLock<MetricsText>,
     phase: AtomicU8,
@@ -201,6 +203,7 @@ impl NodeState {
             audit,
             history: ClusterHistory::default(),
             failures: Failures::default(),
+            duplicates: Failures::default(),
             metrics: OnceLock::new(),
             phase: AtomicU8::new(Phase::Starting as u8),
         }

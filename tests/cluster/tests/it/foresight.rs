@@ -98,3 +98,27 @@ async fn credentials_are_announced_before_they_expire() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_directory_does_not_start_beside_its_original() {
+    let mut cluster = Cluster::start(3, Options::small().with_partitions(1)).await;
+    cluster.kill(2);
+    let copied =
+        Command::new("sh").args(["-ec", "mkdir copy; cp -a data/node3 copy"]).current_dir(cluster.folder()).status();
+    assert!(copied.unwrap().success());
+    cluster.start_node(2);
+    cluster.wait_until_serving().await;
+    let copy = cluster.prepare_node();
+    // The copy knows only another node, which tells it where to look.
+    let addresses = format!("[\"http://{}\"]", cluster.node_address(0));
+    let variables = [("BASE_DIR", "copy"), ("NODE_NAME", "node3"), ("METADATA_CLIENT__ADDRESSES", &addresses)];
+    cluster.set_environment(copy, variables.map(|(name, value)| (format!("ABIDE_{name}"), value.to_owned())).into());
+    cluster.start_node(copy);
+    observe::exit(&mut cluster, copy).await;
+    observe::logged(&cluster, copy, &format!("'node3' already runs at {}", cluster.node_address(2))).await;
+    observe::logged(&cluster, 2, "a second process tried to start as this node").await;
+    let problem = observe::problem(&cluster, 0, "node-duplicate").await;
+    assert!(problem["message"].as_str().unwrap().contains("/copy/node3 on "), "{problem}");
+    observe::succeeds(&cluster, 0, "status").await;
+    assert!((0..3).all(|node| cluster.is_running(node)));
+}

@@ -163,10 +163,13 @@ pub(crate) fn claim(path: &Path, fingerprint: u64, former: &[String]) -> Result<
 
 /// Whether the directory contains data of a cluster that the node has joined.
 pub(crate) fn is_claimed(path: &Path) -> bool {
+    fingerprint(path).is_some()
+}
+
+/// The cluster that the node has joined with this directory, in hexadecimal.
+pub(crate) fn fingerprint(path: &Path) -> Option<String> {
     let file = path.join(MARKER);
-    let marker = fs::read(&file).ok();
-    let marker = marker.and_then(|bytes| parse(&file, &bytes).ok());
-    marker.is_some_and(|marker| marker.fingerprint.is_some())
+    parse(&file, &fs::read(&file).ok()?).ok()?.fingerprint
 }
 
 fn parse(file: &Path, bytes: &[u8]) -> Result<Marker, DataDirError> {

@@ -8,9 +8,13 @@ use abide_node_status::state::NodeState;
 use abide_node_status::{cluster, logs};
 use abide_rpc::proto::cluster::cluster_server::Cluster;
 use abide_rpc::proto::cluster::{
-    ClusterStatus, DescribeCluster, GetDocument, GetDocumentReply, GetLogs, GetLogsReply, StoredDocument,
+    ClusterStatus, DescribeCluster, GetDocument, GetDocumentReply, GetLogs, GetLogsReply, LocateNode, NodeLocation,
+    StoredDocument,
 };
 use tonic::{Request, Response, Status};
+
+/// The longest description of a duplicate that status shows.
+const CALLER_CHARS_MAX: usize = 500;
 
 /// Answers from this node's view and from the statuses of the other nodes.
 pub(super) struct ClusterService {
@@ -49,6 +53,20 @@ impl Cluster for ClusterService {
         let view = member.metadata.view();
         let logs = logs::describe(&view, &request.into_inner().partitions, &statuses);
         Ok(Response::new(GetLogsReply { logs }))
+    }
+
+    async fn locate(&self, request: Request<LocateNode>) -> Result<Response<NodeLocation>, Status> {
+        let (member, LocateNode { fingerprint, name, caller }) = (self.state.joined()?, request.into_inner());
+        let view = member.metadata.view();
+        let found = view.nodes.by_name(&name).filter(|_| fingerprint == format!("{:016x}", member.joined.fingerprint));
+        let (node, entry) = found.ok_or_else(|| Status::not_found("no such node in this cluster"))?;
+        let is_here = node == member.joined.node;
+        if is_here {
+            let caller: String = caller.chars().filter(|it| !it.is_control()).take(CALLER_CHARS_MAX).collect();
+            tracing::warn!(duplicate = caller, "a second process tried to start as this node");
+            self.state.duplicates.record(node, caller);
+        }
+        Ok(Response::new(NodeLocation { address: entry.address.clone(), is_here }))
     }
 }
 

@@ -41,6 +41,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
     for node in &cluster.nodes {
         check_roles(cluster, node, report);
         check_failure(node, report);
+        check_duplicate(node, report);
         check_panics(node, report);
     }
 }
@@ -153,6 +154,19 @@ fn check_failure(node: &NodeEntry, report: &mut Report) {
                 "check the disk if the message names a directory; otherwise report this as a bug with the node's log",
             )
             .with("cause", &failure.reason);
+    }
+}
+
+/// Reports a process that was refused because its node already runs. It would succeed during a restart of that node.
+fn check_duplicate(node: &NodeEntry, report: &mut Report) {
+    let duplicate = node.status.as_ref().and_then(|status| status.duplicate.as_ref());
+    if let Some(it) = duplicate.filter(|it| it.age_ms <= FAILURE_REPORTED_MS) {
+        let (name, age) = (node_name(node), duration(it.age_ms));
+        let message = format!("a second process tried to start as {name} {age} ago, and was refused: {}", it.reason);
+        let advice = "keep it from starting again, or give it its own `node-name` and an empty data directory";
+        report
+            .add(Severity::Notice, "node-duplicate", vec![node_subject(node.node)], message, advice)
+            .with("cause", &it.reason);
     }
 }
 

@@ -199,6 +199,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请按照 docs/security.md 更新证书；节点无需重启即可读取新文件",
         ],
         "token-expires": [`${names} ${expires}`, "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌"],
+        "node-duplicate": [
+            `另一个进程曾试图以 ${names} 的身份启动，已被拒绝${cause}`,
+            "请阻止该进程再次启动，或为它设置单独的 `node-name` 和空的数据目录",
+        ],
         "drain-blocked": [
             `${partitions}的副本无法迁出：副本位置已冻结、有节点没有响应，或没有其他节点可以接收`,
             "请先启动没有响应的节点；再运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",
