@@ -33,12 +33,12 @@ pub(crate) async fn run(server: &Server, allow_changes: bool) -> Result<(), Fail
                 Some(line) => session.receive(&line)?,
                 None => break,
             },
-            Some(reply) = session.running.join_next() => session.finish(reply.ok())?,
+            Some(reply) = session.running.join_next() => session.finish(reply)?,
         }
     }
     let rest = async {
         while let Some(reply) = session.running.join_next().await {
-            session.finish(reply.ok())?;
+            session.finish(reply)?;
         }
         Ok(())
     };
@@ -78,9 +78,12 @@ impl Session {
     }
 
     /// Sends a reply. There is none for a cancelled request.
-    fn finish(&mut self, reply: Option<Reply>) -> Result<(), Failure> {
-        let Some(reply) = reply else {
-            return Ok(());
+    fn finish(&mut self, ended: Result<Reply, tokio::task::JoinError>) -> Result<(), Failure> {
+        let reply = match ended {
+            Ok(reply) => reply,
+            // The client would wait for this reply for ever.
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Err(_) => return Ok(()),
         };
         self.requests.remove(&reply.id.to_string());
         send(&reply)
