@@ -129,6 +129,8 @@ fn nodes_divide_their_machine() {
     };
     assert_eq!(share(&[]), (16, 12_288));
     assert_eq!(share(&[("NODES_PER_MACHINE", "3")]), (5, 4096));
+    assert_eq!(share(&[("CPU_REQUEST", "1")]), (1, 12_288));
+    assert_eq!(share(&[("CPU_REQUEST", "1"), ("CPU_LIMIT", "8")]), (8, 12_288));
     assert_eq!(share(&[("NODES_PER_MACHINE", "99")]), (2, 512));
     assert_eq!(share(&[("NODES_PER_MACHINE", "3"), ("CPU_LIMIT", "1"), ("MEMORY_LIMIT", "1GiB")]), (1, 1024));
 }

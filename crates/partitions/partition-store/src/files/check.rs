@@ -33,3 +33,30 @@ pub(crate) fn is_damaged_file(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     matches!(error.kind(), InvalidData | NotFound | UnexpectedEof) || error.raw_os_error() == Some(EIO)
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    /// The bytes that this thread has fetched from disks.
+    fn fetched() -> u64 {
+        let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
+    }
+
+    #[test]
+    fn a_cached_file_is_read_from_the_disk() {
+        // The usual folder for temporary files can be in memory.
+        let folder = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        let (path, options) = (folder.path().join("1.sst"), rocksdb::Options::default());
+        let mut table = rocksdb::SstFileWriter::create(&options);
+        table.open(&path).unwrap();
+        (0..50_000_u32).for_each(|row| table.put(row.to_be_bytes(), row.to_string()).unwrap());
+        table.finish().unwrap();
+        check(&path, &mut drop).unwrap();
+        let (size, before) = (std::fs::read(&path).unwrap().len() as u64, fetched());
+        check(&path, &mut drop).unwrap();
+        assert!(size / 2 < fetched() - before, "{} of {size} bytes", fetched() - before);
+    }
+}

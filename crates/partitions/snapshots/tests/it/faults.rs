@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use abide_snapshots::{
     BackedUpPartition, BackupManifest, Backups, ClusterId, Depth, History, KnownFiles, LocalFile, NewSnapshot,
-    PartitionSnapshots, RepositoryError, Retention, SnapshotRef,
+    PartitionSnapshots, RepositoryError, Retention, RetryPolicy, SnapshotRef,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
@@ -44,7 +44,11 @@ struct World {
 
 impl World {
     fn new(retries: usize) -> Self {
-        let (bucket, destination) = faulty_store::start(retries);
+        Self::retrying(RetryPolicy { max_attempts: retries, ..RetryPolicy::default() })
+    }
+
+    fn retrying(policy: RetryPolicy) -> Self {
+        let (bucket, destination) = faulty_store::start(policy);
         let cluster = ClusterId::new("test", 1);
         Self {
             bucket,
@@ -387,5 +391,17 @@ async fn a_damaged_marker_is_named_and_expires() {
         let busy = world.backups.delete("0", MODIFIED_AT + HOUR).await.unwrap_err();
         assert!(busy.to_string().contains(&format!("delete {key}")), "{busy}");
         world.backups.delete("0", MODIFIED_AT + 24 * HOUR).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn retries_work_with_constant_pauses_and_without_any() {
+    for (first, factor, max) in [(5, 1.0, 50), (0, 2.0, 50), (20, 2.0, 5), (0, 1.0, 0)] {
+        let [initial_interval, max_interval] = [first, max].map(Duration::from_millis);
+        let world = World::retrying(RetryPolicy { initial_interval, factor, max_interval, max_attempts: 3 });
+        world.bucket.lock().fail(0..3, Fault::ErrorReply);
+        world.publish(1).await.unwrap();
+        assert!(world.bucket.lock().heal().is_some());
+        assert_eq!(world.fetch_snapshot().await, Some(1));
     }
 }

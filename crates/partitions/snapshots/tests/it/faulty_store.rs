@@ -53,7 +53,7 @@ pub(crate) struct Bucket {
 }
 
 /// Starts a server. Its client repeats a failed request `retries` times.
-pub(crate) fn start(retries: usize) -> (Arc<Mutex<Bucket>>, Destination) {
+pub(crate) fn start(retry: RetryPolicy) -> (Arc<Mutex<Bucket>>, Destination) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = StoreSettings {
         aws_region: Some("us-east-1".to_owned()),
@@ -62,7 +62,7 @@ pub(crate) fn start(retries: usize) -> (Arc<Mutex<Bucket>>, Destination) {
         aws_secret_access_key: Some("secret".to_owned()),
         aws_session_token: None,
         aws_allow_http: true,
-        retry: RetryPolicy { max_attempts: retries, ..RetryPolicy::default() },
+        retry,
     };
     let bucket = Arc::<Mutex<Bucket>>::default();
     let served = Arc::clone(&bucket);
