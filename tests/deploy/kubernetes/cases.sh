@@ -87,6 +87,28 @@ upgrades() {
     done
 }
 
+rollback() {
+    helm install abide released/80deabb --values small.yaml --set image.tag=80deabb >/dev/null
+    settles_with 3
+    start_load
+    step "from 0.4.0"
+    upgrade_chart --set image.tag=current --wait
+    settles_with 3
+    eventually prints upgrade-not-finalized ctl status
+    check_load
+    step "back"
+    helm rollback abide --wait --timeout 4m >/dev/null
+    settles_with 3
+    prints 0.4.0 ctl --version || fail "the pods do not run 0.4.0"
+    check_load
+    step "forward, and through the finalization"
+    upgrade_chart --set image.tag=current --wait
+    settles_with 3
+    eventually ctl upgrade finalize --yes
+    eventually prints '"state":"finalized"' ctl upgrade status --json
+    stop_load
+}
+
 manifests() {
     set_zone a
     mkdir -p overlay
@@ -194,7 +216,7 @@ secure() {
 }
 
 bin/abide-example --listen "$host:9080" >example.log 2>&1 &
-(($# > 0)) || set -- chart zones stuck_pod upgrades manifests secure
+(($# > 0)) || set -- chart zones stuck_pod upgrades rollback manifests secure
 for name in "$@"; do
     step "=== $name"
     kubectl create namespace "${name/_/-}" >/dev/null
