@@ -11,7 +11,7 @@ use abide_metadata::{MetadataServer, NodeState as MembershipState, Nodes, Suppor
 use abide_node_operations::commit;
 use abide_node_status::state::{Member, NodeState};
 use abide_processor::STATE_MACHINE_VERSION;
-use abide_types::Feature;
+use abide_types::{Feature, NodeIncarnation};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +30,7 @@ pub(crate) async fn run(state: Arc<NodeState>, fatal: FatalSender, stop: Cancell
     let mut views = member.metadata.watch();
     loop {
         let view = Arc::clone(&views.borrow_and_update());
-        if let Some(error) = check_membership(&view, member) {
+        if let Some(error) = check_membership(&view, member.incarnation()) {
             fatal.send(error);
             return stop.cancelled().await;
         }
@@ -60,14 +60,14 @@ pub(crate) async fn watch_other_clusters(
 }
 
 /// Why this process cannot be a member of the cluster.
-fn check_membership(view: &View, member: &Member) -> Option<NodeError> {
-    let node = member.joined.node;
+fn check_membership(view: &View, own: NodeIncarnation) -> Option<NodeError> {
+    let node = own.node;
     let entry = view.nodes.nodes.get(&node)?;
     if entry.state == MembershipState::Removed {
         return Some(NodeError::Removed { node });
     }
     // The registration of a process that was killed can be committed after that of its successor.
-    if member.joined.generation < entry.generation {
+    if own.generation < entry.generation {
         return Some(NodeError::LaterStart { node, address: entry.address.clone() });
     }
     let cluster = view.cluster.as_ref()?;
@@ -129,4 +129,35 @@ async fn update_entry(member: &Member) -> bool {
     })
     .await;
     written.inspect_err(|error| tracing::debug!(%error, "cannot update this node's entry, retrying")).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use abide_metadata::NodeEntry;
+    use abide_types::{Generation, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn a_node_stops_when_a_later_start_is_registered() {
+        let entry = NodeEntry {
+            name: "node1".to_owned(),
+            generation: Generation(2),
+            address: String::new(),
+            ingress_address: None,
+            admin_address: None,
+            roles: Vec::new(),
+            location: String::new(),
+            state: MembershipState::default(),
+            directory: 0,
+            never_votes: false,
+            supports: supports(),
+        };
+        let (node, mut view) = (NodeId(1), View::default());
+        Arc::make_mut(&mut view.nodes).nodes.insert(node, entry);
+        let check = |generation| check_membership(&view, NodeIncarnation { node, generation });
+        assert!(matches!(check(Generation(1)), Some(NodeError::LaterStart { .. })));
+        assert!(check(Generation(2)).is_none());
+        assert!(check(Generation(3)).is_none(), "the view can be older than the registration");
+    }
 }

@@ -41,7 +41,7 @@ mod registry;
 mod rows;
 mod streams;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod time;
 
 pub(crate) use self::event_loop::{Leader, Leadership};

@@ -312,3 +312,34 @@ async fn fetch_piece(
         Ok(None) | Err(_) => Err(Malformed("answer").into()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use abide_partition_store::{PartitionStores, StoreOptions};
+
+    use super::*;
+    use crate::event::Notice;
+    use crate::leader::tests::{PEER, World};
+    use crate::limits::ProcessorOptions;
+
+    #[tokio::test]
+    async fn a_slow_rebuild_keeps_reporting_that_it_needs_all_records() {
+        // Without a permit, the copy never ends.
+        let options =
+            ProcessorOptions { copies_max: 0, progress_interval: Duration::from_millis(10), ..Default::default() };
+        let mut world = World::new(options).await;
+        let dir = tempfile::tempdir().expect("a directory");
+        let stores = PartitionStores::open(dir.path().join("stores"), StoreOptions::default());
+        let mut store = stores.and_then(|stores| stores.partition(PEER)).expect("a new store");
+        let cause = Cause::Trimmed { first: Lsn(10) };
+        let mut rebuilding = Box::pin(rebuild(&world.context, &mut store, &cause));
+        for _ in 0..3 {
+            let notice = tokio::select! {
+                biased;
+                rebuilt = &mut rebuilding => panic!("the rebuild ended: {rebuilt:?}"),
+                notice = abide_clock::timeout(Duration::from_secs(30), world.peer.notices.recv()) => notice,
+            };
+            assert!(matches!(notice, Ok(Some(Notice::Progress(_, Progress { applied: 0, durable: 0, .. })))));
+        }
+    }
+}

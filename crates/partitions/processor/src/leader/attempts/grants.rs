@@ -312,3 +312,24 @@ fn standing_to_wire(Standing { starts, running }: Standing) -> wire::StandingGra
 fn standing_from_wire(wire::StandingGrant { starts, running }: wire::StandingGrant) -> Standing {
     Standing { starts, running }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::limits::ProcessorOptions;
+
+    #[test]
+    fn a_report_is_repeated_until_the_current_keeper_answers_it() {
+        let limits = ProcessorOptions::default().scheduler;
+        let mut scheduler = Scheduler::new(limits, 2, &Arc::default(), abide_clock::now());
+        let mut grants = Grants::new(Epoch(1));
+        grants.requests.keeper = Epoch(2);
+        grants.requests.report = 7;
+        for (keeper, is_repeated) in [(1, true), (2, false)] {
+            grants.accept(&mut scheduler, &wire::GrantStarts { number: 7, keeper, ..Default::default() });
+            assert_eq!(grants.requests.report_at.is_some(), is_repeated, "the keeper of epoch {keeper}");
+        }
+    }
+}

@@ -10,10 +10,11 @@ mod samples;
 mod services;
 mod world;
 
+use abide_clock::simulated::Simulated;
 use expect_test::{Expect, expect};
 
 pub(crate) use self::memory_rows::MemoryRows;
-use self::world::World;
+pub(crate) use self::world::{PEER, World};
 use crate::limits::ProcessorOptions;
 
 /// Runs the steps in order. Each line of `expected` begins with the number of the step that caused it.
@@ -549,6 +550,39 @@ fn a_leader_that_cannot_use_a_slot_does_not_wait_for_the_next_one() {
             1 a starts
             5 the leader waits for a slot
             6 a starts with 1 entries
+        "#]],
+    );
+}
+
+#[test]
+fn the_keeper_rounds_the_wait_for_the_next_report_up() {
+    // The starts of former keepers expire after 400 ms. With a wait of 0 ms, reports and answers would run in a loop.
+    let _clock = Simulated::begin();
+    check(
+        "pass 399500 us
+         report all attempts",
+        expect![[r#"
+            2 the peer receives an answer of the keeper
+            2 the peer must report again in 1 ms
+        "#]],
+    );
+}
+
+#[test]
+fn the_retention_proposes_one_cleanup_at_a_time_on_a_slow_log() {
+    let _clock = Simulated::begin();
+    check(
+        "call a
+         finish a hello
+         count records
+         stall log; wait 90000s; pass 550 ms
+         resume log
+         count records",
+        expect![[r#"
+            1 a starts
+            2 client 1 receives 'hello'
+            3 records: 2
+            6 records: 1
         "#]],
     );
 }

@@ -54,7 +54,7 @@ use crate::snapshots::{ArchiveOptions, SnapshotRepository};
 
 const PARTITION: PartitionId = PartitionId(0);
 /// The other partition.
-const PEER: PartitionId = PartitionId(1);
+pub const PEER: PartitionId = PartitionId(1);
 const NODE: NodeIncarnation = NodeIncarnation { node: NodeId(1), generation: Generation(1) };
 
 thread_local! {
@@ -130,8 +130,8 @@ impl RunAttempts for Handlers {
 }
 
 /// Advances a simulated monotonic clock, and lets the leader run at each of its deadlines.
-async fn pass(millis: u64) {
-    let end = abide_clock::sleep(Duration::from_millis(millis));
+async fn pass(time: Duration) {
+    let end = abide_clock::sleep(time);
     let end = tokio::spawn(end);
     loop {
         for _ in 0..100 {
@@ -147,7 +147,7 @@ async fn pass(millis: u64) {
 type LeaderTask = JoinHandle<(StepDown, PartitionStore, Incoming)>;
 
 pub struct World {
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
     log: Arc<MemoryLog>,
     handlers: Arc<Handlers>,
     views: watch::Sender<Arc<View>>,
@@ -155,7 +155,7 @@ pub struct World {
     epoch: Epoch,
     leader: Option<LeaderTask>,
     running: BTreeMap<String, Running>,
-    peer: Incoming,
+    pub(crate) peer: Incoming,
     /// What the other partition has received and not acknowledged.
     received: Vec<Position>,
     /// By the step that sent the request.
@@ -316,8 +316,9 @@ impl World {
             ["reserve", "a", "slot"] => self.handlers.reserved.add_permits(1),
             ["count"] => self.count(),
             ["describe", name] => self.ask(Request::Get(id(name))),
-            ["ask", "for", "starts"] => {
-                let ask = AskForStarts { from: PEER.0.into(), number: 1, ..Default::default() };
+            ["ask", "for", "starts"] | ["report", "all", "attempts"] => {
+                let complete = words[0] == "report";
+                let ask = AskForStarts { from: PEER.0.into(), number: 1, complete, ..Default::default() };
                 let kind = Some(post::Kind::AskForStarts(ask));
                 self.context.inbox.post(NODE.node, Post { kind });
             }
@@ -364,7 +365,8 @@ impl World {
             }
             ["wait", time] => self.set_time(NOW.get().plus(seconds(time))),
             ["set", "clock", "to", time] => self.set_time(Timestamp(0).plus(seconds(time))),
-            ["pass", millis, "ms"] => pass(millis.parse().expect("a number")).await,
+            ["pass", millis, "ms"] => pass(Duration::from_millis(millis.parse().expect("a number"))).await,
+            ["pass", micros, "us"] => pass(Duration::from_micros(micros.parse().expect("a number"))).await,
             ["doubt", "clock"] => EXPIRY.set(Some(NOW.get())),
             ["trust", "clock"] => EXPIRY.set(None),
             ["store", "state", "of", key] => self.propose(state_of(key)),
@@ -627,8 +629,9 @@ impl World {
             lines.push("the leader waits for a slot".to_owned());
         }
         while let Ok(notice) = self.peer.notices.try_recv() {
-            if let Notice::GrantStarts(_) = notice {
+            if let Notice::GrantStarts(answer) = notice {
                 lines.push("the peer receives an answer of the keeper".to_owned());
+                lines.extend(answer.report_again_ms.map(|millis| format!("the peer must report again in {millis} ms")));
             }
         }
         while let Ok(event) = self.peer.events.try_recv() {
