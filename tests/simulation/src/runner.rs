@@ -68,24 +68,6 @@ impl Scenario {
             Self::Scale => "scale",
         }
     }
-
-    /// The seeds that have ever found a defect.
-    ///
-    /// # Panics
-    /// A line of the list is invalid.
-    pub fn failed_seeds(self) -> Vec<u64> {
-        let lines = include_str!("../failed-seeds.txt").lines();
-        let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let seeds = lines.filter_map(|line| {
-            let mut words = line.split_whitespace();
-            let scenario = words.next().and_then(|it| Self::from_str(it, false).ok());
-            let seed = words.next().and_then(|seed| seed.parse().ok());
-            let parsed = scenario.zip(seed);
-            let (scenario, seed) = parsed.unwrap_or_else(|| panic!("invalid seed in '{line}'"));
-            (scenario == self).then_some(seed)
-        });
-        seeds.collect()
-    }
 }
 
 impl fmt::Display for Failure {

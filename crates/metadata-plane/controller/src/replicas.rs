@@ -5,6 +5,7 @@ mod balance;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use abide_probe::flaw::{self, Flaw};
 use abide_types::{NodeId, PartitionId};
 
 use crate::cluster::Cluster;
@@ -297,12 +298,13 @@ impl<'a> Replicas<'a> {
     fn can_take(&self, partition: PartitionId, node: NodeId) -> bool {
         let (space, incoming) = (&self.cluster.space, self.incoming.get(&node).copied().unwrap_or_default());
         let room = space.room(node).unwrap_or_default().saturating_sub(incoming);
-        self.cluster.takes_replicas(node) && space.needed(partition, node) <= room
+        self.cluster.takes_replicas(node)
+            && (space.needed(partition, node) <= room || flaw::is_planted(Flaw::MovesIgnoreRoom))
     }
 
     /// Whether `set` is known to be spread over locations better with `to` in place of `from`.
     fn improves_spread(&self, set: &[NodeId], from: NodeId, to: NodeId) -> bool {
-        if self.location(to).is_empty() || set.contains(&to) {
+        if self.location(to).is_empty() || set.contains(&to) || flaw::is_planted(Flaw::LateZonesNeverSpread) {
             return false;
         }
         let others: Vec<NodeId> = set.iter().copied().filter(|node| *node != from).collect();

@@ -74,6 +74,11 @@ pub enum Simulation {
     Spills,
 }
 
+impl Simulation {
+    /// The size that each simulated partition reports. Its real size depends on the threads of RocksDB.
+    pub const PARTITION_BYTES: u64 = 4 << 20;
+}
+
 impl Default for StoreOptions {
     fn default() -> Self {
         Self {
@@ -277,11 +282,22 @@ impl PartitionStores {
         sum
     }
 
-    /// The approximate bytes that a copy of a partition needs. 0 in a simulation, where the threads of RocksDB must not
-    /// influence any message.
+    /// Writes all spilled rows to the new directory `to`, as if a stopped node's directory was copied. For simulations,
+    /// whose stores stay open.
+    ///
+    /// # Errors
+    /// RocksDB cannot write the files.
+    pub fn copy(&self, to: &Path) -> Result<(), OpenError> {
+        let checkpoint = rocksdb::checkpoint::Checkpoint::new(&self.db);
+        checkpoint.and_then(|it| it.create_checkpoint(to)).map_err(|source| open_error(to, source))
+    }
+
+    /// The approximate bytes that a copy of a partition needs.
     pub fn bytes_of(&self, partition: PartitionId) -> u64 {
-        let Some(family) = self.db.cf_handle(&family_name(partition)).filter(|_| self.options.simulation.is_none())
-        else {
+        if self.options.simulation.is_some() {
+            return Simulation::PARTITION_BYTES;
+        }
+        let Some(family) = self.db.cf_handle(&family_name(partition)) else {
             return 0;
         };
         let number = |property| self.number(&family, property);

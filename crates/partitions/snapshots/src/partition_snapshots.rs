@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use abide_pacing::Bandwidth;
+use abide_probe::flaw::{self, Flaw};
 use abide_types::{Epoch, Lsn, PartitionId};
 
 use crate::blocking;
@@ -145,7 +146,9 @@ impl PartitionSnapshots {
     }
 
     fn check_owner(&self, path: &str, cluster: &ClusterId, partition: u16) -> Result<(), RepositoryError> {
-        if *cluster != self.cluster && !self.former_fingerprints.contains(&cluster.fingerprint) {
+        let is_former = self.former_fingerprints.contains(&cluster.fingerprint)
+            && !flaw::is_planted(Flaw::FormerFingerprintIsForeign);
+        if *cluster != self.cluster && !is_former {
             return Err(RepositoryError::OtherCluster {
                 path: path.to_string(),
                 found: cluster.to_string(),

@@ -4,6 +4,7 @@
 //! These numbers therefore prove nothing. Instead, a leader records the random ID of each snapshot in the cluster's
 //! metadata before it publishes the snapshot. The metadata goes back in time with the logs, and then lacks that ID.
 
+use abide_probe::flaw::{self, Flaw};
 use abide_types::{Epoch, PartitionId};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -56,7 +57,7 @@ impl OwnSnapshots {
 
     /// Judges a snapshot of a partition whose latest epoch is `epoch`.
     pub fn judge(&self, snapshot: &SnapshotMetadata, epoch: Epoch) -> Provenance {
-        if self.ids.contains(&snapshot.id) {
+        if self.ids.contains(&snapshot.id) || flaw::is_planted(Flaw::SnapshotOfAnyHistory) {
             Provenance::Own
         } else if snapshot.recorded || epoch.0 < snapshot.epoch {
             Provenance::Foreign

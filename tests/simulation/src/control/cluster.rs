@@ -101,6 +101,7 @@ impl ControlPlane {
             addresses: addresses.clone(),
             listed: nodes,
             location: String::new(),
+            is_only_metadata_server: false,
             partitions,
             disk: MetadataDisk::new(seed, host),
             links: links.clone(),
@@ -161,6 +162,12 @@ impl ControlPlane {
     /// Sets the `region.zone` of a node, from its next start on.
     pub fn set_location(&mut self, host: HostId, location: &str) {
         location.clone_into(&mut self.nodes[host].location);
+    }
+
+    /// Takes the roles of a worker and a log server from a node or returns them, from its next start on. Returns
+    /// whether that is a change.
+    pub fn set_only_metadata_server(&mut self, host: HostId, is_only: bool) -> bool {
+        std::mem::replace(&mut self.nodes[host].is_only_metadata_server, is_only) != is_only
     }
 
     /// The messages between nodes since the run began.
@@ -312,6 +319,12 @@ impl ControlPlane {
         tracing::info!(host, "restore older disks");
         self.nodes[host].disk.restore(copy);
         *self.nodes[host].directory.lock() = Directory::Restored;
+    }
+
+    /// Replaces the disks of all nodes, which are stopped, with snapshots of one moment. No node can notice that.
+    pub fn restore_all_disks(&mut self, copies: Vec<MetadataCopy>) {
+        self.nodes.iter().zip(copies).for_each(|(node, copy)| node.disk.restore(copy));
+        self.checks.replaced_cluster();
     }
 
     /// Starts a task in the process of a node.

@@ -76,6 +76,8 @@ pub struct Program {
     pub listed: usize,
     /// `region.zone`, or empty.
     pub location: String,
+    /// Whether the node has only the role of a metadata server.
+    pub is_only_metadata_server: bool,
     /// The number of partitions.
     pub partitions: u16,
     /// Stores the metadata.
@@ -172,6 +174,7 @@ impl Program {
         let mut config = state::config();
         config.node_name = node_name(self.host);
         config.location.clone_from(&self.location);
+        config.roles.retain(|role| *role == Role::MetadataServer || !self.is_only_metadata_server);
         config.auto_provision = self.auto_provision && self.host == 0;
         config.default_num_partitions = self.partitions;
         let listed = self.addresses[..self.listed].iter();

@@ -2,7 +2,7 @@
 //!
 //! - Each published snapshot is whole, and the configured number of them is retained.
 //! - A log is trimmed only as far as the durability mode allows, and only after the trim delay.
-//! - A snapshot with records that a recovery has discarded allows no trim.
+//! - A snapshot with records that a recovery has discarded allows no trim, and nor does one of an abandoned history.
 //! - A replica reports no more than its disk has.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,8 +32,11 @@ pub(super) struct Durability {
     logs: Arc<Mutex<BTreeMap<PartitionId, Log>>>,
 }
 
+/// What was seen of all partitions until some moment.
+pub(super) struct Past(BTreeMap<PartitionId, Log>);
+
 /// What was seen of one partition.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Log {
     /// The last deleted record: of any log server since the last recovery, and of each one.
     trimmed: Lsn,
@@ -46,6 +49,8 @@ struct Log {
     published: Vec<(Instant, Vec<SnapshotMetadata>)>,
     /// What all disks had when the scenario deleted them.
     deleted: Option<Lsn>,
+    /// The IDs of the snapshots that were taken after the directories that are in use were copied.
+    abandoned: BTreeSet<String>,
 }
 
 impl Durability {
@@ -88,6 +93,28 @@ impl Durability {
         self.logs.lock().values().any(|log| log.deleted.is_some())
     }
 
+    /// What has been seen so far.
+    pub(super) fn past(&self) -> Past {
+        Past(self.logs.lock().clone())
+    }
+
+    /// Notes that all directories were put back. The repository keeps its later snapshots.
+    pub(super) fn return_to(&self, Past(mut past): Past) {
+        for (partition, log) in self.logs.lock().iter_mut() {
+            let mut earlier = past.remove(partition).unwrap_or_default();
+            let (mut own, present) = (earlier.retained().to_vec(), log.retained());
+            earlier.abandoned.extend(present.iter().filter(|it| !own.contains(it)).map(|it| it.id.clone()));
+            own.retain(|it| present.contains(it));
+            earlier.published.push((now(), own));
+            *log = earlier;
+        }
+    }
+
+    /// The last record of the latest snapshot of this history.
+    pub(super) fn in_snapshot(&self, partition: PartitionId) -> Lsn {
+        Lsn(self.logs.lock().entry(partition).or_default().retained().last().map_or(0, |it| it.lsn))
+    }
+
     /// Forgets a cluster that was lost, and deletes its snapshots.
     pub(super) fn reset(&self) {
         self.logs.lock().clear();
@@ -123,8 +150,9 @@ impl Durability {
     }
 
     fn read_repository(&self, partition: PartitionId, log: &mut Log) -> Result<(), Box<dyn Error>> {
-        let retained = self.repository.retained(partition)?;
-        let former = log.published.last().map_or(&[][..], |(_, former)| former);
+        let mut retained = self.repository.retained(partition)?;
+        retained.retain(|it| !log.abandoned.contains(&it.id));
+        let former = log.retained();
         if retained == former {
             return Ok(());
         }
@@ -187,6 +215,10 @@ impl Durability {
 }
 
 impl Log {
+    fn retained(&self) -> &[SnapshotMetadata] {
+        self.published.last().map_or(&[], |(_, retained)| retained)
+    }
+
     /// The last record that all usable snapshots had `delay` ago.
     fn covered(&self, delay: Duration) -> Lsn {
         let is_usable = |snapshot: &&SnapshotMetadata| {

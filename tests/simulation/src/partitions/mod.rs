@@ -27,3 +27,4 @@ mod visits;
 mod workload;
 
 pub use parts::Parts;
+pub use workload::failovers::{cancel_during_failover, read_at_deposed_leader};

@@ -103,7 +103,7 @@ impl Settings {
     }
 
     /// A cluster of `founders` nodes that can grow to six, in half of the seeds in zones. Its queues have their usual
-    /// sizes, so that an overload does not look like an outage.
+    /// sizes, so that an overload does not look like an outage. With an even seed, it takes snapshots.
     pub(super) fn operated(seed: u64, founders: usize) -> Self {
         let random = Random::new(seed, "locations");
         let mut settings = Self::sized(seed, 6, random.one_of([1, 2, 3, 4]));
@@ -117,6 +117,11 @@ impl Settings {
         if random.chance(0.5) {
             settings.processor.copy_bytes_per_second = 32 << 10;
         }
+        if seed.is_multiple_of(2) {
+            settings = settings.with_snapshots();
+        }
+        // Each run ends with a trim, under little traffic.
+        settings.archive.trim_records_min = 1;
         settings.with_usual_queues()
     }
 

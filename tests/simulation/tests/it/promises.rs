@@ -5,6 +5,9 @@
 
 use abide_probe::flaw::{self, Flaw};
 use abide_simulation::partitions::promises::scenario::{Step, run_steps};
+use abide_simulation::partitions::scenario::run_settled;
+use abide_simulation::partitions::settings::Settings;
+use abide_simulation::partitions::{cancel_during_failover, read_at_deposed_leader};
 use abide_simulation::runner::Scenario;
 use abide_simulation::trace;
 use abide_simulation::world::Violation;
@@ -69,6 +72,50 @@ fn a_new_node_that_fails_during_its_copy_stops_nothing() {
 fn a_backup_during_a_failover_has_each_call_between_handlers_once() {
     let symptoms = ["jobs did not end", "list ", "has returned"];
     check(Flaw::CutWithoutHold, &symptoms, |seed| Scenario::Backups.run(seed));
+}
+
+#[test]
+fn directories_that_are_put_back_use_no_later_snapshot() {
+    check(Flaw::SnapshotOfAnyHistory, &["differs on", "list "], |seed| run_steps(2 * seed, 3, &[Step::PutBack]));
+}
+
+#[test]
+fn snapshots_resume_after_a_recovery() {
+    check(Flaw::FormerFingerprintIsForeign, &["snapshot"], |seed| run_steps(2 * seed, 3, &[Step::Recover]));
+}
+
+#[test]
+fn replicas_spread_over_zones_that_nodes_get_later() {
+    check(Flaw::LateZonesNeverSpread, &["did not spread"], |seed| run_steps(seed, 6, &[Step::Relocate]));
+}
+
+#[test]
+fn no_move_fills_a_small_disk() {
+    check(Flaw::MovesIgnoreRoom, &["has filled the disk"], |seed| run_steps(seed, 4, &[Step::UseSmallDisks]));
+}
+
+#[test]
+fn a_failed_read_during_a_deletion_harms_no_other_backup() {
+    check(Flaw::SweepIgnoresFailedRead, &["cannot be restored"], |seed| run_steps(seed, 3, &[Step::ReplaceBackup; 2]));
+}
+
+#[test]
+fn a_deposed_leader_calls_no_page_of_a_stream_up_to_date() {
+    check(Flaw::UnconfirmedStreamRead, &["not up to date"], |seed| {
+        run_settled(Settings::sized(seed, 3, 1), read_at_deposed_leader)
+    });
+}
+
+#[test]
+fn a_cached_page_is_up_to_date_only_at_the_end_of_its_stream() {
+    check(Flaw::PartialPageIsUpToDate, &["not up to date"], |seed| Scenario::Partitions.run(seed));
+}
+
+#[test]
+fn a_cancellation_arrives_once_despite_a_failover() {
+    check(Flaw::CancellationWithoutId, &["was interrupted"], |seed| {
+        run_settled(Settings::sized(seed, 3, 1), cancel_during_failover)
+    });
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
+use abide_probe::flaw::{self, Flaw};
 use abide_state_machine::streams::{PAGE_BYTES, fits_page};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -151,7 +152,7 @@ impl Tail {
         Found::Page(StreamPage {
             start: Some(offset),
             chunks,
-            is_up_to_date: has_all && self.last.is_up_to_date,
+            is_up_to_date: (has_all || flaw::is_planted(Flaw::PartialPageIsUpToDate)) && self.last.is_up_to_date,
             is_closed: has_all && self.last.is_closed,
             ..self.last.clone()
         })

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use abide_probe::flaw::{self, Flaw};
 use abide_types::error_chain;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -80,6 +81,7 @@ impl<'a> Sweep<'a> {
                         surplus.remove(&file);
                     }
                 }
+                Err(_) if flaw::is_planted(Flaw::SweepIgnoresFailedRead) => {}
                 Err(error) => {
                     tracing::warn!(
                         files,

@@ -17,12 +17,18 @@ pub(crate) use super::machine::Surroundings;
 use super::member::Composition;
 use crate::control::hosts::HostId;
 use crate::control::node::{DataPlane, JoinedProcess, node_name};
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskCopy};
 use crate::random::Random;
 
 /// The part of a node that serves requests. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Engine(Arc<Machine>);
+
+/// The logs and the partition stores of a node at some time.
+pub(crate) struct EngineCopy {
+    logs: DiskCopy,
+    stores: tempfile::TempDir,
+}
 
 impl Engine {
     /// Creates the engine of one host.
@@ -35,6 +41,7 @@ impl Engine {
             random: Arc::new(Random::new(seed, &format!("engine {host}"))),
             surroundings,
             version: Mutex::new(old_version.unwrap_or(STATE_MACHINE_VERSION)),
+            replicas_max: Mutex::default(),
             stores: Mutex::default(),
             running: Mutex::default(),
         }))
@@ -48,6 +55,30 @@ impl Engine {
     /// The disk of the log server.
     pub(crate) fn disk(&self) -> &Disk {
         &self.0.disk
+    }
+
+    /// Gives the disk room for only so many replicas, or for any number.
+    pub(crate) fn limit_replicas(&self, max: Option<usize>) {
+        *self.0.replicas_max.lock() = max;
+    }
+
+    /// Whether the disk has no free space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.0.free_bytes() == 0
+    }
+
+    /// Copies the directories of a stopped node.
+    pub(crate) fn copy(&self) -> EngineCopy {
+        let stores = tempfile::tempdir_in(&self.0.surroundings.directory).expect("the directory belongs to this run");
+        self.0.open_stores().copy(&stores.path().join("partitions")).expect("the stores are intact");
+        EngineCopy { logs: self.0.disk.copy(), stores }
+    }
+
+    /// Replaces the directories of a stopped node with a copy.
+    pub(crate) fn put_back(&self, copy: EngineCopy) {
+        self.remove_stores();
+        self.0.disk.restore(copy.logs);
+        std::fs::rename(copy.stores.path(), self.0.directory()).expect("the directory belongs to this run");
     }
 
     /// Replaces the disks of a stopped node with empty ones.

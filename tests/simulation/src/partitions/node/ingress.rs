@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use abide_log::BoxFuture;
 use abide_partition_client::PartitionClient;
+use abide_partition_client::streams::Tails;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -23,6 +24,11 @@ struct Server {
 }
 
 type Request = Box<dyn FnOnce(PartitionClient) -> BoxFuture<'static, ()> + Send>;
+
+tokio::task_local! {
+    /// The cache that all readers of streams on one node share. It is set while a request runs.
+    pub(crate) static TAILS: Tails;
+}
 
 impl Ingress {
     /// Runs a request on a node. `None` if the node does not answer.
@@ -56,8 +62,9 @@ impl Ingress {
         let (requests, mut received) = mpsc::unbounded_channel::<Request>();
         let ended = Arc::default();
         self.0.lock().insert(host, Server { requests, ended });
+        let tails = Tails::new(client.clone());
         while let Some(request) = received.recv().await {
-            tokio::spawn(request(client.clone()));
+            tokio::spawn(TAILS.scope(tails.clone(), request(client.clone())));
         }
     }
 

@@ -18,7 +18,7 @@ use super::attempts::Attempts;
 use super::ingress::Ingress;
 use crate::control::hosts::HostId;
 use crate::control::streams::Streams;
-use crate::disk::Disk;
+use crate::disk::{Disk, FREE_BYTES_MIN};
 use crate::partitions::settings::Settings;
 use crate::partitions::visits::Visits;
 use crate::process::Process;
@@ -61,6 +61,8 @@ pub(super) struct Machine {
     pub(super) random: Arc<Random>,
     /// The version of the state machine that the node reports from its next start on.
     pub(super) version: Mutex<u32>,
+    /// Set if the disk is small: the number of replicas for which it has room.
+    pub(super) replicas_max: Mutex<Option<usize>>,
     /// Set if the stores stay open during crashes.
     pub(super) stores: Mutex<Option<Arc<PartitionStores>>>,
     pub(super) running: Mutex<Running>,
@@ -85,6 +87,15 @@ impl Machine {
     /// Contains the partition stores.
     pub(super) fn directory(&self) -> PathBuf {
         self.surroundings.directory.join(self.host.to_string())
+    }
+
+    /// The free space. A small disk has half a partition to spare, so that one replica too many fills it.
+    pub(super) fn free_bytes(&self) -> u64 {
+        let Some(max) = *self.replicas_max.lock() else {
+            return self.disk.free_bytes();
+        };
+        let (size, left) = (Simulation::PARTITION_BYTES, max.checked_sub(self.statuses().len()));
+        left.map_or(0, |left| FREE_BYTES_MIN + size / 2 + size * left as u64)
     }
 
     /// The status of the replicas.

@@ -42,6 +42,10 @@ pub(super) struct Composition {
 impl Composition {
     /// Returns why the node must restart.
     pub(super) async fn run(self) -> String {
+        if self.node.program.is_only_metadata_server {
+            self.serve_metadata().await;
+            return "it was stopped".to_owned();
+        }
         let machine = &self.machine;
         let process = Process::new(self.node.joined.node);
         machine.running.lock().process = Some(process.clone());
@@ -53,7 +57,9 @@ impl Composition {
                 failed.notify_one();
             })
         };
-        let options = platform::options(&machine.disk, &process, &machine.random, fail.clone());
+        let mut options = platform::options(&machine.disk, &process, &machine.random, fail.clone());
+        let weak = Arc::downgrade(machine);
+        options.free_space = Arc::new(move |_| Ok(weak.upgrade().map_or(0, |machine| machine.free_bytes())));
         let started = LogServer::start(Path::new("/log"), options).await;
         let log_server = match started.map_err(|error| error_chain(&error)) {
             Ok(server) => server,
@@ -106,6 +112,19 @@ impl Composition {
             () = program.connect(member) => {}
             _ = work => {}
             () = stopped => {}
+        }
+    }
+
+    /// Like [`Self::serve`], for a node without logs and partitions.
+    async fn serve_metadata(&self) {
+        let (program, state, member) = (&self.node.program, &self.node.state, self.node.start_member(None));
+        state.enter(Phase::Alive);
+        let (support, replicas) =
+            (reports::support(member, *self.machine.version.lock()), reports::replicas(state, member, &self.machine));
+        tokio::select! {
+            biased;
+            () = program.connect(member) => {}
+            _ = futures::future::join3(program.accept(&member.fabric), support, replicas) => {}
         }
     }
 

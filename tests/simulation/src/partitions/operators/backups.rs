@@ -10,7 +10,7 @@ use abide_node_operations::commit;
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
 use abide_rpc::proto::snapshots::backup_progress::Step;
 use abide_rpc::proto::snapshots::snapshots_client::SnapshotsClient;
-use abide_rpc::proto::snapshots::{CreateBackupRequest, PlanRestoreRequest};
+use abide_rpc::proto::snapshots::{BackupProgress, CreateBackupRequest, PlanRestoreRequest};
 use abide_types::NodeId;
 use futures::FutureExt as _;
 use tonic::Status;
@@ -70,11 +70,8 @@ fn lose_all_and_restore(cluster: &mut ControlPlane, parts: &Parts, backup: Strin
     cluster.run_for(until_loss)?;
     cluster.lose_all();
     parts.engines.iter().for_each(Engine::wipe);
-    // The clients receive the last results.
-    cluster.run_for(RESULTS_RECEIVED)?;
     parts.durability.reset();
-    parts.surroundings.visits.restored();
-    parts.clients.restore();
+    run_lost_jobs_again(cluster, parts)?;
     restore(cluster, parts, backup)?;
     if cluster.random().chance(0.5) {
         let pause = cluster.random().millis(0..5000);
@@ -82,6 +79,14 @@ fn lose_all_and_restore(cluster: &mut ControlPlane, parts: &Parts, backup: Strin
         cluster.cut_all_power();
     }
     wait_until_complete(cluster, parts, MOVED_MAX)
+}
+
+/// Lets the clients repeat what a stopped cluster has forgotten by going back to its last backup.
+pub(super) fn run_lost_jobs_again(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    cluster.run_for(RESULTS_RECEIVED)?;
+    parts.surroundings.visits.restored();
+    parts.clients.restore();
+    Ok(())
 }
 
 /// Returns the ID of the backup.
@@ -155,10 +160,14 @@ async fn renew_epochs(metadata: Metadata, spared: Option<NodeId>) {
 }
 
 /// `abidectl backup create`. Returns the ID.
-async fn create(ctl: Ctl, url: String) -> Result<String, Status> {
+pub(crate) async fn create(ctl: Ctl, url: String) -> Result<String, Status> {
     let request = CreateBackupRequest { url };
     let steps = ctl.call(|to| async { SnapshotsClient::new(to).create_backup(request).await });
-    let mut steps = steps.await?;
+    outcome(steps.await?).await
+}
+
+/// Waits for the end of an operation on a backup. Returns the ID of that backup.
+pub(crate) async fn outcome(mut steps: tonic::Streaming<BackupProgress>) -> Result<String, Status> {
     while let Some(progress) = steps.message().await? {
         match progress.step {
             Some(Step::Done(backup)) => return Ok(backup.id),

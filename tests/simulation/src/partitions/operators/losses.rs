@@ -130,11 +130,29 @@ fn applied(parts: &Parts, engine: &Engine) -> Vec<Lsn> {
 /// # Errors
 /// A rule did not hold, for example because no snapshot was taken.
 pub fn wait_until_trimmed(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    let applied = applied(parts, &parts.engines[0]);
-    wait_for(cluster, "a log was not trimmed", MOVED_MAX, |_| {
-        let mut logs = parts.settings().partition_ids().zip(&applied);
-        let (partition, lsn) = logs.find(|(it, lsn)| parts.durability.trimmed(*it) < **lsn)?;
-        Some(format!("log {partition} has record {lsn}"))
+    wait_until_passed(cluster, parts, "a log was not trimmed", |partition| parts.durability.trimmed(partition))
+}
+
+/// Waits until snapshots have the records that exist now, if the partitions take any.
+pub(crate) fn wait_for_snapshots(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    if !parts.settings().has_snapshots {
+        return Ok(());
+    }
+    wait_until_passed(cluster, parts, "no snapshot was taken", |partition| parts.durability.in_snapshot(partition))
+}
+
+/// Waits until `position` has reached the last record that a replica of each partition has applied now.
+fn wait_until_passed(
+    cluster: &mut ControlPlane,
+    parts: &Parts,
+    what: &str,
+    position: impl Fn(PartitionId) -> Lsn,
+) -> Result<(), Violation> {
+    let of_nodes = parts.engines.iter().flat_map(|engine| parts.settings().partition_ids().zip(applied(parts, engine)));
+    let applied: Vec<_> = of_nodes.collect();
+    wait_for(cluster, what, MOVED_MAX, |_| {
+        let (partition, lsn) = applied.iter().find(|(it, lsn)| position(*it) < *lsn)?;
+        Some(format!("partition {partition} is at {} instead of {lsn}", position(*partition)))
     })
 }
 

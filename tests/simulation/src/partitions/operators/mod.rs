@@ -1,9 +1,11 @@
 //! What operators do to a cluster while clients call it: [`commands`], [`backups`], [`releases`] and [`recover_logs`],
-//! also after [`losses`]. `requests` sends the commands to the real services of a node. `waits` tells when the cluster
+//! also after [`losses`]. `directories` takes the whole cluster back in time.
+//! `requests` sends the commands to the real services of a node. `waits` tells when the cluster
 //! is ready for the next step.
 
 pub mod backups;
 pub mod commands;
+pub(super) mod directories;
 pub mod losses;
 pub(super) mod machines;
 pub mod recover_logs;

@@ -18,7 +18,7 @@ use super::waits::{MOVED_MAX, RETRY_AFTER, wait_for, wait_until_complete, wait_u
 use crate::control::cluster::ControlPlane;
 use crate::control::ctl::{Call, Ctl};
 use crate::control::hosts::HostId;
-use crate::control::scenario::RECOVERY_MAX;
+use crate::control::scenario::{RECOVERY_MAX, recover_soon};
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
 use crate::partitions::workload::clients::Traffic;
@@ -35,17 +35,30 @@ pub fn lose_first_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<(
     parts.clients.set_traffic(Traffic::Paused);
     // The new machine copies the state, but not the records before it.
     replace_machine(cluster, parts, survivor)?;
-    lose_others(cluster, parts, survivor, true)
+    lose_others(cluster, parts, survivor, Loss::LogsAndLeaders)
 }
 
 /// Empties the log servers and partition stores of two nodes other than `survivor`, and recovers the logs.
 /// Has no effect if a partition has replicas only there.
 pub(super) fn recover_logs(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId) -> Result<(), Violation> {
-    lose_others(cluster, parts, survivor, false)
+    lose_others(cluster, parts, survivor, Loss::Logs)
 }
 
-/// `moves` is whether the leaders move to empty replicas as soon as the recovery is ordered.
-fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, moves: bool) -> Result<(), Violation> {
+/// Like [`recover_logs`], but only `survivor` keeps its metadata, which is recovered first.
+pub(crate) fn recover_all(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId) -> Result<(), Violation> {
+    lose_others(cluster, parts, survivor, Loss::LogsAndMetadata)
+}
+
+/// What a recovery has to cope with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    Logs,
+    /// The leaders move to empty replicas as soon as the recovery is ordered.
+    LogsAndLeaders,
+    LogsAndMetadata,
+}
+
+fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, loss: Loss) -> Result<(), Violation> {
     let victims = [1, 2].map(|distance| (survivor + distance) % cluster.count());
     // No message between partitions may be on its way.
     wait_until_idle(cluster, parts)?;
@@ -60,14 +73,18 @@ fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, move
         cluster.cut_power(host);
         parts.engines[host].wipe();
     }
+    if loss == Loss::LogsAndMetadata {
+        recover_soon(cluster, survivor)?;
+    }
     cluster.start_all();
+    let engines = &parts.engines[..cluster.count()];
     // The recovery would give up the records of a node that has not started yet.
-    cluster.wait("a node did not start", RECOVERY_MAX, |_| parts.engines.iter().all(|it| it.router().is_some()))?;
+    cluster.wait("a node did not start", RECOVERY_MAX, |_| engines.iter().all(|it| it.router().is_some()))?;
     let (ctl, partitions) = (cluster.ctl(survivor), cluster.partitions());
     cluster.operate(survivor, move |metadata| async move {
         for partition in (0..partitions).map(PartitionId) {
             let leader = recover(&ctl, partition).await;
-            if let Some(leader) = leader.filter(|_| moves) {
+            if let Some(leader) = leader.filter(|_| loss == Loss::LogsAndLeaders) {
                 move_leader(&metadata, partition, leader).await;
             }
         }

@@ -155,14 +155,16 @@ pub(crate) fn wait_for_status(
     })
 }
 
-/// Repeats `abidectl status` until it is healthy and allows a node to fail.
-pub(crate) fn wait_until_healthy(cluster: &mut ControlPlane, via: HostId) -> Result<(), Violation> {
+/// Repeats `abidectl status` until it is healthy, and allows a node and so many `zones` to fail.
+pub(crate) fn wait_until_healthy(cluster: &mut ControlPlane, via: HostId, zones: u32) -> Result<(), Violation> {
     let ctl = cluster.ctl(via);
-    let find = |status: ClusterStatus| {
+    let find = move |status: ClusterStatus| {
         let mut problems = status.problems.into_iter();
         let found = problems.find(|problem| problem.severity != "notice");
-        let has_spare = status.tolerance.is_some_and(|it| 0 < it.nodes);
-        found.map(|problem| problem.message).or_else(|| (!has_spare).then(|| "no node may fail".to_owned()))
+        let has_spare = status.tolerance.is_some_and(|it| 0 < it.nodes && zones <= it.zones());
+        found
+            .map(|problem| problem.message)
+            .or_else(|| (!has_spare).then(|| format!("it allows only {:?}", status.tolerance)))
     };
     poll(cluster, "status does not become healthy", || ctl.status().map(move |status| status.map(find)).boxed())
 }

@@ -4,15 +4,13 @@ use abide_clock::now;
 use abide_rpc::proto::cluster::Problem;
 use abide_rpc::proto::operations::change_node::Change;
 
-use super::commands::{command, undo_node_changes};
+use super::commands::{command, return_to_defaults};
 use super::operator::{NOTICED_AFTER, Operator};
 use crate::control::scenario::RECOVERY_MAX;
 use crate::coverage;
 use crate::partitions::operators::machines::{forced_removal, lose_machine};
 use crate::partitions::operators::recover_logs::survey_logs;
-use crate::partitions::operators::requests::{
-    Answer, Command, wait_for_drain, wait_for_replication, wait_for_status, wait_until_healthy,
-};
+use crate::partitions::operators::requests::{Answer, Command, wait_for_drain, wait_for_status, wait_until_healthy};
 use crate::world::Violation;
 
 /// An advised command that changes the cluster.
@@ -121,17 +119,11 @@ fn run(operator: &mut Operator<'_>, step: &Advised) -> Result<Answer, Violation>
 /// Loses machines one after the other, each as soon as status is healthy. The operator removes the
 /// lost node, which must be accepted, and starts a new one.
 pub(super) fn replace_machines(operator: &mut Operator<'_>, count: usize) -> Result<(), Violation> {
-    operator.repair()?;
-    undo_node_changes(operator)?;
-    // Status is never healthy with more replicas than nodes.
-    let via = operator.some_entry()?;
-    Command::Replication(0, 0).insist(operator.cluster, via)?;
-    operator.grow_to(3)?;
-    wait_for_replication(operator.cluster, via)?;
+    return_to_defaults(operator)?;
     let hosts = operator.cluster.random().sample(operator.running(), count);
     for host in hosts {
         let via = (host + 1) % operator.cluster.count();
-        wait_until_healthy(operator.cluster, via)?;
+        wait_until_healthy(operator.cluster, via, 0)?;
         coverage::count_fault();
         lose_machine(operator.cluster, operator.parts, host)?;
         forced_removal(host).insist(operator.cluster, via)?;

@@ -13,7 +13,7 @@ use super::operator::{NOTICED_AFTER, Operator};
 use crate::control::hosts::HostId;
 use crate::control::node::node_name;
 use crate::control::scenario::RECOVERY_MAX;
-use crate::partitions::operators::requests::{Answer, Command};
+use crate::partitions::operators::requests::{Answer, Command, wait_for_replication};
 use crate::random::Random;
 use crate::world::Violation;
 
@@ -152,4 +152,15 @@ pub(super) fn undo_node_changes(operator: &mut Operator<'_>) -> Result<(), Viola
         }
     }
     operator.cluster.settle(RECOVERY_MAX).map(drop)
+}
+
+/// Repairs the cluster, and gives it at least three active nodes and the default replication.
+pub(super) fn return_to_defaults(operator: &mut Operator<'_>) -> Result<(), Violation> {
+    operator.repair()?;
+    undo_node_changes(operator)?;
+    // Status is never healthy with more replicas than nodes.
+    let via = operator.some_entry()?;
+    Command::Replication(0, 0).insist(operator.cluster, via)?;
+    operator.grow_to(3)?;
+    wait_for_replication(operator.cluster, via)
 }

@@ -36,7 +36,9 @@ pub(super) struct Operator<'a> {
     /// Whether a command with an unknown outcome can still take effect.
     pub(super) is_uncertain: bool,
     /// The removed nodes whose machines were turned off.
-    retired: BTreeSet<NodeId>,
+    pub(super) retired: BTreeSet<NodeId>,
+    /// The IDs of the backups that must exist.
+    pub(super) backups: Vec<String>,
 }
 
 /// A part of the cluster that can stop.
@@ -49,7 +51,7 @@ enum Service {
 impl<'a> Operator<'a> {
     pub(super) fn new(cluster: &'a mut ControlPlane, parts: &'a Parts) -> Self {
         cluster.list_all_addresses();
-        Self { cluster, parts, is_uncertain: false, retired: BTreeSet::new() }
+        Self { cluster, parts, is_uncertain: false, retired: BTreeSet::new(), backups: Vec::new() }
     }
 
     /// Fails unless the metadata plane and each partition commit a change soon. `after` names what has happened.
@@ -152,6 +154,11 @@ impl<'a> Operator<'a> {
         self.cluster.checks().newest_view()
     }
 
+    /// The location with which the node on a host has last started.
+    pub(super) fn location(&self, host: HostId) -> String {
+        self.view().nodes.by_name(&node_name(host)).map(|(_, entry)| entry.location.clone()).unwrap_or_default()
+    }
+
     /// The host of a node, also if it is down or removed.
     pub(super) fn host_of(&self, node: NodeId) -> Option<HostId> {
         let view = self.view();
@@ -174,8 +181,14 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Starts all nodes, and new ones in place of removed ones. The cluster must serve then, but its replicas may lag.
+    /// Starts all nodes with all roles, and new ones in place of removed ones. The cluster must serve then, but its
+    /// replicas may lag.
     pub(super) fn repair(&mut self) -> Result<(), Violation> {
+        for host in 0..self.cluster.count() {
+            if self.cluster.set_only_metadata_server(host, false) {
+                self.cluster.kill(host);
+            }
+        }
         self.cluster.start_all();
         self.expect_service("all nodes have started")?;
         if std::mem::take(&mut self.is_uncertain) {

@@ -3,12 +3,17 @@
 use abide_rpc::proto::operations::change_node::Change;
 
 use super::operator::{NOTICED_AFTER, Operator};
-use super::{advice, commands, moves, tolerance};
+use super::{advice, backups, commands, moves, resources, tolerance};
 use crate::control::hosts::HostId;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::partitions::faults::Faults;
 use crate::partitions::node::engine::Engine;
+use crate::partitions::operators::backups::restore_backup;
+use crate::partitions::operators::directories::put_back;
+use crate::partitions::operators::losses::{wait_for_snapshots, wait_until_trimmed};
+use crate::partitions::operators::recover_logs::recover_all;
 use crate::partitions::operators::requests::Command;
+use crate::partitions::operators::waits::{MOVED_MAX, wait_until_complete};
 use crate::partitions::scenario::run_settled;
 use crate::partitions::settings::Settings;
 use crate::partitions::workload::clients::Traffic;
@@ -47,6 +52,20 @@ pub enum Step {
     FailSuccessor,
     /// Injects faults and commands that overlap.
     Storm,
+    /// Restarts all running nodes in new zones.
+    Relocate,
+    /// Restarts a node as a pure metadata server.
+    DropRoles,
+    /// Moves replicas while the disks are small.
+    UseSmallDisks,
+    /// Makes a backup, and deletes the previous one.
+    ReplaceBackup,
+    /// Makes a backup, loses all machines, and restores it.
+    RestoreBackup,
+    /// Copies all directories, and puts them back later.
+    PutBack,
+    /// Loses the disks of two nodes and all metadata but that of one, and recovers the metadata and the logs.
+    Recover,
 }
 
 /// Runs one seed.
@@ -62,7 +81,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
 
 /// One step, or a few that belong together.
 fn random_steps(random: &Random, founders: usize) -> Vec<Step> {
-    match random.index(24) {
+    match random.index(31) {
         0..=4 => vec![Step::Command],
         5 | 6 => vec![Step::Command, Step::FailAsClaimed],
         7 => vec![Step::CommandAmidFault],
@@ -78,12 +97,18 @@ fn random_steps(random: &Random, founders: usize) -> Vec<Step> {
         20 => vec![Step::ReplaceMachines],
         21 => vec![Step::FailNewcomer],
         22 => vec![Step::FailSuccessor],
+        23 => vec![Step::Relocate],
+        24 => vec![Step::DropRoles, Step::FailAsClaimed],
+        25 => vec![Step::UseSmallDisks],
+        26 | 27 => vec![Step::ReplaceBackup],
+        28 => vec![Step::PutBack],
+        29 => vec![random.one_of([Step::Recover, Step::Recover, Step::RestoreBackup])],
         _ => vec![Step::Storm],
     }
 }
 
 /// Creates a cluster of `founders` nodes and takes the steps while clients call it. In the end, the operator repairs
-/// the cluster, which must have done all work once.
+/// the cluster. It must then reach its best tolerance, take snapshots, trim its logs, and have done all work once.
 ///
 /// # Errors
 /// A promise was broken, another rule did not hold, or code panicked.
@@ -101,9 +126,11 @@ pub fn run_steps(seed: u64, founders: usize, steps: &[Step]) -> Result<(), Viola
             let pause = operator.cluster.random().millis(0..pause);
             operator.cluster.run_for(pause)?;
         }
-        operator.grow_to(3)?;
-        commands::undo_node_changes(&mut operator)?;
-        Command::Replication(0, 0).insist(operator.cluster, 0)
+        commands::return_to_defaults(&mut operator)?;
+        resources::expect_best_tolerance(&mut operator)?;
+        backups::expect_restorable(&mut operator)?;
+        wait_for_snapshots(cluster, parts)?;
+        wait_until_trimmed(cluster, parts)
     })
 }
 
@@ -129,7 +156,30 @@ fn take(operator: &mut Operator<'_>, step: Step) -> Result<(), Violation> {
         Step::FailNewcomer => moves::fail_newcomer(operator),
         Step::FailSuccessor => moves::fail_successor(operator),
         Step::Storm => storm(operator),
+        Step::Relocate => resources::relocate(operator),
+        Step::DropRoles => resources::drop_roles(operator),
+        Step::UseSmallDisks => resources::use_small_disks(operator),
+        Step::ReplaceBackup => backups::replace_backup(operator),
+        Step::RestoreBackup => {
+            prepare_loss(operator)?;
+            // The new cluster gives out the same IDs.
+            operator.retired.clear();
+            restore_backup(operator.cluster, operator.parts)
+        }
+        Step::PutBack => prepare_loss(operator).and_then(|()| put_back(operator.cluster, operator.parts)),
+        Step::Recover => {
+            prepare_loss(operator)?;
+            let survivor = operator.some_entry()?;
+            recover_all(operator.cluster, operator.parts, survivor)
+        }
     }
+}
+
+/// Waits until any machine can be lost, and until a new replica needs more than the log.
+fn prepare_loss(operator: &mut Operator<'_>) -> Result<(), Violation> {
+    commands::return_to_defaults(operator)?;
+    wait_until_trimmed(operator.cluster, operator.parts)?;
+    wait_until_complete(operator.cluster, operator.parts, MOVED_MAX)
 }
 
 fn storm(operator: &mut Operator<'_>) -> Result<(), Violation> {

@@ -48,10 +48,10 @@ pub(super) fn fail_as_claimed(operator: &mut Operator<'_>) -> Result<(), Violati
 
 /// The running nodes in `count` random zones.
 fn in_zones(operator: &Operator<'_>, count: usize) -> Vec<HostId> {
-    let (locations, mut hosts) = (&operator.parts.settings().locations, operator.running());
-    let zones: BTreeSet<_> = hosts.iter().map(|host| locations.get(*host)).collect();
+    let mut hosts = operator.running();
+    let zones: BTreeSet<_> = hosts.iter().map(|host| operator.location(*host)).collect();
     let zones = operator.cluster.random().sample(Vec::from_iter(zones), count);
-    hosts.retain(|host| zones.contains(&locations.get(*host)));
+    hosts.retain(|host| zones.contains(&operator.location(*host)));
     hosts
 }
 

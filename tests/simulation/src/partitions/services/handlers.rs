@@ -33,6 +33,7 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Programs/tick" => tick(context, token).await,
         "Programs/scatter" => scatter(context, token),
         "Programs/narrate" => narrate(context, token).await,
+        "Programs/refund" => refund(context, token).await,
         "Vote/run" => count_vote(context, token).await,
         "Vote/cast" => cast_vote(context, token).await,
         "Receipt/run" | "Session/touch" => swap(context, token).await,
@@ -122,6 +123,18 @@ async fn run_undoable(context: &mut Context, token: Token) -> Result<Bytes, Stop
         }
         other => other,
     }
+}
+
+/// Waits for its cancellation, and then compensates for longer than a failover takes. A second cancellation fails it.
+async fn refund(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    context.run(token | SIDE_EFFECT, 0).await?;
+    context.ledger.leave_note(token, String::new());
+    match run_step(context, &Step::Forever).await {
+        Err(Stop::Failed(failure)) if failure.code == CANCELLED => {}
+        other => other?,
+    }
+    let compensation = context.sleep(Duration::from_secs(6))?;
+    context.wait(compensation).await.map(|_| encode(token))
 }
 
 async fn run_step(context: &mut Context, step: &Step) -> Result<(), Stop> {

@@ -88,6 +88,10 @@ impl Clients {
         }))
     }
 
+    pub(super) fn tools(&self) -> &Tools {
+        &self.0.tools
+    }
+
     /// Begins jobs at the current traffic.
     pub(crate) async fn run(self) {
         self.0.state.lock().runtime = Some(Handle::current());
@@ -108,6 +112,7 @@ impl Clients {
                 let job = match random.index(32) {
                     0 if self.0.has_streams => Job::Stream,
                     1 if self.0.has_streams => Job::Narrate,
+                    2 if self.0.has_streams && random.chance(0.3) => Job::Lag,
                     _ => Job::random(&Author { random, next_token }, self.0.has_all_jobs),
                 };
                 state.jobs.push(Arc::new(job));

@@ -71,6 +71,8 @@ pub(super) enum Job {
     Stream,
     /// Follows the stream of a handler until that returns or is killed.
     Narrate,
+    /// Reads a stream behind another reader of the same node.
+    Lag,
 }
 
 impl Job {
@@ -167,6 +169,7 @@ impl Job {
             Self::Edit(tokens) => tools.edit(*tokens).await,
             Self::Schedule(token, overlap) => tools.schedule(*token, *overlap).await,
             Self::Stream => tools.race_on_stream().await,
+            Self::Lag => tools.lag_on_stream().await,
             Self::Narrate => tools.follow_handler().await,
         }
     }
@@ -189,7 +192,7 @@ impl Tools {
         self.api.invocation("Programs/run", None, program.token)
     }
 
-    async fn result(&self, id: InvocationId) -> Result<Outcome, String> {
+    pub(super) async fn result(&self, id: InvocationId) -> Result<Outcome, String> {
         let outcome = self.api.attach(id).await;
         outcome.ok_or_else(|| format!("the accepted invocation {id} is unknown"))
     }
@@ -269,7 +272,7 @@ impl Tools {
     }
 
     /// Waits until a handler has left a note.
-    async fn note(&self, token: Token) -> String {
+    pub(super) async fn note(&self, token: Token) -> String {
         loop {
             sleep(POLL_INTERVAL).await;
             if let Some(note) = self.ledger.note(token) {
@@ -448,7 +451,7 @@ fn number(outcome: Outcome) -> Result<u32, String> {
     Ok(decode(&value(outcome)?))
 }
 
-fn returns(outcome: Outcome, expected: u32) -> Result<(), String> {
+pub(super) fn returns(outcome: Outcome, expected: u32) -> Result<(), String> {
     match number(outcome)? {
         number if number == expected => Ok(()),
         number => Err(format!("a call has returned {number} instead of {expected}")),

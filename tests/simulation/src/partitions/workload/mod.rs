@@ -1,8 +1,9 @@
 //! The clients of a cluster. [`clients`] invent [`jobs`] and run them through any node with the [`api`].
-//! [`appends`] is a plain load for large clusters.
+//! [`appends`] is a plain load for large clusters, and [`failovers`] times single requests with a fault.
 
 mod api;
 pub(super) mod appends;
 pub(super) mod clients;
+pub(super) mod failovers;
 mod jobs;
 mod streams;

@@ -3,6 +3,7 @@
 //! - All readers see the acknowledged appends in one order, without gaps or repeats.
 //! - Nothing follows a close, and no older epoch follows a newer one.
 //! - An owned stream closes after its owner's last append.
+//! - A page that is marked as up to date has all earlier appends, also if it comes from the cache of a node.
 //! - A stalled reader delays no writer: one reads on only after all have ended.
 
 use std::collections::BTreeSet;
@@ -12,12 +13,13 @@ use abide_clock::{sleep, timeout};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::Operation;
 use abide_partition_client::streams::{
-    ChangeStream, ExpiryKind, Reader, Start, StreamExpiry, StreamId, StreamLimits, StreamOffset, StreamOperation,
-    StreamPage, StreamPath, StreamProducer, StreamReply, StreamStatus, Tails,
+    ChangeStream, ExpiryKind, PAGE_BYTES, ReadStream, Reader, Start, StreamExpiry, StreamId, StreamLimits,
+    StreamOffset, StreamOperation, StreamPage, StreamPath, StreamProducer, StreamReply, StreamStatus,
 };
 use futures::future::{join, join3};
 
 use super::jobs::Tools;
+use crate::partitions::node::ingress::TAILS;
 use crate::partitions::program::Token;
 use crate::partitions::services::handlers::{NARRATED, stream_of};
 
@@ -34,11 +36,11 @@ struct Seen {
     is_closed: bool,
 }
 
-fn path_of(token: Token) -> StreamPath {
+pub(super) fn path_of(token: Token) -> StreamPath {
     StreamPath::parse(None, &stream_of(token)).expect("the path is valid")
 }
 
-fn append(text: &str) -> ChangeStream {
+pub(super) fn append(text: &str) -> ChangeStream {
     ChangeStream {
         content_type: "text/plain".to_owned(),
         data: text.to_owned().into(),
@@ -53,11 +55,42 @@ fn produced(epoch: u64, seq: u64) -> ChangeStream {
     ChangeStream { producer: Some(StreamProducer { id, epoch, seq }), ..append(&format!("epoch {epoch} seq {seq}")) }
 }
 
-fn create(token: Token, text: &str) -> ChangeStream {
+pub(super) fn create(token: Token, text: &str) -> ChangeStream {
     ChangeStream { operation: StreamOperation::Create as i32, path: Some(path_of(token)), ..append(text) }
 }
 
+/// Fails if a page claims to be up to date, and lacks an append that ends at `acknowledged`.
+pub(super) fn check_up_to_date(page: &StreamPage, acknowledged: Option<StreamOffset>) -> Result<(), String> {
+    let (has, needs) = (page.end().messages, acknowledged.unwrap_or_default().messages);
+    if page.status() != StreamStatus::Done || page.is_up_to_date && has < needs {
+        return Err(format!("a page is not up to date: {:?} with {has} of {needs} messages", page.status()));
+    }
+    Ok(())
+}
+
 impl Tools {
+    /// Lets a reader fall more than a page behind another one on the same node.
+    pub(super) async fn lag_on_stream(&self) -> Result<(), String> {
+        let token = self.ledger.next_token();
+        let id = path_of(token).id();
+        self.change_stream(id, create(token, "first")).await;
+        let read = move |client: PartitionClient| async move {
+            let [mut fast, mut slow] = [(); 2].map(|()| Reader::new(&TAILS.get(), id, None));
+            fast.next().await.ok()?;
+            slow.next().await.ok()?;
+            let mut end = None;
+            for closes in [false, true] {
+                let large = ChangeStream { closes, ..append(&"x".repeat(PAGE_BYTES / 2)) };
+                end = Some(client.change_stream(id, large).await.ok()?.end?);
+                fast.wait().await.ok()?;
+            }
+            Some(check_up_to_date(&slow.wait().await.ok()?, end))
+        };
+        let checked = self.api.once(read).await.unwrap_or(Ok(()));
+        self.leave_rows(id).await;
+        checked
+    }
+
     pub(super) async fn race_on_stream(&self) -> Result<(), String> {
         let token = self.ledger.next_token();
         let id = path_of(token).id();
@@ -126,7 +159,7 @@ impl Tools {
     }
 
     /// Repeats a command until it has a reply that is final.
-    async fn change_stream(&self, id: StreamId, change: ChangeStream) -> StreamReply {
+    pub(super) async fn change_stream(&self, id: StreamId, change: ChangeStream) -> StreamReply {
         let send = |client: PartitionClient, (id, change)| async move {
             let reply = client.change_stream(id, change).await.ok()?;
             (!matches!(reply.status(), StreamStatus::Unsupported | StreamStatus::Late)).then_some(reply)
@@ -146,6 +179,12 @@ impl Tools {
                 reply if reply.status() == StreamStatus::Repeated => acknowledged.push((text, None)),
                 reply if reply.status() == StreamStatus::OldEpoch && epoch == 1 => break,
                 reply => self.ledger.fail(format!("'{text}' has the reply {reply:?}")),
+            }
+            let read =
+                |client: PartitionClient, id| async move { client.read_stream(id, ReadStream::default()).await.ok() };
+            let end = acknowledged.last().and_then(|(_, end)| *end);
+            if let Err(problem) = check_up_to_date(&self.api.request(&id, read).await, end) {
+                self.ledger.fail(problem);
             }
         }
         acknowledged
@@ -173,8 +212,8 @@ impl Tools {
     /// Follows a stream through one node for a while.
     async fn read_on(&self, id: StreamId, seen: &mut Seen) -> Result<(), String> {
         let from = seen.messages.last().and_then(|(_, end)| end.map(Start::Offset));
-        let follow = |client: PartitionClient, (id, from)| async move {
-            let mut reader = Reader::new(&Tails::new(client), id, from);
+        let follow = |_, (id, from)| async move {
+            let mut reader = Reader::new(&TAILS.get(), id, from);
             let mut pages = vec![reader.wait().await.ok()?];
             let goes_on = |page: &StreamPage| page.status() == StreamStatus::Done && !page.is_closed;
             while pages.last().is_some_and(goes_on)

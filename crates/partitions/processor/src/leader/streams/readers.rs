@@ -10,6 +10,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Response, STREAM_WAIT_MAX};
+use abide_probe::flaw::{self, Flaw};
 use abide_state_machine::proto::{ChangeStream, ReadStream, StreamOperation, StreamStatus, command::Kind};
 use abide_state_machine::streams::{self, Read, StreamId};
 use abide_types::{Feature, Timestamp, error_chain};
@@ -47,6 +48,9 @@ impl Readers {
         let now = partition.context.now();
         let renews = !request.only_describes && stream.as_ref().is_some_and(|it| it.needs_renewal(now));
         let is_final = page.status() != StreamStatus::Done || page.is_up_to_date && !request.waits;
+        if is_final && flaw::is_planted(Flaw::UnconfirmedStreamRead) {
+            return Self::answer(partition, &request, responder);
+        }
         if renews || is_final {
             return confirm(partition, request, responder, renews);
         }
