@@ -15,6 +15,11 @@ use crate::services::check_names;
 /// A move checks each journal, and says which invocations need `--force`.
 const MOVE_ADVICE: &str = "to check and move them, run";
 
+/// The advice for attempts that the abort timeout ends. A command follows it.
+pub(crate) const TIMEOUT_ADVICE: &str = "the abort timeout ends each attempt, so the running step loses its work and \
+    starts again; if the step needs more time, raise `abortTimeout` (Python: `abort_timeout`) in the options of the \
+    handler and register it, or send `{\"abort_timeout\": \"1h\"}` to `PATCH /services/NAME`; then run";
+
 /// Runs `abide incidents`.
 pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result<String, Failure> {
     let service = options.service.as_deref();
@@ -134,6 +139,7 @@ fn advice(incident: &Incident) -> &'static str {
         Some(Advice::StartService) => "start the service, then run",
         Some(Advice::Restart) => "to repeat them from the beginning, run",
         Some(Advice::Move) => MOVE_ADVICE,
+        Some(Advice::RaiseTimeout) => TIMEOUT_ADVICE,
         _ if incident.kind == Kind::Stranded => {
             "no other deployment has the handler, so register a fix; to list them, run"
         }

@@ -5,6 +5,7 @@ use abide_terminal::{count, duration, inline};
 use jiff::Timestamp;
 
 use crate::format::millis_between;
+use crate::incidents::TIMEOUT_ADVICE;
 
 /// One sentence, such as `Shop/order waits for the result of Payment/charge (inv_…), which is paused.`
 pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
@@ -49,6 +50,8 @@ fn named(chain: &Chain, id: &str) -> String {
 fn clause(link: &Link, now: Timestamp) -> String {
     let [key, name] = [&link.key, &link.name].map(|text| inline(text.as_deref().unwrap_or_default()));
     let when = when(link.until.map(|at| at.0), now);
+    let attempts = link.failed_attempts.map(|number| count(number as usize, "failed attempt"));
+    let again = attempts.map(|attempts| format!(" again after {attempts}")).unwrap_or_default();
     match &*link.waits_for {
         "key" => format!("waits for the key '{key}', held by "),
         "queue" => match link.ahead.unwrap_or_default() {
@@ -66,7 +69,7 @@ fn clause(link: &Link, now: Timestamp) -> String {
         "signal" if link.awakeables.is_empty() => "waits for a signal from another program".to_owned(),
         "signal" => format!("waits for the awakeable {}", link.awakeables.join(" or ")),
         "step" => format!("waits for the result of '{name}'"),
-        "run" => format!("runs the step '{name}'"),
+        "run" => format!("runs the step '{name}'{again}"),
         "retry" if link.retries_limited == Some(true) => {
             "keeps failing and waits for its turn: many invocations of this handler fail, so it gets a limited share of attempts"
                 .to_owned()
@@ -76,7 +79,7 @@ fn clause(link: &Link, now: Timestamp) -> String {
         }
         "retry" => format!("keeps failing and tries again {when}"),
         "paused" => "is paused".to_owned(),
-        "running" => "is running".to_owned(),
+        "running" => format!("is running{again}"),
         "ready" => "is about to start".to_owned(),
         "completed" => "has completed".to_owned(),
         // Of a later version.
@@ -122,6 +125,9 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         ),
         Some(Advice::StartService) => {
             format!("check that its deployment runs, then {} to try again now", run("resume"))
+        }
+        Some(Advice::RaiseTimeout) => {
+            format!("{TIMEOUT_ADVICE} `abide invocations resume {} --deployment latest`", link.id)
         }
         Some(Advice::Wake) => format!("{} to continue it now", run("wake")),
         Some(Advice::CompleteAwakeable) => {
@@ -208,6 +214,32 @@ mod tests {
             expect![[r#"
                 Service0/run sleeps and continues in 1h 0m.
                 run `abide invocations wake inv_0` to continue it now
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_step_that_is_aborted_names_its_attempts_and_the_timeout() {
+        check(
+            json!([{"waits_for": "run", "name": "export", "failed_attempts": 2, "failure": "[500] inactive"}]),
+            "cause",
+            "raise-timeout",
+            expect![[r#"
+                Service0/run runs the step 'export' again after 2 failed attempts. Last failure: [500] inactive
+                the abort timeout ends each attempt, so the running step loses its work and starts again; if the step needs more time, raise `abortTimeout` (Python: `abort_timeout`) in the options of the handler and register it, or send `{"abort_timeout": "1h"}` to `PATCH /services/NAME`; then run `abide invocations resume inv_0 --deployment latest`
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_chain_ends_with_the_failure_of_a_paused_callee() {
+        check(
+            json!([{"waits_for": "call", "next": "inv_1"}, {"waits_for": "paused", "failure": "[500] bad row"}]),
+            "cause",
+            "resume",
+            expect![[r#"
+                Service0/run waits for the result of Service1/run (inv_1), which is paused. Last failure: [500] bad row
+                run `abide invocations resume inv_1` to continue it
             "#]],
         );
     }

@@ -83,7 +83,7 @@ names! {
     Kind { Stuck = "stuck", Stranded = "stranded", Failed = "failed" }
 
     /// `release` means that the code or the cause has to be fixed first. `start-service` means that the deployment is
-    /// unreachable.
+    /// unreachable. `raise-timeout` means that the abort timeout ends the attempts.
     Advice {
         Resume = "resume",
         ResumeOnLatest = "resume-on-latest",
@@ -91,5 +91,6 @@ names! {
         StartService = "start-service",
         Restart = "restart",
         Move = "move",
+        RaiseTimeout = "raise-timeout",
     }
 }

@@ -58,6 +58,9 @@ pub struct Link {
     /// The first line of its last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// The number of its failed attempts, while it is retried.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_attempts: Option<u32>,
     /// Whether its next attempt can be late, because many invocations of the handler fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retries_limited: Option<bool>,
@@ -91,7 +94,8 @@ names! {
     }
 
     /// `release` means that the deployment fails and no other one is current, so that only fixed code or a rollback
-    /// helps. `start-service` means that the deployment is unreachable.
+    /// helps. `start-service` means that the deployment is unreachable. `raise-timeout` means that the abort timeout
+    /// ends its attempts.
     Advice {
         Resume = "resume",
         ResumeOnLatest = "resume-on-latest",
@@ -102,5 +106,6 @@ names! {
         Cancel = "cancel",
         Kill = "kill",
         ChangeRule = "change-rule",
+        RaiseTimeout = "raise-timeout",
     }
 }

@@ -89,6 +89,14 @@ impl std::fmt::Display for ErrorCode {
     }
 }
 
+/// The beginning of the message of an attempt that the abort timeout has ended. Stored failures contain it.
+pub const ABORT_MESSAGE: &str = "the endpoint was inactive for";
+
+/// Whether the abort timeout has caused a failure. A lack of memory has the same documented code.
+pub fn is_abort_timeout(documented_code: &str, message: &str) -> bool {
+    documented_code == ErrorCode::Rt0001.as_str() && message.contains(ABORT_MESSAGE)
+}
+
 /// Codes of failures and errors in addition to the HTTP status codes.
 pub mod invocation_code {
     /// Unknown.

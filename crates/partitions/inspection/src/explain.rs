@@ -94,8 +94,13 @@ impl Cause {
         }
     }
 
-    fn needs_repair(&self) -> bool {
-        matches!(self, Self::Paused | Self::Retry { .. })
+    /// Whether the invocation with this cause is paused, waits for a retry, or is repeating a failed attempt.
+    pub fn needs_repair(&self, inspected: &Inspected) -> bool {
+        match self {
+            Self::Paused | Self::Retry { .. } => true,
+            Self::Working(_) | Self::Running => inspected.stored.attempt.is_retried,
+            _ => false,
+        }
     }
 }
 
@@ -105,10 +110,10 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
     // This is a depth-first search. Each pending link has its depth, which is the length of the path that leads to it.
     let mut pending = links_of(client, id, 0).await?;
     let mut read = BTreeSet::from([id]);
-    let (mut path, mut best) = (Vec::new(), Vec::<(_, Cause)>::new());
+    let (mut path, mut best) = (Vec::new(), Vec::<(Arc<Inspected>, Cause)>::new());
     let mut is_complete = true;
     while let Some((depth, inspected, cause)) = pending.pop() {
-        let (next, needs_repair) = (cause.next(), cause.needs_repair());
+        let (next, needs_repair) = (cause.next(), cause.needs_repair(&inspected));
         path.truncate(depth);
         path.push((inspected, cause));
         if path.iter().any(|(it, _)| Some(it.stored.info.id) == next) {
@@ -121,7 +126,7 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
                 further = links_of(client, next, path.len()).await?;
             }
         }
-        let is_better = best.last().is_none_or(|(_, cause)| needs_repair && !cause.needs_repair());
+        let is_better = best.last().is_none_or(|(it, cause)| needs_repair && !cause.needs_repair(it));
         if further.is_empty() && is_better {
             best.clone_from(&path);
         }

@@ -10,6 +10,7 @@ use abide_inspection::incidents::Incident as Group;
 use abide_partition_client::troubles::{Signature, TroubleKind, TroubleSum};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
+use abide_service_protocol::codes::is_abort_timeout;
 use abide_types::{DeploymentId, ServiceKind};
 use axum::extract::State;
 use axum::routing::get;
@@ -173,6 +174,8 @@ fn advice(schema: &Schema, signature: &Signature, releases: &[IncidentDeployment
     let has_newer = !releases.is_empty() && releases.iter().all(|release| !release.current);
     Some(if cause.is_empty() {
         Advice::Resume
+    } else if is_abort_timeout(&signature.documented_code, cause) {
+        Advice::RaiseTimeout
     } else if has_newer && current.is_some() {
         Advice::ResumeOnLatest
     } else if signature.documented_code == ErrorCode::Rt0010.as_str() {
@@ -185,7 +188,7 @@ fn advice(schema: &Schema, signature: &Signature, releases: &[IncidentDeployment
 fn action(advice: &Advice) -> Option<Action> {
     let (operation, deployment) = match advice {
         Advice::Resume | Advice::StartService | Advice::Other(_) => ("resume", "keep"),
-        Advice::ResumeOnLatest | Advice::Release => ("resume", "latest"),
+        Advice::ResumeOnLatest | Advice::Release | Advice::RaiseTimeout => ("resume", "latest"),
         Advice::Restart => ("restart-as-new", "latest"),
         // A move has its own route, which checks each journal.
         Advice::Move => return None,

@@ -7,6 +7,7 @@ use abide_inspection::explain::{Cause, ChainEnd, explain};
 use abide_inspection::inspect::Inspected;
 use abide_partition_client::api::{InvocationInfo, InvocationStatus};
 use abide_schema::Schema;
+use abide_service_protocol::codes::is_abort_timeout;
 use abide_types::{DeploymentId, ServiceKind};
 use axum::extract::{Path, State};
 use axum::routing::get;
@@ -89,7 +90,10 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
     if matches!(cause, Cause::Callee(_) | Cause::Promise(_) | Cause::Signal | Cause::Step(_) | Cause::Working(_)) {
         link.timeout_at = inspected.timeout().map(time_of);
     }
-    if let (Cause::Retry { .. } | Cause::Paused, Some((code, message, _))) = (cause, &info.last_failure) {
+    if cause.needs_repair(inspected)
+        && let Some((code, message, _)) = &info.last_failure
+    {
+        link.failed_attempts = (0 < info.retry_count).then_some(info.retry_count);
         link.failure = Some(format!("[{code}] {}", message.lines().next().unwrap_or_default()));
     }
     link
@@ -148,6 +152,9 @@ fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advic
     let has_left = info.deployment.is_none() && inspected.stored.deployment() != current.map(|it| it.deployment);
     Some(match (cause, &info.last_failure) {
         (Cause::Paused, None) => Advice::Resume,
+        (_, Some((_, message, Some(code)))) if cause.needs_repair(inspected) && is_abort_timeout(code, message) => {
+            Advice::RaiseTimeout
+        }
         (Cause::Paused | Cause::Retry { .. }, _) if other_deployment(schema, info).is_some() => Advice::ResumeOnLatest,
         (Cause::Retry { .. }, _) if has_left => Advice::Resume,
         (Cause::Paused | Cause::Retry { .. }, Some((_, _, Some(code)))) if code == "RT0010" => Advice::StartService,

@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use abide_clock::{Instant, Sleep, now, time_of_day};
+use abide_service_protocol::codes::ABORT_MESSAGE;
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
 use http::{Response, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -643,7 +644,7 @@ impl<'a> Driver<'a> {
                 self.blame_instance();
                 self.fail(AttemptError::coded(
                     ErrorCode::Rt0001,
-                    format!("the endpoint was inactive for {:?}", self.plan.abort_timeout),
+                    format!("{ABORT_MESSAGE} {:?}", self.plan.abort_timeout),
                 ));
             }
         }
