@@ -40,7 +40,12 @@ pub fn url(text: &str) -> Result<Uri, AddressError> {
 
 /// Whether two texts name the same URL.
 pub fn is_same(one: &str, other: &str) -> bool {
-    one == other || url(one).is_ok_and(|one| url(other).is_ok_and(|other| one == other))
+    if let (Ok(one), Ok(other)) = (url(one), url(other)) {
+        return one == other;
+    }
+    // Other schemes are compared as texts, because the name in `registry://name` is case-sensitive.
+    let normal = |text: &str| text.trim().parse::<Uri>().map_or_else(|_| text.to_owned(), |uri| uri.to_string());
+    normal(one) == normal(other)
 }
 
 /// Parses the address of a node port, and returns it as `host:port`.
@@ -101,6 +106,14 @@ mod tests {
         assert_eq!(url(kept).unwrap().to_string(), kept);
         for wrong in ["", "/relative", "ftp://x", "http://", "a b", "x:port", "x:70000", "::1"] {
             assert!(url(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn an_address_in_the_registry_needs_no_slash() {
+        assert!(is_same("registry://shop-v2/", "registry://shop-v2"));
+        for other in ["registry://Shop-v2", "registry://shop-v2/path", "shop-v2"] {
+            assert!(!is_same("registry://shop-v2/", other), "{other}");
         }
     }
 
