@@ -71,8 +71,6 @@ pub(crate) struct ActiveInvocation {
     pub(super) usage: Usage,
     /// The ID of the running attempt's trace span, or 0 if it has none.
     pub(super) span: u64,
-    /// The limits for the state of the invocation's object, as of the last attempt.
-    pub(super) state_limits: Option<state::StateLimits>,
     /// Whether the handler has to react to a cancellation.
     pub(super) is_cancelled: bool,
 }
@@ -128,7 +126,6 @@ impl ActiveInvocation {
             deployment: None,
             created_at: Timestamp::default(),
             span: 0,
-            state_limits: None,
             is_cancelled: false,
         }
     }

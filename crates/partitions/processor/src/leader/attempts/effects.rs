@@ -23,6 +23,7 @@ use super::failures::{shorten_failure, stored_failure};
 use super::invoked::Attempts;
 use super::lazy;
 use super::sharing;
+use super::start::state_limits;
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::partition::Partition;
@@ -54,7 +55,7 @@ pub(crate) fn on_effects(
     partition.deadlines.touch(Deadline::Attempts);
     partition.context.metrics.attempt_did(partition.id, &effects);
     active.usage.sent.add(effects.sent);
-    let start = active.start;
+    let (start, handler) = (active.start, active.handler);
     let mut proposed = Vec::with_capacity(effects.effects.len());
     let mut stored = false;
     let mut ended = false;
@@ -93,7 +94,8 @@ pub(crate) fn on_effects(
             effects: proposed,
             span: active.span,
             start: start.number,
-            state_limits: active.state_limits,
+            // An expiry that was enabled during the attempt must see its uses of the state.
+            state_limits: state_limits(&partition.context.schema.borrow(), attempts.scheduler.names(handler).0),
             replayed,
         };
         propose(partition, &id, start, command, effects.memory)?;

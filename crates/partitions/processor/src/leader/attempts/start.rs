@@ -124,7 +124,6 @@ fn start(
     counts::attempt_started(partition.context, active, &row, &target, deployment);
     active.last_awakeable = row.last_awakeable;
     active.replayed = row.journal_length;
-    active.state_limits = state_limits(&schema.borrow(), &target.service);
     active.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
     let (awakeable_owner, run) = awakeable_owner(&id, &row);
     let (journal, large_values) = entries::for_replay(partition.store, journal);
