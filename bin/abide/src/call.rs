@@ -6,6 +6,7 @@
 mod mistakes;
 mod progress;
 
+use abide_terminal::note;
 use reqwest::{RequestBuilder, Response};
 use serde_json::{Value, json};
 
@@ -37,6 +38,12 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
     if sends {
         let sent: Value = decode(response).await?;
         let id = sent["invocationId"].as_str().unwrap_or_default();
+        if sent["status"] == "PreviouslyAccepted" {
+            note!("nothing has started: this key was used before, by {id}");
+            note!(
+                "hint: run `abide invocations show {id}` to see its status and its steps; for another input, use another key, which repeats all steps"
+            );
+        }
         return Ok(if json { format!("{sent}\n") } else { format!("{id}\n") });
     }
     let id = response.headers().get("x-restate-id");
