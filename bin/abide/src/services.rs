@@ -160,14 +160,9 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         note!("the deployment is on standby; run `abide deployments check {id}`, and then `promote` or `ramp`");
     } else if !is_known {
         let was_private = services.iter().filter(|it| former(it).is_some_and(|it| !it.public));
-        for ServiceMetadata { name, public, .. } in was_private {
-            if *public {
-                note!(
-                    "warning: {name} was private and is now public; register new versions with `--standby` to keep a service private"
-                )
-            } else {
-                note!("{name} stays private")
-            }
+        // The server warns of those that have become public.
+        for ServiceMetadata { name, .. } in was_private.filter(|it| !it.public) {
+            note!("{name} stays private");
         }
     }
     Ok(if json { json_lines([registered.json]) } else { overview(services) })

@@ -23,6 +23,7 @@ mod release;
 mod routing;
 mod schema;
 mod settings;
+mod side_effects;
 mod streams;
 mod subscriptions;
 mod traffic;
@@ -46,13 +47,14 @@ pub use register::{
     Discovered, RegisterError, RegisterOptions, Registered, ServiceChanges, UpdateDeploymentError, UpdateServiceError,
     register, update_deployment, update_service,
 };
-pub use release::{TrafficError, advance_ramp, keep_restrictions, promote, register_standby, roll_back, start_ramp};
+pub use release::{TrafficError, advance_ramp, promote, register_standby, roll_back, start_ramp};
 pub use schema::{
     Deployment, Handler, HttpVersion, ProtocolType, ResolveError, ResolvedHandler, Schema, ServiceRevision, ServiceView,
 };
 pub use settings::{
     Defaults, EagerState, HandlerSettings, OnMaxAttempts, Overrides, Retention, RetryOverrides, RetryPolicy,
 };
+pub use side_effects::{caveats, side_effects};
 pub use streams::StreamSettings;
 pub use subscriptions::{KafkaClusterError, SubscriptionError};
 pub use traffic::{Release, ReleaseKind};

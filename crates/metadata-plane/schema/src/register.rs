@@ -249,7 +249,7 @@ pub fn register(
     };
     let mut traffic = schema.traffic().clone();
     traffic.activate(deployment.id);
-    Ok((schema.with_traffic(deployment, traffic), registered))
+    Ok((schema.with_discovered(deployment, traffic), registered))
 }
 
 /// Changes the endpoint of a deployment in place, so that invocations that are pinned to it use the new endpoint. The
@@ -307,7 +307,7 @@ pub fn update_deployment(
         services,
         ..old.clone()
     };
-    Ok(schema.with_traffic(updated, traffic))
+    Ok(schema.with_discovered(updated, traffic))
 }
 
 /// Changes the latest revision of a service. The limits for state and the settings of streams carry over to later
@@ -348,7 +348,7 @@ pub fn update_service(schema: &Schema, name: &str, changes: &ServiceChanges) -> 
             handler.overrides.workflow_completion_retention = None;
         }
     }
-    Ok(schema.with_deployment(deployment))
+    Ok(schema.with_settings(deployment))
 }
 
 fn protocol_type(manifest: &Manifest) -> ProtocolType {
@@ -369,11 +369,7 @@ fn revisions(
         if latest.is_some_and(|latest| latest.kind != service.kind) && !breaking {
             return Err(RegisterError::KindChanged(service.name.clone()));
         }
-        let mut service = service_revision(service, schema.next_revision(&service.name))?;
-        if let Some(latest) = latest.filter(|latest| latest.kind == service.kind) {
-            service.state_limits = latest.state_limits;
-        }
-        service.streams = latest.map(|latest| latest.streams).unwrap_or_default();
+        let service = service_revision(service, schema.next_revision(&service.name))?;
         services.insert(service.name.clone(), service);
     }
     Ok(services)

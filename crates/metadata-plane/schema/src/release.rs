@@ -161,30 +161,6 @@ pub fn advance_ramp(schema: &Schema, id: DeploymentId, at: Timestamp, evidence: 
     Ok(schema.with_traffic(deployment.clone(), traffic))
 }
 
-/// Returns `after` with the restrictions that services had in `before`, so that a change of traffic does not lift them.
-/// Private services stay private. Each service keeps its settings for streams, and also its limits for state unless its
-/// kind has changed.
-pub fn keep_restrictions(before: &Schema, after: &Schema) -> Schema {
-    let mut next = after.clone();
-    for old in before.services() {
-        let Some(deployment) = next.latest_deployment_of(&old.name) else {
-            continue;
-        };
-        let mut changed = deployment.clone();
-        if let Some(service) = changed.services.get_mut(&old.name) {
-            service.public &= old.public;
-            service.streams = old.streams;
-            if service.kind == old.kind {
-                service.state_limits = old.state_limits;
-            }
-        }
-        if changed != *deployment {
-            next = next.with_deployment(changed);
-        }
-    }
-    next
-}
-
 fn known(schema: &Schema, id: DeploymentId) -> Result<&Deployment, TrafficError> {
     schema.deployment(id).ok_or(TrafficError::NotFound(id))
 }
@@ -204,7 +180,7 @@ fn finish(schema: &Schema, deployment: Deployment, mut traffic: Traffic, release
         return schema.clone();
     }
     traffic.remember(release);
-    keep_restrictions(schema, &schema.with_traffic(deployment, traffic))
+    schema.with_traffic(deployment, traffic)
 }
 
 #[cfg(test)]

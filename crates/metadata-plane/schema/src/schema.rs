@@ -280,10 +280,22 @@ impl Schema {
         Self { deployments, kafka, traffic: Arc::new(traffic), defaults, candidates, offered, latest }
     }
 
-    /// Returns this schema with other deployments and traffic. Ends the ramp of each service whose current revision
-    /// changes, because its comparison no longer holds.
-    fn changed(&self, deployments: BTreeMap<DeploymentId, Deployment>, traffic: Traffic) -> Self {
+    /// Returns this schema with other deployments and traffic. Every change of a current deployment goes through here.
+    ///
+    /// Services keep their settings for state and streams. Private services stay private, except at `discovered`, whose
+    /// endpoint has just declared their visibility. Ends the ramp of each service whose current revision changes,
+    /// because its comparison no longer holds.
+    fn changed(
+        &self,
+        mut deployments: BTreeMap<DeploymentId, Deployment>,
+        traffic: Traffic,
+        discovered: Option<DeploymentId>,
+    ) -> Self {
+        for service in deployments.values_mut().flat_map(|it| it.services.values_mut()) {
+            self.copy_settings_to(service);
+        }
         let next = Self::indexed(deployments, self.kafka.clone(), traffic, self.defaults.clone());
+        let next = next.keep_private(self, discovered);
         let current = |schema: &Self, name: &str| schema.latest.get(name).map(|it| (it.deployment, it.revision));
         let mut traffic = next.traffic().clone();
         for (name, candidate) in &next.candidates {
@@ -296,6 +308,40 @@ impl Schema {
         } else {
             Self::indexed(next.deployments, next.kafka, traffic, next.defaults)
         }
+    }
+
+    /// Gives a revision the settings of its service for state and streams. All revisions get them, so that they outlast
+    /// a time in which the service has only deployments on standby.
+    fn copy_settings_to(&self, service: &mut ServiceRevision) {
+        let current = self.latest.get(&service.name);
+        let Some(source) = current.or_else(|| self.offered.values().find_map(|it| it.get(&service.name))) else {
+            return;
+        };
+        service.streams = source.streams;
+        service.state_limits = if source.kind == service.kind { source.state_limits } else { StateLimits::default() };
+        // Uses of state are recorded only while a current revision has an expiry. After an interruption, the expiry
+        // would delete state that is in use.
+        if current.is_none() {
+            service.state_limits.expiry = None;
+        }
+    }
+
+    /// Makes the services private that were private in `before`, unless their current deployment is `except`.
+    #[must_use]
+    pub fn keep_private(mut self, before: &Self, except: Option<DeploymentId>) -> Self {
+        let mut is_changed = false;
+        for old in before.services().filter(|it| !it.public) {
+            if let Some(new) = self.latest.get(&old.name).filter(|it| it.public && Some(it.deployment) != except)
+                && let Some(deployment) = self.deployments.get_mut(&new.deployment)
+                && let Some(service) = deployment.services.get_mut(&old.name)
+            {
+                (service.public, is_changed) = (false, true);
+            }
+        }
+        if !is_changed {
+            return self;
+        }
+        Self::indexed(self.deployments, self.kafka, Arc::unwrap_or_clone(self.traffic), self.defaults)
     }
 
     pub(crate) fn traffic(&self) -> &Traffic {
@@ -439,18 +485,30 @@ impl Schema {
         self.deployments.values()
     }
 
-    /// Returns this schema with a deployment added or replaced.
+    /// Returns this schema with a deployment in which only settings have changed.
     #[must_use]
-    pub(crate) fn with_deployment(&self, deployment: Deployment) -> Self {
-        self.with_traffic(deployment, self.traffic().clone())
+    pub(crate) fn with_settings(&self, deployment: Deployment) -> Self {
+        let deployments = self.deployments_with(deployment);
+        Self::indexed(deployments, self.kafka.clone(), self.traffic().clone(), self.defaults.clone())
     }
 
     /// Returns this schema with a deployment added or replaced, and with `traffic` instead of its own.
     #[must_use]
     pub(crate) fn with_traffic(&self, deployment: Deployment, traffic: Traffic) -> Self {
+        self.changed(self.deployments_with(deployment), traffic, None)
+    }
+
+    /// Like [`Self::with_traffic`], but the deployment decides which of its services are public.
+    #[must_use]
+    pub(crate) fn with_discovered(&self, deployment: Deployment, traffic: Traffic) -> Self {
+        let id = deployment.id;
+        self.changed(self.deployments_with(deployment), traffic, Some(id))
+    }
+
+    fn deployments_with(&self, deployment: Deployment) -> BTreeMap<DeploymentId, Deployment> {
         let mut deployments = self.deployments.clone();
         deployments.insert(deployment.id, deployment);
-        self.changed(deployments, traffic)
+        deployments
     }
 
     /// Returns this schema without a deployment, or `None` if it does not exist. The previous
@@ -473,7 +531,7 @@ impl Schema {
     pub fn without_deployments(&self, ids: &BTreeSet<DeploymentId>) -> Self {
         let mut deployments = self.deployments.clone();
         deployments.retain(|id, _| !ids.contains(id));
-        self.changed(deployments, self.traffic().clone())
+        self.changed(deployments, self.traffic().clone(), None)
     }
 }
 

@@ -213,6 +213,10 @@ async fn invocations_are_found_by_name_and_repaired() {
     let sleeping = abide.prints(&[&send[..], &label].concat());
     let awaiting = shop.order("A-1043", "awakeable").await;
     shop.until("both wait", || shop.count("suspended") == 2).await;
+    let repeated = abide.run(&send).stderr;
+    assert!(repeated.contains("nothing has started") && repeated.contains(&sleeping), "{repeated}");
+    let forced = abide.run(&["services", "register", &shop.url("first"), "--force"]).stderr;
+    assert!(forced.contains("2 unfinished invocations. Run `abide deployments check dp_"), "{forced}");
     for name in ["A-1042", "Order/A-1042", "o'brien %", "customer=o'brien %"] {
         let found = abide.json(&["invocations", name]);
         assert_eq!(found.iter().map(|it| &it["id"]).collect::<Vec<_>>(), [&sleeping], "{name}");

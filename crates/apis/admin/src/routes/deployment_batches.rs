@@ -6,16 +6,17 @@ use std::sync::Arc;
 use abide_admin_types::error::ErrorDescriptionResponse;
 use abide_admin_types::services;
 use abide_types::DeploymentId;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::bodies::Parsed;
 use super::deployment_removal::check_traffic;
+use super::deployment_warnings::{warn_of_ended_ramps, warn_of_settings};
 use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::responses::{BadRequest, Conflict, ServerError};
-use crate::request::{Json, Rejection};
+use crate::request::{Json, Rejection, Warnings};
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = BulkDeleteDeploymentsRequest)]
@@ -69,6 +70,7 @@ enum DeletionFailure {
 )]
 pub(super) async fn delete(
     State(context): State<Arc<Context>>,
+    Extension(warnings): Extension<Warnings>,
     body: Result<Json<DeleteBody>, Rejection>,
 ) -> Result<Json<DeletedBody>, AdminError> {
     let Json(DeleteBody { deployment_ids, force }) = body.map_err(|rejection| AdminError::Body(rejection.text))?;
@@ -80,7 +82,8 @@ pub(super) async fn delete(
     }
     let ids: BTreeSet<_> = deployment_ids.into_iter().map(|id| id.0).collect();
     let mut known = BTreeSet::<DeploymentId>::new();
-    context
+    let before = context.stored_schema().await?;
+    let after = context
         .change_schema(|schema| {
             ids.iter().try_for_each(|id| check_traffic(schema, *id, true))?;
             // Later attempts find nothing if the first succeeded and its acknowledgement was lost.
@@ -90,6 +93,8 @@ pub(super) async fn delete(
             Ok(schema.without_deployments(&found))
         })
         .await?;
+    warn_of_ended_ramps(&warnings, &before, &after);
+    warn_of_settings(&warnings, "", &before, &after);
     for deployment in &known {
         tracing::info!(%deployment, "deployment deleted");
     }

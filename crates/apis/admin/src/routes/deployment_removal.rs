@@ -5,16 +5,17 @@ use std::sync::Arc;
 use abide_inspection::dependents::dependents;
 use abide_schema::Schema;
 use abide_types::DeploymentId;
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::bodies::id_in_path;
+use super::deployment_warnings::{warn_of_ended_ramps, warn_of_settings};
 use crate::context::Context;
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
-use crate::request::Query;
+use crate::request::{Query, Warnings};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -39,16 +40,17 @@ pub(super) struct DeleteQuery {
 pub(super) async fn delete(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
+    Extension(warnings): Extension<Warnings>,
     Query(DeleteQuery { force }): Query<DeleteQuery>,
 ) -> Result<StatusCode, AdminError> {
     let id = id_in_path("deployment", id)?;
+    let before = context.stored_schema().await?;
     if !force {
-        let schema = context.stored_schema().await?;
-        check_traffic(&schema, id, force)?;
-        check_work(&context, &schema, id).await?;
+        check_traffic(&before, id, force)?;
+        check_work(&context, &before, id).await?;
     }
     let mut tried = false;
-    context
+    let after = context
         .change_schema(|schema| {
             check_traffic(schema, id, force)?;
             // Later attempts find nothing if the first succeeded and its acknowledgement was lost.
@@ -60,6 +62,8 @@ pub(super) async fn delete(
             }
         })
         .await?;
+    warn_of_ended_ramps(&warnings, &before, &after);
+    warn_of_settings(&warnings, "", &before, &after);
     tracing::info!(deployment = %id, "deployment deleted");
     Ok(StatusCode::ACCEPTED)
 }

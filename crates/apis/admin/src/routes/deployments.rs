@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use abide_access::Visible;
 use abide_admin_types::deployments::{DetailedDeploymentResponse, ListDeploymentsResponse, RegisterDeploymentResponse};
+use abide_admin_types::services::SchemaInfo;
 use abide_invoker::DiscoverRequest;
 use abide_schema::{
-    Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema, keep_restrictions,
-    register_standby, update_deployment,
+    Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema, register_standby,
+    update_deployment,
 };
 use abide_types::{DeploymentId, Timestamp};
 use axum::extract::{Extension, Path, State};
@@ -20,6 +21,7 @@ use serde::{Deserialize, Deserializer};
 use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::{self, id_in_path};
+use super::deployment_warnings::{unfinished_at, warn_of_ended_ramps, warn_of_settings};
 use super::table::{ApiVersion, RouteTable};
 use super::{deployment_batches, deployment_removal};
 use crate::authorize::Readable;
@@ -246,17 +248,14 @@ async fn register(
             Registered::Unchanged(id) if id == options.id => Registered::Created(id),
             outcome => outcome,
         };
-        if body.keep_private { Ok(keep_restrictions(schema, &next)) } else { Ok(next) }
+        if body.keep_private { Ok(next.keep_private(schema, None)) } else { Ok(next) }
     };
-    let next = store(&context, body.dry_run, change).await?;
-    warn_of_ended_ramps(&warnings, &schema, &next);
-    registration(version, &next, registered, body.dry_run)
-}
-
-fn warn_of_ended_ramps(warnings: &Warnings, before: &Schema, after: &Schema) {
-    for (id, _) in before.ramps().filter(|(id, _)| after.ramp(*id).is_none()) {
-        warnings.add(&format!("this change ends the ramp of {id}"));
-    }
+    let next = store(&context, &warnings, body.dry_run, change).await?;
+    let note = match known.filter(|_| !body.dry_run) {
+        Some(replaced) => unfinished_at(&context, &schema, replaced).await,
+        None => None,
+    };
+    registration(version, &next, registered, body.dry_run, note)
 }
 
 /// Asks an endpoint for its services.
@@ -281,10 +280,18 @@ async fn discover(
 /// Returns the changed schema, and stores it except in a dry run.
 async fn store(
     context: &Context,
+    warnings: &Warnings,
     dry_run: bool,
     mut change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
 ) -> Result<Schema, AdminError> {
-    if dry_run { change(&context.stored_schema().await?) } else { context.change_schema(change).await }
+    let before = context.stored_schema().await?;
+    let next = if dry_run { change(&before)? } else { context.change_schema(change).await? };
+    warn_of_ended_ramps(warnings, &before, &next);
+    // `abide dev` polls with dry runs, which would repeat these warnings although nothing changes.
+    if !dry_run {
+        warn_of_settings(warnings, "", &before, &next);
+    }
+    Ok(next)
 }
 
 /// The response to a registration.
@@ -293,6 +300,7 @@ fn registration(
     schema: &Schema,
     registered: Registered,
     dry_run: bool,
+    note: Option<SchemaInfo>,
 ) -> Result<Response, AdminError> {
     let id = registered.deployment();
     let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
@@ -305,21 +313,22 @@ fn registration(
     if !dry_run {
         tracing::info!(deployment = %id, uri = deployment.uri, "{event}");
     }
-    Ok(show_registered(status, schema, deployment))
+    Ok(show_registered(status, schema, deployment, note))
 }
 
 /// The response if the address was registered before and `force` is off.
 fn unchanged(version: ApiVersion, schema: &Schema, deployment: &Deployment) -> Result<Response, AdminError> {
     match version {
         ApiVersion::V2 => Err(AdminError::DeploymentExists(deployment.id)),
-        ApiVersion::Current => Ok(show_registered(StatusCode::OK, schema, deployment)),
+        ApiVersion::Current => Ok(show_registered(StatusCode::OK, schema, deployment, None)),
     }
 }
 
-fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment) -> Response {
+fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment, note: Option<SchemaInfo>) -> Response {
     let location = [(header::LOCATION, format!("deployments/{}", deployment.id))];
-    let body = Json(bodies::registered(schema, deployment));
-    (status, location, body).into_response()
+    let mut body = bodies::registered(schema, deployment);
+    body.info.extend(note);
+    (status, location, Json(body)).into_response()
 }
 
 /// List deployments
@@ -422,6 +431,7 @@ async fn update(
     let role = body.assume_role_arn;
     let address = Address::new(body.uri, body.arn, role.clone());
     if address.is_none() && role.is_none() && body.additional_headers.is_none() && body.use_http_11.is_none() {
+        warnings.add("nothing has changed: set `uri`, `arn`, `assume_role_arn`, `additional_headers` or `use_http_11`");
         return show(&schema, id);
     }
     // A new address may support another HTTP version, so discovery tries HTTP/2 first.
@@ -445,8 +455,7 @@ async fn update(
     };
     let discovered = discover(&context, request, old.metadata.clone()).await?;
     let change = |schema: &Schema| Ok(update_deployment(schema, id, discovered.clone(), body.overwrite)?);
-    let next = store(&context, body.dry_run, change).await?;
-    warn_of_ended_ramps(&warnings, &schema, &next);
+    let next = store(&context, &warnings, body.dry_run, change).await?;
     show(&next, id)
 }
 

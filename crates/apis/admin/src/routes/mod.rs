@@ -4,10 +4,10 @@
 //! `Api`, its part of the document that `openapi` serves. `bodies` has the JSON that several resources share.
 
 mod bodies;
-mod cancel_order;
 pub(crate) mod cluster;
 mod deployment_batches;
 mod deployment_removal;
+mod deployment_warnings;
 pub(crate) mod deployments;
 pub(crate) mod figures;
 pub(crate) mod incidents;
@@ -27,6 +27,8 @@ pub(crate) mod repairs;
 pub(crate) mod replays;
 mod schedule_bodies;
 pub(crate) mod schedules;
+pub(crate) mod plans;
+mod planned_batches;
 pub(crate) mod search;
 pub(crate) mod services;
 pub(crate) mod streams;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use abide_admin_types::services::{HandlerMetadata, ListServicesResponse, ServiceMetadata};
+use abide_admin_types::services::{HandlerMetadata, ListServicesResponse, SchemaInfo, ServiceMetadata};
 use abide_input::ByteCount;
 use abide_invoker::{SerdesOperation, SerdesRequest};
-use abide_schema::{Schema, ServiceChanges, update_service};
+use abide_schema::{Schema, ServiceChanges, caveats, update_service};
 use abide_types::{Feature, Timestamp};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -64,13 +64,14 @@ async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) 
     responses((status = 200, description = "The latest revision of the service.", body = ServiceMetadata), NotFound),
 )]
 async fn get_one(State(context): State<Arc<Context>>, Path(name): Path<String>) -> Result<Response, AdminError> {
-    show(&context.schema(), &name)
+    show(&context.schema(), &name, Vec::new())
 }
 
-fn show(schema: &Schema, name: &str) -> Result<Response, AdminError> {
+fn show(schema: &Schema, name: &str, notes: Vec<String>) -> Result<Response, AdminError> {
     let view = schema.service(name).ok();
     let body = view.and_then(|view| bodies::service(schema, view));
-    let body = body.ok_or_else(|| AdminError::ServiceNotFound(name.to_owned()))?;
+    let mut body = body.ok_or_else(|| AdminError::ServiceNotFound(name.to_owned()))?;
+    body.info.extend(notes.into_iter().map(|message| SchemaInfo { code: None, message }));
     Ok(Json(body).into_response())
 }
 
@@ -261,5 +262,5 @@ async fn update(
         return Err(AdminError::StreamsUnsupported);
     }
     let schema = context.change_schema(|schema| Ok(update_service(schema, &name, &changes)?)).await?;
-    show(&schema, &name)
+    show(&schema, &name, caveats(&schema, &name, &changes))
 }

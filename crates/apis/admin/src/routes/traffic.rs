@@ -21,6 +21,7 @@ use serde::Deserialize;
 use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::{id_in_path, time_of};
+use super::deployment_warnings::warn_of_settings;
 use super::table::RouteTable;
 use super::values::Span;
 use crate::authorize::Readable;
@@ -144,6 +145,15 @@ async fn change(
     let gains = |it: &&Deployment| {
         it.services.keys().any(|name| schema.is_current(it.id, name) && !before.is_current(it.id, name))
     };
+    if !schema.deployments().any(|it| gains(&it)) && schema.ramps().eq(before.ramps()) {
+        warnings.add("the traffic has not changed: new invocations go to the same deployments as before");
+    }
+    if schema.ramp(id).is_some() {
+        // No request waits for the end of a ramp, so this is the only chance to warn.
+        warn_of_settings(&warnings, "with the candidate, ", &before, &promote(&schema, id, now)?);
+    } else {
+        warn_of_settings(&warnings, "", &before, &schema);
+    }
     for deployment in schema.deployments().filter(gains) {
         if is_paused(&context, deployment.id, now).await {
             let id = deployment.id;

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use abide_service_protocol::manifest;
 use abide_types::{InvocationId, PartitionKey};
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
 
 use super::*;
 use crate::{
-    Defaults, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges, update_deployment,
+    Defaults, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges, side_effects, update_deployment,
     update_service,
 };
 
@@ -249,5 +251,93 @@ fn a_pause_of_either_side_or_of_a_handler_holds_a_ramp() {
     }
     for subject in [&other, "service:Other", "tenant-1"] {
         assert_eq!(pause(subject, true, None), None, "{subject}");
+    }
+}
+
+#[test]
+fn a_removal_does_not_revive_an_expiry_of_state() {
+    let expire = |schema: &Schema, after| {
+        let changes = ServiceChanges { state_retention: Some(after), ..ServiceChanges::default() };
+        update_service(schema, "S", &changes).unwrap()
+    };
+    let schema = expire(&add(&Schema::default(), V1, register, &["S/*/h"]), Some(Duration::from_secs(20)));
+    let schema = expire(&add(&schema, V2, register, &["S/*/h"]), None);
+    assert_eq!(schema.without_deployment(V2).unwrap().service("S").unwrap().state_limits.expiry, None);
+}
+
+#[test]
+fn no_sequence_of_releases_revives_a_setting_or_drops_one_silently() {
+    for seed in 0..200 {
+        let mut random = SmallRng::seed_from_u64(seed);
+        let mut schema = Schema::default();
+        // What the operator has set last, for as long as any deployment has the service.
+        let mut streams = None;
+        for at in (0..40).map(Timestamp) {
+            let place = format!("seed {seed}, step {}", at.0);
+            if random.random_bool(0.4)
+                && let Ok(changed) = update_service(&schema, "S", &random_settings(&mut random, at))
+            {
+                streams = Some(changed.service("S").unwrap().streams);
+                schema = changed;
+            }
+            let id = DeploymentId(random.random_range(1..=4));
+            let offers = [["S/*/h"], ["S/*/h"], ["S/*/h"], ["S/*/h"], ["S/h"], ["Other/h"]];
+            let handlers = &offers[random.random_range(0..offers.len())];
+            let action = random.random_range(0..8_u8);
+            let next = match action {
+                0 => try_add(&schema, id, register, handlers).ok(),
+                1 => update_deployment(&schema, id, discovered(id, handlers), true).ok(),
+                2 => try_add(&schema, id, register_standby, handlers).ok(),
+                3 => start_ramp(&schema, id, &plan(&[5, 100]), at).ok(),
+                4 => advance_ramp(&schema, schema.ramps().next().map_or(id, |it| it.0), at, "").ok(),
+                5 => promote(&schema, id, at).ok(),
+                6 => roll_back(&schema, id, at, "").ok(),
+                _ => schema.without_deployment(id),
+            };
+            let Some(next) = next else { continue };
+            check_settings(&schema, &next, action < 2 && next.is_current(id, "S"), &place);
+            streams = streams.filter(|_| next.deployments().any(|it| it.services.contains_key("S")));
+            if let Ok(service) = next.service("S") {
+                assert_eq!(service.streams, streams.unwrap_or_default(), "{place}");
+            }
+            schema = next;
+        }
+    }
+}
+
+fn random_settings(random: &mut SmallRng, at: Timestamp) -> ServiceChanges {
+    let time = Duration::from_secs(1 + at.0);
+    ServiceChanges {
+        public: Some(random.random_bool(0.5)),
+        journal_retention: random.random_bool(0.5).then_some(time),
+        abort_timeout: random.random_bool(0.5).then_some(time),
+        state_retention: Some(random.random_bool(0.5).then_some(time)),
+        state_size_limit: Some(random.random_bool(0.5).then_some(1 + at.0)),
+        streams: Some(random.random_bool(0.5)),
+        stream_retention: Some(time),
+        at,
+        ..ServiceChanges::default()
+    }
+}
+
+/// Checks what a change of deployments has done to the settings of `S`.
+fn check_settings(before: &Schema, after: &Schema, is_discovered: bool, place: &str) {
+    let said = side_effects(before, after).into_iter().find(|it| it.starts_with("S: ")).unwrap_or_default();
+    let (old, new) = (before.service("S").ok(), after.service("S").ok());
+    let [old_expiry, new_expiry] = [old, new].map(|it| it.and_then(|it| it.state_limits.expiry));
+    // Any other expiry would cover a time in which no uses were recorded.
+    assert!(new_expiry.is_none() || new_expiry == old_expiry, "{place}");
+    assert_eq!(said.contains("state_retention"), new_expiry != old_expiry, "{place}: {said}");
+    assert_eq!(said.contains("no deployment"), old.is_some() && new.is_none(), "{place}: {said}");
+    let Some((old, new)) = old.zip(new) else { return };
+    assert!(old.kind != new.kind || old.state_limits == new.state_limits, "{place}");
+    assert!(old.public || !new.public || is_discovered, "{place}");
+    for (setting, differs) in [
+        ("public", old.public != new.public),
+        ("state_size_limit", old.state_limits.size_max != new.state_limits.size_max),
+        ("journal_retention", old.settings.journal_retention != new.settings.journal_retention),
+        ("abort_timeout", old.settings.abort_timeout != new.settings.abort_timeout),
+    ] {
+        assert_eq!(said.contains(setting), differs, "{place}: {setting} in '{said}'");
     }
 }

@@ -70,6 +70,26 @@ async fn what_has_no_effect_causes_a_warning() {
 }
 
 #[tokio::test]
+async fn changes_of_deployments_warn_of_their_side_effects() {
+    let api = api();
+    let first = api.register(json!({"uri": "http://first/"})).await;
+    json_of(&api, "PATCH", "/services/greeter", json!({"public": false, "abort_timeout": "1h"})).await;
+    let traffic = format!("/api/v1/deployments/{first}/traffic");
+    let mut all = warnings(&api, "POST", "/deployments", json!({"uri": "http://second/"})).await;
+    for body in [json!({"steps": [5, 100]}), json!({"percent": 100}), json!({"percent": 100})] {
+        all.extend(warnings(&api, "PUT", &traffic, body).await);
+    }
+    all.extend(warnings(&api, "DELETE", &format!("/deployments/{first}?force=true"), Value::Null).await);
+    expect![[r#"
+        299 - "greeter: it was private and becomes public; abort_timeout changes from 1h to 10m"
+        299 - "with the candidate, greeter: it was public and becomes private; abort_timeout changes from 10m to 1h"
+        299 - "greeter: it was public and becomes private; abort_timeout changes from 10m to 1h"
+        299 - "the traffic has not changed: new invocations go to the same deployments as before"
+        299 - "greeter: it stays private; abort_timeout changes from 1h to 10m""#]]
+    .assert_eq(&all.join("\n"));
+}
+
+#[tokio::test]
 async fn limits_can_stand_beside_their_pattern() {
     let rule = json!([{"pattern": "t", "rate": "100/15m", "concurrency": 1, "closedUntil": "2030-01-31"}]);
     let written = json_of(&api(), "PUT", "/limits/rules", rule).await;

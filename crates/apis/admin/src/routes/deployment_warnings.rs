@@ -1,0 +1,49 @@
+//! What a change of deployments does besides what was asked for.
+
+use std::time::Duration;
+
+use abide_admin_types::services::SchemaInfo;
+use abide_inspection::dependents::dependents;
+use abide_schema::{Deployment, Schema, side_effects};
+
+use crate::context::Context;
+use crate::request::Warnings;
+
+/// The number of services that get a warning of their own.
+const SERVICES_MAX: usize = 6;
+/// How long the response to a registration waits for the count of invocations.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) fn warn_of_ended_ramps(warnings: &Warnings, before: &Schema, after: &Schema) {
+    for (id, _) in before.ramps().filter(|(id, _)| after.ramp(*id).is_none()) {
+        warnings.add(&format!("this change ends the ramp of {id}"));
+    }
+}
+
+/// Warns of the settings that differ between two schemas. Each warning begins with `prefix`.
+pub(super) fn warn_of_settings(warnings: &Warnings, prefix: &str, before: &Schema, after: &Schema) {
+    let lines = side_effects(before, after);
+    for line in lines.iter().take(SERVICES_MAX) {
+        warnings.add(&format!("{prefix}{line}"));
+    }
+    if SERVICES_MAX < lines.len() {
+        let count = lines.len();
+        warnings.add(&format!("{prefix}the settings of {count} services are affected; run `abide services --json`"));
+    }
+}
+
+/// A note about the invocations that have begun at a deployment whose code is replaced. `None` if there are none.
+pub(super) async fn unfinished_at(context: &Context, schema: &Schema, replaced: &Deployment) -> Option<SchemaInfo> {
+    let found = tokio::time::timeout(COUNT_TIMEOUT, dependents(context.engine.partitions(), schema, replaced)).await;
+    let invocations = match found.ok().and_then(Result::ok).map(|it| it.started) {
+        Some(0) => return None,
+        Some(1) => "1 unfinished invocation".to_owned(),
+        Some(count) => format!("{count} unfinished invocations"),
+        None => "an unknown number of unfinished invocations".to_owned(),
+    };
+    let id = replaced.id;
+    let message = format!(
+        "The new code must continue {invocations}. Run `abide deployments check {id} --from {id} --unfinished-only` to see whether it can."
+    );
+    Some(SchemaInfo { code: None, message })
+}

@@ -1,0 +1,105 @@
+//! Describes how the effect of a change differs from what the operator has asked for.
+//!
+//! [`side_effects`] is for changes of deployments, and [`caveats`] for changes of a service's settings.
+
+use std::time::Duration;
+
+use abide_input::duration;
+use abide_types::HandlerKind;
+
+use crate::register::ServiceChanges;
+use crate::schema::{Schema, ServiceView};
+use crate::streams::StreamSettings;
+
+/// One line for each service whose settings are affected by a change of deployments.
+///
+/// The schema does not record whether the code or an operator has set a timeout or a retention, so every difference is
+/// reported.
+pub fn side_effects(before: &Schema, after: &Schema) -> Vec<String> {
+    let mut lines = Vec::new();
+    for old in before.services() {
+        let effects = match after.service(&old.name) {
+            Ok(new) => differences(before, old, new),
+            Err(_) => vec!["no deployment serves it, so check all its settings when one does".to_owned()],
+        };
+        let remaining = after.deployments().find_map(|it| it.services.get(&old.name));
+        let limits = after.service(&old.name).ok().map(|it| it.state_limits);
+        let size_max = limits.or(remaining.map(|it| it.state_limits)).and_then(|it| it.size_max);
+        let dropped = [
+            ("state_retention is removed", old.state_limits.expiry != limits.and_then(|it| it.expiry)),
+            ("state_size_limit is removed", old.state_limits.size_max != size_max),
+            ("the settings of streams are removed", remaining.is_none() && old.streams != StreamSettings::default()),
+        ];
+        let dropped = dropped.into_iter().filter(|(_, applies)| *applies).map(|(text, _)| text.to_owned());
+        let effects: Vec<_> = dropped.chain(effects).collect();
+        if !effects.is_empty() {
+            lines.push(format!("{}: {}", old.name, effects.join("; ")));
+        }
+    }
+    lines
+}
+
+/// Says which invocations and handlers `changes` to a service do not reach.
+pub fn caveats(schema: &Schema, name: &str, changes: &ServiceChanges) -> Vec<String> {
+    let mut lines = Vec::new();
+    let retention =
+        changes.idempotency_retention.or(changes.workflow_completion_retention).or(changes.journal_retention);
+    if retention.is_some() {
+        lines.push("The retention applies only to new invocations. Existing ones keep theirs.".to_owned());
+    }
+    let timeout = changes.inactivity_timeout.or(changes.abort_timeout);
+    if timeout.is_some() {
+        lines.push("The timeout applies only to new attempts at the current deployment.".to_owned());
+    }
+    if let Some((candidate, _)) = schema.candidate_of(name).filter(|_| retention.or(timeout).is_some()) {
+        lines.push(format!(
+            "The candidate {candidate} has its own timeouts and retentions. Repeat this after its ramp."
+        ));
+    }
+    let service = schema.latest_deployment_of(name).and_then(|it| it.services.get(name));
+    for handler in service.into_iter().flat_map(|it| it.handlers.values()) {
+        let own = &handler.overrides;
+        for (setting, is_overridden) in [
+            ("public", changes.public == Some(true) && handler.public == Some(false)),
+            ("idempotency_retention", changes.idempotency_retention.and(own.idempotency_retention).is_some()),
+            ("journal_retention", changes.journal_retention.and(own.journal_retention).is_some()),
+            ("inactivity_timeout", changes.inactivity_timeout.and(own.inactivity_timeout).is_some()),
+            ("abort_timeout", changes.abort_timeout.and(own.abort_timeout).is_some()),
+        ] {
+            if is_overridden {
+                lines.push(format!("The code of the handler '{}' overrides '{setting}'.", handler.name));
+            }
+        }
+    }
+    lines
+}
+
+fn differences(before: &Schema, old: &ServiceView, new: &ServiceView) -> Vec<String> {
+    let mut found = Vec::new();
+    let was_public_there = || before.services_of(new.deployment).any(|it| it.name == new.name && it.public);
+    match (old.public, new.public) {
+        (false, true) => found.push("it was private and becomes public".to_owned()),
+        (true, false) => found.push("it was public and becomes private".to_owned()),
+        (false, false) if was_public_there() => found.push("it stays private".to_owned()),
+        _ => {}
+    }
+    for ((setting, from), (_, to)) in durations(old).into_iter().zip(durations(new)) {
+        if from != to {
+            found.push(format!("{setting} changes from {} to {}", duration::format(from), duration::format(to)));
+        }
+    }
+    found
+}
+
+/// The timeouts and retentions that an operator can set.
+fn durations(service: &ServiceView) -> [(&'static str, Duration); 5] {
+    let settings = &service.settings;
+    let run = service.handlers().find(|it| it.handler_kind == HandlerKind::Workflow);
+    [
+        ("workflow_completion_retention", run.map_or(settings, |it| &it.settings).workflow_completion_retention),
+        ("idempotency_retention", settings.idempotency_retention),
+        ("journal_retention", settings.journal_retention),
+        ("inactivity_timeout", settings.inactivity_timeout),
+        ("abort_timeout", settings.abort_timeout),
+    ]
+}
