@@ -85,8 +85,8 @@ pub(crate) struct Move {
     /// Count the invocations that would move, and move none
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Also move invocations that wait for an awakeable; the check cannot detect whether the new code creates
-    /// additional ones
+    /// Also move invocations that wait for an awakeable or a signal; the check cannot detect inserted awakeables or
+    /// renamed signals
     #[arg(long)]
     pub(crate) force: bool,
     /// Resume paused invocations after moving them

@@ -149,19 +149,20 @@ impl Inspected {
         AwakeableId { invocation, run, signal }
     }
 
-    /// Whether the handler may still need the result of an awakeable that it has created. Requires [`Detail::Entries`].
+    /// Whether the handler may still need a named signal or the result of an awakeable. Requires [`Detail::Entries`].
     ///
     /// Moving such an invocation to other code is unsafe. Awakeables are numbered in the order of their creation, and a
-    /// replay confirms a number only if a later command has waited for that awakeable.
-    pub fn may_await_awakeable(&self) -> bool {
+    /// replay confirms a number only if a later command has waited for that awakeable. The same holds for the name of
+    /// a signal.
+    pub fn may_await_signal(&self) -> bool {
         let last = self.stored.row.last_awakeable;
         let mut awaited = (NotificationId::FIRST_AWAKEABLE..=last).map(NotificationId::Signal);
         let mut completed = self.outline.results.keys().filter_map(NotificationId::awakeable);
         self.hides_wait()
-            || !self.awakeables().is_empty()
+            || self.awaits_signal()
             || awaited.any(|id| !self.has_result(&id))
             || completed.any(|index| last < index)
-            || !self.outline.late_awakeables.is_empty()
+            || self.outline.has_late_signal
             || self.has_passed_on_awakeable()
     }
 

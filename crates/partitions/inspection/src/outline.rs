@@ -1,7 +1,7 @@
 //! An *outline* of a journal: its open commands and the results that have arrived. An outline keeps no payloads, so it
 //! can cover a journal of any size.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use abide_service_protocol::awaiting::IsFailure;
 use abide_service_protocol::{Command, Notification, NotificationId, NotificationResult, RawEntry};
@@ -16,8 +16,8 @@ pub(crate) struct Outline {
     /// The notifications that have arrived, and whether each is a failure. Those that can arrive repeatedly are left
     /// out.
     pub(crate) results: BTreeMap<NotificationId, IsFailure>,
-    /// The awakeables that were completed after the last command.
-    pub(crate) late_awakeables: BTreeSet<u32>,
+    /// Whether the result of an awakeable or a named signal has arrived after the last command.
+    pub(crate) has_late_signal: bool,
     /// The completion id of the last entry, if that entry is a command that expects a result.
     pub(crate) last: Option<u32>,
     /// The calls whose callee is not known yet. A call has two completions: one for the id of the callee, and one for
@@ -48,7 +48,7 @@ impl Outline {
     pub(crate) fn add(&mut self, entry: &RawEntry, keys: ServiceKeys) {
         self.last = None;
         if entry.is_command() {
-            self.late_awakeables.clear();
+            self.has_late_signal = false;
             if let Some((completion, step)) = self.step_of(entry, keys) {
                 self.last = Some(completion);
                 self.open.insert(completion, step);
@@ -90,7 +90,8 @@ impl Outline {
                 *callee = id.parse().ok();
             }
         }
-        self.late_awakeables.extend(notification.id.awakeable());
+        self.has_late_signal |=
+            notification.id.awakeable().is_some() || matches!(notification.id, NotificationId::NamedSignal(_));
         if !notification.id.can_repeat() {
             let is_failure = IsFailure(notification.is_failure());
             self.results.entry(notification.id).or_insert(is_failure);

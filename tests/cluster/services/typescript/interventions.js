@@ -112,6 +112,10 @@ function endpoint(greeting) {
         await ctx.run("approve", () => {}).orTimeout(HOUR);
         await ctx.awakeable().promise;
       },
+      decide: async (ctx) => {
+        await ctx.run("ask", () => {});
+        await ctx.signal("approved");
+      },
       remind: async (ctx) => {
         const approval = ctx.awakeable();
         await approval.promise.orTimeout(1).catch(() => {});

@@ -59,7 +59,8 @@ struct ReplayBody {
 struct MoveBody {
     #[schema(max_items = 100)]
     invocation_ids: Vec<String>,
-    /// Also move invocations that wait for an awakeable. A check cannot see whether its number has changed.
+    /// Also move invocations that wait for an awakeable or a named signal. A check cannot see whether its number or
+    /// name has changed.
     #[serde(default)]
     force: bool,
     /// Resume the paused ones after their move.
@@ -320,7 +321,7 @@ impl Check<'_> {
 
     /// Returns why a compatible invocation has not moved.
     async fn move_one(&self, inspected: Inspected, options: &MoveBody) -> Result<Option<&'static str>, AdminError> {
-        let (engine, has_awakeable) = (&self.context.engine, inspected.may_await_awakeable());
+        let (engine, needs_signal) = (&self.context.engine, inspected.may_await_signal());
         let (stored, to) = (inspected.into_stored(), self.deployment.id);
         let outcome = match (stored.info.deployment, stored.info.status) {
             (None, _) => {
@@ -328,9 +329,9 @@ impl Check<'_> {
             }
             (Some(from), _) if from == to => OperateOutcome::Done,
             (_, InvocationStatus::Running) if !(options.interrupt && options.dry_run) => OperateOutcome::CannotMove,
-            _ if has_awakeable && !options.force => {
+            _ if needs_signal && !options.force => {
                 return Ok(Some(
-                    "it may wait for an awakeable; force the move if the new code creates the same awakeables in the same order",
+                    "it may wait for an awakeable or a signal; force the move if the new code uses the same signal names and creates the same awakeables in the same order",
                 ));
             }
             _ if options.dry_run => OperateOutcome::Done,

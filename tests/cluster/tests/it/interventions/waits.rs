@@ -58,12 +58,13 @@ async fn a_check_passes_identical_code_and_counts_other_results_separately() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_force_moves_an_invocation_that_needs_an_awakeable() {
+async fn only_force_moves_an_invocation_that_needs_an_awakeable_or_a_signal() {
     let node = Node::start().await;
     let mut ids = Vec::new();
     for (target, entries, cause) in [
         ("Loan/answered/run", 4, "signal"),
         ("Loan/open/run", 4, "signal"),
+        ("Order/decide", 3, "signal"),
         ("Order/remind", 4, "sleep"),
         ("Cart/a/publish", 3, "sleep"),
         ("Trip/wait", 2, "sleep"),
@@ -83,8 +84,13 @@ async fn only_force_moves_an_invocation_that_needs_an_awakeable() {
     let command = ["deployments", "move", &first, "--to", &same, "--resume"];
     let refused = node.abide.run(&[&command[..], &["--json"]].concat());
     let is_refused = |id: &String| refused.stdout.lines().any(|line| line.contains(id) && line.contains("awakeable"));
-    assert_eq!(ids.iter().map(is_refused).collect::<Vec<_>>(), [true, true, true, true, false], "{}", refused.stdout);
+    assert_eq!(
+        ids.iter().map(is_refused).collect::<Vec<_>>(),
+        [true, true, true, true, true, false],
+        "{}",
+        refused.stdout
+    );
     let forced = node.abide.prints(&[&command[..], &["--force", "--yes"]].concat());
-    assert_eq!(forced, "4 of 4 moved");
+    assert_eq!(forced, "5 of 5 moved");
     assert_eq!(node.result(&ids[0]).await["answer"], 1);
 }
