@@ -104,6 +104,9 @@ pub struct Period {
     /// The size of the largest journal.
     #[prost(uint64, tag = "12")]
     pub largest_journal_bytes: u64,
+    /// The longest duration of a completed invocation. 0 in the figures of older nodes.
+    #[prost(uint64, tag = "13")]
+    pub longest_millis: u64,
 }
 
 /// The figures of a cluster.
@@ -166,6 +169,7 @@ impl Period {
     /// Counts a completed invocation.
     pub fn add_completion(&mut self, has_failed: bool, millis: u64) {
         *(if has_failed { &mut self.failed } else { &mut self.succeeded }) += 1;
+        self.longest_millis = self.longest().max(millis);
         self.millis = self.millis.saturating_add(millis);
         let bucket = BUCKETS_MS.partition_point(|limit| *limit < millis);
         self.durations.resize(self.durations.len().max(bucket + 1), 0);
@@ -176,6 +180,7 @@ impl Period {
     pub fn add(&mut self, other: &Self) {
         self.durations.resize(self.durations.len().max(other.durations.len()), 0);
         self.largest_journal_bytes = self.largest_journal_bytes.max(other.largest_journal_bytes);
+        self.longest_millis = self.longest().max(other.longest());
         let sums = [
             &mut self.succeeded,
             &mut self.failed,
@@ -204,18 +209,24 @@ impl Period {
     }
 
     /// The duration in milliseconds that a share of the invocations did not exceed, such as 0.99 for the 99th
-    /// percentile. It is interpolated within its bucket. `None` if no invocation has completed.
+    /// percentile. It is interpolated within its bucket, up to the longest duration. `None` if no invocation has
+    /// completed.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let mut rank = share * self.durations.iter().map(|count| *count as f64).sum::<f64>();
         let mut lower = 0.0;
         for (bucket, count) in self.durations.iter().map(|count| *count as f64).enumerate() {
             let upper = BUCKETS_MS.get(bucket).map_or(lower, |limit| *limit as f64);
             if 0.0 < count && rank <= count {
-                return Some(lower + (upper - lower) * rank / count);
+                return Some(lower + (upper.min(self.longest() as f64) - lower) * rank / count);
             }
             (rank, lower) = (rank - count, upper);
         }
         None
+    }
+
+    /// A duration that no invocation has exceeded. Without a recorded maximum, that is the sum.
+    fn longest(&self) -> u64 {
+        if self.longest_millis == 0 { self.millis } else { self.longest_millis }
     }
 }
 
@@ -235,5 +246,16 @@ mod tests {
         assert!(period.quantile(0.5).is_some_and(|it| (5.0..=10.0).contains(&it)));
         assert_eq!(period.quantile(0.99), Some(500.0));
         assert_eq!(period.quantile(1.0), Some(21_600_000.0));
+    }
+
+    #[test]
+    fn no_quantile_exceeds_the_longest_duration() {
+        let (mut sum, mut period, mut older) = (Period::default(), Period::default(), Period::default());
+        (0..10).for_each(|_| period.add_completion(false, 360_000));
+        sum.add(&period);
+        assert_eq!(sum.quantile(1.0), Some(360_000.0));
+        older.add_completion(false, 400_000);
+        sum.add(&Period { longest_millis: 0, ..older });
+        assert_eq!(sum.quantile(1.0), Some(400_000.0));
     }
 }
