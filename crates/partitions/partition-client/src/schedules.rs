@@ -3,6 +3,7 @@
 //! A schedule belongs to the partition of its name. Reads do not need the leader's task.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use abide_schema::{ResolveError, ResolvedHandler, Retention, Schema};
 use abide_state_machine::keys::{self, Table};
@@ -16,11 +17,14 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::PartitionClient;
-use crate::api::{RouteError, ScheduleOutcome};
+use crate::api::{InvocationStatus, RouteError, ScheduleOutcome};
 use crate::client::{request_id, unexpected};
 use crate::protocol::{Request, Response};
 use crate::rows::page_of;
 use crate::scan::ScanError;
+
+/// The time that the partition of a run has to describe it.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a handler cannot run on a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -136,7 +140,9 @@ impl PartitionClient {
     pub async fn schedule(&self, name: &str) -> Result<Option<state::Schedule>, ScanError> {
         let partition = self.partition_of_key(name);
         let row = self.row(partition, keys::schedule(&schedule_id(name)));
-        row.await?.map(|row| decode(partition, row)).transpose()
+        let mut found = row.await?.map(|row| decode(partition, row)).transpose()?;
+        self.report_stuck_runs(found.as_mut_slice()).await;
+        Ok(found)
     }
 
     /// All schedules without their payloads, ordered by name.
@@ -156,8 +162,32 @@ impl PartitionClient {
             .await?;
         }
         found.sort_by(|one, other| one.name.cmp(&other.name));
+        self.report_stuck_runs(&mut found).await;
         Ok(found)
     }
+
+    /// Names a paused or failing run as the problem of its schedule. The stored row knows only whether a run has ended.
+    async fn report_stuck_runs(&self, schedules: &mut [state::Schedule]) {
+        let ids: Vec<InvocationId> = schedules.iter().flat_map(unfinished_runs).collect();
+        let known = self.describe(&ids, DESCRIBE_TIMEOUT).await;
+        for schedule in schedules.iter_mut().filter(|it| it.problem.is_empty()) {
+            let problem = unfinished_runs(schedule).into_iter().find_map(|id| {
+                let trouble = match known.get(&id)?.as_ref()?.status {
+                    InvocationStatus::Paused => "is paused",
+                    InvocationStatus::BackingOff => "keeps failing",
+                    _ => return None,
+                };
+                Some(format!("the run {id} {trouble}; run `abide invocations why {id}`"))
+            });
+            schedule.problem = problem.unwrap_or_default();
+        }
+    }
+}
+
+/// The runs in the history that have not ended, the latest first.
+fn unfinished_runs(schedule: &state::Schedule) -> Vec<InvocationId> {
+    let runs = schedule.history.iter().rev().filter(|run| run.running);
+    runs.filter_map(|run| InvocationId::from_bytes(&run.invocation)).collect()
 }
 
 fn decode(partition: PartitionId, row: Bytes) -> Result<state::Schedule, ScanError> {

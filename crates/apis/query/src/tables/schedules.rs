@@ -3,18 +3,14 @@
 use std::sync::Arc;
 
 use abide_access::{Handler, Visible};
-use abide_partition_client::scan::ScanPage;
-use abide_schema::Schema;
-use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{Overlap, Schedule, ScheduleDefinition, ScheduleTimes, SkipReason};
 use abide_types::{InvocationId, PartitionKey};
-use prost::Message as _;
 
 use crate::column::{Column, Ty, at};
 use crate::guard::Guard;
-use crate::lookup::{KeyShape, Lookup};
-use crate::provider::{Definition, PartitionTable, Tables, malformed};
+use crate::provider::{LocalTable, Tables};
 use crate::source::Sources;
+use crate::tables::cluster::rows;
 use crate::tables::invocations::failure_text;
 
 /// A schedule with a definition that has times.
@@ -25,20 +21,11 @@ struct Row {
 }
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
-    let definition = Definition {
-        lookup: Lookup {
-            table: Table::Schedule,
-            shape: KeyShape::Id { id: "id", object_key: None, queue: None },
-            service: None,
-            status: None,
-            scoped: false,
-        },
-        columns: columns(),
-        read,
-        guard: Guard::Row(is_visible),
-        is_view: false,
-    };
-    let table = PartitionTable::new(definition, sources.clone());
+    let schedules = rows(|sources| async move {
+        let schedules = sources.partitions.schedules().await.map_err(|error| error.to_string())?;
+        Ok(schedules.into_iter().map(read).collect())
+    });
+    let table = LocalTable::new(columns(), schedules, sources.clone()).guarded_by(Guard::Row(is_visible));
     tables.insert("sys_schedules", Arc::new(table));
 }
 
@@ -46,14 +33,10 @@ fn is_visible(row: &mut Row, visible: &Visible) -> bool {
     visible.covers(Handler { service: &row.definition.service, handler: Some(&row.definition.handler), scope: None })
 }
 
-fn read(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Row>, String> {
-    let row = |row: abide_partition_client::scan::ScanRow| {
-        let mut schedule = Schedule::decode(row.value).map_err(|error| malformed(&format!("schedule ({error})")))?;
-        let mut definition = schedule.definition.take().unwrap_or_default();
-        let times = definition.times.take().unwrap_or_default();
-        Ok(Row { schedule, definition, times })
-    };
-    page.rows.into_iter().map(row).collect()
+fn read(mut schedule: Schedule) -> Row {
+    let mut definition = schedule.definition.take().unwrap_or_default();
+    let times = definition.times.take().unwrap_or_default();
+    Row { schedule, definition, times }
 }
 
 #[expect(clippy::too_many_lines, reason = "a table")]

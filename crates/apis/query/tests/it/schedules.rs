@@ -5,7 +5,7 @@ use abide_types::PartitionKey;
 use prost::Message as _;
 use serde_json::json;
 
-use crate::fixture::{Rows, sql_with};
+use crate::fixture::{Rows, sql_with, target};
 
 #[tokio::test]
 async fn schedules_show_their_last_and_next_run() {
@@ -44,4 +44,16 @@ async fn schedules_show_their_last_and_next_run() {
         })]
     );
     assert_eq!(sql.count("select count(*) from sys_schedules").await, 2);
+}
+
+#[tokio::test]
+async fn a_paused_run_is_the_problem_of_its_schedule() {
+    let mut rows = Rows::default();
+    let id = rows.invocation(1, &target("Bill", None, "run"), state::Status::Paused, |_| {});
+    let run = state::ScheduleRun { invocation: id.to_bytes().to_vec().into(), running: true, ..Default::default() };
+    let schedule = state::Schedule { name: "bill".to_owned(), history: vec![run], ..Default::default() };
+    rows.put(PartitionKey::of_key("bill"), keys::schedule(&schedule_id("bill")), schedule.encode_to_vec());
+    let sql = sql_with(rows, Default::default());
+    let problem = format!("the run {id} is paused; run `abide invocations why {id}`");
+    assert_eq!(sql.rows("select problem from sys_schedules").await, [json!({"problem": problem})]);
 }
