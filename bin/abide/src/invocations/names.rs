@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use abide_admin_types::invocations::{FoundInvocation, SummarizedInvocation};
-use abide_admin_types::services::{ServiceMetadata, ServiceType};
+use abide_admin_types::services::{HandlerType, ServiceMetadata, ServiceType};
 use abide_terminal::note;
 use abide_types::InvocationId;
 use reqwest::Method;
@@ -45,7 +45,7 @@ enum Reading {
 /// The best match so far, and the number of those that are as good except for their age.
 #[derive(Default)]
 struct Choice {
-    best: Option<(Rank, String)>,
+    best: Option<(Rank, SummarizedInvocation)>,
     equals: usize,
     /// The readings that all matches have in common.
     shared: Option<BTreeSet<Reading>>,
@@ -77,7 +77,8 @@ pub(super) async fn resolve(server: &Server, name: &str, purpose: Purpose) -> Re
     if !is_settled {
         choice = Choice::among(server, name, None, only_targets).await?;
     }
-    let Some((_, id)) = choice.best else {
+    choice.prefer_run(server, name, purpose).await?;
+    let Some((_, SummarizedInvocation { id, .. })) = choice.best else {
         return Err(Failure::NotFound {
             what: format!("an invocation with the name '{name}'"),
             hint: "use a complete id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`"
@@ -108,6 +109,18 @@ async fn begins_with_service(server: &Server, name: &str) -> Result<bool, Failur
         Err(failure) if failure.has_status(404) => Ok(false),
         // The client may not know whether it exists.
         Err(failure) if failure.has_status(403) => Ok(true),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// The name of the handler that runs a workflow. `None` for other services, and for those that the client cannot read.
+async fn run_handler(server: &Server, service: &str) -> Result<Option<String>, Failure> {
+    let path = route(&["services", service]);
+    match server.persistently::<ServiceMetadata>(Method::GET, &path, None).await {
+        Ok(service) => {
+            Ok(service.handlers.into_iter().find(|it| it.ty == Some(HandlerType::Workflow)).map(|it| it.name))
+        }
+        Err(failure) if failure.has_status(404) || failure.has_status(403) => Ok(None),
         Err(failure) => Err(failure),
     }
 }
@@ -156,6 +169,34 @@ impl Choice {
         Ok(choice)
     }
 
+    /// Lets the key of a workflow stand for its run, whatever has become of the calls of its shared handlers.
+    async fn prefer_run(&mut self, server: &Server, name: &str, purpose: Purpose) -> Result<(), Failure> {
+        let Some((_, SummarizedInvocation { service, key: Some(key), .. })) = &self.best else {
+            return Ok(());
+        };
+        let (workflow, has_one_key) = (format!("{service}/{key}"), self.has_one_key());
+        let is_key = name == key || name == workflow;
+        if !is_key || (purpose == Purpose::Change && !has_one_key) {
+            return Ok(());
+        }
+        let Some(handler) = run_handler(server, service).await? else {
+            return Ok(());
+        };
+        let runs = Self::among(server, &format!("{workflow}/{handler}"), None, true).await?;
+        if runs.has_one_key() && runs.best.as_ref().is_some_and(|(_, run)| run.key.as_ref() == Some(key)) {
+            self.best = runs.best;
+            if has_one_key {
+                self.equals = runs.equals;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether all matches belong to the same key of the same service.
+    fn has_one_key(&self) -> bool {
+        self.shared.iter().flatten().any(|it| matches!(it, Reading::Target { .. } | Reading::Key { .. }))
+    }
+
     fn add(&mut self, found: SummarizedInvocation, is_target: bool) {
         let (is_unfinished, created) = (found.status != "completed", found.created_at.0.as_millisecond());
         let class = (is_target, is_unfinished);
@@ -165,6 +206,8 @@ impl Choice {
             _ => self.equals = 1,
         }
         let rank = Rank { is_target, is_unfinished, by_age: if is_unfinished { -created } else { created } };
-        self.best = self.best.take().max(Some((rank, found.id)));
+        if self.best.as_ref().is_none_or(|(best, it)| (best, &it.id) < (&rank, &found.id)) {
+            self.best = Some((rank, found));
+        }
     }
 }

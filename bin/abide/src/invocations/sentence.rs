@@ -81,6 +81,7 @@ fn clause(link: &Link, now: Timestamp) -> String {
         "paused" => "is paused".to_owned(),
         "running" => format!("is running{again}"),
         "ready" => "is about to start".to_owned(),
+        "completed" if link.failure.is_some() => "has failed".to_owned(),
         "completed" => "has completed".to_owned(),
         // Of a later version.
         other => format!("waits for: {other}"),
@@ -129,6 +130,10 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         Some(Advice::RaiseTimeout) => {
             format!("{TIMEOUT_ADVICE} `abide invocations resume {} --deployment latest`", link.id)
         }
+        Some(Advice::Restart) => format!(
+            "remove the cause or register a fix, then run `abide invocations restart {} --repair` to continue its tree of calls from the failed steps",
+            link.id
+        ),
         Some(Advice::Wake) => format!("{} to continue it now", run("wake")),
         Some(Advice::CompleteAwakeable) => {
             format!("run `abide invocations complete {} VALUE` to resolve it", link.awakeables.first()?)

@@ -13,17 +13,20 @@ use super::payload::Payload;
 use super::waiting::explain;
 use crate::failure::Failure;
 use crate::format::{ago, field_lines, millis_between};
-use crate::server::Server;
+use crate::server::{Server, quote};
 
 /// The characters of a value in the summary, and in the table.
 const LINE_MAX: usize = 500;
 const CELL_MAX: usize = 80;
+/// Marks the event that keeps the failure of a workflow after its restart.
+const RESTART_PREFIX: &str = "before the restart: ";
 
 /// The invocation as text, or as one line of JSON.
 pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     let invocation = Invocation::load(server, id).await?;
     let journal = journal::load(server, id).await?;
     let awaited = awaited(server, &invocation).await?;
+    let earlier = earlier_failures(server, &invocation).await?;
     if json {
         let all = |steps: &[Step]| steps.iter().map(to_json).collect::<Vec<_>>();
         let shown = json!({
@@ -35,6 +38,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
             "deployment": invocation.deployment(),
             "attempts": invocation.retry_count,
             "failure": failure(&invocation),
+            "earlier_failures": earlier,
             "labels": labels(&invocation),
             "input": payload_of(&journal, "Input").and_then(Payload::text),
             "journal_bytes": journal.bytes,
@@ -45,6 +49,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
         return Ok(json_lines([shown]));
     }
     let mut text = summary(&invocation, &journal);
+    text.extend(earlier.into_iter().map(|failure| field_lines(&[("earlier failure", Some(failure))])));
     let mut steps: Vec<&Step> = journal.steps.iter().chain(&journal.signals).collect();
     steps.sort_by_key(|step| step.index);
     let open = awaited.iter().map(|id| ["-", "Awakeable", id, "-", "open", "-"].map(str::to_owned).into());
@@ -69,6 +74,25 @@ async fn awaited(server: &Server, invocation: &Invocation) -> Result<Vec<String>
         Err(Failure::NotFound { .. }) => Ok(Vec::new()),
         Err(failure) => Err(failure),
     }
+}
+
+/// The failures after which a workflow was restarted under its own id, the oldest first.
+async fn earlier_failures(server: &Server, invocation: &Invocation) -> Result<Vec<String>, Failure> {
+    if invocation.restarted_from.as_ref() != Some(&invocation.id) {
+        return Ok(Vec::new());
+    }
+    let query = format!(
+        "select event_json from sys_journal_events where id = {} and event_type = 'TransientError' order by appended_at",
+        quote(&invocation.id)
+    );
+    let rows: Vec<Value> = server.rows(&query).await?;
+    Ok(rows.iter().filter_map(|row| earlier_failure(row["event_json"].as_str()?)).collect())
+}
+
+fn earlier_failure(event: &str) -> Option<String> {
+    let event: Value = serde_json::from_str(event).ok()?;
+    let message = event["error_message"].as_str()?.strip_prefix(RESTART_PREFIX)?;
+    Some(format!("[{}] {message}", event["error_code"]))
 }
 
 fn payload_of<'a>(journal: &'a Journal, kind: &str) -> Option<&'a Payload> {
@@ -155,4 +179,16 @@ fn to_json(step: &Step) -> Value {
 /// The time between two moments.
 fn took(begin: Timestamp, end: Timestamp) -> String {
     short_duration(millis_between(begin, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_failure_before_a_restart_is_an_earlier_failure() {
+        let shown = |message: &str| earlier_failure(&json!({"error_code": 500, "error_message": message}).to_string());
+        assert_eq!(shown("before the restart: no receipt").as_deref(), Some("[500] no receipt"));
+        assert_eq!(shown("no connection"), None);
+    }
 }

@@ -95,7 +95,7 @@ names! {
 
     /// `release` means that the deployment fails and no other one is current, so that only fixed code or a rollback
     /// helps. `start-service` means that the deployment is unreachable. `raise-timeout` means that the abort timeout
-    /// ends its attempts.
+    /// ends its attempts. `restart` means that it has failed, and was not cancelled, killed or restarted.
     Advice {
         Resume = "resume",
         ResumeOnLatest = "resume-on-latest",
@@ -107,5 +107,6 @@ names! {
         Kill = "kill",
         ChangeRule = "change-rule",
         RaiseTimeout = "raise-timeout",
+        Restart = "restart",
     }
 }

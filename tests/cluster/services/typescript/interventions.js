@@ -19,7 +19,7 @@ function fail() {
   throw new Error("the provider is down");
 }
 
-const Loan = restate.workflow({ name: "Loan", handlers: { run: ask } });
+const Loan = restate.workflow({ name: "Loan", handlers: { run: ask, status: async () => "open" } });
 
 const Trip = restate.service({
   name: "Trip",

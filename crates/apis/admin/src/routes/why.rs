@@ -6,9 +6,10 @@ use abide_admin_types::waiting::{Action, Advice, Chain, Link};
 use abide_inspection::explain::{Cause, ChainEnd, explain};
 use abide_inspection::inspect::Inspected;
 use abide_partition_client::api::{InvocationInfo, InvocationStatus};
+use abide_partition_client::troubles::{Trouble, TroubleKind};
 use abide_schema::Schema;
 use abide_service_protocol::codes::is_abort_timeout;
-use abide_types::{DeploymentId, ServiceKind};
+use abide_types::{DeploymentId, HandlerKind, ServiceKind};
 use axum::extract::{Path, State};
 use axum::routing::get;
 use utoipa::OpenApi;
@@ -72,6 +73,7 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         deployment: inspected.stored.deployment().map(|id| id.to_string()),
         latest_deployment: other_deployment(schema, info).map(|id| id.to_string()),
         awakeables: inspected.awakeables().iter().map(ToString::to_string).collect(),
+        failure: open_failure(inspected),
         actions: actions(schema, inspected),
         ..Link::default()
     };
@@ -97,6 +99,12 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         link.failure = Some(format!("[{code}] {}", message.lines().next().unwrap_or_default()));
     }
     link
+}
+
+/// The failure with which the invocation has completed, unless it was cancelled, killed or restarted.
+fn open_failure(inspected: &Inspected) -> Option<String> {
+    let (code, message) = Trouble::of(&inspected.stored.row).filter(|it| it.kind == TroubleKind::Failed)?.failure?;
+    Some(format!("[{code}] {message}"))
 }
 
 fn name(cause: &Cause) -> &'static str {
@@ -130,7 +138,8 @@ fn actions(schema: &Schema, inspected: &Inspected) -> Vec<Action> {
     let info = &inspected.stored.info;
     let is_completed = info.status == Completed;
     let can_move = other_deployment(schema, info).is_some() && matches!(info.status, Paused | BackingOff);
-    let can_restart = info.target.service_kind != ServiceKind::Workflow && 0 < info.journal_length;
+    let is_failed_run = info.target.handler_kind == HandlerKind::Workflow && open_failure(inspected).is_some();
+    let can_restart = (info.target.service_kind != ServiceKind::Workflow || is_failed_run) && 0 < info.journal_length;
     let actions = [
         (Action::Resume, matches!(info.status, Paused | BackingOff)),
         (Action::ResumeOnLatest, can_move),
@@ -162,6 +171,11 @@ fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advic
         (Cause::Sleep(_) | Cause::Scheduled, _) => Advice::Wake,
         (Cause::Signal, _) if !inspected.awakeables().is_empty() => Advice::CompleteAwakeable,
         (Cause::Limit(Some(_)), _) => Advice::ChangeRule,
+        (Cause::Completed, _)
+            if open_failure(inspected).is_some() && actions(schema, inspected).contains(&Action::Restart) =>
+        {
+            Advice::Restart
+        }
         _ => return None,
     })
 }

@@ -39,6 +39,12 @@ async fn why_finds_a_deadlock_among_the_awaited_calls_only() {
 
     let id = node.send("Cart/b/abandon", ()).await;
     assert_eq!(node.waits_for(&id, "sleep").await["end"], "cause");
+
+    // Only a failure gets the advice to restart.
+    node.operate(&id, "kill").await;
+    assert!(node.waits_for(&id, "completed").await["advice"].is_null());
+    let id = node.send("Bank/a/refuse", "no money").await;
+    assert_eq!(node.waits_for(&id, "completed").await["advice"], "restart");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,4 +99,10 @@ async fn only_force_moves_an_invocation_that_needs_an_awakeable_or_a_signal() {
     let forced = node.abide.prints(&[&command[..], &["--force", "--yes"]].concat());
     assert_eq!(forced, "5 of 5 moved");
     assert_eq!(node.result(&ids[0]).await["answer"], 1);
+
+    // The key of a workflow means its run, although a shared handler was called later.
+    node.result(&node.send("Loan/answered/status", ()).await).await;
+    for name in ["Loan/answered", "answered"] {
+        assert_eq!(node.abide.json(&["invocations", "show", name])[0]["id"], ids[0]);
+    }
 }
