@@ -18,6 +18,11 @@ fn users_find_and_repair_invocations_in_a_browser() {
 }
 
 #[test]
+fn users_list_workflows_by_key_and_repair_one_in_a_browser() {
+    run_scenarios("test/cluster/repairs.mjs");
+}
+
+#[test]
 fn all_pages_show_a_sample_in_a_browser() {
     run_scenarios("test/cluster/pages.mjs");
 }

@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { JournalBuilder } from "./journal-builder";
 import { type Part, extend, merge } from "../src/data/invocation-list";
 import { type Invocation, type Summary, shownStatus, splitFailure } from "../src/data/invocations";
-import { bytesIn, partsOf, toSteps } from "../src/data/journal";
+import { bytesIn, earlierFailures, loadJournal, partsOf, toSteps } from "../src/data/journal";
+import { criticalPath } from "../src/pages/invocation/critical-path";
 import { toRows } from "../src/pages/invocation/rows";
 
 const describe = (journal: { entries: []; events: [] }) =>
@@ -153,4 +154,33 @@ test("failures between two steps are a row of their own", () => {
         ["SetState", 9000, false],
         ["Attempt", null, true],
     ]);
+});
+
+test("an abandoned sleep ends with its invocation, and is not on the critical path", () => {
+    const journal = new JournalBuilder(0).input().sleep(90_000, false).run("ship", 5000);
+    const invocation = { id: "inv_1", status: "completed", completed_at: new Date(6000).toISOString() } as Invocation;
+    const rows = toRows({ invocation, journal }, new Map());
+    assert.deepEqual(
+        rows.map((row) => row.kind === "step" && row.step.end),
+        [0, 6000, 5008],
+    );
+    assert.deepEqual([...criticalPath(rows, 6000)], ["inv_1:2"]);
+});
+
+test("the journal of a restarted workflow is read again, and keeps the earlier failure apart", async () => {
+    const kept = () => new JournalBuilder(0).input().run("charge", 10);
+    const restarted = () => kept().fail("before the restart: no carrier");
+    const failed = kept().run("ship", 10, "Failure");
+    let journal;
+    // It grows, becomes shorter, and is replaced by one of the same length.
+    for (const { entries, events } of [kept(), failed, restarted(), failed, restarted().run("ship", 20)]) {
+        globalThis.fetch = async (_, options) => {
+            const from = /index >= (\d+)/.exec(String(options?.body));
+            return Response.json({ rows: from ? entries.slice(Number(from[1])) : events });
+        };
+        journal = await loadJournal("inv_1", new AbortController().signal);
+        assert.deepEqual(journal.entries, entries);
+    }
+    assert.deepEqual(earlierFailures(journal), [{ at: 21, message: "no carrier" }]);
+    assert.ok(toSteps(journal).every((step) => step.failures.length === 0));
 });

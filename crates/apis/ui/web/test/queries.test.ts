@@ -7,6 +7,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { countInvocations, getInvocations, getRestarts, getSummary, searchInvocations } from "../src/data/invocations";
 import { calleeOf, getJournalBytes, loadJournal, loadPayload, toSteps } from "../src/data/journal";
+import { findObjects, findRuns } from "../src/data/by-key";
 import { countRemaining } from "../src/data/deployments";
 import { countInstances, listInstances } from "../src/data/instances";
 import { findKeys, queueOf } from "../src/data/state";
@@ -77,6 +78,8 @@ test("the queries of the UI are recorded", async () => {
     await listInstances("payments");
     await findKeys("Counter", "");
     await findKeys("Counter", "k");
+    await findObjects("Counter", "k");
+    await findRuns("Signup", "run", "", "all");
     await partitionOf(id, signal);
     await loadLog(3, signal);
     await loadLimits(signal);

@@ -6,6 +6,7 @@ import { type History, linesOf } from "../src/data/figures";
 import { type Figures, fittingRange } from "../src/data/figures";
 import { type Filter, criteriaFor } from "../src/data/invocation-list";
 import { checkOf, lastChange, maxProblems, moveFrom, startChange, startCheck, startMove } from "../src/data/jobs";
+import { loadPlan, maxLeftOut } from "../src/data/plans";
 import { countMatches, findNewest } from "../src/data/search";
 import { type Share, parseSteps, rollbackTargets } from "../src/data/traffic";
 
@@ -142,15 +143,45 @@ test("a period without data is zero for a count, and a gap for a latency", () =>
     assert.deepEqual(values("p50_ms"), ["10:7 20:7", "60:7"]);
 });
 
-test("a cancellation of all does not count the spared invocations as changed", async () => {
+test("a cancellation of all lists the spared invocations, and does not count them as changed", async () => {
+    const spared = ["inv_1", "inv_2", "inv_3", "inv_4"];
+    globalThis.fetch = async () => Response.json({ succeeded: ["inv_0"], failed: [], spared });
+    await startChange(["inv_0", ...spared], "cancel", "keep");
+    const job = lastChange.value;
+    assert.deepEqual([job?.counts.passed, job?.counts.spared], [1, 4]);
+    assert.deepEqual(
+        job?.problems[0]?.examples.map(({ id }) => id),
+        spared,
+    );
+    assert.match(job?.problems[0]?.examples[0].reason ?? "", /compensation/);
+});
+
+test("a plan adds up its pages, orders by the lowest rank, and stays within the time of the list", async () => {
     serve(3);
     const search = globalThis.fetch;
-    globalThis.fetch = async (url, options) =>
-        options?.body
-            ? Response.json({ succeeded: [{ invocation_id: "inv_0" }], failed: [], spared: ["inv_1", "inv_2"] })
-            : search(url, options);
-    await startChange(await countMatches({}, signal), "cancel", "keep");
-    const job = lastChange.value;
-    assert.deepEqual([job?.counts.passed, job?.counts.refused], [1, 2]);
-    assert.match(job?.problems[0]?.examples[0].reason ?? "", /compensation/);
+    const page = (ranks: Record<string, number>, next: string | null) =>
+        Response.json({
+            matches: 17,
+            selected: Object.entries(ranks).map(([id, rank]) => ({ id, rank })),
+            restarts: 2,
+            steps: [false, true].map((finished) => ({ handler: "a/b", name: "charge", finished, count: 2 })),
+            keeps_state: next !== null,
+            left_out: Array(15).fill({ reason: "cancelled" }),
+            incidents: { inc_1: 2 },
+            next,
+        });
+    globalThis.fetch = async (url, options) => {
+        if (!String(url).includes("/plans/")) return search(url, options);
+        return String(url).includes("after=")
+            ? page({ inv_1: 9, inv_2: 0 }, null)
+            : page({ inv_0: 2, inv_1: 1 }, "inv_1");
+    };
+    const progress: number[] = [];
+    const plan = await loadPlan("restart", {}, signal, (matches) => progress.push(matches));
+    assert.deepEqual(plan.ids, ["inv_2", "inv_1", "inv_0"]);
+    assert.deepEqual([progress, plan.restarts, plan.keepsState, plan.incidents.get("inc_1")], [[17, 34], 4, true, 4]);
+    assert.equal(plan.steps.map(({ finished, count }) => `${finished} ${count}`).join(), "true 4,false 4");
+    const cancelled = plan.leftOut.get("cancelled");
+    assert.deepEqual([cancelled?.count, cancelled?.examples.length], [30, maxLeftOut]);
+    assert.deepEqual((await loadPlan("kill", { since: 1000 }, signal)).ids, ["inv_2", "inv_1"]);
 });

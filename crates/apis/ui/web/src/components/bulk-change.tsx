@@ -1,36 +1,46 @@
-/** An action on all invocations that match: counts them, asks, and shows the progress. */
+/** An action on all invocations that match: shows its plan, asks, and shows the progress. */
+import { signal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Action, Deployment } from "../data/invocations";
 import { isActive, lastChange, startChange } from "../data/jobs";
-import { type Criteria, countMatches } from "../data/search";
+import { loadPlan } from "../data/plans";
+import type { Criteria } from "../data/search";
 import { messages } from "../i18n";
 import { invalidate } from "../lib/resource";
 import { toast } from "./dialog";
 import { JobProgress } from "./job";
 import { describeError } from "./loaded";
+import { PlanView, explainEmpty } from "./plan";
 
 /** Resolves to null if the user declines. */
-type Ask = (count: number) => Promise<{ deployment: Deployment } | null>;
+export type Ask = (count: number, details: ComponentChildren) => Promise<{ deployment: Deployment } | null>;
 
-/** `subject` identifies the invocations: a count for an earlier one must not lead to a question. */
+/** The matches that the server has examined, while a plan loads. */
+const examined = signal<number | null>(null);
+
+/** `subject` identifies the invocations: a plan for an earlier one must not lead to a question. */
 export function useBulkChange(subject: string) {
     const [counting, setCounting] = useState<Action | null>(null);
     const leaving = useMemo(() => new AbortController(), [subject]);
     useEffect(() => () => leaving.abort(), [leaving]);
     const perform = async (action: Action, criteria: Criteria, ask: Ask) => {
         setCounting(action);
-        const counted = await countMatches(criteria, leaving.signal).catch((error: Error) => {
+        const onProgress = (matches: number) => (examined.value = matches);
+        onProgress(0);
+        const plan = await loadPlan(action, criteria, leaving.signal, onProgress).catch((error: Error) => {
             if (!leaving.signal.aborted) toast(describeError(error), "red");
         });
         setCounting(null);
-        if (!counted) return;
-        if (counted.count === 0) return toast(messages.value.jobs.noneMatches);
-        const answer = await ask(counted.count);
+        examined.value = null;
+        if (!plan) return;
+        if (plan.ids.length === 0) return explainEmpty(plan);
+        const answer = await ask(plan.ids.length, <PlanView plan={plan} incident={criteria.incident} />);
         if (!answer) return;
-        await startChange(counted, action, answer.deployment);
+        await startChange(plan.ids, action, answer.deployment);
         for (const key of ["invocations:", "incidents", "counts"]) invalidate(key);
     };
-    return { counting, isBlocked: counting !== null || isActive(lastChange.value), perform };
+    return { counting, isBlocked: examined.value !== null || isActive(lastChange.value), perform };
 }
 
 /** Not part of a list, which disappears with its last row. */
@@ -39,6 +49,14 @@ export function ChangeProgress() {
     const close = () => {
         lastChange.value = null;
     };
+    if (examined.value !== null)
+        return (
+            <section class="card">
+                <div class="body" role="status">
+                    {messages.value.plans.planning(examined.value)}
+                </div>
+            </section>
+        );
     return (
         job && (
             <section class="card">

@@ -59,7 +59,10 @@ export interface Question {
     title: string;
     /** What happens, in one or two sentences. */
     text: ComponentChildren;
-    action: string;
+    /** Shown below the text. */
+    details?: ComponentChildren;
+    /** Null if there is nothing to confirm. */
+    action: string | null;
     danger?: boolean;
     /** Text to type before the action is available, for what cannot be undone. */
     typed?: string;
@@ -99,18 +102,26 @@ function Confirmation({ asked }: { asked: Question & { answer: (yes: boolean) =>
             footer={
                 <>
                     <Button onClick={() => asked.answer(false)}>{t.close}</Button>
-                    <Button
-                        type="submit"
-                        look={asked.danger ? "danger solid" : "primary"}
-                        disabled={!ready}
-                        autofocus={!asked.typed}
-                    >
-                        {asked.action}
-                    </Button>
+                    {asked.action !== null && (
+                        <Button
+                            type="submit"
+                            look={asked.danger ? "danger solid" : "primary"}
+                            disabled={!ready}
+                            autofocus={!asked.typed}
+                        >
+                            {asked.action}
+                        </Button>
+                    )}
                 </>
             }
         >
             <p class="muted">{asked.text}</p>
+            {asked.details && (
+                // A link that the router follows prevents the default, and its page would open behind the dialog.
+                <div class="dialog-details" onClick={(event) => event.defaultPrevented && asked.answer(false)}>
+                    {asked.details}
+                </div>
+            )}
             {asked.typed && (
                 <label class="label">
                     {t.typeToConfirm(asked.typed)}

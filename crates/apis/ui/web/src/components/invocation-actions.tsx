@@ -1,5 +1,6 @@
 /** Asks before an action on one invocation or on many, and says what it does. */
 import { signal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
 import { type Action, type Deployment } from "../data/invocations";
 import { messages } from "../i18n";
 import { Option, confirm } from "./dialog";
@@ -11,6 +12,7 @@ export const actionIcons: Record<Action, IconName> = {
     pause: "pause",
     resume: "play",
     restart: "restart",
+    repair: "restart",
     purge: "trash",
 };
 
@@ -21,13 +23,15 @@ interface AskOptions {
     offersLatest?: boolean;
     /** Text to type first. */
     typed?: string;
+    /** The plan. */
+    details?: ComponentChildren;
 }
 
 /** Resolves to null if the user closes the dialog. `what` names the target, such as `3 invocations`. */
 export async function askBefore(
     action: Action,
     what: string,
-    { offersLatest = true, typed }: AskOptions = {},
+    { offersLatest = true, typed, details }: AskOptions = {},
 ): Promise<{ deployment: Deployment } | null> {
     const t = messages.value.invocation;
     const latest = signal(false);
@@ -40,10 +44,11 @@ export async function askBefore(
     const yes = await confirm({
         title: t.ask(t.actions[action], what),
         text,
+        details,
         // Beside "Close", a button "Cancel" could mean either.
         action: action === "cancel" ? t.confirmCancel : t.actions[action],
         danger: isDangerous(action),
         typed,
     });
-    return yes ? { deployment: latest.value ? "latest" : "keep" } : null;
+    return yes ? { deployment: latest.value || action === "repair" ? "latest" : "keep" } : null;
 }

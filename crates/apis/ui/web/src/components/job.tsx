@@ -13,6 +13,7 @@ const tones: Record<Outcome, Tone> = {
     incompatible: "red",
     unknown: "amber",
     refused: "amber",
+    spared: "grey",
     skipped: "grey",
 };
 
@@ -84,7 +85,7 @@ function ProblemItem({ problem: { count, examples } }: { problem: Problem }) {
     return (
         <li>
             <div class="row wrap">
-                <strong class="truncate">{handlerOf(target ?? "")}</strong>
+                {target && <strong class="truncate">{handlerOf(target)}</strong>}
                 <Badge tone={tones[outcome]}>{t.outcomes[outcome]}</Badge>
                 <span>{messages.value.invocations.shown(count)}</span>
                 {step !== null && <span class="muted">{t.step(step)}</span>}
@@ -100,7 +101,7 @@ function ProblemItem({ problem: { count, examples } }: { problem: Problem }) {
                         query={{ step: step?.toString() }}
                         title={target ?? id}
                     >
-                        …{id.slice(-8)}
+                        {outcome === "spared" ? id : `…${id.slice(-8)}`}
                     </Link>
                 ))}
             </div>

@@ -46,8 +46,10 @@ export interface Selection {
 
 export const isByResult = (filter: Filter) => filter === "succeeded" || filter === "failed";
 
-/** The part of a selection to which an action on unfinished invocations applies. Null if there is none. */
+/** The part of a selection to which an action applies. Null if there is none. */
 export function criteriaFor({ filter, ...rest }: Selection, action: Action): Criteria | null {
+    // The server cannot plan a repair for a range of time.
+    if (action === "repair") return filter === "failed" && !rest.since ? { ...rest, statuses: [filter] } : null;
     if (isByResult(filter)) return null;
     const all = [...statuses.active, ...statuses.paused, ...statuses.scheduled];
     const wanted = (filter === "all" ? all : statuses[filter]).filter((status) => actionsFor(status).includes(action));

@@ -47,6 +47,10 @@ export interface Invocation extends Summary {
     last_start_at?: string;
     last_failure_error_code?: string;
     journal_size?: number;
+    /** The SDK that answered the last attempt. */
+    last_attempt_server?: string;
+    completion_retention_ms?: number;
+    journal_retention_ms?: number;
     /** A JSON object with the values of the headers `x-abide-label-NAME`. */
     labels?: string | null;
     /** The token or user that started it. */
@@ -85,7 +89,9 @@ export async function getInvocations(ids: string[], signal?: AbortSignal): Promi
  completion_result, completion_failure, created_at, scheduled_start_at, running_at, completed_at, modified_at, retry_count,
  last_start_at, next_retry_at, last_failure, last_failure_error_code, pinned_deployment_id,
  last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from,
- idempotency_key, trace_id, scope, journal_size, client, labels from sys_invocation where id in (${ids})`,
+ idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server,
+ cast(completion_retention as bigint) as completion_retention_ms, cast(journal_retention as bigint) as journal_retention_ms
+ from sys_invocation where id in (${ids})`,
         { signal },
     );
 }
@@ -129,7 +135,8 @@ export async function getRestarts(id: string, signal: AbortSignal): Promise<stri
         sql`select id, created_at from sys_invocation_status where partition_key = ${BigInt(original.key)} and restarted_from = ${id}`,
         { signal },
     );
-    return found.sort(newestFirst).map((row) => row.id);
+    // A workflow restarts under its own ID.
+    return found.sort(newestFirst).flatMap((row) => (row.id === id ? [] : row.id));
 }
 
 export type Count = Narrow<api.InvocationCount, { status: Status }>;
@@ -156,14 +163,15 @@ export async function getSummary(query: SummaryQuery, signal?: AbortSignal): Pro
 
 type Result = Pick<Summary, "completion_result" | "completion_failure">;
 
-/** Results of completed invocations. They never change. */
+/** Results of completed invocations. A restarted workflow completes again, so the time is part of the key. */
 const results = new Map<string, Result>();
 const maxResults = 20_000;
+const resultKey = (row: Summary) => `${row.id} ${row.modified_at}`;
 
 /** Adds whether completed invocations succeeded, which the summary does not tell. */
 async function withResults(latest: Summary[], signal?: AbortSignal): Promise<Summary[]> {
     const missing = latest.filter(
-        (row) => row.status === "completed" && !row.completion_result && !results.has(row.id),
+        (row) => row.status === "completed" && !row.completion_result && !results.has(resultKey(row)),
     );
     if (missing.length > 0) {
         if (results.size > maxResults) results.clear();
@@ -171,9 +179,12 @@ async function withResults(latest: Summary[], signal?: AbortSignal): Promise<Sum
             sql`select id, completion_result, completion_failure from sys_invocation where id in (${missing.map((row) => row.id)})`,
             { signal },
         );
-        for (const { id, ...result } of found) results.set(id, result);
+        for (const { id, ...result } of found) {
+            const row = missing.find((row) => row.id === id);
+            if (row) results.set(resultKey(row), result);
+        }
     }
-    return latest.map((row) => (row.status === "completed" ? { ...row, ...results.get(row.id) } : row));
+    return latest.map((row) => (row.status === "completed" ? { ...row, ...results.get(resultKey(row)) } : row));
 }
 
 /** Counts by reading all invocations, for servers without a summary. Never call this on a timer. */
@@ -230,7 +241,9 @@ export function createdAt(row: Created): number {
 
 export const newestFirst = (a: Created, b: Created) => createdAt(b) - createdAt(a);
 
-export type Action = "cancel" | "kill" | "pause" | "resume" | "purge" | "restart";
+export type Action = "cancel" | "kill" | "pause" | "resume" | "purge" | "restart" | "repair";
+
+export const operationOf = (action: Action) => (action === "restart" ? "restart-as-new" : action);
 
 /** What the server accepts in a status, for rows of a list. The page of one invocation asks the server. */
 export function actionsFor(status: Status): Action[] {
@@ -252,13 +265,13 @@ export function actionsFor(status: Status): Action[] {
 /** Where an invocation continues: on the deployment that it started on, or on the latest one. */
 export type Deployment = "keep" | "latest";
 
-export async function act(id: string, action: Exclude<Action, "restart">, deployment: Deployment) {
+export async function act(id: string, action: Exclude<Action, "restart" | "repair">, deployment: Deployment) {
     const search = action === "resume" ? `?deployment=${deployment}` : "";
     const response = await patch(id, action, search);
     await response.body?.cancel();
 }
 
-/** Starts a new invocation that keeps the journal up to and including the entry `from`. */
+/** Starts a new invocation that keeps the journal up to and including the entry `from`. A workflow keeps its ID. */
 export async function restart(id: string, from = 0): Promise<string> {
     const response = await patch(id, "restart-as-new", `?from=${from}`);
     const { new_invocation_id: started } = (await response.json()) as api.RestartAsNewInvocationResponse;
@@ -267,18 +280,20 @@ export async function restart(id: string, from = 0): Promise<string> {
 
 export interface BatchResult {
     succeeded: number;
-    failed: api.FailedInvocationOperation[];
+    /** The IDs under which restarted invocations continue. */
+    started: string[];
+    failed: (api.FailedInvocationOperation & { isSpared?: boolean })[];
 }
 
 const maxBatch = 1000;
 
 /** Performs an action on many invocations, a thousand at a time. */
 export async function actOnAll(ids: string[], action: Action, deployment: Deployment): Promise<BatchResult> {
-    const result: BatchResult = { succeeded: 0, failed: [] };
-    const operation = action === "restart" ? "restart-as-new" : action;
+    const result: BatchResult = { succeeded: 0, started: [], failed: [] };
+    const error = action === "repair" ? messages.value.plans.alreadyRepaired : messages.value.jobs.spared;
     for (let at = 0; at < ids.length; at += maxBatch) {
         const part = await getJson<api.BatchOperationResult>(
-            route("internal", "invocations_batch_operations", operation),
+            route("internal", "invocations_batch_operations", operationOf(action)),
             {
                 method: "POST",
                 body: {
@@ -289,7 +304,8 @@ export async function actOnAll(ids: string[], action: Action, deployment: Deploy
             },
         );
         result.succeeded += part.succeeded.length;
-        const spared = (part.spared ?? []).map((id) => ({ invocation_id: id, error: messages.value.jobs.spared }));
+        for (const done of part.succeeded) if (typeof done !== "string") result.started.push(done.new_invocation_id);
+        const spared = (part.spared ?? []).map((id) => ({ invocation_id: id, error, isSpared: true }));
         result.failed.push(...part.failed, ...spared);
     }
     return result;

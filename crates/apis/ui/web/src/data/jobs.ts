@@ -8,14 +8,14 @@ import { type Signal, signal } from "@preact/signals";
 import type * as api from "../../../api";
 import { getJson, route } from "../lib/api";
 import { persistently } from "../lib/resource";
-import { type Action, type Deployment, actOnAll, createdAt } from "./invocations";
-import { type Counted, type Match, type SearchStatus, countMatches, pagesOf } from "./search";
+import { type Action, type Deployment, actOnAll } from "./invocations";
+import { type Counted, type Criteria, type Match, type SearchStatus, countMatches, pagesOf } from "./search";
 
 /**
  * `differs` is completed, and would now have another result. `refused` has passed the check, if there was one, but was not
- * changed. `skipped` has no journal any more.
+ * changed. `spared` was left unchanged on purpose. `skipped` has no journal any more.
  */
-export type Outcome = "passed" | "differs" | "incompatible" | "unknown" | "refused" | "skipped";
+export type Outcome = "passed" | "differs" | "incompatible" | "unknown" | "refused" | "spared" | "skipped";
 
 export interface Result {
     id: string;
@@ -35,7 +35,7 @@ export interface Problem {
     /** What they have in common. */
     cause: string;
     count: number;
-    /** The first [`maxExamples`]. */
+    /** The first [`maxExamples`] or [`maxSpared`]. */
     examples: [Result, ...Result[]];
 }
 
@@ -54,6 +54,8 @@ export interface Job {
 
 export const maxProblems = 50;
 const maxExamples = 3;
+/** Each may need a cancellation of its own. */
+const maxSpared = 200;
 /** The most invocations in one request for replays or moves. */
 const replayBatch = 100;
 const changeBatch = 1000;
@@ -75,14 +77,14 @@ export const lastChange = jobOf("change");
 
 export const isActive = (job: Job | null) => job?.state === "running" || job?.state === "stopping";
 
-interface Plan {
+interface Work<Item> {
     kind: Job["kind"];
-    count: (signal: AbortSignal) => Promise<Counted[]>;
+    find: (signal: AbortSignal) => Promise<{ total: number; pages: AsyncIterable<Item[]> | Item[][] }>;
     batchSize: number;
-    perform: (batch: Match[]) => Promise<Result[]>;
+    perform: (batch: Item[]) => Promise<Result[]>;
 }
 
-async function run(shown: Signal<Job | null>, { kind, count, batchSize, perform }: Plan) {
+async function run<Item>(shown: Signal<Job | null>, { kind, find, batchSize, perform }: Work<Item>) {
     if (isActive(shown.peek())) return;
     const stopping = new AbortController();
     const { signal } = stopping;
@@ -94,21 +96,18 @@ async function run(shown: Signal<Job | null>, { kind, count, batchSize, perform 
         stopping.abort();
         report({ state: "stopping" });
     };
-    const counts = { passed: 0, differs: 0, incompatible: 0, unknown: 0, refused: 0, skipped: 0 };
+    const counts = { passed: 0, differs: 0, incompatible: 0, unknown: 0, refused: 0, spared: 0, skipped: 0 };
     let job: Job = { kind, total: null, done: 0, counts, problems: [], state: "running", error: null, stop };
     report({});
     try {
-        const all = await count(signal);
-        report({ total: all.reduce((sum, { count }) => sum + count, 0) });
-        for (const counted of all) {
-            const pages = pagesOf(counted, signal);
-            for await (const page of kind === "cancel" ? callersFirst(pages) : pages) {
-                for (let at = 0; at < page.length; at += batchSize) {
-                    signal.throwIfAborted();
-                    // A request that was sent is not aborted, so that its changes are counted.
-                    const results = await persistently(() => perform(page.slice(at, at + batchSize)), signal);
-                    report(added(job, results));
-                }
+        const { total, pages } = await find(signal);
+        report({ total });
+        for await (const page of pages) {
+            for (let at = 0; at < page.length; at += batchSize) {
+                signal.throwIfAborted();
+                // A request that was sent is not aborted, so that its changes are counted.
+                const results = await persistently(() => perform(page.slice(at, at + batchSize)), signal);
+                report(added(job, results));
             }
         }
         // Some may have stopped matching since they were counted.
@@ -118,14 +117,13 @@ async function run(shown: Signal<Job | null>, { kind, count, batchSize, perform 
     }
 }
 
-/** A callee that is cancelled first makes its caller compensate, and the caller's own cancellation would interrupt that. */
-async function* callersFirst(pages: AsyncIterable<Match[]>): AsyncGenerator<Match[]> {
-    const callees: Match[] = [];
-    for await (const page of pages) {
-        callees.push(...page.filter((row) => row.invoked_by_id));
-        yield page.filter((row) => !row.invoked_by_id);
+async function matchesOf(searches: Criteria[], signal: AbortSignal) {
+    const all: Counted[] = [];
+    for (const criteria of searches) all.push(await countMatches(criteria, signal));
+    async function* pages() {
+        for (const counted of all) yield* pagesOf(counted, signal);
     }
-    yield callees.sort((a, b) => createdAt(a) - createdAt(b));
+    return { total: all.reduce((sum, { count }) => sum + count, 0), pages: pages() };
 }
 
 function added(job: Job, results: Result[]): Partial<Job> {
@@ -137,7 +135,9 @@ function added(job: Job, results: Result[]): Partial<Job> {
         const known = problems.get(cause);
         if (known) {
             const examples: Problem["examples"] =
-                known.count < maxExamples ? [...known.examples, result] : known.examples;
+                known.count < (result.outcome === "spared" ? maxSpared : maxExamples)
+                    ? [...known.examples, result]
+                    : known.examples;
             problems.set(cause, { cause, count: known.count + 1, examples });
         } else if (problems.size < maxProblems) {
             problems.set(cause, { cause, count: 1, examples: [result] });
@@ -173,11 +173,11 @@ async function replay(url: string, batch: Match[], options: object = {}): Promis
 export function startCheck(deployment: string, services: string[], only?: SearchStatus): Promise<void> {
     return run(checkOf(deployment), {
         kind: "check",
-        count: async (signal) => {
-            const all: Counted[] = [];
-            for (const service of services) all.push(await countMatches({ service, statuses: only && [only] }, signal));
-            return all;
-        },
+        find: (signal) =>
+            matchesOf(
+                services.map((service) => ({ service, statuses: only && [only] })),
+                signal,
+            ),
         batchSize: replayBatch,
         perform: async (batch) => {
             const url = route("api", "v1", "deployments", deployment, "replays");
@@ -202,25 +202,25 @@ export function startMove(from: string, to: string, { dryRun, force, resume }: M
     const url = route("api", "v1", "deployments", to, "moves");
     return run(moveFrom(from), {
         kind: dryRun ? "dry-run" : "move",
-        count: async (signal) => [await countMatches({ deployment: from, statuses: ["unfinished"] }, signal)],
+        find: (signal) => matchesOf([{ deployment: from, statuses: ["unfinished"] }], signal),
         batchSize: replayBatch,
         perform: (batch) => replay(url, batch, { dry_run: dryRun, force, resume }),
     });
 }
 
-/** Performs an action on the invocations whose number the user has confirmed. */
-export function startChange(counted: Counted, action: Action, deployment: Deployment): Promise<void> {
+/** Performs an action on the invocations of a plan that the user has confirmed, in their order. */
+export function startChange(ids: string[], action: Action, deployment: Deployment): Promise<void> {
     return run(lastChange, {
         kind: action,
-        count: async () => [counted],
+        find: async () => ({ total: ids.length, pages: [ids] }),
         batchSize: changeBatch,
         perform: async (batch) => {
-            const ids = batch.map(({ id }) => id);
-            const { failed } = await actOnAll(ids, action, deployment);
-            const reasons = new Map(failed.map(({ invocation_id: id, error }) => [id, error]));
-            return batch.map(({ id, target }) => {
-                const reason = reasons.get(id);
-                return { id, target, reason, outcome: reason === undefined ? "passed" : "refused" };
+            const { failed } = await actOnAll(batch, action, deployment);
+            const refusals = new Map(failed.map((refusal) => [refusal.invocation_id, refusal]));
+            return batch.map((id) => {
+                const refusal = refusals.get(id);
+                if (!refusal) return { id, outcome: "passed" };
+                return { id, reason: refusal.error, outcome: refusal.isSpared ? "spared" : "refused" };
             });
         },
     });

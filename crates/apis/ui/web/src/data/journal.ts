@@ -37,19 +37,20 @@ export interface Journal {
 const firstPage = 1000;
 const laterPages = 5000;
 
-/** Entries never change, so a refresh reads only those that follow. Keyed by invocation. */
+/** Only the restart of a workflow changes entries, so a refresh reads only those that follow. Keyed by invocation. */
 const known = new Map<string, Entry[]>();
 const maxKnown = 50;
 
 /** Reads the entries after those that are known. */
 export async function loadJournal(id: string, signal: AbortSignal): Promise<Journal> {
     const before = known.get(id) ?? [];
-    const next = (before.at(-1)?.index ?? -1) + 1;
-    const pageSize = next === 0 ? firstPage : laterPages;
+    // The last one is read again, which shows whether a restart has dropped it.
+    const last = before.at(-1);
+    const pageSize = last ? laterPages : firstPage;
     const [found, events] = await Promise.all([
         rows<Entry>(
             sql`select index, entry_type, name, appended_at, raw_length, invoked_target, entry_lite_json from sys_journal
- where id = ${id} and index >= ${next} order by index limit ${pageSize + 1}`,
+ where id = ${id} and index >= ${last?.index ?? 0} order by index limit ${pageSize + 1}`,
             { signal },
         ),
         rows<JournalEvent>(
@@ -57,7 +58,11 @@ export async function loadJournal(id: string, signal: AbortSignal): Promise<Jour
             { signal },
         ),
     ]);
-    const entries = [...before, ...found.slice(0, pageSize)];
+    if (last && JSON.stringify(found[0]) !== JSON.stringify(last)) {
+        known.delete(id);
+        return loadJournal(id, signal);
+    }
+    const entries = [...before.slice(0, -1), ...found.slice(0, pageSize)];
     for (const old of known.keys()) {
         if (known.size < maxKnown) break;
         known.delete(old);
@@ -105,6 +110,8 @@ export interface Step {
     begin: number;
     /** Null while there is no result. */
     end: number | null;
+    /** It has no result, and `end` is the end of its invocation. */
+    isAbandoned?: boolean;
     failed: boolean;
     /** The id under which its result arrives. */
     completion: number | null;
@@ -202,10 +209,28 @@ export function toSteps({ entries, events }: Pick<Journal, "entries" | "events">
     return steps;
 }
 
+const beforeRestart = "before the restart: ";
+
+/** The failures with which a workflow had ended before it was restarted, the oldest first. */
+export function earlierFailures(journal: Journal | undefined): Pick<Failure, "at" | "message">[] {
+    const failures = (journal?.events ?? []).flatMap((event) => {
+        const message = text(parse<Body>(event.event_json)?.error_message);
+        if (event.event_type !== "TransientError" || !message.startsWith(beforeRestart)) return [];
+        return { at: parseTime(event.appended_at) ?? 0, message: message.slice(beforeRestart.length) };
+    });
+    return failures.sort((a, b) => a.at - b.at);
+}
+
+/** A lower bound for the failed attempts, since repeated failures are recorded once. */
+export function countFailures({ events }: Journal): number {
+    const retried = events.filter((event) => event.event_type === "TransientError").length;
+    return retried || Number(events.some((event) => parse<Body>(event.event_json)?.last_failure));
+}
+
 /** Adds a recorded failure to the step in which it happened, or to the last one before it. */
 function attach(event: JournalEvent, commands: Step[]) {
     const body = parse<Body>(event.event_json);
-    if (event.event_type !== "TransientError" || !body) return;
+    if (event.event_type !== "TransientError" || !body || text(body.error_message).startsWith(beforeRestart)) return;
     const related = number(body.related_command_index);
     const before = commands.findLast((command) => command.index <= (event.after_journal_entry_index ?? 0));
     const step = (related === null ? undefined : commands[related]) ?? before;

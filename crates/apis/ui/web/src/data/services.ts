@@ -38,6 +38,10 @@ export function useService(name: string) {
     return useResource(`service:${name}`, load, { every: 10_000 });
 }
 
+/** The handler of a workflow that runs once for each key. The others are its signals and queries. */
+export const runHandlerOf = (service: Service | null | undefined) =>
+    service?.handlers.find(({ ty }) => ty === "Workflow")?.name;
+
 export async function changeSettings(name: string, changes: Partial<Settings>) {
     await getJson<Service>(route("services", name), { method: "PATCH", body: changes });
     invalidate("service");

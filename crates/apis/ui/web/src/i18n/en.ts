@@ -1,5 +1,7 @@
+import { enByKey } from "./by-key";
 import { enIncidents } from "./incidents";
 import { enInstances } from "./instances";
+import { enPlans } from "./plans";
 import { enStreams } from "./streams";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
 import { enSchedules } from "./schedules";
@@ -259,6 +261,8 @@ export const en = {
     instances: enInstances,
     streams: enStreams,
     incidents: enIncidents,
+    plans: enPlans,
+    byKey: enByKey,
     traffic: enTraffic,
     jobs: enJobs,
     figures: enFigures,
@@ -598,6 +602,12 @@ export const en = {
         attempts: "Attempts",
         journal: "Journal",
         idempotencyKey: "Idempotency key",
+        atLeast: (count: string) => `At least ${count}`,
+        noRetries: "No retry recorded",
+        expires: "Expires",
+        journalExpires: "Journal expires",
+        afterEnd: (duration: string) => (duration ? `${duration} after it ends` : "When it ends"),
+        abandoned: "No result before the invocation ended",
         restartedFrom: "Restarted from",
         restartedAs: "Restarted as",
         trace: "Trace ID",
@@ -624,6 +634,7 @@ export const en = {
             kill: "Kill",
             pause: "Pause",
             resume: "Resume",
+            repair: "Repair",
             restart: "Restart",
             purge: "Delete",
         },
@@ -632,6 +643,7 @@ export const en = {
             kill: "Handlers end immediately and cannot clean up, which may leave other systems inconsistent.",
             pause: "Handlers stop after the current attempt and keep their progress until you resume them.",
             resume: "Handlers continue after the last completed step.",
+            repair: "Failed callers and callees continue from their failed steps on the latest deployment. Finished steps do not run again.",
             restart: "The handler starts again as a new invocation with the same input. The original stays unchanged.",
             purge: "The result and the journal are deleted. This cannot be undone.",
         },
@@ -641,6 +653,7 @@ export const en = {
             kill: "Invocation killed",
             pause: "Pause requested",
             resume: "Invocation resumed",
+            repair: "Repair started",
             restart: "New invocation started",
             purge: "Invocation deleted",
         },

@@ -25,8 +25,6 @@ export const enIncidents = {
     },
     moveText: (address: string) =>
         `They continue on ${address} without a check. Their earlier steps must be the same in that code.`,
-    restartText:
-        "Each starts again as a new invocation with the same input, and repeats all steps. During an upgrade from 0.2, the failed ones stay in this group, so a second restart runs them again.",
 };
 
 export const zhIncidents: typeof enIncidents = {
@@ -51,6 +49,4 @@ export const zhIncidents: typeof enIncidents = {
         move: "此命令会检查它们的执行记录，并将它们迁移到当前部署：",
     },
     moveText: (address) => `这些调用不经检查直接在 ${address} 上继续。新代码中此前的步骤必须与原来一致。`,
-    restartText:
-        "每个调用都会以相同的输入作为新调用重新运行，并重复所有步骤。从 0.2 升级期间，失败的调用仍留在这一组，再次重新运行会让它们再执行一遍。",
 };

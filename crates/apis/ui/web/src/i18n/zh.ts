@@ -1,6 +1,8 @@
 import type { Messages } from "./en";
+import { zhByKey } from "./by-key";
 import { zhIncidents } from "./incidents";
 import { zhInstances } from "./instances";
+import { zhPlans } from "./plans";
 import { zhStreams } from "./streams";
 import { zhProblems } from "./problems";
 import { zhFigures, zhJobs, zhRepair, zhTraffic } from "./releases";
@@ -256,6 +258,8 @@ export const zh: Messages = {
     instances: zhInstances,
     streams: zhStreams,
     incidents: zhIncidents,
+    plans: zhPlans,
+    byKey: zhByKey,
     traffic: zhTraffic,
     jobs: zhJobs,
     figures: zhFigures,
@@ -580,6 +584,12 @@ export const zh: Messages = {
         attempts: "尝试次数",
         journal: "执行记录",
         idempotencyKey: "幂等键",
+        atLeast: (count) => `至少 ${count} 次`,
+        noRetries: "没有重试记录",
+        expires: "过期时间",
+        journalExpires: "执行记录过期时间",
+        afterEnd: (duration) => (duration ? `结束后 ${duration}` : "结束时"),
+        abandoned: "调用结束时仍无结果",
         restartedFrom: "原调用",
         restartedAs: "重新运行的调用",
         trace: "追踪 ID",
@@ -606,6 +616,7 @@ export const zh: Messages = {
             kill: "强制终止",
             pause: "暂停",
             resume: "恢复",
+            repair: "修复",
             restart: "重新运行",
             purge: "删除",
         },
@@ -614,6 +625,7 @@ export const zh: Messages = {
             kill: "调用立即结束，处理器没有机会清理，其他系统可能处于不一致状态。",
             pause: "当前尝试结束后调用停止，进度会保留到恢复为止。",
             resume: "调用从最后完成的步骤继续。",
+            repair: "失败的调用方和被调用方会在最新部署上从失败的步骤继续，已完成的步骤不会再次执行。",
             restart: "以相同的输入启动一个新调用，原调用保持不变。",
             purge: "结果和执行记录将被删除，且无法撤销。",
         },
@@ -623,6 +635,7 @@ export const zh: Messages = {
             kill: "调用已终止",
             pause: "已请求暂停",
             resume: "调用已恢复",
+            repair: "已开始修复",
             restart: "已启动新调用",
             purge: "调用已删除",
         },

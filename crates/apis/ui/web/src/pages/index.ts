@@ -17,6 +17,7 @@ import { LimitsPage } from "./limits/limits-page";
 import { OverviewPage } from "./overview/overview-page";
 import { SchedulePage } from "./schedules/schedule-page";
 import { SchedulesPage } from "./schedules/schedules-page";
+import { ByKeyPage } from "./service/by-key-page";
 import { ServicePage } from "./service/service-page";
 import { ServicesPage } from "./services/services-page";
 import { KeysPage } from "./state/keys-page";
@@ -51,6 +52,7 @@ export const pages: Page[] = [
     { path: "invocations/:id", name: "invocations", component: InvocationPage },
     { path: "services", name: "services", component: ServicesPage },
     { path: "services/:service", name: "services", component: ServicePage },
+    { path: "services/:service/keys", name: "services", component: ByKeyPage },
     { path: "state/:service", name: "state", component: KeysPage },
     { path: "state/:service/:object", name: "state", component: StatePage },
     { path: "streams/:service", name: "streams", component: StreamsPage },

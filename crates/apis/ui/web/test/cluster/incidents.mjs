@@ -53,8 +53,8 @@ scenario("the overview groups an incident by its cause, and one button repairs e
     await page.getByText("Done for 30 of 30 invocations").waitFor();
     await group("bill").waitFor({ state: "detached" });
     await eventually("all are billed", async () => (await count("bill", "completion_result = 'success'")) === 30);
-    await button(group("remind"), "Restart").click();
-    await confirm(page, "Restart");
+    await button(group("remind"), "Repair").click();
+    await confirm(page, "Repair");
     await eventually("both are reminded", async () => (await count("remind", "completion_result = 'success'")) === 2);
     await group("remind").waitFor({ state: "detached" });
 

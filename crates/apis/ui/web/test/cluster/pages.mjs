@@ -20,7 +20,6 @@ import {
     scenario,
     shop,
     status,
-    step,
     why,
 } from "./site.mjs";
 
@@ -48,6 +47,9 @@ const views = {
     services: "services",
     "handler with a schema": "services/checkout?handler=quote",
     workflow: "services/parcel?handler=run",
+    runs: "services/parcel/keys",
+    objects: "services/inventory/keys",
+    "hostile objects": "services/attack/keys",
     "unknown service": "services/unregistered",
     keys: "state/inventory",
     "no matching key": "state/inventory?key=x",
@@ -101,15 +103,6 @@ scenario("a scheduled invocation says when it starts, and shows its input", asyn
     await page.getByRole("cell", { name: /^Starts in 5h/ }).waitFor();
     await row(page, "checkout/order").click();
     await page.getByRole("region", { name: "Input" }).getByText("order-4").waitFor();
-});
-
-scenario("a failed workflow offers no restart", async (t) => {
-    const page = await open(t, "invocations?q=A-1040&status=failed");
-    await row(page, "parcel/A-1040/run").click();
-    await step(page, "pack").locator(".select").click();
-    await button(page, "Delete").waitFor();
-    await button(page, "Copy link").waitFor();
-    assert.equal(await page.getByText("Restart").count(), 0);
 });
 
 scenario("a finished run shows the steps that took the time", async (t) => {

@@ -153,6 +153,23 @@ export function billing(version) {
     return service({ name: "billing", handlers: { bill, remind } });
 }
 
+/** A workflow that charges, waits for a signal and hands over a bike. `ledger` has its charges and its broken keys. */
+export function rentals(ledger) {
+    const run = async (ctx) => {
+        await ctx.run("charge", () => ledger.charges.push(ctx.key));
+        await ctx.promise("signed");
+        await ctx.run("hand over", () => {
+            if (ledger.broken.has(ctx.key)) throw new TerminalError("the lock is jammed");
+        });
+        return "rented";
+    };
+    const sign = async (ctx) => ctx.promise("signed").resolve(true);
+    return [
+        workflow({ name: "rental", handlers: { run, sign } }),
+        object({ name: "station", handlers: { take: inventory.handlers.take } }),
+    ];
+}
+
 /** A version of the shop with another handler, and without one. */
 export const nextShop = [
     service({ ...payments, handlers: { charge: payments.handlers.charge, cancel: async () => {} } }),

@@ -1,11 +1,22 @@
 /** The actions that the server offers for an invocation: the most likely one as a button, the others in a menu. */
-import { useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { Button } from "../../components/basics";
 import { confirm, toast, toastError, useAttempt } from "../../components/dialog";
 import type { IconName } from "../../components/icon";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
 import { Menu, type MenuItem } from "../../components/menu";
-import { type Action, type Invocation, act, getExport, refreshInvocations, restart } from "../../data/invocations";
+import { PlanView, explainEmpty } from "../../components/plan";
+import {
+    type Action,
+    type Invocation,
+    act,
+    actOnAll,
+    getExport,
+    refreshInvocations,
+    restart,
+    shownStatus,
+} from "../../data/invocations";
+import { loadPlan } from "../../data/plans";
 import { type Chain, type Repair, type Link as WaitingLink, wake } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { download } from "../../lib/download";
@@ -38,8 +49,12 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
     const t = messages.value;
     const [link] = chain?.links ?? [];
     const { perform, busy, dialog } = useRepair(link);
-    const offered = order.filter((action) => link?.actions.includes(action));
-    const first = chain?.advice === "resume-on-latest" && chain.links.length === 1 ? chain.advice : offered[0];
+    // A workflow restarts only from a step that the user or a repair has chosen.
+    const isWorkflow = invocation.target_service_ty === "workflow";
+    const offered = order.filter((action) => link?.actions.includes(action) && !(isWorkflow && action === "restart"));
+    const hasFailed = shownStatus(invocation) === "failed";
+    const likely = chain?.advice === "resume-on-latest" && chain.links.length === 1 ? chain.advice : offered[0];
+    const first = hasFailed ? undefined : likely;
     const items: MenuItem[] = offered
         .filter((action) => action !== first)
         .map((action) => ({
@@ -50,6 +65,7 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
         }));
     return (
         <div class="row wrap">
+            {hasFailed && <RepairTree invocation={invocation} />}
             {first && (
                 <Button icon={icons[first]} busy={busy} onClick={() => perform(first)}>
                     {labelOf(first, link)}
@@ -63,6 +79,31 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
             {items.length > 0 && <Menu label={t.common.more} icon="more" items={items} />}
             {dialog}
         </div>
+    );
+}
+
+/** Continues the tree of calls of a failed invocation from its failed steps. */
+function RepairTree({ invocation: { id, target, target_service_name: service } }: { invocation: Invocation }) {
+    const [busy, attempt] = useAttempt();
+    const leaving = useMemo(() => new AbortController(), [id]);
+    useEffect(() => () => leaving.abort(), [leaving]);
+    const repair = async () => {
+        const plan = await loadPlan("repair", { name: id, service }, leaving.signal).catch((error) => {
+            if (!leaving.signal.aborted) throw error;
+        });
+        if (!plan) return;
+        if (plan.ids.length === 0) return explainEmpty(plan);
+        const answer = await askBefore("repair", target, { details: <PlanView plan={plan} /> });
+        if (!answer) return;
+        const { started, failed } = await actOnAll(plan.ids, "repair", answer.deployment);
+        for (const next of started) announceNew(next, id, "repair");
+        for (const { error, isSpared } of failed) toast(error, isSpared ? "green" : "red");
+        refreshInvocations();
+    };
+    return (
+        <Button look="primary" icon={actionIcons.repair} busy={busy} onClick={() => attempt(repair)}>
+            {messages.value.invocation.actions.repair}
+        </Button>
     );
 }
 
@@ -122,10 +163,10 @@ async function askForRepair(action: "wake" | "resume-on-latest", link: WaitingLi
 const beforeStart = ["schedule", "key", "queue"];
 const maxDropped = 20;
 
-async function askForAction(action: Action, { id, target, waits_for: cause }: WaitingLink) {
+async function askForAction(action: Exclude<Action, "repair">, { id, target, waits_for: cause }: WaitingLink) {
     if (!(await askBefore(action, target, { offersLatest: false }))) return null;
     return async () => {
-        if (action === "restart") return announceNew(await restart(id));
+        if (action === "restart") return announceNew(await restart(id), id);
         await act(id, action, "keep");
         if ((action === "cancel" || action === "kill") && beforeStart.includes(cause))
             dropped.value = [{ id, target, action }, ...dropped.value].slice(0, maxDropped);
@@ -143,12 +184,13 @@ async function exportJournal(id: string) {
 }
 
 /** Tells that a new invocation started, with a link to it. */
-export function announceNew(id: string) {
+export function announceNew(id: string, original: string, action: "restart" | "repair" = "restart") {
+    if (id === original) return toast(messages.value.plans.continued);
     invalidate("restarts");
     const t = messages.value.invocation;
     toast(
         <>
-            {t.done.restart}.{" "}
+            {t.done[action]}.{" "}
             <Link class="link" to={["invocations", id]}>
                 {t.openNew}
             </Link>

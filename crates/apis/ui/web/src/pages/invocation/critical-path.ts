@@ -14,8 +14,8 @@ export function criticalPath(rows: readonly Row[], end: number): Set<string> {
         for (const { row, index } of stepsAt(rows, from, depth).sort(
             (a, b) => (b.row.step.end ?? 0) - (a.row.step.end ?? 0),
         )) {
-            const { begin, end } = row.step;
-            if (end === null || end === begin || end > at) continue;
+            const { begin, end, isAbandoned } = row.step;
+            if (end === null || isAbandoned || end === begin || end > at) continue;
             found.add(row.key);
             follow(index + 1, depth + 1, end);
             at = begin;

@@ -4,8 +4,25 @@ import { Badge, CopyButton, Empty, Note, Time } from "../../components/basics";
 import { DeploymentLink } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
 import { StatusBadge, Target } from "../../components/status";
-import { type Invocation, getRestarts, isFinal, labelsOf, splitFailure, useInvocation } from "../../data/invocations";
-import { type Journal, type Step, toSteps, useJournal, useJournalBytes } from "../../data/journal";
+import { useDeployments } from "../../data/deployments";
+import {
+    type Invocation,
+    getRestarts,
+    isFinal,
+    labelsOf,
+    shownStatus,
+    splitFailure,
+    useInvocation,
+} from "../../data/invocations";
+import {
+    type Journal,
+    type Step,
+    countFailures,
+    earlierFailures,
+    toSteps,
+    useJournal,
+    useJournalBytes,
+} from "../../data/journal";
 import { type Chain, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { now } from "../../lib/clock";
@@ -87,13 +104,15 @@ function Missing({ id, wasSeen }: { id: string; wasSeen: boolean }) {
 function Details({ invocation }: { invocation: Invocation }) {
     const journal = useJournal(invocation.id);
     const chain = useChain(invocation.id);
-    // Both are read again when the journal grew or an attempt failed.
+    // Both are read again when the journal changed or an attempt failed.
     const version = `${invocation.journal_size} ${invocation.status} ${invocation.retry_count} ${invocation.modified_at}`;
     useEffect(() => {
         if (journal.data) journal.reload();
         chain.reload();
     }, [version]);
     const steps = useMemo(() => (journal.data ? toSteps(journal.data) : []), [journal.data]);
+    const earlier = useMemo(() => earlierFailures(journal.data), [journal.data]);
+    const run = `${invocation.id} ${earlier.at(-1)?.at}`;
     const awakeables = (!isFinal(invocation) && chain.data?.links[0]?.awakeables) || [];
     return (
         <div class="stack invocation">
@@ -111,9 +130,17 @@ function Details({ invocation }: { invocation: Invocation }) {
             </header>
             {!hasRecovered(invocation, journal.data) && <FailureNote invocation={invocation} />}
             {!isFinal(invocation) && (chain.error || isWaiting(invocation, chain.data)) && <Why chain={chain} />}
+            {earlier.map(({ at, message }) => (
+                <Note key={at}>
+                    <div class="muted small">
+                        {messages.value.plans.earlierFailure} · <Time at={at} />
+                    </div>
+                    <div class="failure-text">{message}</div>
+                </Note>
+            ))}
             <Facts invocation={invocation} journal={journal.data} />
             <InputAndResult invocation={invocation} steps={steps} />
-            <Timeline invocation={invocation} journal={journal} awakeables={awakeables} />
+            <Timeline key={run} run={run} invocation={invocation} journal={journal} awakeables={awakeables} />
         </div>
     );
 }
@@ -221,6 +248,9 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
         getRestarts(invocation.id, signal),
     );
     const deployment = invocation.pinned_deployment_id ?? invocation.last_attempt_deployment_id;
+    const registered = useDeployments().data?.find(({ id }) => id === deployment);
+    const sdk = invocation.last_attempt_server ?? registered?.sdk_version;
+    const attempts = attemptsOf(invocation, journal);
     const facts: [string, preact.ComponentChildren][] = [
         [
             messages.value.invocations.id,
@@ -246,8 +276,13 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
     }
     facts.push([t.calledBy, <Caller invocation={invocation} />]);
     if (deployment) facts.push([t.deployment, <DeploymentLink id={deployment} />]);
-    if ((invocation.retry_count ?? 0) > 1) facts.push([t.attempts, formatNumber(invocation.retry_count ?? 0)]);
+    if (sdk) facts.push(["SDK", <span title={sdk}>{sdk.replace(/^restate-sdk-/, "")}</span>]);
+    if (attempts) facts.push([t.attempts, attempts]);
     if (bytes) facts.push([t.journal, formatBytes(bytes)]);
+    const { completion_retention_ms: retention = 0, journal_retention_ms: journalRetention = 0 } = invocation;
+    facts.push([t.expires, <Expiry invocation={invocation} retention={retention} />]);
+    if (bytes && journalRetention < retention)
+        facts.push([t.journalExpires, <Expiry invocation={invocation} retention={journalRetention} />]);
     if (invocation.idempotency_key && !isGenerated(invocation))
         facts.push([
             t.idempotencyKey,
@@ -274,7 +309,7 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
             </span>,
         ]);
     }
-    if (invocation.restarted_from) {
+    if (invocation.restarted_from && invocation.restarted_from !== invocation.id) {
         facts.push([t.restartedFrom, <ShortLink id={invocation.restarted_from} />]);
     }
     if (restarts.length > 0) {
@@ -313,6 +348,26 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
             </dl>
         </section>
     );
+}
+
+/** The server counts attempts only while it runs or retries an invocation. Afterwards, the journal gives a lower bound. */
+function attemptsOf(invocation: Invocation, journal: Journal | undefined): string | null {
+    const t = messages.value.invocation;
+    const failures = journal ? countFailures(journal) : 0;
+    const counted = invocation.retry_count ?? 0;
+    if (counted > 0 && counted >= failures) return formatNumber(counted);
+    if (failures === 0) return journal && journal.entries.length > 1 ? t.noRetries : null;
+    const hasAnother = ["running", "suspended", "succeeded"].includes(shownStatus(invocation));
+    return t.atLeast(formatNumber(failures + Number(hasAnother)));
+}
+
+function Expiry({ invocation, retention }: { invocation: Invocation; retention: number }) {
+    const at = isFinal(invocation)
+        ? (parseTime(invocation.completed_at ?? invocation.modified_at) ?? 0) + retention
+        : null;
+    // A retention can reach beyond the range of dates.
+    if (at !== null && at < Date.UTC(9999, 0)) return <Time at={at} />;
+    return <>{messages.value.invocation.afterEnd(retention ? formatDuration(retention) : "")}</>;
 }
 
 function ShortLink({ id }: { id: string }) {

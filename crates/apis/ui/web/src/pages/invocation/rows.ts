@@ -1,5 +1,5 @@
 /** The rows of the timeline: steps, with the steps of opened calls below them. */
-import type { Invocation } from "../../data/invocations";
+import { type Invocation, isFinal } from "../../data/invocations";
 import { type Failure, type Journal, type Step, toSteps } from "../../data/journal";
 import { parseTime } from "../../lib/format";
 import type { Span } from "../../lib/time-scale";
@@ -64,6 +64,10 @@ function isFailing(invocation: Invocation, step: Step): boolean {
 function stepsOf(invocation: Invocation, journal: Journal): Step[] {
     const steps = toSteps(journal).flatMap((step, index, all) => {
         const { end } = step;
+        if (end === null && isFinal(invocation) && !journal.more) {
+            const ended = parseTime(invocation.completed_at ?? invocation.modified_at) ?? 0;
+            return [{ ...step, end: Math.max(ended, step.begin), isAbandoned: true }];
+        }
         const later = end === null ? [] : step.failures.filter((failure) => failure.at > end);
         if (later.length === 0) return [step];
         const next = all[index + 1]?.begin ?? endOfAttempts(invocation, later);

@@ -2,7 +2,7 @@
 import { Button, CopyButton, Time } from "../../components/basics";
 import { confirm, useAttempt } from "../../components/dialog";
 import { PayloadView } from "../../components/payload";
-import { type Invocation, isFinal, restart } from "../../data/invocations";
+import { type Invocation, isFinal, refreshInvocations, restart } from "../../data/invocations";
 import { type Step, calleeOf, loadPayload, partsOf } from "../../data/journal";
 import { useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
@@ -18,7 +18,10 @@ export function StepDetails({ owner, step, failing }: { owner: Invocation; step:
         [t.started, formatDateTime(step.begin)],
     ];
     if (step.end !== step.begin) {
-        facts.push([t.finished, step.end === null ? t.running : formatDateTime(step.end)]);
+        facts.push([
+            t.finished,
+            step.end === null ? t.running : step.isAbandoned ? t.abandoned : formatDateTime(step.end),
+        ]);
         if (step.end !== null) facts.push([t.stepDuration, formatDuration(step.end - step.begin)]);
     }
     if (step.wakeUp !== null) facts.push([t.wakeUp, <Time at={step.wakeUp} />]);
@@ -107,9 +110,12 @@ function StepActions({ owner, step }: { owner: Invocation; step: Step }) {
     const refusal = isFinal(owner) || owner.target_service_ty === "workflow" ? null : t.restartNotCompleted;
     const canRestart = useChain(owner.id).data?.links[0]?.actions.includes("restart") ?? false;
     const restartHere = async () => {
-        const question = { title: t.ask(t.restartHere, name), text: t.restartHereText(name), action: t.restartHere };
-        if (!(await confirm(question))) return;
-        await attempt(async () => announceNew(await restart(owner.id, from)));
+        const { continueText, keepsState } = messages.value.plans;
+        const text =
+            owner.target_service_ty === "workflow" ? `${continueText(name)} ${keepsState}` : t.restartHereText(name);
+        if (!(await confirm({ title: t.ask(t.restartHere, name), text, action: t.restartHere }))) return;
+        await attempt(async () => announceNew(await restart(owner.id, from), owner.id));
+        refreshInvocations();
     };
     const open = async () => {
         const callee = await calleeOf(owner.id, step);

@@ -35,14 +35,16 @@ interface TimelineProps {
     journal: Resource<Journal>;
     /** The IDs of those for which it waits. */
     awakeables: string[];
+    /** Changes when a workflow restarts, after which its calls may have other callees. */
+    run: string;
 }
 
-export function Timeline({ invocation, journal, awakeables }: TimelineProps) {
+export function Timeline({ invocation, journal, awakeables, run }: TimelineProps) {
     const t = messages.value.invocation;
     const [fold, setFold] = useState(true);
     const [marksPath, setMarksPath] = useState(true);
     const failoversWithin = useFailovers(invocation);
-    const { opened, toggle, openAll, closeAll } = useOpenedCalls(invocation.id);
+    const { opened, toggle, openAll, closeAll } = useOpenedCalls(run);
     const goToEnd = useEnd(journal);
     const [callees, setCallees] = useState<Callees>(new Map());
     const { data } = journal;
@@ -230,7 +232,7 @@ function CalleeLoader({ id, publish }: { id: string; publish: (loaded: Recorded 
     const size = invocation?.journal_size;
     useEffect(() => {
         if (journal.data) journal.reload();
-    }, [size, invocation?.status]);
+    }, [size, invocation?.status, invocation?.completed_at]);
     useEffect(() => {
         if (invocation === null) publish(null);
         else if (invocation && journal.data) publish({ invocation, journal: journal.data });
@@ -366,6 +368,9 @@ export function iconOf(kind: string): IconName {
     return icons[kind] ?? (/State/.test(kind) ? "state" : "signal");
 }
 
+/** `abide invocations restart --from` takes the index of a command. A signal is its own result. */
+const isCommand = (step: Step) => step.index >= 0 && step.resultIndex !== step.index;
+
 const waits = ["Sleep", "Awakeable", "GetPromise", "AttachInvocation", "GetInvocationOutput"];
 
 interface StepLineProps {
@@ -403,6 +408,7 @@ function StepLine({ row, scale, isSelected, isCritical, isOpen, onSelect, onTogg
                     <span class="toggle" />
                 )}
                 <button type="button" class="select" aria-expanded={isSelected} onClick={onSelect}>
+                    <span class="index muted">{isCommand(step) && step.index}</span>
                     <Icon name={iconOf(step.kind)} size={14} />
                     <span class="truncate">
                         {step.name ? <strong>{step.name}</strong> : <span>{kind}</span>}

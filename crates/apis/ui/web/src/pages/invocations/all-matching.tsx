@@ -1,6 +1,6 @@
-/** Resumes, cancels or kills all invocations that match the filters, including those that are not listed. */
+/** Repairs, resumes, cancels or kills all invocations that match the filters, including those that are not listed. */
 import { Button } from "../../components/basics";
-import { useBulkChange } from "../../components/bulk-change";
+import { type Ask, useBulkChange } from "../../components/bulk-change";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
 import { Menu } from "../../components/menu";
 import { type Selection, criteriaFor } from "../../data/invocation-list";
@@ -9,17 +9,27 @@ import { messages } from "../../i18n";
 export function AllMatching({ selection }: { selection: Selection }) {
     const t = messages.value;
     const { counting, isBlocked, perform } = useBulkChange(JSON.stringify(selection));
-    const offer = (action: "resume" | "cancel" | "kill") => {
+    const offer = (action: "repair" | "resume" | "cancel" | "kill") => {
         const criteria = criteriaFor(selection, action);
         if (!criteria) return [];
-        const ask = (count: number) =>
-            askBefore(action, t.invocations.shown(count), { typed: action === "kill" ? String(count) : undefined });
+        const ask: Ask = (count, details) =>
+            askBefore(action, t.invocations.shown(count), {
+                details,
+                typed: action === "kill" ? String(count) : undefined,
+            });
         const onSelect = () => perform(action, criteria, ask);
         return [{ label: t.jobs.all[action], icon: actionIcons[action], danger: isDangerous(action), onSelect }];
     };
     const [resume] = offer("resume");
     // These cannot be undone, so they take one more click.
     const ending = [...offer("cancel"), ...offer("kill")];
+    const [repair] = offer("repair");
+    if (repair)
+        return (
+            <Button busy={counting !== null} disabled={isBlocked} onClick={repair.onSelect}>
+                {repair.label}
+            </Button>
+        );
     if (ending.length === 0) return null;
     return (
         <div class="row" role="group" aria-label={t.jobs.allMatching}>

@@ -48,16 +48,24 @@ export function InvocationsPage() {
     const list = useInvocationList(selection);
     const start = query.value.get("start");
     const countOf = useFilterCounts(selection, list);
+    const { byKey } = messages.value;
+    const type = useServices().data?.find(({ name }) => name === selection.service)?.ty;
     return (
         <>
             <header class="page-header">
                 <div>
                     <h1>{t.title}</h1>
+                    {type === "Workflow" && <div class="status-line muted">{byKey.withSignals}</div>}
                 </div>
                 <div class="row wrap">
                     <Button look="primary" icon="play" onClick={() => setQuery({ start: "1" })}>
                         {t.start}
                     </Button>
+                    {type && type !== "Service" && (
+                        <Link class="button" to={["services", selection.service, "keys"]}>
+                            {type === "Workflow" ? byKey.runs : byKey.objects}
+                        </Link>
+                    )}
                     <AllMatching selection={selection} />
                 </div>
             </header>

@@ -95,10 +95,10 @@ export function Refusals({ failed, onClose }: { failed: BatchResult["failed"]; o
             }
         >
             <ul class="failed-list">
-                {failed.map(({ invocation_id: id, error }) => (
+                {failed.map(({ invocation_id: id, error, isSpared }) => (
                     <li key={id}>
                         <Link class="link mono" to={["invocations", id]}>
-                            …{id.slice(-8)}
+                            {isSpared ? id : `…${id.slice(-8)}`}
                         </Link>{" "}
                         {error}
                     </li>

@@ -1,7 +1,7 @@
 /** Stuck, stranded and failed invocations by handler and cause, each group with the action that repairs it. */
 import { useState } from "preact/hooks";
 import { Badge, Button, CopyButton, Time } from "../../components/basics";
-import { useBulkChange } from "../../components/bulk-change";
+import { type Ask, useBulkChange } from "../../components/bulk-change";
 import { DeploymentLink, useDeploymentNames } from "../../components/deployment-name";
 import { confirm } from "../../components/dialog";
 import { Icon } from "../../components/icon";
@@ -120,21 +120,20 @@ interface RepairProps {
     action: NonNullable<Incident["action"]>;
 }
 
-function RepairButton({ id, incident, action: { operation, deployment } }: RepairProps) {
+function RepairButton({ id, incident, action: { operation: action, deployment } }: RepairProps) {
     const { incidents: t, invocation, invocations, repair } = messages.value;
     const { counting, isBlocked, perform } = useBulkChange(id);
     const { service, kind } = incident;
     const current = useServices().data?.find(({ name }) => name === service)?.deployment_id;
     const address = useDeploymentNames()(current ?? "");
-    const action = operation === "resume" ? "resume" : "restart";
     // Until a fix is registered, the latest deployment is the one on which they are.
     const hasNewer = incident.deployments.length === 0 || incident.deployments.some(({ current }) => !current);
     const isMoving = action === "resume" && deployment === "latest" && hasNewer;
     const label = isMoving ? repair.actions["resume-on-latest"] : invocation.actions[action];
-    const text = action === "restart" ? t.restartText : isMoving ? t.moveText(address) : invocation.explain.resume;
-    const ask = async (count: number) => {
+    const text = isMoving ? t.moveText(address) : invocation.explain[action];
+    const ask: Ask = async (count, details) => {
         const title = invocation.ask(invocation.actions[action], t.of(invocations.shown(count), nameOf(incident)));
-        return (await confirm({ title, text, action: label })) ? { deployment } : null;
+        return (await confirm({ title, text, details, action: label })) ? { deployment } : null;
     };
     const onClick = () =>
         perform(action, { service, incident: id, statuses: [kind === "stuck" ? "unfinished" : "failed"] }, ask);

@@ -5,7 +5,7 @@ import { Loaded } from "../../components/loaded";
 import { CountFacts } from "../../components/service-counts";
 import { Unknown } from "../../components/unknown";
 import { useFigures } from "../../data/figures";
-import { type Service, useCounts, useService } from "../../data/services";
+import { type Service, runHandlerOf, useCounts, useService } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatCount, formatNumber } from "../../lib/format";
 import { Link } from "../../lib/router";
@@ -43,7 +43,12 @@ function Details({ service }: { service: Service }) {
                     </div>
                     {service.documentation && <p class="documentation lines">{service.documentation}</p>}
                 </div>
-                <div class="row">
+                <div class="row wrap">
+                    {service.ty !== "Service" && (
+                        <Link class="button" to={["services", service.name, "keys"]}>
+                            {service.ty === "Workflow" ? t.byKey.runs : t.byKey.objects}
+                        </Link>
+                    )}
                     {service.ty !== "Service" && (
                         <Link class="button" to={["state", service.name]}>
                             {t.service.browseState}
@@ -59,7 +64,7 @@ function Details({ service }: { service: Service }) {
                     </Link>
                 </div>
             </header>
-            <Activity service={service.name} />
+            <Activity service={service.name} run={runHandlerOf(service)} />
             <TrafficCard service={service.name} />
             <FiguresCard service={service} />
             <Handlers service={service} />
@@ -68,16 +73,18 @@ function Details({ service }: { service: Service }) {
     );
 }
 
-function Activity({ service }: { service: string }) {
+/** For a workflow, the results are those of its handler `run`, without signals and queries. */
+function Activity({ service, run }: { service: string; run: string | undefined }) {
     const t = messages.value.figures;
     const counts = useCounts();
     const { data: figures } = useFigures(service, "1d");
+    const totals = figures?.totals.filter(({ handler }) => !run || handler === run);
     return (
         <section class="card" aria-label={messages.value.service.activity}>
             <dl class="facts activity body">
                 <CountFacts service={service} counts={counts.data?.counts ?? null} />
                 {(["succeeded", "failed"] as const).map((status) => {
-                    const count = figures?.totals.reduce((sum, total) => sum + total[status], 0);
+                    const count = totals?.reduce((sum, total) => sum + total[status], 0);
                     return (
                         <div key={status}>
                             <dt>{t.inDay(t[status])}</dt>
@@ -85,8 +92,8 @@ function Activity({ service }: { service: string }) {
                                 {count ? (
                                     <Link
                                         class="count"
-                                        to={["invocations"]}
-                                        query={{ service, status }}
+                                        to={run ? ["services", service, "keys"] : ["invocations"]}
+                                        query={run ? { status } : { service, status }}
                                         title={formatNumber(count)}
                                     >
                                         {formatCount(count)}

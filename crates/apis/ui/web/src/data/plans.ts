@@ -1,0 +1,91 @@
+/** What an action would do to the invocations of a filter, as the server plans it. Start at [`loadPlan`]. */
+import { getJson, route } from "../lib/api";
+import { persistently } from "../lib/resource";
+import { type Action, operationOf } from "./invocations";
+import { type Criteria, countMatches, pagesOf } from "./search";
+
+interface Page {
+    matches: number;
+    selected: { id: string; rank: number }[];
+    restarts: number;
+    steps: { handler: string; name: string; finished: boolean; count: number }[];
+    keeps_state: boolean;
+    left_out: { id: string; target: string; reason: string; message: string }[];
+    incidents: Record<string, number>;
+    next: string | null;
+}
+
+/** The sum of all pages. */
+export interface Plan {
+    /** In the order in which they have to be sent. */
+    ids: string[];
+    restarts: number;
+    /** The finished ones first, then the most frequent. */
+    steps: Page["steps"];
+    keepsState: boolean;
+    /** By reason, with the first [`maxLeftOut`] of each. */
+    leftOut: Map<string, { count: number; examples: Page["left_out"] }>;
+    incidents: Map<string, number>;
+}
+
+export const maxLeftOut = 20;
+
+/** `onProgress` receives the number of matches that have been examined. */
+export async function loadPlan(
+    action: Action,
+    criteria: Criteria,
+    signal: AbortSignal,
+    onProgress?: (matches: number) => void,
+): Promise<Plan> {
+    const plan: Plan = { ids: [], restarts: 0, steps: [], keepsState: false, leftOut: new Map(), incidents: new Map() };
+    const ranks = new Map<string, number>();
+    const steps = new Map<string, Page["steps"][number]>();
+    let matches = 0;
+    let after: string | null = null;
+    do {
+        const page: Page = await getPage(action, criteria, after, signal);
+        for (const { id, rank } of page.selected) ranks.set(id, Math.min(rank, ranks.get(id) ?? rank));
+        for (const step of page.steps) {
+            const key = JSON.stringify([step.handler, step.name, step.finished]);
+            steps.set(key, { ...step, count: step.count + (steps.get(key)?.count ?? 0) });
+        }
+        for (const left of page.left_out) {
+            const group = plan.leftOut.get(left.reason) ?? { count: 0, examples: [] };
+            if (++group.count <= maxLeftOut) group.examples.push(left);
+            plan.leftOut.set(left.reason, group);
+        }
+        for (const [id, count] of Object.entries(page.incidents))
+            plan.incidents.set(id, count + (plan.incidents.get(id) ?? 0));
+        plan.restarts += page.restarts;
+        plan.keepsState ||= page.keeps_state;
+        matches += page.matches;
+        onProgress?.(matches);
+        after = page.next;
+    } while (after !== null);
+    const ids = [...ranks].sort((a, b) => a[1] - b[1]).map(([id]) => id);
+    return {
+        ...plan,
+        ids: await narrowed(ids, criteria, signal),
+        steps: [...steps.values()].sort((a, b) => Number(b.finished) - Number(a.finished) || b.count - a.count),
+    };
+}
+
+function getPage(action: Action, criteria: Criteria, after: string | null, signal: AbortSignal) {
+    const { name: q, service, key, deployment, incident, statuses = [] } = criteria;
+    const status = statuses.length > 1 ? "unfinished" : statuses[0];
+    const search = new URLSearchParams();
+    for (const [name, value] of Object.entries({ q, service, key, deployment, incident, status, after })) {
+        if (value) search.set(name, value);
+    }
+    const url = `${route("api", "v1", "plans", operationOf(action))}?${search}`;
+    return persistently(() => getJson<Page>(url, { signal, timeout: 60_000 }), signal);
+}
+
+/** The server has no filter for a time or for several statuses, and an action must not reach beyond the list. */
+async function narrowed(ids: string[], criteria: Criteria, signal: AbortSignal): Promise<string[]> {
+    if (!criteria.since && (criteria.statuses?.length ?? 0) <= 1) return ids;
+    const listed = new Set<string>();
+    for await (const page of pagesOf(await countMatches(criteria, signal), signal))
+        for (const { id } of page) listed.add(id);
+    return ids.filter((id) => listed.has(id));
+}

@@ -1,0 +1,20 @@
+/** Texts of the lists of workflows and objects. */
+export const enByKey = {
+    runs: "Runs by key",
+    objects: "Objects by key",
+    withSignals: "This list and its counts include the signals and queries of each run.",
+    unfinished: "Unfinished",
+    lastActive: "Last activity",
+    none: "No matching key",
+    cut: "There are more keys. Search for the start of a key to find them.",
+};
+
+export const zhByKey: typeof enByKey = {
+    runs: "按键查看工作流",
+    objects: "按键查看对象",
+    withSignals: "此列表及其计数包含每个工作流的信号和查询。",
+    unfinished: "未结束",
+    lastActive: "最近活动",
+    none: "没有匹配的键",
+    cut: "还有更多的键，请按键的开头搜索。",
+};

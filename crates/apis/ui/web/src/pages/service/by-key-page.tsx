@@ -1,0 +1,157 @@
+/** The runs of a workflow or the objects of a service, one row for each key. */
+import { useEffect, useState } from "preact/hooks";
+import { Button, Chips, Empty, Note, Time } from "../../components/basics";
+import { Input } from "../../components/fields";
+import { Loaded } from "../../components/loaded";
+import { invocationColumns } from "../../components/status";
+import { type Column, Table } from "../../components/table";
+import { Unknown } from "../../components/unknown";
+import { type KeyedObject, type Run, findObjects, findRuns, runFilters } from "../../data/by-key";
+import { runHandlerOf, useService } from "../../data/services";
+import { messages } from "../../i18n";
+import { formatBytes, formatCount, parseTime } from "../../lib/format";
+import { type Resource, invalidate, useResource } from "../../lib/resource";
+import { Link, query, setQuery } from "../../lib/router";
+import { useTitle } from "../../lib/text";
+
+export function ByKeyPage({ service }: { service: string }) {
+    const t = messages.value;
+    const resource = useService(service);
+    const handler = runHandlerOf(resource.data);
+    const start = query.value.get("key") ?? "";
+    const [typed, setTyped] = useState(start);
+    useEffect(() => setTyped(start), [start]);
+    useTitle(service);
+    if (resource.data === null) return <Unknown name={service} list="services" texts={t.service} />;
+    const search = (event: Event) => {
+        event.preventDefault();
+        if (typed === start) invalidate("by-key:");
+        else setQuery({ key: typed });
+    };
+    return (
+        <Loaded resource={resource} placeholder={<div class="card loading-block" aria-busy="true" />}>
+            {() => (
+                <>
+                    <header class="page-header">
+                        <div>
+                            <h1>{service}</h1>
+                            <div class="status-line muted">{handler ? t.byKey.runs : t.byKey.objects}</div>
+                        </div>
+                        <Link class="button" to={["services", service]}>
+                            {t.overview.service}
+                        </Link>
+                    </header>
+                    <form class="key-search" onSubmit={search}>
+                        <Input
+                            aria-label={t.state.searchKeys}
+                            placeholder={t.state.searchKeys}
+                            value={typed}
+                            onValue={setTyped}
+                        />
+                        <Button type="submit">{t.state.search}</Button>
+                    </form>
+                    {handler ? (
+                        <Runs service={service} handler={handler} start={start} />
+                    ) : (
+                        <Objects service={service} start={start} />
+                    )}
+                </>
+            )}
+        </Loaded>
+    );
+}
+
+function Runs({ service, handler, start }: { service: string; handler: string; start: string }) {
+    const t = messages.value;
+    const filter = runFilters.find((name) => name === query.value.get("status")) ?? "all";
+    const runs = useResource(`by-key:${JSON.stringify([service, start, filter])}`, (signal) =>
+        findRuns(service, handler, start, filter, signal),
+    );
+    const labels = { ...t.invocations.filters, unfinished: t.byKey.unfinished };
+    return (
+        <>
+            <div class="filters">
+                <Chips
+                    label={t.invocations.filter}
+                    value={filter}
+                    choices={runFilters.map((value) => ({
+                        value,
+                        label: labels[value],
+                        count: runs.data?.totals?.[value],
+                    }))}
+                    onChange={(status) => setQuery({ status: status === "all" ? null : status })}
+                />
+            </div>
+            <List<Run>
+                label={t.byKey.runs}
+                found={runs}
+                columns={invocationColumns({ duration: true }).slice(1)}
+                pathOf={({ id }) => ["invocations", id]}
+            />
+        </>
+    );
+}
+
+function Objects({ service, start }: { service: string; start: string }) {
+    const t = messages.value;
+    const objects = useResource(`by-key:${JSON.stringify([service, start])}`, (signal) =>
+        findObjects(service, start, signal),
+    );
+    const column = (title: string, cell: Column<KeyedObject>["cell"], narrow?: string): Column<KeyedObject> => ({
+        title,
+        width: "104px",
+        narrow,
+        align: "end",
+        cell,
+    });
+    const columns = [
+        column(t.byKey.unfinished, (row) => formatCount(row.unfinished ?? 0), "80px"),
+        column(t.status.succeeded, (row) => formatCount(row.succeeded ?? 0)),
+        column(t.status.failed, (row) => formatCount(row.failed ?? 0), "56px"),
+        column(t.frame.pages.state, ({ size }) => (size === undefined ? "–" : formatBytes(size))),
+        column(t.byKey.lastActive, (row) => <Time at={parseTime(row.active_at)} />),
+    ];
+    return (
+        <List label={t.byKey.objects} found={objects} columns={columns} pathOf={({ key }) => ["state", service, key]} />
+    );
+}
+
+interface ListProps<Row> {
+    label: string;
+    found: Resource<{ rows: Row[]; isCut: boolean }>;
+    /** Those after the key. */
+    columns: Column<Row>[];
+    pathOf: (row: Row) => string[];
+}
+
+function List<Row extends { key: string }>({ label, found, columns, pathOf }: ListProps<Row>) {
+    const t = messages.value;
+    const first: Column<Row> = {
+        title: t.invocations.key,
+        width: "minmax(0, 2fr)",
+        narrow: "minmax(0, 1fr)",
+        cell: ({ key }) => <strong>{key}</strong>,
+    };
+    return (
+        <Loaded resource={found} placeholder={<div class="card loading-block" aria-busy="true" />}>
+            {({ rows, isCut }) => (
+                <div class="stack">
+                    {isCut && <Note>{t.byKey.cut}</Note>}
+                    <section class="card">
+                        {rows.length === 0 ? (
+                            <Empty icon="search" title={t.byKey.none} />
+                        ) : (
+                            <Table
+                                label={label}
+                                columns={[first, ...columns]}
+                                rows={rows}
+                                keyOf={(row) => pathOf(row).join("/")}
+                                linkTo={(row) => ({ to: pathOf(row) })}
+                            />
+                        )}
+                    </section>
+                </div>
+            )}
+        </Loaded>
+    );
+}
