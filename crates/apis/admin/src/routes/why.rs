@@ -104,7 +104,8 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
 /// The failure with which the invocation has completed, unless it was cancelled, killed or restarted.
 fn open_failure(inspected: &Inspected) -> Option<String> {
     let (code, message) = Trouble::of(&inspected.stored.row).filter(|it| it.kind == TroubleKind::Failed)?.failure?;
-    Some(format!("[{code}] {message}"))
+    // A handler can answer its cancellation with a failure of its own.
+    (!inspected.is_cancelled()).then(|| format!("[{code}] {message}"))
 }
 
 fn name(cause: &Cause) -> &'static str {
