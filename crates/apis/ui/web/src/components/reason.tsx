@@ -13,6 +13,9 @@ export function Reason({ link }: { link: WaitingLink }) {
     return (
         <>
             {textOf(link)}
+            {!!link.failed_attempts && !link.next && (
+                <span class="muted"> ({messages.value.repair.failedAttempts(link.failed_attempts)})</span>
+            )}
             {(link.waits_for === "retry" || link.waits_for === "paused") && link.deployment && (
                 <>
                     {" "}
@@ -34,8 +37,12 @@ function blockedText(reason: WaitingLink["blocked_by"]): string {
 const timeUntil = (at: WaitingLink["until"]) => formatRelative(Math.max(parseTime(at) ?? 0, now.value), now.value);
 
 function textOf(link: WaitingLink): string {
-    const text = causeText(link);
-    return link.timeout_at && !link.next ? messages.value.why.orTimeout(text, timeUntil(link.timeout_at)) : text;
+    const { why, repair } = messages.value;
+    const cause = causeText(link);
+    if (link.next) return cause;
+    const text = link.timeout_at ? why.orTimeout(cause, timeUntil(link.timeout_at)) : cause;
+    // The text of a retry has its failure.
+    return link.failure && link.waits_for !== "retry" ? repair.withFailure(text, failureOf(link)) : text;
 }
 
 function causeText(link: WaitingLink): string {

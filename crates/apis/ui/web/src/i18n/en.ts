@@ -607,7 +607,6 @@ export const en = {
         expires: "Expires",
         journalExpires: "Journal expires",
         afterEnd: (duration: string) => (duration ? `${duration} after it ends` : "When it ends"),
-        abandoned: "No result before the invocation ended",
         restartedFrom: "Restarted from",
         restartedAs: "Restarted as",
         trace: "Trace ID",

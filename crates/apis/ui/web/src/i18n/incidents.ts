@@ -1,4 +1,6 @@
 /** Texts about groups of stuck and failed invocations. */
+import { enRepair, zhRepair } from "./releases";
+
 const n = (count: number) => count.toLocaleString("en");
 const groups = (count: number) => `${n(count)} more ${count === 1 ? "group" : "groups"}`;
 
@@ -19,6 +21,7 @@ export const enIncidents = {
     of: (invocations: string, handler: string) => `${invocations} of ${handler}`,
     advice: {
         release: "Remove the cause first. If the code is at fault, register a fix or roll back.",
+        "raise-timeout": enRepair.advice["raise-timeout"],
         "start-service": "Check that the deployment runs.",
         "resume-on-latest": "Their deployment is no longer current.",
         move: "This command checks their journals and moves them to the current deployment:",
@@ -44,6 +47,7 @@ export const zhIncidents: typeof enIncidents = {
     of: (invocations, handler) => `${handler} 的 ${invocations}`,
     advice: {
         release: "请先排除原因。如果是代码的问题，请注册修复版本或回滚。",
+        "raise-timeout": zhRepair.advice["raise-timeout"],
         "start-service": "请确认该部署正在运行。",
         "resume-on-latest": "它们所在的部署已不是当前部署。",
         move: "此命令会检查它们的执行记录，并将它们迁移到当前部署：",

@@ -4,7 +4,7 @@ const n = (count: number) => count.toLocaleString("en");
 export const enPlans = {
     planning: (matches: number) => `Planning: ${n(matches)} examined`,
     nothing: "Nothing will change",
-    withCallees: (count: number) => `Callers and callees together, ${n(count)} invocations restart.`,
+    withCallees: (count: number) => `${n(count)} invocations restart, including callers and callees.`,
     twice: "Some of these steps have already succeeded. Their effects, such as payments, will happen twice.",
     steps: "Steps that run again",
     finished: "Already succeeded",

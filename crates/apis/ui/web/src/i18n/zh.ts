@@ -589,7 +589,6 @@ export const zh: Messages = {
         expires: "过期时间",
         journalExpires: "执行记录过期时间",
         afterEnd: (duration) => (duration ? `结束后 ${duration}` : "结束时"),
-        abandoned: "调用结束时仍无结果",
         restartedFrom: "原调用",
         restartedAs: "重新运行的调用",
         trace: "追踪 ID",

@@ -98,6 +98,14 @@ scenario("a pending invocation names the holder of its key and what that waits f
         .waitFor();
 });
 
+scenario("the explanation of a pause ends with its failure", async (t) => {
+    const page = await open(t, "invocations?status=paused");
+    await row(page, "billing/bill").click();
+    await why(page)
+        .getByText(/is paused.*Last failure: no tax rate/)
+        .waitFor();
+});
+
 scenario("a scheduled invocation says when it starts, and shows its input", async (t) => {
     const page = await open(t, "invocations?status=scheduled&service=checkout");
     await page.getByRole("cell", { name: /^Starts in 5h/ }).waitFor();

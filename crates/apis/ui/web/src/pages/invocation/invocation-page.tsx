@@ -160,6 +160,8 @@ const working = ["running", "run", "ready", "completed"];
 
 function isWaiting({ status, modified_at: modified }: Invocation, chain: Chain | undefined): boolean {
     const cause = chain?.links[0]?.waits_for;
+    // A step that repeats after a failure needs an explanation while it runs.
+    if ((cause === "run" || cause === "running") && chain?.advice) return true;
     if (!cause || working.includes(cause)) return false;
     return status !== "running" || now.value - (parseTime(modified) ?? 0) > minWait;
 }

@@ -20,7 +20,11 @@ export function StepDetails({ owner, step, failing }: { owner: Invocation; step:
     if (step.end !== step.begin) {
         facts.push([
             t.finished,
-            step.end === null ? t.running : step.isAbandoned ? t.abandoned : formatDateTime(step.end),
+            step.end === null
+                ? t.running
+                : step.isAbandoned
+                  ? messages.value.repair.abandoned
+                  : formatDateTime(step.end),
         ]);
         if (step.end !== null) facts.push([t.stepDuration, formatDuration(step.end - step.begin)]);
     }

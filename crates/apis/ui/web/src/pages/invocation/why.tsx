@@ -58,7 +58,8 @@ export function Why({ chain: { data, error, reload } }: { chain: Resource<Chain>
 
 function Advised({ advice, link, isOwn }: { advice: Advice; link: WaitingLink; isOwn: boolean }) {
     const t = messages.value.repair;
-    const action = link.actions.find((action) => action === advice);
+    // The advice to restart means a repair, which the page of the failed invocation offers.
+    const action = link.actions.find((action) => action !== "restart" && action === advice);
     // The header of the page has these.
     const isShown = isOwn && (action === "resume" || action === "resume-on-latest");
     return (
