@@ -26,6 +26,7 @@ fn main() -> io::Result<()> {
         "AttemptEffect.sharing",
         "JournalEntry.shared",
         "RecordEvent.retry",
+        "RestartAsNew.continuation",
         "Operate.deployment",
         "Operate.last_failure",
         "Command.kind.change_schedule",

@@ -102,6 +102,8 @@ features! {
     Streams = Version(8),
     /// The run of a schedule has a header with its time.
     ScheduledTime = Version(8),
+    /// A restart can wait again for the steps that it keeps, and a failed workflow restarts under its key.
+    Repairs = Version(9),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

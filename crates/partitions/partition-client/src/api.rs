@@ -201,7 +201,7 @@ pub enum Operation {
 }
 
 /// How to restart a completed invocation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct RestartOptions {
     /// The index of the last journal entry to copy. 0 copies only the input.
     pub from: u32,
@@ -209,6 +209,17 @@ pub struct RestartOptions {
     pub deployment: DeploymentChoice,
     /// Leave out the answers that would otherwise cause [`RestartOutcome::UnclearAnswer`].
     pub force: bool,
+    /// The id of the new invocation, if a repeated restart must have the same one. Otherwise it is random.
+    pub new_id: Option<InvocationId>,
+    /// Needs `Feature::Repairs`.
+    pub continuation: Option<Box<abide_state_machine::proto::Continuation>>,
+}
+
+impl RestartOptions {
+    /// A restart from the beginning.
+    pub fn on(deployment: DeploymentChoice) -> Self {
+        Self { from: 0, deployment, force: false, new_id: None, continuation: None }
+    }
 }
 
 /// The status of an invocation.

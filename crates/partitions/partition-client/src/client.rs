@@ -372,13 +372,14 @@ impl PartitionClient {
         let partition = self.partition_of(&id);
         let millis = Timestamp::from_system(time_of_day()).0;
         let ulid = ulid::Ulid::from_parts(millis, u128::from_be_bytes(random::bytes()));
-        let new_id = InvocationId::new(id.partition_key(), ulid.0.to_be_bytes());
+        let new_id = options.new_id.unwrap_or(InvocationId::new(id.partition_key(), ulid.0.to_be_bytes()));
         let request = Request::Restart(Restart {
             id,
             new_id,
             from: options.from,
             deployment: options.deployment,
             force: options.force,
+            continuation: options.continuation,
         });
         match self.ask(partition, request).await? {
             Response::RestartOutcome(restarted) => Ok((new_id, restarted)),

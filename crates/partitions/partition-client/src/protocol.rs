@@ -87,6 +87,8 @@ pub struct Restart {
     pub deployment: DeploymentChoice,
     /// See [`crate::api::RestartOptions::force`].
     pub force: bool,
+    /// See [`crate::api::RestartOptions::continuation`].
+    pub continuation: Option<Box<abide_state_machine::proto::Continuation>>,
 }
 
 /// A leader's response.

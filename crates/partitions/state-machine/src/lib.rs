@@ -68,6 +68,7 @@ pub use invocations::lane::LaneId;
 pub use invocations::lifecycle::{STATUSES, counted_until, expires_at, is_forgotten, listed_status};
 pub use invocations::names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name};
 pub use invocations::trace::context_of;
+pub use invocations::trouble::is_interruption;
 pub use journal::commands::attach_target_id;
 pub use journal::notifications::is_notification;
 pub use journal::reads::{StoredEntry, read_journal, unpack_entries};

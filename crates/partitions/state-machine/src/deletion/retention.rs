@@ -120,7 +120,7 @@ impl Transaction<'_> {
 
     /// Returns the timer that deletes the state and promises of a completed workflow. Returns `None` if the invocation
     /// is not the run of a workflow, if these rows are deleted already, or before version 3.
-    fn expiry_of_workflow(&self, id: &InvocationId, invocation: &Invocation) -> Option<TimerKey> {
+    pub(crate) fn expiry_of_workflow(&self, id: &InvocationId, invocation: &Invocation) -> Option<TimerKey> {
         workflow_of(invocation).filter(|_| self.has(Feature::Terms))?;
         Some(TimerKey {
             due: retained_until(invocation, invocation.completion_retention_ms),

@@ -98,7 +98,7 @@ impl Transaction<'_> {
     fn has_steps_to_copy(&self, invocation: &Invocation) -> bool {
         let is_workflow =
             invocation.target.as_ref().is_some_and(|target| target.service_kind() == ServiceKind::Workflow);
-        !is_workflow
+        (!is_workflow || self.has(Feature::Repairs))
             && invocation.pinned.is_some()
             && 0 < invocation.journal_length
             && self.expiry_cutoff() < journal_expires_at(invocation)

@@ -119,6 +119,7 @@ impl Transaction<'_> {
             created_at: self.at.0,
             execute_at: invoke.execute_at,
             idempotency_key: invoke.idempotency_key,
+            is_sent: invoke.sink.is_none() && !invoke.invoked_by.is_empty() && self.has(Feature::Repairs),
             invoked_by: invoke.invoked_by,
             sinks: invoke.sink.into_iter().collect(),
             completion_retention_ms: invoke.completion_retention_ms,

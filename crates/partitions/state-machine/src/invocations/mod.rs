@@ -17,6 +17,7 @@ pub(crate) mod awakeables;
 pub(crate) mod backlog;
 pub(crate) mod cancellation;
 pub(crate) mod cause;
+mod continuation;
 pub(crate) mod events;
 pub(crate) mod identity;
 pub(crate) mod lane;

@@ -2,7 +2,8 @@
 //! of its journal.
 //!
 //! The effects of copied commands are not repeated: their completions are copied too, and the handler replays them.
-//! State is not reset. [`crate::invocations::awakeables`] explains what happens to awakeables.
+//! State is not reset. [`crate::invocations::awakeables`] explains what happens to awakeables, and
+//! [`crate::invocations::continuation`] how workflows and calls continue.
 
 use std::collections::BTreeSet;
 
@@ -14,19 +15,22 @@ use crate::action::{Reply, RestartOutcome};
 use crate::apply::Transaction;
 use crate::convert::outcome_to_stored;
 use crate::invocations::awakeables::{Answers, answers_to_copy, awakeable_owner};
+use crate::invocations::continuation::{Reopened, is_run};
+use crate::invocations::repeats::has_request;
 use crate::journal::reads::{StoredEntry, journal_rows, visit_journal};
 use crate::proto::{self, Invocation, Status, command::Kind};
 use crate::store::StoreError;
 use crate::values::outcomes::HasOutcome as _;
 
 impl Transaction<'_> {
-    pub(crate) fn restart_as_new(&mut self, restart: proto::RestartAsNew) -> Result<Reply, StoreError> {
+    pub(crate) fn restart_as_new(&mut self, mut restart: proto::RestartAsNew) -> Result<Reply, StoreError> {
+        restart.continuation.take_if(|_| !self.has(Feature::Repairs));
         let (Some(id), Some(new_id)) =
             (InvocationId::from_bytes(&restart.id), InvocationId::from_bytes(&restart.new_id))
         else {
             return Ok(Reply::RestartOutcome(RestartOutcome::NotFound));
         };
-        if 0 < restart.from
+        if (0 < restart.from || restart.continuation.is_some())
             && let Some(old) = self.load(&id)?
             && !self.claim_journal_rows(journal_rows(&old).count())
         {
@@ -48,6 +52,10 @@ impl Transaction<'_> {
         let Some(mut old) = self.load_retained(id)? else {
             return Ok(RestartOutcome::NotFound);
         };
+        if restart.continuation.is_some() && has_request(&old, &restart.new_id) {
+            // The same for a workflow, which has kept its id.
+            return Ok(RestartOutcome::Done);
+        }
         if self.has_not_started(&old, restart.waits) {
             return Ok(RestartOutcome::NotStarted);
         }
@@ -55,19 +63,28 @@ impl Transaction<'_> {
             return Ok(refused);
         }
         // The completions of the copied commands can be anywhere in the journal. The input has none.
-        let needed = if restart.from == 0 { 1 } else { old.journal_length };
+        let needed = if keeps_identity(restart) { old.journal_length } else { 1 };
         let mut journal = Vec::new();
         visit_journal(self.store, id, &old, 0..needed, &mut |it| journal.push(it))?;
         let length = (restart.from as usize).saturating_add(1);
-        let owner = (0 < restart.from && self.has(Feature::RestartedAwakeables)).then(|| awakeable_owner(id, &old));
-        let answers = owner.map_or_else(Answers::default, |owner| answers_to_copy(&journal, length, owner));
-        let Some(copied) = prefix(journal, length, &answers.copied) else {
+        let owner =
+            (keeps_identity(restart) && self.has(Feature::RestartedAwakeables)).then(|| awakeable_owner(id, &old));
+        let mut answers = owner.map_or_else(Answers::default, |owner| answers_to_copy(&journal, length, owner));
+        if is_repair(restart) {
+            answers.copied.extend((length..journal.len()).filter(|at| is_named_signal(&journal[*at])));
+        }
+        let reopened = Reopened::of(restart);
+        let Some(mut copied) = prefix(journal, length, &answers.copied, &reopened) else {
             return Ok(RestartOutcome::Incomplete);
         };
         if let Some(awakeable) = answers.unclear.filter(|_| !restart.force) {
             return Ok(RestartOutcome::UnclearAnswer(awakeable));
         }
-        if self.has(Feature::MarkedRestarts) && !old.is_restarted {
+        let new_id = if is_run(&old) { *id } else { new_id };
+        let (mut new, waits) = (self.row_of_restart((id, &old), &new_id, restart), reopened.redirect(&mut copied));
+        if is_run(&old) {
+            self.replace_run(id, old.clone(), &mut new, restart)?;
+        } else if self.has(Feature::MarkedRestarts) && !old.is_restarted {
             // Move the old invocation out of the tally of its failure. It thereby leaves its incident, so that a second
             // repair of the incident does not restart it again.
             self.uncount(id, &old)?;
@@ -75,6 +92,29 @@ impl Transaction<'_> {
             self.count(id, &old)?;
             self.save_unmodified(id, &old);
         }
+        self.index_creation(&new_id);
+        match owner {
+            Some(_) if is_run(&old) => new.run = old.run,
+            Some(owner) => self.inherit_awakeables(&new_id, &mut new, owner),
+            None => {}
+        }
+        if self.has(Feature::Compensations) {
+            continue_compensation(&old, &mut new, &copied);
+        }
+        self.copy_entries(&new_id, &mut new, old.clone(), copied)?;
+        self.keep_failure_of_run(id, old, &mut new)?;
+        self.wait_again(&new_id, &mut new, waits)?;
+        self.start_or_queue(&new_id, &mut new)?;
+        self.save(&new_id, &mut new);
+        Ok(RestartOutcome::Done)
+    }
+
+    fn row_of_restart(
+        &mut self,
+        (id, old): (&InvocationId, &Invocation),
+        new_id: &InvocationId,
+        restart: &proto::RestartAsNew,
+    ) -> Invocation {
         let mut new = Invocation {
             target: old.target.clone(),
             incarnation: self.incarnation(),
@@ -87,22 +127,16 @@ impl Transaction<'_> {
             restarted_from: Bytes::from(id),
             ..Default::default()
         };
-        self.identify(&new_id, &mut new);
-        self.index_creation(&new_id);
-        if restart.from > 0 {
-            // The copied commands can contain values that were derived from the seed.
+        self.identify(new_id, &mut new);
+        if keeps_identity(restart) {
+            // The copied commands, and the key of a payment that has failed, can be derived from the seed.
             new.random_seed = old.random_seed;
         }
-        if let Some(owner) = owner {
-            self.inherit_awakeables(&new_id, &mut new, owner);
+        if let Some(plan) = restart.continuation.as_ref().filter(|it| it.is_repair || is_run(old)) {
+            new.invoked_by = if plan.caller.is_empty() { old.invoked_by.clone() } else { plan.caller.clone() };
+            (new.invoked_by_target, new.is_sent) = (old.invoked_by_target.clone(), old.is_sent);
         }
-        if self.has(Feature::Compensations) {
-            continue_compensation(&old, &mut new, &copied);
-        }
-        self.copy_entries(&new_id, &mut new, old, copied)?;
-        self.start_or_queue(&new_id, &mut new)?;
-        self.save(&new_id, &mut new);
-        Ok(RestartOutcome::Done)
+        new
     }
 
     fn copy_entries(
@@ -139,6 +173,20 @@ impl Transaction<'_> {
     }
 }
 
+fn is_repair(restart: &proto::RestartAsNew) -> bool {
+    restart.continuation.as_ref().is_some_and(|it| it.is_repair)
+}
+
+/// Whether the restart has the random values and the awakeables of its original.
+fn keeps_identity(restart: &proto::RestartAsNew) -> bool {
+    0 < restart.from || is_repair(restart)
+}
+
+fn is_named_signal(entry: &StoredEntry) -> bool {
+    entry.rest.ty == MessageType::Signal.code()
+        && Notification::decode(&entry.outline()).is_ok_and(|it| matches!(it.id, NotificationId::NamedSignal(_)))
+}
+
 /// Copies the marks of a compensation to a restart. For example, the restart of a failed refund is a refund too.
 /// Likewise, a handler that replays its cancellation compensates again.
 fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[StoredEntry]) {
@@ -158,10 +206,16 @@ fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[Store
 /// Returns why the invocation cannot be restarted, or `None` if its row shows no obstacle.
 fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOutcome> {
     let is_workflow = old.target.as_ref().is_some_and(|target| target.service_kind() == proto::ServiceKind::Workflow);
+    let plan = restart.continuation.as_ref();
+    // Another restart came first.
+    let is_outdated = plan.is_some_and(|it| it.incarnation != old.incarnation || it.is_repair && old.is_restarted);
+    let has_failed =
+        matches!(old.outcome.as_ref().and_then(|it| it.outcome.as_ref()), Some(proto::outcome::Outcome::Failure(_)));
     match old.status() {
         Status::Scheduled | Status::Inboxed => Some(RestartOutcome::NotStarted),
         Status::Invoked | Status::Suspended | Status::Paused => Some(RestartOutcome::StillRunning),
-        Status::Completed if is_workflow => Some(RestartOutcome::Unsupported),
+        Status::Completed if is_outdated => Some(RestartOutcome::StillRunning),
+        Status::Completed if is_workflow && (plan.is_none() || !has_failed) => Some(RestartOutcome::Unsupported),
         // A long journal without a retention is deleted over several records, so a part of it may still exist.
         Status::Completed if old.journal_length == 0 || old.journal_retention_ms == 0 => Some(RestartOutcome::NoInput),
         Status::Completed if restart.from > 0 && old.pinned.is_none() => Some(RestartOutcome::Unsupported),
@@ -170,16 +224,24 @@ fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOut
 }
 
 /// Returns the first `length` entries, all completions of the commands among them, and the entries at the positions
-/// `answers`. Returns `None` if a completion is missing or the journal is shorter.
-fn prefix(journal: Vec<StoredEntry>, length: usize, answers: &BTreeSet<usize>) -> Option<Vec<StoredEntry>> {
+/// `answers`, without the results of `reopened` steps. Returns `None` if another completion is missing or the journal
+/// is shorter.
+fn prefix(
+    journal: Vec<StoredEntry>,
+    length: usize,
+    answers: &BTreeSet<usize>,
+    reopened: &Reopened,
+) -> Option<Vec<StoredEntry>> {
     if journal.len() < length {
         return None;
     }
-    let mut missing: BTreeSet<u32> = journal[..length].iter().flat_map(completions).collect();
+    let mut missing: BTreeSet<u32> =
+        journal[..length].iter().flat_map(completions).filter(|it| !reopened.has(*it)).collect();
     let mut copied = Vec::with_capacity(length);
     for (index, entry) in journal.into_iter().enumerate() {
-        let completes = completion(&entry).is_some_and(|id| missing.remove(&id));
-        if index < length || completes || answers.contains(&index) {
+        let result = completion(&entry);
+        let completes = result.is_some_and(|id| missing.remove(&id));
+        if (index < length || completes || answers.contains(&index)) && !result.is_some_and(|id| reopened.has(id)) {
             copied.push(entry);
         }
     }
@@ -187,7 +249,7 @@ fn prefix(journal: Vec<StoredEntry>, length: usize, answers: &BTreeSet<usize>) -
 }
 
 /// The completion id of an entry, if it is a completion.
-fn completion(entry: &StoredEntry) -> Option<u32> {
+pub(super) fn completion(entry: &StoredEntry) -> Option<u32> {
     if !entry.rest.is_notification() {
         return None;
     }

@@ -114,7 +114,7 @@ impl Transaction<'_> {
 
 /// Whether the failure is the result of a cancellation or a kill. SDKs spell the message of a cancellation in several
 /// ways.
-fn is_interruption(row: &Invocation, failure: &Failure) -> bool {
+pub fn is_interruption(row: &Invocation, failure: &Failure) -> bool {
     let is_message = |word: &str| failure.message.eq_ignore_ascii_case(word);
     failure.code == 409 && (row.cancelled || ["killed", "canceled", "cancelled"].into_iter().any(is_message))
 }

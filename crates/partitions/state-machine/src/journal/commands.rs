@@ -356,7 +356,7 @@ impl Transaction<'_> {
         );
     }
 
-    fn send_attach(
+    pub(crate) fn send_attach(
         &mut self,
         id: &InvocationId,
         invocation: &Invocation,

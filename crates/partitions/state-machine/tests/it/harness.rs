@@ -513,8 +513,8 @@ impl World {
             new_id: new.into(),
             from,
             deployment: self.invocation(id).and_then(|row| row.pinned),
-            waits: false,
             force,
+            ..Default::default()
         };
         match self.command(id, Kind::RestartAsNew(restart)) {
             Reply::RestartOutcome(restarted) => restarted,

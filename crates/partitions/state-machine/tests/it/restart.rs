@@ -133,3 +133,76 @@ fn only_stopped_invocations_resume_on_another_deployment() {
     let row = world.invocation(&id).expect("the invocation exists");
     assert_eq!(row.pinned.map(|pinned| pinned.deployment.len()), Some(16));
 }
+
+fn continuation(
+    world: &World,
+    id: &InvocationId,
+    from: u32,
+    reopened: &[(u32, Option<InvocationId>)],
+) -> state::RestartAsNew {
+    let step = |(completion, callee): &(u32, Option<InvocationId>)| state::ReopenedStep {
+        completion: *completion,
+        callee: callee.map(Bytes::from).unwrap_or_default(),
+    };
+    let (incarnation, reopened) = (world.incarnation(id), reopened.iter().map(step).collect());
+    state::RestartAsNew {
+        id: id.into(),
+        new_id: InvocationId::new(id.partition_key(), [1; 16]).into(),
+        from,
+        continuation: Some(Box::new(state::Continuation {
+            incarnation,
+            reopened,
+            is_repair: true,
+            caller: Bytes::new(),
+        })),
+        ..Default::default()
+    }
+}
+
+fn expect(world: &mut World, id: &InvocationId, restart: &state::RestartAsNew, outcome: RestartOutcome) {
+    assert_eq!(world.command(id, Kind::RestartAsNew(restart.clone())), Reply::RestartOutcome(outcome));
+}
+
+#[test]
+fn a_workflow_continues_once_under_its_id_without_its_old_timers() {
+    let mut world = World::new(1);
+    let id = world.invoke("Wf", Some("w"), "run");
+    let kept = vec![pin(6), set("a", "b"), run("charge", 1), ran(1, &"x".repeat(100_000)), sleep(1_800, 2)];
+    world.effects(&id, [kept, vec![sleep(1_500, 3), failure(), end()]].concat());
+    let (old, restart) = (world.invocation(&id).unwrap(), continuation(&world, &id, 4, &[(2, None)]));
+    expect(&mut world, &id, &restart, RestartOutcome::Done);
+    world.pass_time(1_000_000);
+    world.upkeep(1000);
+    assert_eq!(world.journal(&id), ["Input", "SetState", "Run", "RunCompletion", "Sleep", "SleepCompletion"]);
+    assert!(100_000 < world.entries(&id)[3].payload.len());
+    assert_eq!(world.state("Wf", "w").len(), 1);
+    let new = world.invocation(&id).unwrap();
+    assert_eq!((new.random_seed, new.run, new.event_count), (old.random_seed, old.run, 1));
+
+    world.effects(&id, vec![failure(), end()]);
+    expect(&mut world, &id, &restart, RestartOutcome::Done);
+    let other = state::RestartAsNew { new_id: world.id_beside(&id, 2).into(), ..restart };
+    expect(&mut world, &id, &other, RestartOutcome::StillRunning);
+    assert_eq!(world.incarnation(&id), new.incarnation);
+}
+
+#[test]
+fn a_reopened_call_waits_for_its_new_callee_and_kills_it() {
+    let mut world = World::new(1);
+    let (id, callee) = (world.invoke("Svc", None, "go"), world.invoke("Svc", None, "pay"));
+    world.effects(&id, vec![pin(6), call("Svc", None, "pay", 1), failure(), end()]);
+    let (restart, new) = (continuation(&world, &id, 2, &[(2, Some(callee))]), world.id_beside(&id, 1));
+    expect(&mut world, &id, &restart, RestartOutcome::Done);
+    assert_eq!(world.invocation(&callee).unwrap().sinks[0].invocation, Bytes::from(new));
+    world.operate(&new, Operation::Kill);
+    assert_eq!(world.invocation(&callee).unwrap().status(), state::Status::Completed);
+}
+
+#[test]
+fn version_8_ignores_a_continuation() {
+    let mut world = World::at_version(1, 8);
+    let id = world.invoke("Wf", Some("w"), "run");
+    world.effects(&id, vec![pin(6), failure(), end()]);
+    let restart = continuation(&world, &id, 0, &[]);
+    expect(&mut world, &id, &restart, RestartOutcome::Unsupported);
+}

@@ -11,7 +11,7 @@ use abide_schema::Deployment;
 use abide_service_protocol::ProtocolVersion;
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 
 use crate::leader::attempts::active::ActiveInvocation;
@@ -81,8 +81,13 @@ pub(crate) fn restart(
     restart: &Restart,
     responder: Responder,
 ) -> Result<(), StoreError> {
+    if restart.continuation.is_some() && !Feature::Repairs.is_in(partition.version) {
+        // An upgrade was just finalized. The client asks again until this leader has announced the new version.
+        responder.answer(Response::NotLeader);
+        return Ok(());
+    }
     let row = read_invocation(partition.store, &restart.id)?;
-    let deployment = match row.filter(can_restart) {
+    let deployment = match row.filter(|row| can_restart(row, restart)) {
         Some(row) => pin(partition.context, &row, restart.deployment),
         None => Ok(None),
     };
@@ -98,6 +103,7 @@ pub(crate) fn restart(
         new_id: Bytes::from(restart.new_id),
         from: restart.from,
         force: restart.force,
+        continuation: restart.continuation.clone(),
         deployment,
         waits: attempts.waits_in_scope(partition, &restart.id),
     };
@@ -151,7 +157,7 @@ fn check_protocol(deployment: &Deployment, protocol: u32) -> Result<u32, Unsuita
 
 /// Whether an invocation can be restarted, so that its deployment has to be checked. Otherwise the command is proposed
 /// without a deployment, and the state machine reports why the restart is impossible.
-fn can_restart(row: &state::Invocation) -> bool {
+fn can_restart(row: &state::Invocation, restart: &Restart) -> bool {
     let is_workflow = row.target.as_ref().is_some_and(|target| target.service_kind() == state::ServiceKind::Workflow);
-    row.status() == Status::Completed && row.journal_length > 0 && !is_workflow
+    row.status() == Status::Completed && row.journal_length > 0 && (!is_workflow || restart.continuation.is_some())
 }
