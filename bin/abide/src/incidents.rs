@@ -1,6 +1,8 @@
 //! `abide incidents`: stuck, stranded and failed invocations by handler and cause, with the command that repairs each
 //! group.
 
+mod trees;
+
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
 use abide_input::text::shell_word;
 use abide_terminal::{count, json_lines, note, or_dash};
@@ -44,17 +46,17 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
         let (shown, all) = (incidents.len(), count(all, "incident"));
         note!("showing {shown} of {all}; use `--limit` or `--service`");
     }
-    let target = target_options(&cli.target);
+    let (target, trees) = (target_options(&cli.target), trees::examine(server, &incidents).await);
     if cli.json {
-        let lines = items(&json, "incidents").into_iter().zip(&incidents);
-        return Ok(json_lines(lines.map(|(mut line, incident)| {
-            line["command"] = (command(incident) + &target).into();
+        let lines = items(&json, "incidents").into_iter().zip(&trees);
+        return Ok(json_lines(lines.map(|(mut line, trees)| {
+            line["command"] = (trees.command() + &target).into();
+            line["linked"] = trees.linked.iter().map(|it| it.id.clone()).collect();
             with_short_times(line, &["/since"])
         })));
     }
-    let blocks = incidents.iter().map(|it| {
-        let (headline, cause, advice, command) = (headline(it), cause(it), advice(it), command(it));
-        format!("{headline}\n  {cause}\n  {advice}: {command}{target}\n")
+    let blocks = incidents.iter().zip(&trees).map(|(it, trees)| {
+        format!("{}\n  {}\n  {}: {}{target}\n", headline(it), cause(it), trees.advice(), trees.command())
     });
     Ok(blocks.collect::<Vec<_>>().join("\n"))
 }
@@ -137,7 +139,7 @@ fn advice(incident: &Incident) -> &'static str {
         Some(Advice::ResumeOnLatest) => "to continue them on the current release, run",
         Some(Advice::Release) => "remove the cause, or register a fix or roll back; then run",
         Some(Advice::StartService) => "start the service, then run",
-        Some(Advice::Restart) => "to repeat them from the beginning, run",
+        Some(Advice::Restart) => "remove the cause or register a fix; then, to see the plan and repair them, run",
         Some(Advice::Move) => MOVE_ADVICE,
         Some(Advice::RaiseTimeout) => TIMEOUT_ADVICE,
         _ if incident.kind == Kind::Stranded => {
@@ -170,7 +172,7 @@ fn command(incident: &Incident) -> String {
     let (verb, option) = match action.map(|it| (&*it.operation, &*it.deployment)) {
         Some(("resume", "latest")) => ("resume", " --deployment latest"),
         Some(("resume", _)) => ("resume", ""),
-        Some(("restart-as-new", _)) => ("restart", ""),
+        Some(("repair", _)) => ("restart", " --repair"),
         _ => ("list", ""),
     };
     format!("abide invocations {verb} --incident {id}{option}")

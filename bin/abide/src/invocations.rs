@@ -11,6 +11,7 @@ mod latest;
 mod list;
 mod names;
 mod payload;
+pub(crate) mod plan;
 mod repair;
 mod replay;
 mod restart;

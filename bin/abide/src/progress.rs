@@ -10,14 +10,15 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Counts the invocations that are done.
 pub(crate) struct Progress {
-    total: u64,
+    /// `None` while a plan is read.
+    total: Option<u64>,
     pub(crate) done: u64,
     shown_at: Instant,
 }
 
 impl Progress {
-    pub(crate) fn of(total: u64) -> Self {
-        Self { total, done: 0, shown_at: Instant::now() }
+    pub(crate) fn of(total: impl Into<Option<u64>>) -> Self {
+        Self { total: total.into(), done: 0, shown_at: Instant::now() }
     }
 
     /// Prints the `output` for `count` more invocations.
@@ -26,7 +27,10 @@ impl Progress {
         self.done += count as u64;
         if INTERVAL <= self.shown_at.elapsed() {
             self.shown_at = Instant::now();
-            note!("{} of {} invocations", self.done, self.total);
+            match self.total {
+                Some(total) => note!("{} of {total} invocations", self.done),
+                None => note!("planned {} invocations so far", self.done),
+            }
         }
         Ok(())
     }

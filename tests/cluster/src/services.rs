@@ -29,6 +29,10 @@ pub enum Language {
     Lifecycle,
     /// The services of `tests/it/releases.rs`, in TypeScript.
     Orders,
+    /// The services of `tests/it/interventions/shops.rs`, in TypeScript.
+    Shops,
+    /// The same in Python.
+    PythonShops,
     /// The services of `tests/it/streams`, in TypeScript.
     Streams,
     /// The services of `tests/it/tenants`, in TypeScript.
@@ -39,6 +43,13 @@ impl Language {
     fn command(self) -> Command {
         match self {
             Language::Rust => Command::new(rust_services()),
+            Language::PythonShops => {
+                let sdk = package_folder("../conformance/services/python/.venv");
+                require_installed(&sdk);
+                let mut command = Command::new(sdk.join("bin/python"));
+                command.arg("-u").arg(package_folder("services/python/shops.py"));
+                command
+            }
             _ => {
                 let mut command = Command::new(node());
                 command.arg(package_folder("services/typescript").join(match self {
@@ -48,6 +59,7 @@ impl Language {
                     Language::Interventions => "interventions.js",
                     Language::Lifecycle => "lifecycle.js",
                     Language::Orders => "orders.js",
+                    Language::Shops => "shops.js",
                     Language::Streams => "streams.js",
                     Language::Tenants => "tenants.js",
                     _ => "ingress.js",

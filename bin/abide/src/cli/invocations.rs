@@ -141,6 +141,12 @@ pub(crate) struct Restart {
     /// waits for a new result
     #[arg(long, requires = "from")]
     pub(crate) force: bool,
+    /// Continue from the failed steps, together with the failed callers and callees, and repeat no finished step
+    #[arg(long, conflicts_with = "from")]
+    pub(crate) repair: bool,
+    /// Only show which steps would run again, and what would be left out
+    #[arg(long, conflicts_with = "from")]
+    pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) deployment: Deployment,
 }

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::conditions::{check_spelling, with_ids};
 use super::details::{Invocation, missing};
 use super::names::{Purpose, resolve};
+use super::plan::Summary;
 use super::search::Pages;
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::{Failure, confirm};
@@ -27,18 +28,21 @@ pub(super) enum Action<'a> {
     Resume(Option<&'a str>),
     /// From the beginning, on such a deployment. Only for [`change_matches`].
     Restart(Option<&'a str>),
+    /// From the failed steps of whole trees. Only for [`change_matches`].
+    Repair(Option<&'a str>),
     Purge,
 }
 
 impl Action<'_> {
     /// The name in the path of the admin API.
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Cancel => "cancel",
             Self::Kill => "kill",
             Self::Pause => "pause",
             Self::Resume(_) => "resume",
             Self::Restart(_) => "restart-as-new",
+            Self::Repair(_) => "repair",
             Self::Purge => "purge",
         }
     }
@@ -52,20 +56,8 @@ impl Action<'_> {
             (Self::Pause, true) => "paused",
             (Self::Pause, false) => "pauses after its current step",
             (Self::Resume(_), _) => "resumed",
-            (Self::Restart(_), _) => "restarted",
+            (Self::Restart(_) | Self::Repair(_), _) => "restarted",
             (Self::Purge, _) => "deleted",
-        }
-    }
-
-    /// The status that a filter selects by default.
-    fn usual_status(self, filter: &Filter) -> &'static str {
-        match self {
-            // An incident includes those that retry.
-            Self::Resume(_) if filter.incident.is_some() => "unfinished",
-            Self::Cancel | Self::Kill | Self::Pause => "unfinished",
-            Self::Resume(_) => "paused",
-            Self::Restart(_) => "failed",
-            Self::Purge => "completed",
         }
     }
 
@@ -75,7 +67,7 @@ impl Action<'_> {
             Self::Cancel => Some("will be cancelled"),
             Self::Kill => Some("will end at once with all invocations that it has called"),
             Self::Purge => Some("will be deleted with its result and journal"),
-            Self::Pause | Self::Resume(_) | Self::Restart(_) => None,
+            Self::Pause | Self::Resume(_) | Self::Restart(_) | Self::Repair(_) => None,
         }
     }
 
@@ -83,7 +75,10 @@ impl Action<'_> {
     fn caveat(self) -> Option<&'static str> {
         match self {
             Self::Kill => Some("compensations, such as refunds, end too and are not repeated"),
-            Self::Restart(_) => Some("all steps run again; callers do not get the new results"),
+            Self::Restart(_) => Some(
+                "all steps run again; callers do not get the new results; `--repair` repeats only the failed steps",
+            ),
+            Self::Repair(_) => Some("no finished step or call runs again"),
             Self::Cancel | Self::Pause | Self::Resume(_) | Self::Purge => None,
         }
     }
@@ -93,11 +88,11 @@ impl Action<'_> {
             Self::Purge => {
                 failure.advise(409, format!("run `abide invocations cancel {id}` first, and wait until it has ended"))
             }
-            Self::Pause | Self::Resume(_) | Self::Restart(_) => {
+            Self::Pause | Self::Resume(_) | Self::Restart(_) | Self::Repair(_) => {
                 failure.advise(409, format!("run `abide invocations why {id}` to see what it does"))
             }
             Self::Cancel | Self::Kill => {
-                failure.advise(409, format!("run `abide invocations restart {id}` to run it again"))
+                failure.advise(409, format!("run `abide invocations show {id}` to see how it has ended"))
             }
         };
         let failure = failure.advise(425, format!("run `abide invocations why {id}` to see what it waits for"));
@@ -139,22 +134,17 @@ pub(super) async fn change_matches(
     cli: &Cli,
 ) -> Result<String, Failure> {
     let mut filter = with_ids(server, filter).await?;
-    let usual = action.usual_status(&filter).to_owned();
-    let status = filter.status.get_or_insert(usual).clone();
-    let pages = Pages::count(server, filter.clone()).await?;
-    if pages.count == 0 {
+    let plan = Summary::read(server, action.name(), &filter).await?;
+    filter.status = Some(plan.status.clone());
+    if plan.matches == 0 {
         check_spelling(server, &filter).await?;
-        note!("no invocation with the status {status} matches");
+        note!("no invocation with the status {} matches", plan.status);
         return Ok(String::new());
     }
-    let matches = count(pages.count as usize, "invocation");
-    let mut plan = vec![format!("{matches} with the status {status} will be {}", action.done(true))];
-    plan.extend(action.caveat().map(str::to_owned));
-    confirm(&plan, cli.yes)?;
-    let selected = select(server, pages, action).await?;
-    let mut progress = Progress::of(selected.len() as u64);
+    confirm(&announce(&plan, action), cli.yes || plan.ids.is_empty())?;
+    let mut progress = Progress::of(plan.ids.len() as u64);
     let (mut refused, mut spared) = (BTreeMap::new(), Vec::new());
-    for ids in selected.chunks(BATCH) {
+    for ids in plan.ids.chunks(BATCH) {
         let batch = send_batch(server, ids, action).await?;
         spared.extend(batch.spared);
         refused.extend(batch.failed.into_iter().map(|it| (it.invocation_id, it.error)));
@@ -168,37 +158,53 @@ pub(super) async fn change_matches(
         progress.add(ids.len(), &json_lines(lines))?;
     }
     let changed = progress.done as usize - refused.len() - spared.len();
-    if let Some(example) = spared.first() {
-        let spared = count(spared.len(), "invocation");
-        note!("skipped {spared} to let compensations finish; {}", how_to_interrupt(example));
+    if let (Action::Cancel, Some(example)) = (action, spared.first()) {
+        note!(
+            "skipped {} to let compensations finish; {}",
+            count(spared.len(), "invocation"),
+            how_to_interrupt(example)
+        );
+        spared.iter().skip(1).for_each(|id| note!("also skipped: {id}"));
     }
-    let failed = report_refusals(server, filter, refused).await?;
-    let done =
-        if cli.json { String::new() } else { format!("{} {}\n", count(changed, "invocation"), action.done(true)) };
+    let (failed, what) = if let Action::Repair(_) = action {
+        // The outermost invocation of a tree need not match the filter.
+        refused.values().take(ERRORS_MAX).for_each(|error| report(error, None));
+        (refused.len(), format!("{} of calls", count(changed, "tree")))
+    } else {
+        (report_refusals(server, filter, refused).await?, count(changed, "invocation"))
+    };
+    let done = if cli.json { String::new() } else { format!("{what} {}\n", action.done(true)) };
     outcome(done, failed, changed + failed)
 }
 
-/// The ids of the matches. A restart leaves out those that were restarted before, so that a repeated command does not
-/// run their steps a third time.
-async fn select(server: &Server, pages: Pages, action: Action<'_>) -> Result<Vec<String>, Failure> {
-    let mut restarted = 0;
-    let ids = pages.callers_first(server, |found| {
-        let is_skipped = found.restarted && matches!(action, Action::Restart(_));
-        restarted += usize::from(is_skipped);
-        !is_skipped
-    });
-    let ids = ids.await?;
-    if 0 < restarted {
-        let restarted = count(restarted, "invocation");
-        note!("skipped {restarted} that had been restarted before; to restart such an invocation again, name its id");
-    }
-    Ok(ids)
+/// What the user has to know before the plan is carried out.
+pub(super) fn announce(plan: &Summary, action: Action<'_>) -> Vec<String> {
+    let (selected, status) = (plan.ids.len(), &plan.status);
+    let headline = match action {
+        Action::Repair(_) => {
+            format!(
+                "{} in {} of calls will continue",
+                count(plan.restarts, "failed invocation"),
+                count(selected, "tree")
+            )
+        }
+        _ => format!("{} with the status {status} will be {}", count(selected, "invocation"), action.done(true)),
+    };
+    [headline]
+        .into_iter()
+        .chain(action.caveat().filter(|_| 0 < selected).map(str::to_owned))
+        .chain(plan.lines())
+        .collect()
 }
 
-async fn send_batch(server: &Server, ids: &[String], action: Action<'_>) -> Result<BatchOperationResult, Failure> {
+pub(super) async fn send_batch(
+    server: &Server,
+    ids: &[String],
+    action: Action<'_>,
+) -> Result<BatchOperationResult, Failure> {
     let path = route(&["internal", "invocations_batch_operations", action.name()]);
     let mut body = json!({ "invocation_ids": ids });
-    if let Action::Resume(deployment) | Action::Restart(deployment) = action {
+    if let Action::Resume(deployment) | Action::Restart(deployment) | Action::Repair(deployment) = action {
         body["deployment"] = deployment.into();
     }
     decode(server.admin(Method::POST, &path, Some(&body)).await?).await
@@ -246,8 +252,11 @@ async fn change_each(
         for id in &ids {
             named.push(Invocation::load(server, id).await?);
         }
-        // See `Pages::callers_first`.
-        named.sort_by_key(|it| it.invoked_by_id.as_ref().map(|_| it.created_at));
+        // Those that wait for a key end before its holder, and callers before their callees.
+        named.sort_by_key(|it| {
+            let has_named_caller = it.invoked_by_id.as_ref().is_some_and(|caller| ids.contains(caller));
+            (it.status != "pending" || has_named_caller, it.invoked_by_id.as_ref().map(|_| it.created_at))
+        });
         let plan: Vec<_> = named.iter().map(|it| format!("{} ({}) {effect}", inline(&it.target), it.id)).collect();
         ids = named.into_iter().map(|it| it.id).collect();
         confirm(&plan, cli.yes)?;

@@ -1,14 +1,16 @@
-//! `abide invocations restart`: runs completed invocations again, from the beginning or from a step.
+//! `abide invocations restart`: runs completed invocations again, from the beginning, from a step, or as a repair.
 
-use abide_admin_types::invocations::RestartAsNewInvocationResponse;
+use abide_admin_types::invocations::{RestartAsNewInvocationResponse, Succeeded};
 use abide_terminal::{json_lines, note};
 use reqwest::Method;
 
-use super::change::{Action, change_matches};
+use super::change::{Action, announce, change_matches, send_batch};
+use super::conditions::with_ids;
 use super::details::Invocation;
 use super::journal::{self, Step};
 use super::names::{Purpose, resolve};
-use crate::cli::{Cli, Restart};
+use super::plan::Summary;
+use crate::cli::{Cli, Filter, Restart};
 use crate::deployments::names::chosen;
 use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
@@ -16,18 +18,23 @@ use crate::server::{Server, decode, parameters, route};
 /// Starts the new invocation and returns its id. With conditions, it restarts all matches.
 pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Result<String, Failure> {
     let deployment = chosen(server, options.deployment.deployment.as_deref()).await?;
+    let action = if options.repair { Action::Repair } else { Action::Restart }(deployment.as_deref());
     let Some(name) = &options.id else {
-        let action = Action::Restart(deployment.as_deref());
-        let done = change_matches(server, options.filter.clone(), action, cli).await?;
-        if let Some(incident) = &options.filter.incident {
-            note!(
-                "failed invocations stay in their incident until their retention ends; run `abide invocations purge --incident {incident}` to delete them"
-            );
-        }
-        return Ok(done);
+        let filter = options.filter.clone();
+        return if options.dry_run {
+            show_plan(server, filter, action, cli).await
+        } else {
+            change_matches(server, filter, action, cli).await
+        };
     };
     let id = &resolve(server, name, Purpose::Change).await?;
-    Invocation::load(server, id).await?;
+    let status = Invocation::load(server, id).await?.status;
+    let only = Filter { search: Some(id.clone()), status: Some(status), ..Filter::default() };
+    if options.dry_run {
+        return show_plan(server, only, action, cli).await;
+    } else if options.repair {
+        return repair(server, id, &only, action, cli).await;
+    }
     let from = match &options.from {
         Some(wanted) => {
             let steps = journal::load(server, id).await?.steps;
@@ -46,14 +53,49 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
         failure
             .advise(409, format!("run `abide invocations cancel {id}` first, or wait until it has ended"))
             .advise(410, "call the handler again with `abide call`")
-            .advise(422, "start the workflow with another key")
+            .advise(
+                422,
+                format!("a workflow continues only after a failure, with `abide invocations restart {id} --repair`"),
+            )
     })?;
-    let restarted: RestartAsNewInvocationResponse = decode(response).await?;
-    Ok(if cli.json {
-        json_lines(serde_json::to_value(&restarted))
+    let RestartAsNewInvocationResponse { new_invocation_id } = decode(response).await?;
+    if new_invocation_id == *id {
+        note!("the workflow continues under its key; its state and resolved promises stay as they are");
+    }
+    Ok(started(new_invocation_id, cli))
+}
+
+fn started(new_invocation_id: String, cli: &Cli) -> String {
+    if cli.json {
+        json_lines(serde_json::to_value(RestartAsNewInvocationResponse { new_invocation_id }))
     } else {
-        format!("{}\n", restarted.new_invocation_id)
-    })
+        new_invocation_id + "\n"
+    }
+}
+
+async fn show_plan(server: &Server, filter: Filter, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
+    let plan = Summary::read(server, action.name(), &with_ids(server, filter).await?).await?;
+    Ok(if cli.json { json_lines([plan.json()]) } else { announce(&plan, action).join("\n") + "\n" })
+}
+
+/// Repairs the tree of one invocation. Returns the new id of its outermost caller.
+async fn repair(server: &Server, id: &str, only: &Filter, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
+    let plan = Summary::read(server, action.name(), only).await?;
+    if !plan.ids.is_empty() {
+        announce(&plan, action).iter().for_each(|line| note!("{line}"));
+    }
+    let mut batch = send_batch(server, &[id.to_owned()], action).await?;
+    match (batch.succeeded.pop(), batch.failed.pop()) {
+        (Some(Succeeded::Restarted { new_invocation_id, .. }), _) => Ok(started(new_invocation_id, cli)),
+        (_, Some(failed)) => {
+            let hint = format!("run `abide invocations show {id}` to see what it has done");
+            Err(Failure::Negative { message: failed.error, hint: Some(hint) })
+        }
+        _ => {
+            note!("{id} was restarted before, so nothing has changed");
+            Ok(String::new())
+        }
+    }
 }
 
 /// The index of the last entry that the new invocation keeps, so that it repeats the wanted step.

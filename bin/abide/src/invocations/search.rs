@@ -13,7 +13,8 @@ use crate::server::{Server, parameters};
 /// The most invocations in one response.
 const PAGE: usize = 1000;
 
-async fn get(server: &Server, filter: &Filter, more: &[(&str, Option<&str>)]) -> Result<InvocationSearch, Failure> {
+/// The query of a request for the matches of a filter.
+pub(super) fn query(filter: &Filter, more: &[(&str, Option<&str>)]) -> String {
     let conditions = [
         ("q", filter.search.as_deref()),
         ("service", filter.service.as_deref()),
@@ -24,7 +25,11 @@ async fn get(server: &Server, filter: &Filter, more: &[(&str, Option<&str>)]) ->
         // Servers of version 0.2 read only some invocations of a name without it.
         ("exact", Some("true")),
     ];
-    let path = format!("/api/v1/invocations{}", parameters(&[&conditions, more].concat()));
+    parameters(&[&conditions, more].concat())
+}
+
+async fn get(server: &Server, filter: &Filter, more: &[(&str, Option<&str>)]) -> Result<InvocationSearch, Failure> {
+    let path = format!("/api/v1/invocations{}", query(filter, more));
     let found: InvocationSearch = server.persistently(Method::GET, &path, None).await?;
     // Otherwise a change would reach all invocations.
     let first = found.invocations.first();
@@ -83,23 +88,6 @@ impl Pages {
             newest: found.invocations.first().map(|it| it.invocation.created_at.0),
             after: None,
         })
-    }
-
-    /// The ids of the wanted matches, with callers before their callees. A callee that is cancelled first makes its
-    /// caller compensate, and the caller would then be spared.
-    pub(super) async fn callers_first(
-        mut self,
-        server: &Server,
-        mut is_wanted: impl FnMut(&FoundInvocation) -> bool,
-    ) -> Result<Vec<String>, Failure> {
-        let mut all = Vec::new();
-        while let Some(page) = self.next(server).await? {
-            for FoundInvocation { invoked_by_id, invocation, .. } in page.into_iter().filter(&mut is_wanted) {
-                all.push((invoked_by_id.map(|_| invocation.created_at), invocation.id));
-            }
-        }
-        all.sort_by_key(|(called_at, _)| *called_at);
-        Ok(all.into_iter().map(|(_, id)| id).collect())
     }
 
     pub(crate) async fn next(&mut self, server: &Server) -> Result<Option<Vec<FoundInvocation>>, Failure> {

@@ -63,7 +63,7 @@ const fn optional(name: &'static str, description: &'static str, kind: Kind) -> 
 
 const ID: Parameter = required("id", "Id of the invocation, which starts with inv_");
 
-const TOOLS: [Tool; 15] = [
+const TOOLS: [Tool; 17] = [
     Tool {
         name: "list_services",
         description: "Lists the registered services with their handlers and settings.",
@@ -177,8 +177,24 @@ const TOOLS: [Tool; 15] = [
         parameters: &[ID],
     },
     Tool {
+        name: "plan_repair",
+        description: "Says which steps repair_invocation would run again, or why a person has to decide.",
+        command: &["invocations", "restart", "--repair", "--dry-run"],
+        effect: Effect::Read,
+        parameters: &[ID],
+    },
+    Tool {
+        name: "repair_invocation",
+        description: "Continues a failed invocation or workflow, with its failed callers and callees, from the failed \
+            steps. Repeats no finished step. Use it after the cause is fixed.",
+        command: &["invocations", "restart", "--repair"],
+        effect: Effect::Change,
+        parameters: &[ID],
+    },
+    Tool {
         name: "restart_invocation",
-        description: "Starts a completed invocation again, from the beginning or from a step.",
+        description: "Starts a completed invocation again, from the beginning or from a step. Finished steps, such as \
+            payments, happen twice. After a failure, use repair_invocation instead.",
         command: &["invocations", "restart"],
         effect: Effect::Change,
         parameters: &[ID, optional("from", "Number or name of the first step to repeat", Kind::Option("--from"))],

@@ -71,7 +71,7 @@ pub struct IncidentDeployment {
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Action {
-    /// `resume` or `restart-as-new`.
+    /// `resume` or `repair`. Version 0.4.0 has `restart-as-new` in place of `repair`.
     pub operation: String,
     /// `keep` or `latest`.
     pub deployment: String,

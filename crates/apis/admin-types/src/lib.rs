@@ -14,6 +14,7 @@ pub mod figures;
 pub mod incidents;
 pub mod invocations;
 mod names;
+pub mod plans;
 pub mod replays;
 pub mod schedules;
 pub mod services;

@@ -7,6 +7,7 @@ use abide_access::Denied;
 use abide_admin_types::error::ErrorDescriptionResponse;
 use abide_input::ByteCount;
 use abide_inspection::inspect::NoRecording;
+use abide_inspection::plan::NoPlan;
 use abide_invoker::{DiscoverError, SerdesError};
 use abide_partition_client::api::RouteError;
 use abide_partition_client::scan::ScanError;
@@ -114,6 +115,8 @@ pub(crate) enum AdminError {
         "The prefix of the journal '{0}' up to 'from' (included) contains some Commands without respective Completions."
     )]
     IncompletePrefix(InvocationId),
+    #[error("cannot restart: {0}")]
+    Obstacle(String),
     #[error(
         "cannot restart invocation {0} from this step: the awakeable {1} was answered later, and the journal does not show whether a copied step has asked for that answer. Restart from a step after the answer to keep it, or use `force` to wait for a new one"
     )]
@@ -252,6 +255,7 @@ impl AdminError {
             | Self::NoDeploymentToRestart(_)
             | Self::ProtocolOutside { .. }
             | Self::IncompletePrefix(_)
+            | Self::Obstacle(_)
             | Self::UnclearAnswer(..)
             | Self::NoState(_)
             | Self::SubscriptionScheme { .. }
@@ -388,6 +392,15 @@ impl AdminError {
             (Self::Discover(_), Some(code)) => format!("[{code}] [{code}] {self}"),
             (_, Some(code)) => format!("[{code}] {self}"),
             (_, None) => self.to_string(),
+        }
+    }
+}
+
+impl From<NoPlan> for AdminError {
+    fn from(error: NoPlan) -> Self {
+        match error {
+            NoPlan::Obstacle(obstacle) => Self::Obstacle(obstacle.message),
+            NoPlan::Scan(error) => error.into(),
         }
     }
 }

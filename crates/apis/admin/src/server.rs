@@ -175,6 +175,7 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(replays::router())
         .merge(figures::router())
         .merge(search::router())
+        .merge(crate::routes::plans::router())
         .merge(why::router())
         .merge(incidents::router())
         .merge(repairs::router())

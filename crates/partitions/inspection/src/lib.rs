@@ -8,11 +8,13 @@
 //! | Which remain on a release that was rolled back? | [`stranded`] |
 //! | What has an invocation done, and what is open? | [`inspect`] |
 //! | What does it wait for? | [`explain`] |
+//! | Which should an operation change, how, and in what order? | [`plan`] |
 
 pub mod dependents;
 pub mod explain;
 pub mod incidents;
 pub mod inspect;
 mod outline;
+pub mod plan;
 pub mod search;
 pub mod stranded;

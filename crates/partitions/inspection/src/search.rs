@@ -228,7 +228,8 @@ fn between(ranges: Vec<Range<Bytes>>, after: Option<InvocationId>, until: Option
 }
 
 impl Search {
-    fn matches(&self, stored: &Stored) -> bool {
+    /// Whether an invocation meets all conditions.
+    pub fn matches(&self, stored: &Stored) -> bool {
         let (info, target) = (&stored.info, &stored.info.target);
         self.service.as_ref().is_none_or(|service| *service == target.service)
             && (self.key.is_none() || self.key == target.key)

@@ -20,7 +20,8 @@ macro_rules! names {
 }
 
 names! {
-    BatchOperation = ["cancel", "kill", "pause", "resume", "purge", "purge-journal", "restart-as-new"];
+    BatchOperation = ["cancel", "kill", "pause", "resume", "purge", "purge-journal", "restart-as-new", "repair"];
+    PlannedOperation = ["cancel", "kill", "pause", "resume", "purge", "restart-as-new", "repair"];
     DeleteModeName = ["Cancel", "Kill", "Purge", "cancel", "kill", "purge"], default "Cancel";
     PayloadName = ["input", "output"];
     SerdesDirection = ["decode", "encode"];

@@ -11,7 +11,7 @@ use abide_partition_client::troubles::{Signature, TroubleKind, TroubleSum};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::codes::is_abort_timeout;
-use abide_types::{DeploymentId, ServiceKind};
+use abide_types::DeploymentId;
 use axum::extract::State;
 use axum::routing::get;
 use serde::Deserialize;
@@ -169,7 +169,7 @@ fn advice(schema: &Schema, signature: &Signature, releases: &[IncidentDeployment
     let cause = signature.cause.as_ref()?;
     let current = schema.resolve_retained(&signature.service, &signature.handler).ok();
     if signature.has_failed {
-        return (current?.service_kind != ServiceKind::Workflow).then_some(Advice::Restart);
+        return current.map(|_| Advice::Restart);
     }
     let has_newer = !releases.is_empty() && releases.iter().all(|release| !release.current);
     Some(if cause.is_empty() {
@@ -189,7 +189,7 @@ fn action(advice: &Advice) -> Option<Action> {
     let (operation, deployment) = match advice {
         Advice::Resume | Advice::StartService | Advice::Other(_) => ("resume", "keep"),
         Advice::ResumeOnLatest | Advice::Release | Advice::RaiseTimeout => ("resume", "latest"),
-        Advice::Restart => ("restart-as-new", "latest"),
+        Advice::Restart => ("repair", "latest"),
         // A move has its own route, which checks each journal.
         Advice::Move => return None,
     };

@@ -11,7 +11,7 @@ use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome, Operation, RestartOptions,
     RestartOutcome, ResumeError, Unsuitable,
 };
-use abide_types::{IdError, InvocationId};
+use abide_types::{HandlerKind, IdError, InvocationId};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -22,9 +22,10 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::cancel_order::callers_first;
 use super::invocation_bodies::InvocationBody;
 use super::large_failures::LargeFailures;
+use super::planned_batches::{repair, waves};
+use super::plans::planner;
 use super::table::RouteTable;
 use crate::authorize::{Readable, allow_invocation};
 use crate::context::Context;
@@ -36,7 +37,7 @@ use crate::openapi::responses::{
 use crate::request::{Json, Query, Warnings};
 
 /// Concurrent operations of one batch.
-const BATCH_CONCURRENCY: usize = 32;
+pub(super) const BATCH_CONCURRENCY: usize = 32;
 /// Maximum number of invocations in one list.
 const LIST_MAX: usize = 10_000;
 /// Number of invocations in a list for which the client sets no limit.
@@ -321,9 +322,9 @@ async fn resume_one(
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct RestartQuery {
-    /// Last journal entry to copy. The default is 0, the input.
-    #[serde(default)]
-    from: u32,
+    /// Last journal entry to copy. The default is 0, the input. A failed workflow restarts only with this parameter, and
+    /// keeps its id.
+    from: Option<u32>,
     /// Deployment that runs the new invocation: `keep`, `latest` or an id. The default is `latest`.
     deployment: Option<String>,
     /// Restart although an awakeable was answered after `from` and may belong to the copied entries. It needs a new
@@ -354,16 +355,28 @@ async fn restart_as_new(
     let id = parse_id(&id)?;
     let deployment = in_query(query.deployment.as_deref(), DeploymentChoice::Latest)?;
     // Only a restart that copies steps keeps the random seed.
-    if 0 < query.from {
+    if Some(0) < query.from {
         warn_of_other_code(&warnings, deployment);
     }
-    let options = RestartOptions { from: query.from, deployment, force: query.force };
+    let mut options =
+        RestartOptions { from: query.from.unwrap_or(0), force: query.force, ..RestartOptions::on(deployment) };
+    let (planner, mut keeps_id) = (planner(&context, &|_| true), false);
+    if query.from.is_some()
+        && let Some(stored) = planner.read(id).await?
+    {
+        keeps_id = stored.info.target.handler_kind == HandlerKind::Workflow;
+        options.continuation = planner.continuation(stored, options.from).await?;
+    }
     let new = restart_one(&context, id, options).await?;
-    let new_invocation_id = new.to_string();
+    let new_invocation_id = if keeps_id { id } else { new }.to_string();
     Ok(Json(RestartAsNewInvocationResponse { new_invocation_id }).into_response())
 }
 
-async fn restart_one(context: &Context, id: InvocationId, options: RestartOptions) -> Result<InvocationId, AdminError> {
+pub(super) async fn restart_one(
+    context: &Context,
+    id: InvocationId,
+    options: RestartOptions,
+) -> Result<InvocationId, AdminError> {
     let (new, restarted) = match context.engine.restart(id, options).await {
         Ok(restarted) => restarted,
         Err(ResumeError::Unsuitable(Unsuitable::Unknown)) => {
@@ -489,11 +502,11 @@ impl<'de> Deserialize<'de> for IdText {
 struct BatchBody {
     #[schema(value_type = Vec<String>, max_items = 1000)]
     invocation_ids: Vec<IdText>,
-    /// For resume and restart-as-new: `keep`, `latest` or an id.
+    /// For resume, restart-as-new and repair: `keep`, `latest` or an id.
     deployment: Option<String>,
 }
 
-async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
+pub(super) async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
     let allowed = allow_invocation(context, sender, Action::Operate, Some(id)).await;
     allowed.map_err(AdminError::Denied)
 }
@@ -540,19 +553,23 @@ async fn batch(
             return Ok(resumed.await);
         }
         "restart-as-new" => {
-            let options =
-                RestartOptions { from: 0, deployment: in_body(deployment, DeploymentChoice::Latest)?, force: false };
+            let deployment = in_body(deployment, DeploymentChoice::Latest)?;
             let restarted = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
-                let new = restart_one(context, id, options).await?;
+                let new = restart_one(context, id, RestartOptions::on(deployment)).await?;
                 Ok(Some(Succeeded::Restarted { old_invocation_id: id.to_string(), new_invocation_id: new.to_string() }))
             });
             return Ok(restarted.await);
         }
+        "repair" => {
+            let deployment = in_body(deployment, DeploymentChoice::Latest)?;
+            warn_of_other_code(&warnings, deployment);
+            return Ok(repair(context, sender, ids, deployment).await);
+        }
         _ => return Ok(StatusCode::NOT_FOUND.into_response()),
     };
     let waves = match operation {
-        Operation::CancelInBulk => callers_first(context, &ids).await,
+        Operation::CancelInBulk | Operation::Kill => waves(context, ids).await,
         _ => vec![ids],
     };
     let operated = each(waves, |id| async move {
@@ -566,7 +583,7 @@ async fn batch(
 
 /// Applies `operate` to each invocation, one wave after the other, and reports which succeeded. `None` means that it
 /// has spared the invocation.
-async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> Response
+pub(super) async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> Response
 where
     F: Future<Output = Result<Option<Succeeded>, AdminError>>,
 {

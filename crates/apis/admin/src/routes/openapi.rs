@@ -81,6 +81,7 @@ pub(crate) fn document() -> Value {
         replays::Api::openapi,
         figures::Api::openapi,
         search::Api::openapi,
+        super::plans::Api::openapi,
         why::Api::openapi,
         incidents::Api::openapi,
         repairs::Api::openapi,

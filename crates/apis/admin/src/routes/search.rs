@@ -9,6 +9,7 @@ use abide_inspection::incidents::incident_of;
 use abide_inspection::search::{Search, StatusFilter, search_newest, search_page};
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationInfo;
+use abide_types::InvocationId;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::get;
@@ -38,7 +39,7 @@ pub(crate) fn router() -> RouteTable {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct SearchQuery {
+pub(super) struct SearchQuery {
     /// An id, a key, an idempotency key or the value of a label. Also `name=value` and `Service/key`.
     q: Option<String>,
     /// Only of this service.
@@ -48,11 +49,11 @@ struct SearchQuery {
     /// Only of this handler.
     handler: Option<String>,
     /// A status, or `unfinished`, `succeeded` or `failed`.
-    status: Option<String>,
+    pub(super) status: Option<String>,
     /// Only those that are pinned to this deployment or, before their first step, had their last attempt there.
     deployment: Option<String>,
     /// Only those that belong to the incident with this id.
-    incident: Option<String>,
+    pub(super) incident: Option<String>,
     /// `newest` also counts all matches. `id` returns pages.
     #[serde(default)]
     #[param(inline)]
@@ -64,7 +65,24 @@ struct SearchQuery {
     _exact: bool,
     /// Maximum number of listed invocations.
     #[param(maximum = 1000, default = 50)]
-    limit: Option<usize>,
+    pub(super) limit: Option<usize>,
+}
+
+impl SearchQuery {
+    /// The conditions, and the id after which a page begins.
+    pub(super) fn search(&self) -> Result<(Search, Option<InvocationId>), AdminError> {
+        // An empty filter is not dropped: a script with an unset variable must not act on all invocations.
+        let search = Search {
+            name: self.q.clone(),
+            service: self.service.clone(),
+            key: self.key.clone(),
+            handler: self.handler.clone(),
+            status: self.status.as_deref().map(status).transpose()?,
+            deployment: id("deployment", self.deployment.as_deref())?,
+            incident: id("incident", self.incident.as_deref())?,
+        };
+        Ok((search, id("after", self.after.as_deref())?))
+    }
 }
 
 #[derive(Deserialize, Default, PartialEq, Eq, ToSchema)]
@@ -89,17 +107,8 @@ async fn search(
     Readable(visible): Readable,
     Query(query): Query<SearchQuery>,
 ) -> Result<Response, AdminError> {
-    // An empty filter is not dropped: a script with an unset variable must not act on all invocations.
-    let search = Search {
-        name: query.q,
-        service: query.service,
-        key: query.key,
-        handler: query.handler,
-        status: query.status.as_deref().map(status).transpose()?,
-        deployment: id("deployment", query.deployment)?,
-        incident: id("incident", query.incident)?,
-    };
-    let (after, limit) = (id("after", query.after)?, query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX));
+    let (search, after) = query.search()?;
+    let limit = query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX);
     let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
     let partitions = context.engine.partitions();
     let (page, count, next) = if query.order == Order::Id || after.is_some() {
@@ -132,7 +141,7 @@ fn status(text: &str) -> Result<StatusFilter, AdminError> {
     }
 }
 
-fn id<T: FromStr<Err: Display>>(parameter: &'static str, text: Option<String>) -> Result<Option<T>, AdminError> {
+fn id<T: FromStr<Err: Display>>(parameter: &'static str, text: Option<&str>) -> Result<Option<T>, AdminError> {
     let parsed = text.map(|text| text.trim().parse::<T>()).transpose();
     parsed.map_err(|error| AdminError::Parameter { parameter, reason: error.to_string() })
 }

@@ -4,6 +4,7 @@
 mod incidents;
 mod once;
 mod repairs;
+mod shops;
 mod waits;
 
 use abide_test_cluster::observe::{self, eventually, require};
@@ -22,7 +23,11 @@ struct Node {
 
 impl Node {
     async fn start() -> Node {
-        let services = Services::start(Language::Interventions).await;
+        Self::with(Language::Interventions).await
+    }
+
+    async fn with(language: Language) -> Node {
+        let services = Services::start(language).await;
         let cluster = Cluster::start(1, Options::small()).await;
         cluster.register(&format!("{}/first", services.uri())).await;
         let abide = Abide::at(&cluster, 0);

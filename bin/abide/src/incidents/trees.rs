@@ -1,0 +1,62 @@
+//! Links the failed incidents whose invocations have called each other, so that they get one repair. Start at [`examine`].
+
+use std::time::Duration;
+
+use abide_admin_types::incidents::{Advice, Incident};
+use abide_admin_types::plans::Plan;
+use tokio::time::{Instant, timeout_at};
+
+use crate::cli::Filter;
+use crate::invocations::plan::page;
+use crate::server::Server;
+
+/// A plan reads invocations, which the list does not. The incidents that are left after this time get no links.
+const EXAMINED_WITHIN: Duration = Duration::from_secs(5);
+
+/// What the first page of an incident's plan shows.
+pub(super) struct Trees<'a> {
+    /// The first incident whose repair reaches all invocations of this one. Often that is this one itself.
+    repaired_by: &'a Incident,
+    /// The incidents of their callers and callees.
+    pub(super) linked: Vec<&'a Incident>,
+    /// Whether none of the invocations can be repaired.
+    needs_person: bool,
+}
+
+/// Returns one result for each incident.
+pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> Vec<Trees<'a>> {
+    let (deadline, mut plans) = (Instant::now() + EXAMINED_WITHIN, Vec::new());
+    for incident in incidents {
+        let filter =
+            Filter { service: Some(incident.service.clone()), incident: incident.id.clone(), ..Filter::default() };
+        let plan = timeout_at(deadline, page(server, "repair", &filter, None));
+        plans.push(if incident.advice == Some(Advice::Restart) { plan.await.ok().and_then(Result::ok) } else { None });
+    }
+    let reached = |plan: &Option<Plan>, other: &Incident| plan.as_ref()?.incidents.get(other.id.as_ref()?).copied();
+    let all = || incidents.iter().zip(&plans);
+    let trees = all().map(|(incident, plan)| Trees {
+        repaired_by: all().find(|it| reached(it.1, incident) == Some(incident.count)).map_or(incident, |it| it.0),
+        linked: incidents.iter().filter(|it| it.id != incident.id && reached(plan, it).is_some()).collect(),
+        needs_person: plan.as_ref().is_some_and(|it| it.selected.is_empty() && it.next.is_none()),
+    });
+    trees.collect()
+}
+
+impl Trees<'_> {
+    pub(super) fn advice(&self) -> String {
+        if self.needs_person {
+            return "a person has to decide, because a restart could do harm; to see why, run".to_owned();
+        }
+        let advice = super::advice(self.repaired_by);
+        match Vec::from_iter(self.linked.iter().map(|it| format!("{}/{}", it.service, it.handler))).join(", ") {
+            names if names.is_empty() => advice.to_owned(),
+            names => {
+                format!("they have failed together with {names}, and one repair covers each tree of calls\n  {advice}")
+            }
+        }
+    }
+
+    pub(super) fn command(&self) -> String {
+        super::command(self.repaired_by) + if self.needs_person { " --dry-run" } else { "" }
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads the server's plan for an operation on many invocations, and puts it into words. Start at [`Summary::read`].
+
+use std::collections::BTreeMap;
+
+use abide_admin_types::plans::{LeftOut, Plan, Reason};
+use abide_terminal::{count, inline};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::search::query;
+use crate::cli::Filter;
+use crate::failure::Failure;
+use crate::progress::Progress;
+use crate::server::Server;
+
+/// The most steps that are named. Names can contain the ids of orders.
+const STEPS_MAX: usize = 40;
+/// The most invocations that are listed for a person.
+const LISTED_MAX: usize = 1000;
+
+/// All pages of a plan. Only the ids grow with the number of invocations.
+#[derive(Default)]
+pub(super) struct Summary {
+    pub(super) status: String,
+    pub(super) matches: usize,
+    pub(super) restarts: usize,
+    /// In the order in which they are changed.
+    pub(super) ids: Vec<String>,
+    /// By whether they had not finished, and by their names.
+    steps: BTreeMap<(bool, String), u64>,
+    keeps_state: bool,
+    /// How many matches are left out, by the end of the sentence that says why.
+    skipped: BTreeMap<&'static str, usize>,
+    pub(super) for_a_person: Vec<LeftOut>,
+}
+
+/// Reads one page of a plan.
+pub(crate) async fn page(
+    server: &Server,
+    operation: &str,
+    filter: &Filter,
+    after: Option<&str>,
+) -> Result<Plan, Failure> {
+    let path = format!("/api/v1/plans/{operation}{}", query(filter, &[("after", after)]));
+    let plan = server.persistently(Method::GET, &path, None).await;
+    plan.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))
+}
+
+impl Summary {
+    pub(super) async fn read(server: &Server, operation: &str, filter: &Filter) -> Result<Self, Failure> {
+        let (mut summary, mut ranks, mut progress) = (Self::default(), BTreeMap::new(), Progress::of(None));
+        let mut after = None;
+        loop {
+            let mut page = page(server, operation, filter, after.as_deref()).await?;
+            for it in page.selected.drain(..) {
+                ranks.entry(it.id).and_modify(|rank: &mut u32| *rank = it.rank.min(*rank)).or_insert(it.rank);
+            }
+            progress.add(page.matches as usize, "")?;
+            after = page.next.take();
+            summary.add(page);
+            if after.is_none() {
+                let mut ranked = Vec::from_iter(ranks);
+                ranked.sort_by_key(|(_, rank)| *rank);
+                return Ok(Self { ids: ranked.into_iter().map(|(id, _)| id).collect(), ..summary });
+            }
+        }
+    }
+
+    fn add(&mut self, page: Plan) {
+        self.status = page.status;
+        self.matches += page.matches as usize;
+        self.restarts += page.restarts as usize;
+        self.keeps_state |= page.keeps_state;
+        for step in page.steps {
+            let mut key = (!step.finished, format!("'{}' in {}", inline(&step.name), inline(&step.handler)));
+            if STEPS_MAX <= self.steps.len() && !self.steps.contains_key(&key) {
+                "further steps".clone_into(&mut key.1);
+            }
+            *self.steps.entry(key).or_default() += step.count;
+        }
+        for it in page.left_out {
+            let why = match it.reason {
+                Reason::Cancelled => "that had been cancelled or killed",
+                Reason::Restarted => "that had been restarted before; to restart such an invocation again, name its id",
+                Reason::CallerRestarts => "that a restarted caller calls again",
+                _ => {
+                    self.for_a_person.extend((self.for_a_person.len() < LISTED_MAX).then_some(it));
+                    "that a person has to decide on"
+                }
+            };
+            *self.skipped.entry(why).or_default() += 1;
+        }
+    }
+
+    /// What runs again, and what is left out.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.steps.iter().map(|((is_unfinished, name), times)| {
+            let what = if *is_unfinished { "failed or unfinished, runs again" } else { "FINISHED, runs again" };
+            format!("{what}: {name}, {}", count(*times as usize, "time"))
+        }));
+        lines.extend(self.keeps_state.then(|| "state and resolved promises stay as they are".to_owned()));
+        lines
+            .extend(self.skipped.iter().map(|(why, number)| format!("skipped {} {why}", count(*number, "invocation"))));
+        lines.extend(self.for_a_person.iter().map(|it| format!("for a person: {}: {}", it.id, inline(&it.message))));
+        lines
+    }
+
+    /// The same for programs.
+    pub(super) fn json(&self) -> Value {
+        let steps = self.steps.iter().map(|(key, count)| json!({ "step": key.1, "finished": !key.0, "count": count }));
+        json!({
+            "matches": self.matches,
+            "restarts": self.restarts,
+            "steps": Vec::from_iter(steps),
+            "keeps_state": self.keeps_state,
+            "left_out": self.skipped.values().sum::<usize>(),
+            "for_a_person": self.for_a_person,
+        })
+    }
+}

@@ -1,0 +1,110 @@
+//! Plans the restarts for which the user has chosen what to repeat. Start at [`Planner::restarts`].
+
+use std::sync::Arc;
+
+use abide_partition_client::Stored;
+use abide_partition_client::scan::ScanError;
+use abide_state_machine::proto::{Continuation, ReopenedStep, Status};
+use abide_types::ServiceKind;
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+
+use super::member::{Member, failure, is_cancelled};
+use super::steps::Kind;
+use super::{CONCURRENCY, DEPTH_MAX, IsMatch, NoPlan, Page, Planner, Reason, TREE_MAX};
+
+impl Planner<'_> {
+    /// Plans restarts from the beginning. A caller makes its calls again, so each tree gets only one.
+    pub async fn restarts(&self, matches: Vec<Stored>, is_match: IsMatch<'_>) -> Result<Page, ScanError> {
+        let planned = stream::iter(matches).map(|it| async { (self.repeated(&it, is_match).await, it) });
+        let (mut page, mut planned) = (Page::default(), planned.buffered(CONCURRENCY));
+        while let Some((repeated, found)) = planned.next().await {
+            let members = match repeated {
+                Ok(members) => members,
+                Err(no_plan) => {
+                    page.leave_out(&[found], no_plan)?;
+                    continue;
+                }
+            };
+            page.selected.insert(found.info.id, 0);
+            page.restarts += 1;
+            page.keeps_state |= found.info.target.service_kind != ServiceKind::Service;
+            for Member { stored, steps, .. } in
+                members.iter().map(Arc::as_ref).filter(|it| (self.may_read)(&it.stored.info))
+            {
+                steps.finished.iter().for_each(|(name, count)| page.add_step(stored, name, true, *count));
+                let unfinished = steps.unfinished.values().filter(|step| step.kind != Kind::Other);
+                unfinished.for_each(|step| page.add_step(stored, &step.name, false, 1));
+            }
+        }
+        Ok(page)
+    }
+
+    /// The invocation, and the callees that had not returned a value to it. A restart repeats their steps.
+    async fn repeated(&self, found: &Stored, is_match: IsMatch<'_>) -> Result<Vec<Arc<Member>>, NoPlan> {
+        self.check_wanted(found, [Reason::Cancelled, Reason::Restarted])?;
+        self.check_callers(found, is_match).await?;
+        let (mut members, mut open) = (Vec::new(), vec![found.clone()]);
+        while let Some(stored) = open.pop() {
+            self.check_wanted(&stored, [Reason::PartCancelled, Reason::PartRestarted])?;
+            let member = self.member(stored).await?;
+            for step in member.steps.unfinished.values() {
+                if let Kind::Call(id) = step.kind {
+                    open.extend(self.read(id).await?);
+                }
+                if TREE_MAX < members.len() + open.len() {
+                    return Err(self.too_large(found));
+                }
+            }
+            members.push(member);
+        }
+        Ok(members)
+    }
+
+    async fn check_callers(&self, found: &Stored, is_match: IsMatch<'_>) -> Result<(), NoPlan> {
+        let mut callee = found.clone();
+        for _ in 0..DEPTH_MAX {
+            // The caller of a refund is cancelled, and the refund is wanted all the same.
+            let is_refund = !callee.row.compensating_caller.is_empty();
+            let caller = self.caller_of(&callee).await?;
+            let Some(caller) = caller.filter(|it| !(is_refund && is_cancelled(&it.stored))) else {
+                break;
+            };
+            callee = caller.stored.clone();
+            self.check_wanted(&callee, [Reason::PartCancelled, Reason::PartRestarted])?;
+            let can_restart = caller.has_journal && callee.info.target.service_kind != ServiceKind::Workflow;
+            if can_restart && is_match(&callee) {
+                return Err(self.obstacle(Reason::CallerRestarts, &callee, "is restarted, and calls it again"));
+            }
+        }
+        Ok(())
+    }
+
+    /// What the restart of one invocation needs in order to keep its entries up to `from`. `None` if it needs nothing,
+    /// or if the partition is going to refuse it.
+    pub async fn continuation(&self, stored: Stored, from: u32) -> Result<Option<Box<Continuation>>, NoPlan> {
+        let is_workflow = stored.info.target.service_kind == ServiceKind::Workflow;
+        if stored.row.status() != Status::Completed || is_workflow && failure(&stored).is_none() {
+            return Ok(None);
+        }
+        let (member, mut reopened) = (self.member(stored).await?, Vec::new());
+        for (completion, step) in &member.steps.unfinished {
+            let callee = match step.kind {
+                _ if from < step.index || step.failure.is_some() => continue,
+                Kind::Call(id) => {
+                    self.latest(id).await?.ok_or_else(|| self.callee_gone(&member.stored, step))?.info.id.into()
+                }
+                _ if is_workflow => Bytes::new(),
+                // Restate refuses this restart, and its clients expect that.
+                _ => continue,
+            };
+            reopened.push(ReopenedStep { completion: *completion, callee });
+        }
+        if reopened.is_empty() && !is_workflow {
+            return Ok(None);
+        }
+        let continuation =
+            Continuation { incarnation: member.stored.row.incarnation, reopened, ..Continuation::default() };
+        if self.can_continue { Ok(Some(Box::new(continuation))) } else { Err(self.not_finalized(&member.stored)) }
+    }
+}

@@ -1,0 +1,151 @@
+//! What a journal says about the failure of its invocation. Start at [`Steps::add`].
+
+use std::collections::BTreeMap;
+
+use abide_service_protocol::{Command, Notification, NotificationId, NotificationResult, RawEntry};
+use abide_state_machine::{VERSION, attach_target_id};
+use abide_types::{InvocationId, ServiceKeys};
+
+/// The most names of finished steps in one journal. Further ones are counted together.
+const NAMES_MAX: usize = 20;
+/// Names and failures are cut to this length.
+const CHARS_MAX: usize = 200;
+
+/// The summary of a journal. It keeps no payloads, and of finished steps only their number.
+#[derive(Debug, Default)]
+pub(super) struct Steps {
+    /// The steps that have failed or have no result, by their completion ids.
+    pub(super) unfinished: BTreeMap<u32, Step>,
+    /// How many runs and calls of each name have succeeded.
+    pub(super) finished: BTreeMap<String, u64>,
+    /// The name of the first step or signal that has failed.
+    pub(super) first_failure: Option<String>,
+    /// Whether a command other than the output follows a failure.
+    pub(super) went_on: bool,
+    pub(super) has_rejected_signal: bool,
+    pub(super) reads_state: bool,
+    /// The last result on which the handler may have acted: a timer, a promise, a signal, or any result that a command
+    /// follows. It may have given up on the steps that were open then.
+    pub(super) last_turn: u32,
+    last_result: u32,
+    /// The last command that is not an unfinished run.
+    last_kept: u32,
+    output: Option<u32>,
+    length: u32,
+    /// From the completion with the id of a callee to that with its result.
+    unnamed_calls: BTreeMap<u32, u32>,
+}
+
+#[derive(Debug)]
+pub(super) struct Step {
+    pub(super) index: u32,
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    /// The beginning of its failure's message.
+    pub(super) failure: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Run,
+    /// A call or an attachment, with the id of the callee.
+    Call(InvocationId),
+    /// A sleep, a promise, or another step without an effect outside.
+    Other,
+}
+
+/// The part of a name or a message that is kept.
+pub(super) fn beginning(text: &str) -> String {
+    text.chars().take(CHARS_MAX).collect()
+}
+
+impl Steps {
+    /// Adds the next entry.
+    pub(super) fn add(&mut self, entry: &RawEntry, keys: ServiceKeys) {
+        if entry.is_command() {
+            self.add_command(entry, keys);
+        } else if let Ok(notification) = Notification::decode(entry) {
+            self.add_result(notification);
+        }
+        self.length += 1;
+    }
+
+    /// The last entry that a repair copies. It drops the unfinished runs at the end, so that a fix can change them.
+    pub(super) fn last_copied(&self) -> u32 {
+        let dropped = self.unfinished.values().map(|step| step.index).filter(|index| self.last_kept < *index);
+        dropped.min().or(self.output).unwrap_or(self.length).saturating_sub(1)
+    }
+
+    fn add_command(&mut self, entry: &RawEntry, keys: ServiceKeys) {
+        let (index, mut name, mut kind) = (self.length, beginning(&entry.command_name()), Kind::Other);
+        let mut completion = entry.result_completion();
+        match Command::decode(entry) {
+            Ok(Command::Output(_)) => return self.output = self.output.or(Some(index)),
+            Ok(Command::Run { .. }) => kind = Kind::Run,
+            Ok(Command::Call(call)) => {
+                self.unnamed_calls.insert(call.invocation_id_completion, call.completion);
+                name = format!("{}/{}", call.service, call.handler);
+            }
+            Ok(Command::OneWayCall(call)) => {
+                self.finish(format!("{}/{}", call.service, call.handler));
+                completion = None;
+            }
+            Ok(Command::AttachInvocation { target, .. }) => kind = Kind::Call(attach_target_id(&target, VERSION, keys)),
+            Ok(Command::GetPromise { key, .. }) => name = beginning(&key),
+            Ok(
+                Command::GetEagerState
+                | Command::GetEagerStateKeys
+                | Command::GetLazyState { .. }
+                | Command::GetLazyStateKeys { .. },
+            ) => {
+                self.reads_state = true;
+            }
+            _ => {}
+        }
+        if name.is_empty() {
+            name = format!("step {index}");
+        }
+        if kind != Kind::Run {
+            self.last_kept = index;
+        }
+        self.went_on |= self.first_failure.is_some();
+        self.last_turn = self.last_result;
+        self.unfinished.extend(completion.map(|id| (id, Step { index, name, kind, failure: None })));
+    }
+
+    fn add_result(&mut self, notification: Notification) {
+        let NotificationId::Completion(completion) = notification.id else {
+            if self.output.is_none() {
+                (self.last_result, self.last_turn) = (self.length, self.length);
+                self.has_rejected_signal |= notification.is_failure();
+                self.first_failure =
+                    self.first_failure.take().or(self.has_rejected_signal.then(|| "a signal".to_owned()));
+            }
+            return;
+        };
+        let step = self.unnamed_calls.remove(&completion).unwrap_or(completion);
+        let Some(step) = self.unfinished.get_mut(&step) else {
+            return;
+        };
+        match notification.result {
+            NotificationResult::InvocationId(id) => return step.kind = id.parse().map_or(Kind::Other, Kind::Call),
+            NotificationResult::Failure(failure) => {
+                step.failure = Some(beginning(&failure.message));
+                self.first_failure.get_or_insert_with(|| step.name.clone());
+            }
+            _ => {
+                self.last_kept = self.last_kept.max(step.index);
+                match self.unfinished.remove(&completion).filter(|step| step.kind != Kind::Other) {
+                    Some(step) => self.finish(step.name),
+                    None => self.last_turn = self.length,
+                }
+            }
+        }
+        self.last_result = self.length;
+    }
+
+    fn finish(&mut self, name: String) {
+        let has_room = self.finished.len() < NAMES_MAX || self.finished.contains_key(&name);
+        *self.finished.entry(if has_room { name } else { "further steps".to_owned() }).or_default() += 1;
+    }
+}

@@ -1,0 +1,44 @@
+// The services of `tests/it/interventions/shops.rs`. Each handler does the steps in its input, which that file describes.
+// The path `/changed` serves them without their bugs.
+//
+// Prints `listening on 127.0.0.1:PORT`, and `note WHAT VALUE` for the ledger.
+import * as http2 from "node:http2";
+
+import * as restate from "@restatedev/restate-sdk";
+
+const { json } = restate.serde;
+const request = (task) => ({ service: task.service, method: "run", key: task.key ?? undefined, parameter: task, inputSerde: json, outputSerde: json });
+
+function endpoint(isFixed) {
+  async function take(ctx, step) {
+    if (step.run) {
+      const key = ctx.rand.uuidv4();
+      await ctx.run("work", () => {
+        console.log(`note key ${step.run} ${key}`);
+        if (step.bug && !isFixed) throw new restate.TerminalError("a bug in a step");
+        console.log(`note done ${step.run}`);
+      });
+    } else if (step.calls) await restate.RestatePromise.all(step.calls.map((task) => ctx.genericCall(request(task))));
+    else if (step.begin) ctx.genericCall(request(step.begin));
+    else if (step.send) ctx.genericSend(request(step.send));
+    else if (step.count) ctx.set("count", ((await ctx.get("count")) ?? 0) + 1);
+    else if (step.sleep) await ctx.sleep(step.sleep);
+    else if (!isFixed) throw new restate.TerminalError("a bug in a handler");
+  }
+  async function run(ctx, task) {
+    try {
+      for (const step of task.steps) await take(ctx, step);
+    } catch (error) {
+      if (task.refund && error instanceof restate.TerminalError) await take(ctx, { run: task.refund });
+      throw error;
+    }
+    return "done";
+  }
+  const kinds = { Service: restate.service, Object: restate.object, Workflow: restate.workflow };
+  const services = Object.entries(kinds).map(([name, define]) => define({ name, handlers: { run } }));
+  return restate.createEndpointHandler({ services, logger() {} });
+}
+
+const [broken, fixed] = [false, true].map(endpoint);
+const server = http2.createServer((request, response) => (request.url.startsWith("/changed") ? fixed : broken)(request, response));
+server.listen(0, "127.0.0.1", () => console.log(`listening on 127.0.0.1:${server.address().port}`));
