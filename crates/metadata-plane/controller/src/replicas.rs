@@ -298,8 +298,7 @@ impl<'a> Replicas<'a> {
     fn can_take(&self, partition: PartitionId, node: NodeId) -> bool {
         let (space, incoming) = (&self.cluster.space, self.incoming.get(&node).copied().unwrap_or_default());
         let room = space.room(node).unwrap_or_default().saturating_sub(incoming);
-        self.cluster.takes_replicas(node)
-            && (space.needed(partition, node) <= room || flaw::is_planted(Flaw::MovesIgnoreRoom))
+        self.cluster.takes_replicas(node) && space.needed(partition, node) <= room
     }
 
     /// Whether `set` is known to be spread over locations better with `to` in place of `from`.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use abide_probe::flaw::{self, Flaw};
 use abide_types::{NodeId, PartitionId};
 
 /// The state of the replicas of one node.
@@ -38,7 +39,7 @@ pub struct Space {
 impl Space {
     /// Adds the report of a node. Version 0.4.0 and earlier report no room, and can receive any replica.
     pub(crate) fn add(&mut self, node: NodeId, report: &ReplicaReport, votes: impl Fn(PartitionId) -> bool) {
-        self.room.insert(node, report.room.unwrap_or(u64::MAX));
+        self.room.insert(node, report.room.filter(|_| !flaw::is_planted(Flaw::MovesIgnoreRoom)).unwrap_or(u64::MAX));
         for (partition, bytes) in &report.sizes {
             let (size, complete) = self.partitions.entry(*partition).or_default();
             *size = (*size).max(*bytes);

@@ -13,7 +13,7 @@ use abide_types::{Feature, PartitionId};
 use crate::random::Random;
 
 /// The earlier versions of the state machine. Released ones are twice as likely.
-const OLD_VERSIONS: [u32; 10] = [2, 2, 3, 4, 5, 5, 6, 6, 7, 7];
+const OLD_VERSIONS: [u32; 12] = [2, 2, 3, 4, 5, 5, 6, 6, 7, 7, 8, 8];
 
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]
@@ -103,8 +103,8 @@ impl Settings {
     }
 
     /// A cluster of `founders` nodes that can grow to six, in half of the seeds in zones. Its queues have their usual
-    /// sizes, so that an overload does not look like an outage. With an even seed, it takes snapshots.
-    pub(super) fn operated(seed: u64, founders: usize) -> Self {
+    /// sizes, so that an overload does not look like an outage.
+    pub(super) fn operated(seed: u64, founders: usize, needs_snapshots: bool) -> Self {
         let random = Random::new(seed, "locations");
         let mut settings = Self::sized(seed, 6, random.one_of([1, 2, 3, 4]));
         settings.founders = Some(founders);
@@ -117,7 +117,7 @@ impl Settings {
         if random.chance(0.5) {
             settings.processor.copy_bytes_per_second = 32 << 10;
         }
-        if seed.is_multiple_of(2) {
+        if needs_snapshots {
             settings = settings.with_snapshots();
         }
         // Each run ends with a trim, under little traffic.

@@ -76,12 +76,12 @@ fn a_backup_during_a_failover_has_each_call_between_handlers_once() {
 
 #[test]
 fn directories_that_are_put_back_use_no_later_snapshot() {
-    check(Flaw::SnapshotOfAnyHistory, &["differs on", "list "], |seed| run_steps(2 * seed, 3, &[Step::PutBack]));
+    check(Flaw::SnapshotOfAnyHistory, &["differs on", "list "], |seed| run_steps(seed, 3, &[Step::PutBack]));
 }
 
 #[test]
 fn snapshots_resume_after_a_recovery() {
-    check(Flaw::FormerFingerprintIsForeign, &["snapshot"], |seed| run_steps(2 * seed, 3, &[Step::Recover]));
+    check(Flaw::FormerFingerprintIsForeign, &["snapshot"], |seed| run_steps(seed, 3, &[Step::Recover]));
 }
 
 #[test]

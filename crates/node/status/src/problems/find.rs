@@ -20,7 +20,7 @@ pub(crate) fn problems(cluster: &ClusterStatus, layout: &Layout, survival: &Surv
     log_copies::check(cluster, &mut report);
     surroundings::check(cluster, &mut report);
     nodes::check(cluster, survival, &mut report);
-    locations::check(cluster, layout, &mut report);
+    locations::check(cluster, layout, survival, &mut report);
     moves::check(cluster, &mut report);
     disks::check(cluster, &mut report);
     credentials::check(cluster, &mut report);

@@ -4,17 +4,18 @@
 use std::net::IpAddr;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry};
-use abide_types::NodeId;
+use abide_types::{NodeId, Role};
 
-use super::report::{Report, Severity, can_hold_replicas, node_name, node_subject};
+use super::report::{Report, Severity, can_hold_replicas, has_role, is_reachable, node_name, node_subject};
 use crate::joining::host_and_port;
-use crate::survival::Layout;
+use crate::survival::{Layout, Survival};
 
 /// The number of nodes that a message lists. Longer lists become a count.
 const MAX_LISTED: usize = 4;
 
-pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
+pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
     check_spread(cluster, layout, report);
+    check_voters(cluster, layout, survival, report);
     check_known(cluster, report);
 }
 
@@ -39,6 +40,39 @@ fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
         &crowded,
         |partitions| format!("the replicas are in fewer than the required {required}: {partitions}"),
         "start or undrain a node in the missing location, set `location` on each node, or require fewer locations; the replicas then move unless their placement is frozen",
+    );
+}
+
+/// Reports that only the votes of the metadata plane keep the cluster from surviving a zone, as with three of five in
+/// one zone. Fewer voters survive fewer nodes, so that choice is the operator's.
+fn check_voters(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
+    let is_only_limit = survival.metadata.tolerance.zones == Some(0)
+        && survival.partitions.values().all(|it| Some(0) < it.verdict.tolerance.zones);
+    let is_calm = cluster.nodes.iter().all(|node| is_reachable(node) && node.state == "active");
+    let ([voters], true) = (layout.voter_sets(), is_only_limit && is_calm) else {
+        return;
+    };
+    let votes = |node: &&NodeEntry| voters.nodes.contains(&NodeId(node.node));
+    let servers = || cluster.nodes.iter().filter(|node| has_role(node, Role::MetadataServer));
+    let beside = |node: &NodeEntry| servers().filter(votes).filter(|it| it.location == node.location).count();
+    let Some(crowded) = servers().filter(votes).max_by_key(|node| beside(node)) else {
+        return;
+    };
+    // A server without a vote in another zone gets one by itself.
+    let can_spread = servers().any(|node| !votes(&node) && node.location != crowded.location);
+    if can_spread || layout.spread(voters.nodes.iter().copied()).zones < 3 {
+        return;
+    }
+    let (zone, count, all) = (&crowded.location, beside(crowded), voters.nodes.len());
+    report.add(
+        Severity::Notice,
+        "voters-crowded",
+        vec![node_subject(crowded.node)],
+        format!("{count} of {all} voting metadata servers are in {zone}, so the loss of that zone stops the cluster"),
+        format!(
+            "add a node in another zone, or run `abidectl metadata-server remove-node N{}` and check the status again",
+            crowded.node
+        ),
     );
 }
 

@@ -39,6 +39,7 @@ fn advised(problem: &Problem) -> Vec<Advised> {
             ["nodes", "drain", node] => change(Change::Drain, node, false),
             ["nodes", "drain", node, "--wait"] => Some(Advised::Drain(node.to_owned())),
             ["metadata-server", "add-node", node] => change(Change::GiveVote, node, false),
+            ["metadata-server", "remove-node", node] => change(Change::TakeVote, node, false),
             ["recover", "metadata"] => Some(Advised::RecoverMetadata),
             ["recover", "logs"] => Some(Advised::RecoverLogs),
             _ => None,

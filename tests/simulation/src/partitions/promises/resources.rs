@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use abide_rpc::proto::operations::change_node::Change;
 
+use super::advice::follow_advice;
 use super::commands::{any_command, command, return_to_defaults, undo_node_changes};
 use super::operator::{NOTICED_AFTER, Operator};
+use super::tolerance::claim;
 use crate::control::node::node_name;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::operators::requests::{Answer, Command, wait_for_drain, wait_until_healthy};
@@ -95,5 +97,13 @@ pub(super) fn expect_best_tolerance(operator: &mut Operator<'_>) -> Result<(), V
             (!is_done).then(|| format!("partition {partition} is in {used:?} of {zones} zones: {entry:?}"))
         })
     })?;
+    // If one zone has most nodes, status advises to take their votes, one at a time.
+    for _ in 0..2 * operator.cluster.count() {
+        if zones < 3 || 0 < claim(&operator.status()?.unwrap_or_default()).1 {
+            break;
+        }
+        follow_advice(operator)?;
+        operator.cluster.run_for(NOTICED_AFTER)?;
+    }
     wait_until_healthy(operator.cluster, 0, (3 <= zones).into())
 }

@@ -113,7 +113,8 @@ fn random_steps(random: &Random, founders: usize) -> Vec<Step> {
 /// # Errors
 /// A promise was broken, another rule did not hold, or code panicked.
 pub fn run_steps(seed: u64, founders: usize, steps: &[Step]) -> Result<(), Violation> {
-    run_settled(Settings::operated(seed, founders), |cluster, parts| {
+    let changes_history = steps.contains(&Step::PutBack) || steps.contains(&Step::Recover);
+    run_settled(Settings::operated(seed, founders, changes_history), |cluster, parts| {
         // The partitions need something to copy, and all metadata servers their votes.
         cluster.run_for(NOTICED_AFTER)?;
         parts.clients.set_traffic(Traffic::Slow);

@@ -203,6 +203,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `另一个进程曾试图以 ${names} 的身份启动，已被拒绝${cause}`,
             "请阻止该进程再次启动，或为它设置单独的 `node-name` 和空的数据目录",
         ],
+        "voters-crowded": [
+            "半数或以上的元数据投票节点位于同一可用区，该可用区故障会使集群停止",
+            `请在其他可用区添加节点，或运行 \`abidectl metadata-server remove-node ${names}\` 后再次检查状态`,
+        ],
         "drain-blocked": [
             `${partitions}的副本无法迁出：副本位置已冻结、有节点没有响应，或没有其他节点可以接收`,
             "请先启动没有响应的节点；再运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",

@@ -137,3 +137,20 @@ fn a_scope_is_hot_if_its_partition_is_far_busier_than_the_others() {
     assert_eq!(scope(2000, 20, 100), [""; 0], "a fast machine");
     assert_eq!(scope(20, 90, 0), [""; 0], "a slow disk");
 }
+
+#[test]
+fn a_zone_with_half_of_the_votes_is_named() {
+    let mut cluster = healthy();
+    cluster.nodes.push(node(4));
+    status(&mut cluster, 4).replicas.clear();
+    cluster
+        .nodes
+        .iter_mut()
+        .zip(["eu.a", "eu.b", "eu.c", "eu.a"])
+        .for_each(|(node, zone)| node.location = zone.to_owned());
+    assert_eq!(found(&cluster), [""; 0]);
+    for id in 1..=4 {
+        status(&mut cluster, id).metadata_server.iter_mut().for_each(|server| server.voters.push(4));
+    }
+    assert_eq!(found(&cluster), ["notice voters-crowded: N4"]);
+}
