@@ -144,7 +144,7 @@ fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
 
 /// Prints all results as JSON, or the causes of those that have not passed as text.
 async fn replay(server: &Server, path: &str, mut body: Value, all: Vec<Pages>, json: bool) -> Result<Counts, Failure> {
-    let mut progress = Progress::of(all.iter().map(|pages| pages.count).sum());
+    let mut progress = Progress::of(all.iter().map(|pages| pages.count).sum::<u64>());
     let (mut counts, mut causes) = (Counts::default(), Causes::default());
     let replayed = async {
         for mut pages in all {

@@ -41,7 +41,7 @@ pub struct ScheduleState {
     /// The last 20 runs and skipped times, the latest first. Not in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Run>,
-    /// Why a run that is due cannot start yet, or which run is paused or keeps failing.
+    /// Why a run that is due cannot start yet, or which run is paused or waits for a retry.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub problem: String,
 }

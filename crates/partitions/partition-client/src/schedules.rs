@@ -174,7 +174,7 @@ impl PartitionClient {
             let problem = unfinished_runs(schedule).into_iter().find_map(|id| {
                 let trouble = match known.get(&id)?.as_ref()?.status {
                     InvocationStatus::Paused => "is paused",
-                    InvocationStatus::BackingOff => "keeps failing",
+                    InvocationStatus::BackingOff => "waits for a retry",
                     _ => return None,
                 };
                 Some(format!("the run {id} {trouble}; run `abide invocations why {id}`"))

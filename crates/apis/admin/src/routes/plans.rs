@@ -87,7 +87,7 @@ fn body(page: Page) -> Plan {
             .collect(),
         keeps_state: page.keeps_state,
         left_out: left_out.collect(),
-        incidents: page.incidents.into_iter().map(|(id, count)| (id.to_string(), count)).collect(),
+        incidents: page.incidents,
         ..Plan::default()
     }
 }

@@ -23,7 +23,6 @@ use std::sync::Arc;
 
 use abide_partition_client::api::MayRead;
 use abide_partition_client::scan::ScanError;
-use abide_partition_client::troubles::IncidentId;
 use abide_partition_client::{PartitionClient, Stored};
 use abide_types::InvocationId;
 use futures::lock::Mutex;
@@ -67,8 +66,8 @@ pub struct Page {
     pub keeps_state: bool,
     /// The matches that are not changed, with their targets.
     pub left_out: Vec<(InvocationId, String, Obstacle)>,
-    /// The number of restarted invocations in each incident.
-    pub incidents: BTreeMap<IncidentId, u64>,
+    /// The number of restarted invocations by the id of their incident.
+    pub incidents: BTreeMap<String, u64>,
 }
 
 /// Why an invocation is not restarted.

@@ -225,6 +225,6 @@ fn count(page: &mut Page, Member { stored, steps, .. }: &Member) {
         page.add_step(stored, &step.name, false, 1);
     }
     if let Some(incident) = incident_of(stored) {
-        *page.incidents.entry(incident).or_default() += 1;
+        *page.incidents.entry(incident.to_string()).or_default() += 1;
     }
 }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use abide_service_protocol::{MessageType, Notification, NotificationId};
-use abide_types::{AwakeableId, InvocationId, RunTag};
+use abide_types::{AwakeableId, Feature, InvocationId, RunTag};
 use bytes::Bytes;
 
 use crate::apply::Transaction;

@@ -129,6 +129,9 @@ fn failing(name: &str, back_off: Duration, on_max_attempts: &str) -> Value {
     })
 }
 
+/// A repair needs the journals, however long the faults delay it.
+const DAY_MS: u64 = 86_400_000;
+
 fn services() -> Value {
     json!([
         {"name": "Programs", "ty": "SERVICE", "handlers": [
@@ -138,6 +141,8 @@ fn services() -> Value {
         {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
             {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},
         ]},
+        {"name": "Rental", "ty": "WORKFLOW", "handlers": [{"name": "run", "ty": "WORKFLOW", "journalRetention": DAY_MS}]},
+        {"name": "Payment", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "run", "ty": "EXCLUSIVE", "journalRetention": DAY_MS}]},
         {"name": "Vote", "ty": "WORKFLOW", "handlers": [
             {"name": "run", "ty": "WORKFLOW"}, {"name": "cast", "ty": "SHARED"},
         ]},

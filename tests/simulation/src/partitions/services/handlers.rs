@@ -34,6 +34,8 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Programs/scatter" => scatter(context, token),
         "Programs/narrate" => narrate(context, token).await,
         "Programs/refund" => refund(context, token).await,
+        "Rental/run" => rent(context, token).await,
+        "Payment/run" => pay(context, token).await,
         "Vote/run" => count_vote(context, token).await,
         "Vote/cast" => cast_vote(context, token).await,
         "Receipt/run" | "Session/touch" => swap(context, token).await,
@@ -255,6 +257,27 @@ fn scatter(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
 /// The list that counts the runs of a schedule.
 pub(crate) fn ticks(schedule: Token) -> u32 {
     u32::from(u8::MAX) + schedule
+}
+
+/// A workflow that fails with its payment, while a sleep is open. Its state must survive the repair.
+async fn rent(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    context.ledger.received(token | RANDOM, context.input.random_seed);
+    context.set("page", page(token))?;
+    context.run(token | SIDE_EFFECT, 0).await?;
+    let sleep = context.sleep(Duration::from_millis(500))?;
+    context.call(Target { key: Some(format!("card-{token}")), ..target("Payment", "run") }, encode(token)).await?;
+    context.wait(sleep).await?;
+    Ok(encode(decode(&context.get("page").await?)))
+}
+
+/// Appends the token to the first list, and then fails unless it is a repair.
+async fn pay(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    let id = context.input.invocation_id.clone();
+    call_append(context, Item { list: 0, token }, None).await?;
+    if context.ledger.note(token).is_none() {
+        context.ledger.leave_note(token, id.clone());
+    }
+    if context.ledger.note(token) == Some(id) { Err(Stop::failed(500, "a bug")) } else { Ok(Bytes::new()) }
 }
 
 /// Waits for the first vote and returns it.

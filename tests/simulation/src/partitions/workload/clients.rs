@@ -46,7 +46,7 @@ struct Inner {
     tools: Tools,
     random: Random,
     has_all_jobs: bool,
-    has_streams: bool,
+    is_latest: bool,
     state: Mutex<State>,
 }
 
@@ -76,7 +76,7 @@ impl Clients {
             tools: Tools { api, ledger, attempts },
             random: Random::new(settings.seed, "jobs"),
             has_all_jobs: settings.has_all_jobs(),
-            has_streams: settings.old_version.is_none(),
+            is_latest: settings.old_version.is_none(),
             state: Mutex::new(State {
                 traffic: Traffic::Paused,
                 runtime: None,
@@ -110,9 +110,10 @@ impl Clients {
             if begins && state.running.len() < JOBS_MAX {
                 let next_token = &|| ledger.next_token();
                 let job = match random.index(32) {
-                    0 if self.0.has_streams => Job::Stream,
-                    1 if self.0.has_streams => Job::Narrate,
-                    2 if self.0.has_streams && random.chance(0.3) => Job::Lag,
+                    0 if self.0.is_latest => Job::Stream,
+                    1 if self.0.is_latest => Job::Narrate,
+                    2 if self.0.is_latest && random.chance(0.3) => Job::Lag,
+                    3 if self.0.is_latest => Job::Rent(next_token()),
                     _ => Job::random(&Author { random, next_token }, self.0.has_all_jobs),
                 };
                 state.jobs.push(Arc::new(job));

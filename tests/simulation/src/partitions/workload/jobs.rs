@@ -73,6 +73,8 @@ pub(super) enum Job {
     Narrate,
     /// Reads a stream behind another reader of the same node.
     Lag,
+    /// Lets a workflow fail with its callee, and repairs both.
+    Rent(Token),
 }
 
 impl Job {
@@ -169,6 +171,7 @@ impl Job {
             Self::Edit(tokens) => tools.edit(*tokens).await,
             Self::Schedule(token, overlap) => tools.schedule(*token, *overlap).await,
             Self::Stream => tools.race_on_stream().await,
+            Self::Rent(token) => tools.rent(*token).await,
             Self::Lag => tools.lag_on_stream().await,
             Self::Narrate => tools.follow_handler().await,
         }

@@ -6,4 +6,5 @@ pub(super) mod appends;
 pub(super) mod clients;
 pub(super) mod failovers;
 mod jobs;
+mod repairs;
 mod streams;
