@@ -4,7 +4,9 @@ import "./styles/base.css";
 import "./styles/components.css";
 import "./styles/frame.css";
 import { render } from "preact";
+import { toast } from "./components/dialog";
 import { Frame } from "./frame/frame";
+import { deploymentWarnings } from "./lib/api";
 import { watchConnection } from "./lib/connection";
 import { prefix } from "./lib/router";
 
@@ -12,6 +14,7 @@ declare const DEV: boolean;
 
 guardTexts();
 watchConnection();
+deploymentWarnings.subscribe((warnings) => warnings.length > 0 && toast(warnings.join(". "), "red"));
 const root = document.getElementById("app");
 if (root) render(<Frame />, root);
 

@@ -4,6 +4,7 @@
  * A request ends when its caller aborts it or after a timeout. Start at [`getJson`] and [`rows`].
  * Whether the node responds at all is in `connection.ts`.
  */
+import { signal } from "@preact/signals";
 import { responded, unresponsive } from "./connection";
 import { prefix } from "./router";
 
@@ -52,6 +53,9 @@ export function route(...parts: (string | number)[]): string {
     return `${prefix}/${parts.map((part) => encodeURIComponent(part)).join("/")}`;
 }
 
+/** What the last change of deployments has done besides what was asked for, such as dropping a setting. */
+export const deploymentWarnings = signal<string[]>([]);
+
 const defaultTimeout = 10_000;
 
 export async function send(url: string, options: RequestOptions = {}): Promise<Response> {
@@ -88,6 +92,10 @@ export async function send(url: string, options: RequestOptions = {}): Promise<R
     }
     responded();
     if (!response.ok) throw await toError(response);
+    const warnings =
+        /\/deployments(?!.*\/(moves|replays))/.test(url) &&
+        response.headers.get("warning")?.match(/(?<=299 - ")[^"]+/g);
+    if (warnings) deploymentWarnings.value = warnings;
     return response;
 }
 

@@ -95,7 +95,7 @@ function RepairTree({ invocation: { id, target, target_service_name: service } }
         if (plan.ids.length === 0) return explainEmpty(plan);
         const answer = await askBefore("repair", target, { details: <PlanView plan={plan} /> });
         if (!answer) return;
-        const { started, failed } = await actOnAll(plan.ids, "repair", answer.deployment);
+        const { started, failed } = await actOnAll([id], "repair", answer.deployment);
         for (const next of started) announceNew(next, id, "repair");
         for (const { error, isSpared } of failed) toast(error, isSpared ? "green" : "red");
         refreshInvocations();
