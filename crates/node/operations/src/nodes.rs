@@ -113,6 +113,11 @@ fn judge(
             kept.map(|node| format!("{node} keeps its metadata vote, because no other metadata server can take it.")),
         );
     }
+    let mut ingresses = before.nodes.with_role(abide_types::Role::HttpIngress).map(|(node, _)| node).peekable();
+    let leaves = matches!(request.change(), Change::Drain | Change::Remove);
+    if leaves && ingresses.peek().is_some() && ingresses.all(|node| nodes.contains(&node)) {
+        lines.push("Warning: no other node has the role http-ingress, which clients need.".to_owned());
+    }
     lines.extend(effects.check()?);
     Ok(lines)
 }

@@ -38,6 +38,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
             report_drain(cluster, node, status, allows_removal, report);
         }
     }
+    check_ingress(cluster, survival, report);
     for node in &cluster.nodes {
         check_roles(cluster, node, report);
         check_failure(node, report);
@@ -70,6 +71,25 @@ fn check_reachability(node: &NodeEntry, allows_removal: bool, report: &mut Repor
             "check that the process is running and that the nodes can connect to each other's node ports",
         );
     }
+}
+
+/// Reports that clients have no ingress, or lose their last one before anything else stops.
+fn check_ingress(cluster: &ClusterStatus, survival: &Survival, report: &mut Report) {
+    let is_served = cluster.nodes.iter().any(|node| has_role(node, Role::HttpIngress) && is_reachable(node));
+    let of_data = || Survival { ingress: None, ..survival.clone() }.tolerance();
+    let (severity, message) = match survival.ingress {
+        // Kafka and schedules need no ingress, so this can be intended.
+        None => (Severity::Notice, "no node has the role http-ingress, so clients cannot call handlers"),
+        Some(_) if !is_served => {
+            (Severity::Critical, "no node with the role http-ingress answers, so clients cannot call handlers")
+        }
+        Some(_) if survival.tolerance() != of_data() => {
+            (Severity::Notice, "the nodes with the role http-ingress survive fewer failures than the data")
+        }
+        Some(_) => return,
+    };
+    let advice = "start a further node with that role, in another zone if there are several";
+    report.add(severity, "too-few-ingresses", vec!["cluster".to_owned()], message.to_owned(), advice);
 }
 
 /// Reports a node that was restarted without a role that its replicas need.

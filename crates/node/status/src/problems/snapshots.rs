@@ -47,7 +47,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             duration(overdue),
             reason.unwrap_or_default()
         ),
-        "check the object store at `worker.snapshots.destination`. `abidectl snapshots list` shows the problem of each partition; `abidectl snapshots create` tries again now",
+        "check the object store at `worker.snapshots.destination`, or set a new one if it belongs to another cluster. `abidectl snapshots list` shows the problem of each partition; `abidectl snapshots create` tries again now",
     )
     .partitions(&late)
     .with("cause", reasons.first().unwrap_or(&""));

@@ -49,7 +49,7 @@ fn node(id: u32) -> NodeEntry {
         node: id,
         name: format!("n{id}"),
         location: format!("eu.z{id}"),
-        roles: ["worker", "log-server", "metadata-server"].map(str::to_owned).to_vec(),
+        roles: ["worker", "log-server", "metadata-server", "http-ingress"].map(str::to_owned).to_vec(),
         state: "active".to_owned(),
         liveness: "alive".to_owned(),
         status: Some(NodeStatus {

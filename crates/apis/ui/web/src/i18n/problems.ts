@@ -207,6 +207,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "半数或以上的元数据投票节点位于同一可用区，该可用区故障会使集群停止",
             `请在其他可用区添加节点，或运行 \`abidectl metadata-server remove-node ${names}\` 后再次检查状态`,
         ],
+        "too-few-ingresses": [
+            "具有 http-ingress 角色的节点不足，客户端可能无法发起调用",
+            "请再启动一个具有该角色的节点；如有多个可用区，请放在另一个可用区",
+        ],
         "drain-blocked": [
             `${partitions}的副本无法迁出：副本位置已冻结、有节点没有响应，或没有其他节点可以接收`,
             "请先启动没有响应的节点；再运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",

@@ -152,8 +152,11 @@ fn a_node_counts_only_for_the_roles_that_it_has() {
         |cluster: &super::ClusterStatus| super::Layout::of(cluster, &super::Chains::new()).survival().tolerance().nodes;
     assert_eq!(tolerance(&healthy()), 1);
     let mut one_ingress = healthy();
-    one_ingress.nodes[0].roles.push("http-ingress".to_owned());
+    one_ingress.nodes[..2].iter_mut().for_each(|node| node.roles.retain(|it| it != "http-ingress"));
     assert_eq!(tolerance(&one_ingress), 0);
+    assert_eq!(found(&one_ingress), ["notice too-few-ingresses: cluster"]);
+    super::kill(&mut one_ingress, 3);
+    assert!(found(&one_ingress).contains(&"critical too-few-ingresses: cluster".to_owned()));
     for role in ["log-server", "metadata-server"] {
         let mut cluster = healthy();
         cluster.nodes[2].roles.retain(|it| it != role);
