@@ -7,10 +7,10 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use abide_tls::{Role, name_of, own_name_of};
-use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp};
+use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     date_time_ymd,
@@ -115,14 +115,9 @@ fn authority(cluster: &str) -> Result<CertificateParams, Failure> {
 /// Parameters of a certificate that is valid from yesterday, because clocks differ.
 fn valid_for(names: Vec<String>, days: u16) -> Result<CertificateParams, Failure> {
     let mut params = CertificateParams::new(names).map_err(invalid)?;
-    let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
-    let at = |days: i64| {
-        let date = today.saturating_add(Span::new().days(days));
-        let (month, day) = (date.month().unsigned_abs(), date.day().unsigned_abs());
-        date_time_ymd(date.year().into(), month, day)
-    };
-    params.not_before = at(-1);
-    params.not_after = at(days.into());
+    let now = date_time_ymd(1970, 1, 1) + Duration::from_secs(Timestamp::now().as_second().unsigned_abs());
+    let day = Duration::from_hours(24);
+    (params.not_before, params.not_after) = (now - day, now + day * u32::from(days));
     Ok(params)
 }
 

@@ -42,7 +42,15 @@ pub(crate) async fn set(node: &Node, wanted: &cli::SetConfig, cli: &Cli) -> Resu
         }
         confirm(&plan, &Answer::Yes, cli.yes)?;
         request.dry_run = false;
-        send(node, request).await?;
+        // The cluster enables features in the same document. Only another replication makes the plan outdated.
+        while let Err(failure) = send(node, request).await {
+            match fetch(node).await {
+                Ok(it) if it.version != request.expected_version && it.replication == now.replication => {
+                    request.expected_version = it.version;
+                }
+                _ => return Err(failure),
+            }
+        }
     }
     let config = match wanted.wait.limit() {
         Some(limit) => follow(node, limit).await?,
