@@ -29,17 +29,18 @@ pub(super) struct ExportChecks(Mutex<BTreeMap<PartitionId, Instant>>);
 /// Fails if the rows of an export cannot be restored. Normally this checks only the files that are new since the last
 /// export. If damage is found or already known, it reads all rows.
 pub(super) async fn check_files(partition: PartitionId, export: &Export) -> Result<(), ExportError> {
-    if may_block(|| export.is_intact()) { Ok(()) } else { read_rows(partition, export).await }
+    if may_block(|| export.is_intact()) { Ok(()) } else { read_rows(partition, export).await.map(drop) }
 }
 
-/// Reads all rows as a restore does.
-async fn read_rows(partition: PartitionId, export: &Export) -> Result<(), ExportError> {
-    let mut exported = may_block(|| Exported::open(&export.dir, partition))?;
+/// Reads all rows as a restore does. Returns the number of reads.
+async fn read_rows(partition: PartitionId, export: &Export) -> Result<usize, ExportError> {
+    let (mut exported, mut reads) = (may_block(|| Exported::open(&export.dir, partition))?, 0);
     while !may_block(|| exported.next_rows(ROWS_BYTES))?.is_empty() {
+        reads += 1;
         // Lets the task be cancelled.
         tokio::task::yield_now().await;
     }
-    Ok(())
+    Ok(reads)
 }
 
 impl ExportChecks {
@@ -50,7 +51,10 @@ impl ExportChecks {
         if self.0.lock().get(&partition).is_some_and(|at| begun < *at) {
             return check_files(partition, export).await;
         }
-        read_rows(partition, export).await?;
+        // A busy machine can be slow with a small partition too, which is no reason to check less.
+        if read_rows(partition, export).await? <= 1 {
+            return Ok(());
+        }
         let pause = (now() - begun).saturating_sub(SHORT_SCAN) * PAUSE_FACTOR;
         self.0.lock().insert(partition, now() + pause);
         Ok(())
