@@ -50,13 +50,13 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     if cli.json {
         let lines = items(&json, "incidents").into_iter().zip(&trees);
         return Ok(json_lines(lines.map(|(mut line, trees)| {
-            line["command"] = (trees.command() + &target).into();
+            line["command"] = (trees.command(command) + &target).into();
             line["linked"] = trees.linked.iter().map(|it| it.id.clone()).collect();
             with_short_times(line, &["/since"])
         })));
     }
     let blocks = incidents.iter().zip(&trees).map(|(it, trees)| {
-        format!("{}\n  {}\n  {}: {}{target}\n", headline(it), cause(it), trees.advice(), trees.command())
+        format!("{}\n  {}\n  {}: {}{target}\n", headline(it), cause(it), trees.advice(advice), trees.command(command))
     });
     Ok(blocks.collect::<Vec<_>>().join("\n"))
 }

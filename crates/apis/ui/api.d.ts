@@ -300,7 +300,7 @@ export type Incident = {
         deployment: string;
         operation: string;
     } | null;
-    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "restart" | "move" | null;
+    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "restart" | "move" | "raise-timeout" | null;
     cause: string | null;
     count: number;
     deployments: Array<IncidentDeployment>;
@@ -376,6 +376,12 @@ export type KafkaClusterResponse = {
 };
 export type LeaderRequest = {
     to: string;
+};
+export type LeftOut = {
+    id: string;
+    message: string;
+    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized";
+    target: string;
 };
 export type ListDeploymentsResponse = {
     deployments: Array<DeploymentResponse>;
@@ -455,6 +461,17 @@ export type PeriodFigures = {
     state_bytes: number;
     succeeded: number;
 };
+export type Plan = {
+    incidents: Record<string, number>;
+    keeps_state: boolean;
+    left_out: Array<LeftOut>;
+    matches: number;
+    next: string | null;
+    restarts: number;
+    selected: Array<Selected>;
+    status: string;
+    steps: Array<RepeatedStep>;
+};
 export type Precondition = {
     type: "none";
 } | {
@@ -513,6 +530,12 @@ export type Release = {
     evidence: string | null;
     kind: string;
     reason: string | null;
+};
+export type RepeatedStep = {
+    count: number;
+    finished: boolean;
+    handler: string;
+    name: string;
 };
 export type ReplayRequest = {
     invocation_ids: Array<string>;
@@ -616,6 +639,10 @@ export type ScheduleTimesResponse = {
 export type SchemaInfo = {
     code?: string;
     message: string;
+};
+export type Selected = {
+    id: string;
+    rank: number;
 };
 export type ServiceFigures = {
     complete: boolean;
@@ -774,7 +801,7 @@ export type VersionInformation = {
     version: string;
 };
 export type WaitingChain = {
-    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "wake" | "complete-awakeable" | "cancel" | "kill" | "change-rule" | null;
+    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "wake" | "complete-awakeable" | "cancel" | "kill" | "change-rule" | "raise-timeout" | "restart" | null;
     complete: boolean;
     end: string;
     links: Array<WaitingInvocation>;
@@ -785,6 +812,7 @@ export type WaitingInvocation = {
     awakeables: Array<string>;
     blocked_by?: string | null;
     deployment?: string | null;
+    failed_attempts?: number | null;
     failure?: string | null;
     id: string;
     key?: string | null;

@@ -43,11 +43,12 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
 }
 
 impl Trees<'_> {
-    pub(super) fn advice(&self) -> String {
+    /// `usual` gives the advice for an incident by itself.
+    pub(super) fn advice(&self, usual: fn(&Incident) -> &'static str) -> String {
         if self.needs_person {
             return "a person has to decide, because a restart could do harm; to see why, run".to_owned();
         }
-        let advice = super::advice(self.repaired_by);
+        let advice = usual(self.repaired_by);
         match Vec::from_iter(self.linked.iter().map(|it| format!("{}/{}", it.service, it.handler))).join(", ") {
             names if names.is_empty() => advice.to_owned(),
             names => {
@@ -56,7 +57,7 @@ impl Trees<'_> {
         }
     }
 
-    pub(super) fn command(&self) -> String {
-        super::command(self.repaired_by) + if self.needs_person { " --dry-run" } else { "" }
+    pub(super) fn command(&self, usual: fn(&Incident) -> String) -> String {
+        usual(self.repaired_by) + if self.needs_person { " --dry-run" } else { "" }
     }
 }

@@ -168,7 +168,7 @@ pub(super) async fn change_matches(
     }
     let (failed, what) = if let Action::Repair(_) = action {
         // The outermost invocation of a tree need not match the filter.
-        refused.values().take(ERRORS_MAX).for_each(|error| report(error, None));
+        refused.iter().for_each(|(id, error)| note!("for a person: {id}: {}", inline(error)));
         (refused.len(), format!("{} of calls", count(changed, "tree")))
     } else {
         (report_refusals(server, filter, refused).await?, count(changed, "invocation"))

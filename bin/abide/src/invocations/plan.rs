@@ -53,7 +53,7 @@ impl Summary {
         loop {
             let mut page = page(server, operation, filter, after.as_deref()).await?;
             for it in page.selected.drain(..) {
-                ranks.entry(it.id).and_modify(|rank: &mut u32| *rank = it.rank.min(*rank)).or_insert(it.rank);
+                ranks.entry(it.id).and_modify(|rank: &mut u64| *rank = it.rank.min(*rank)).or_insert(it.rank);
             }
             progress.add(page.matches as usize, "")?;
             after = page.next.take();

@@ -34,7 +34,7 @@ pub struct Plan {
 pub struct Selected {
     pub id: String,
     /// Send the invocations of all pages in the order of their ranks. If an id has several, the lowest counts.
-    pub rank: u32,
+    pub rank: u64,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -60,7 +60,7 @@ pub struct LeftOut {
 }
 
 names! {
-    /// `cancelled` also covers kills. It needs nobody's attention, and nor do `restarted` and `caller-restarts`. With
+    /// `cancelled` also covers kills. It needs no decision, and nor do `restarted` and `caller-restarts`. With
     /// all other reasons, a person has to decide.
     Reason {
         Cancelled = "cancelled",

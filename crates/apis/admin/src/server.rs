@@ -30,9 +30,9 @@ use crate::engine::ClusterEngine;
 use crate::error::AdminError;
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
-    cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits, object_state,
-    openapi, payloads, placement, query, repairs, replays, schedules, search, services, subscriptions, summary, system,
-    traffic, web_ui, why,
+    batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
+    object_state, openapi, payloads, placement, plans, query, repairs, replays, schedules, search, services,
+    subscriptions, summary, system, traffic, web_ui, why,
 };
 use crate::{authorize, browser, request};
 use abide_admin_ports::{MetricsText, Observer, Operator, Sql};
@@ -175,7 +175,8 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(replays::router())
         .merge(figures::router())
         .merge(search::router())
-        .merge(crate::routes::plans::router())
+        .merge(plans::router())
+        .merge(batches::router())
         .merge(why::router())
         .merge(incidents::router())
         .merge(repairs::router())

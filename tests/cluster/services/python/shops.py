@@ -22,7 +22,7 @@ def endpoint(is_fixed):
 
     async def take(ctx, step):
         if "run" in step:
-            await ctx.run_typed("work", work, step=step, key=ctx.uuid())
+            await ctx.run_typed(step.get("name", "work"), work, step=step, key=ctx.uuid())
         elif "calls" in step:
             for call in [ctx.generic_call(*request(task)) for task in step["calls"]]:
                 await call
@@ -41,7 +41,7 @@ def endpoint(is_fixed):
                 await take(ctx, step)
         except restate.TerminalError:
             if task.get("refund"):
-                await take(ctx, {"run": task["refund"]})
+                await take(ctx, {"run": task["refund"], "name": "refund"})
             raise
         return "done"
 

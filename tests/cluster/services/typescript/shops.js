@@ -13,12 +13,13 @@ function endpoint(isFixed) {
   async function take(ctx, step) {
     if (step.run) {
       const key = ctx.rand.uuidv4();
-      await ctx.run("work", () => {
+      await ctx.run(step.name ?? "work", () => {
         console.log(`note key ${step.run} ${key}`);
         if (step.bug && !isFixed) throw new restate.TerminalError("a bug in a step");
         console.log(`note done ${step.run}`);
       });
     } else if (step.calls) await restate.RestatePromise.all(step.calls.map((task) => ctx.genericCall(request(task))));
+    else if (step.timed) await ctx.genericCall(request(step.timed)).orTimeout(step.within);
     else if (step.begin) ctx.genericCall(request(step.begin));
     else if (step.send) ctx.genericSend(request(step.send));
     else if (step.count) ctx.set("count", ((await ctx.get("count")) ?? 0) + 1);
@@ -29,7 +30,7 @@ function endpoint(isFixed) {
     try {
       for (const step of task.steps) await take(ctx, step);
     } catch (error) {
-      if (task.refund && error instanceof restate.TerminalError) await take(ctx, { run: task.refund });
+      if (task.refund && error instanceof restate.TerminalError) await take(ctx, { run: task.refund, name: "refund" });
       throw error;
     }
     return "done";

@@ -1,43 +1,34 @@
-//! Invocations: lists, details, and operations on one or many.
+//! Invocations: lists, details, and operations on one of them.
 
-use std::fmt;
 use std::sync::Arc;
 
-use abide_access::{Action, Sender};
-use abide_admin_types::invocations::{
-    BatchOperationResult, FailedInvocationOperation, RestartAsNewInvocationResponse, Succeeded,
-};
+use abide_admin_types::invocations::RestartAsNewInvocationResponse;
+use abide_inspection::plan::Planner;
 use abide_partition_client::api::{
-    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome, Operation, RestartOptions,
-    RestartOutcome, ResumeError, Unsuitable,
+    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, MayRead, OperateOutcome, Operation,
+    RestartOptions, RestartOutcome, ResumeError, Unsuitable,
 };
-use abide_types::{HandlerKind, IdError, InvocationId};
+use abide_types::{Feature, HandlerKind, IdError, InvocationId};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, patch, post};
-use futures::StreamExt as _;
+use axum::routing::{get, patch};
 use http::{StatusCode, header};
-use serde::de::{Error, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::invocation_bodies::InvocationBody;
 use super::large_failures::LargeFailures;
-use super::planned_batches::{repair, waves};
-use super::plans::planner;
 use super::table::RouteTable;
-use crate::authorize::{Readable, allow_invocation};
+use crate::authorize::Readable;
 use crate::context::Context;
-use crate::error::{AdminError, BATCH_MAX};
-use crate::openapi::parameters::{BatchOperation, DeleteModeName, StatusName};
+use crate::error::AdminError;
+use crate::openapi::parameters::{DeleteModeName, StatusName};
 use crate::openapi::responses::{
-    BadRequest, Conflict, Gone, InvalidJson, NotFound, ServerError, ServiceUnavailable, TooEarly, UnprocessableEntity,
+    BadRequest, Conflict, Gone, NotFound, ServerError, ServiceUnavailable, TooEarly, UnprocessableEntity,
 };
 use crate::request::{Json, Query, Warnings};
 
-/// Concurrent operations of one batch.
-pub(super) const BATCH_CONCURRENCY: usize = 32;
 /// Maximum number of invocations in one list.
 const LIST_MAX: usize = 10_000;
 /// Number of invocations in a list for which the client sets no limit.
@@ -47,7 +38,7 @@ pub(super) const RANDOM_VALUES_UNCHECKED: &str = "values of `ctx.rand` cannot be
     such as that of a payment, a repeated step uses another key";
 
 #[derive(OpenApi)]
-#[openapi(paths(list, get_one, delete, cancel, kill, pause, resume, purge, purge_journal, restart_as_new, batch))]
+#[openapi(paths(list, get_one, delete, cancel, kill, pause, resume, purge, purge_journal, restart_as_new))]
 pub(super) struct Api;
 
 #[expect(deprecated, reason = "deprecated routes keep working")]
@@ -62,7 +53,6 @@ pub(crate) fn router() -> RouteTable {
         .route("/invocations/{invocation_id}/purge", patch(purge))
         .route("/invocations/{invocation_id}/purge-journal", patch(purge_journal))
         .route("/invocations/{invocation_id}/restart-as-new", patch(restart_as_new))
-        .route("/internal/invocations_batch_operations/{operation}", post(batch))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -160,7 +150,7 @@ pub(super) fn parse_id(id: &str) -> Result<InvocationId, AdminError> {
 }
 
 /// The HTTP status of an operation, or the error: see `docs/interfaces/admin-api.md`, "Operations on invocations".
-fn operation_status(
+pub(super) fn operation_status(
     id: InvocationId,
     operation: Operation,
     operated: OperateOutcome,
@@ -301,13 +291,13 @@ async fn resume(
     resume_one(&context, id, deployment).await
 }
 
-fn warn_of_other_code(warnings: &Warnings, deployment: DeploymentChoice) {
+pub(super) fn warn_of_other_code(warnings: &Warnings, deployment: DeploymentChoice) {
     if deployment != DeploymentChoice::Keep {
         warnings.add(RANDOM_VALUES_UNCHECKED);
     }
 }
 
-async fn resume_one(
+pub(super) async fn resume_one(
     context: &Context,
     id: InvocationId,
     deployment: DeploymentChoice,
@@ -427,7 +417,7 @@ fn in_query(text: Option<&str>, default: DeploymentChoice) -> Result<DeploymentC
         .map_err(|error| AdminError::Parameter { parameter: "deployment", reason: error.to_string() })
 }
 
-fn in_body(text: Option<&str>, default: DeploymentChoice) -> Result<DeploymentChoice, AdminError> {
+pub(super) fn in_body(text: Option<&str>, default: DeploymentChoice) -> Result<DeploymentChoice, AdminError> {
     deployment(text, default).map_err(|error| AdminError::Field { field: "deployment", reason: error.to_string() })
 }
 
@@ -475,135 +465,6 @@ async fn delete(
     Ok(StatusCode::ACCEPTED)
 }
 
-struct IdText(InvocationId);
-
-impl<'de> Deserialize<'de> for IdText {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct IdVisitor;
-
-        impl Visitor<'_> for IdVisitor {
-            type Value = IdText;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an invocation id")
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<IdText, E> {
-                text.parse().map(IdText).map_err(E::custom)
-            }
-        }
-
-        deserializer.deserialize_str(IdVisitor)
-    }
-}
-
-#[derive(Deserialize, ToSchema)]
-#[schema(as = BatchOperationRequest)]
-struct BatchBody {
-    #[schema(value_type = Vec<String>, max_items = 1000)]
-    invocation_ids: Vec<IdText>,
-    /// For resume, restart-as-new and repair: `keep`, `latest` or an id.
-    deployment: Option<String>,
-}
-
-pub(super) async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
-    let allowed = allow_invocation(context, sender, Action::Operate, Some(id)).await;
-    allowed.map_err(AdminError::Denied)
-}
-
-/// Operate on several invocations
-#[utoipa::path(
-    post, path = "/internal/invocations_batch_operations/{operation}",
-    operation_id = "batch_invocations", tag = "invocation",
-    params(("operation" = inline(BatchOperation), Path, description = "The operation.")),
-    request_body = BatchBody,
-    responses(
-        (status = 200, description = "Successful and failed invocations.", body = BatchOperationResult),
-        (status = 404, description = "Unknown operation. The response has no body."),
-        BadRequest, InvalidJson,
-    ),
-)]
-async fn batch(
-    State(context): State<Arc<Context>>,
-    Extension(sender): Extension<Sender>,
-    Extension(warnings): Extension<Warnings>,
-    Path(name): Path<String>,
-    Json(body): Json<BatchBody>,
-) -> Result<Response, AdminError> {
-    let ids: Vec<_> = body.invocation_ids.iter().map(|id| id.0).collect();
-    let deployment = body.deployment.as_deref();
-    if ids.len() > BATCH_MAX {
-        return Err(AdminError::BatchTooLarge(ids.len()));
-    }
-    let (context, sender) = (&*context, &sender);
-    let operation = match name.as_str() {
-        "cancel" => Operation::CancelInBulk,
-        "kill" => Operation::Kill,
-        "pause" => Operation::Pause,
-        "purge" => Operation::Purge,
-        "purge-journal" => Operation::PurgeJournal,
-        "resume" => {
-            let deployment = in_body(deployment, DeploymentChoice::Keep)?;
-            warn_of_other_code(&warnings, deployment);
-            let resumed = each(vec![ids], |id| async move {
-                check(context, sender, id).await?;
-                resume_one(context, id, deployment).await?;
-                Ok(Some(Succeeded::Id(id.to_string())))
-            });
-            return Ok(resumed.await);
-        }
-        "restart-as-new" => {
-            let deployment = in_body(deployment, DeploymentChoice::Latest)?;
-            let restarted = each(vec![ids], |id| async move {
-                check(context, sender, id).await?;
-                let new = restart_one(context, id, RestartOptions::on(deployment)).await?;
-                Ok(Some(Succeeded::Restarted { old_invocation_id: id.to_string(), new_invocation_id: new.to_string() }))
-            });
-            return Ok(restarted.await);
-        }
-        "repair" => {
-            let deployment = in_body(deployment, DeploymentChoice::Latest)?;
-            warn_of_other_code(&warnings, deployment);
-            return Ok(repair(context, sender, ids, deployment).await);
-        }
-        _ => return Ok(StatusCode::NOT_FOUND.into_response()),
-    };
-    let waves = match operation {
-        Operation::CancelInBulk | Operation::Kill => waves(context, ids).await,
-        _ => vec![ids],
-    };
-    let operated = each(waves, |id| async move {
-        check(context, sender, id).await?;
-        let outcome = context.engine.operate(id, operation).await?;
-        operation_status(id, operation, outcome)?;
-        Ok((outcome != OperateOutcome::Spared).then(|| Succeeded::Id(id.to_string())))
-    });
-    Ok(operated.await)
-}
-
-/// Applies `operate` to each invocation, one wave after the other, and reports which succeeded. `None` means that it
-/// has spared the invocation.
-pub(super) async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> Response
-where
-    F: Future<Output = Result<Option<Succeeded>, AdminError>>,
-{
-    let mut results = Vec::new();
-    for ids in waves {
-        let wave = futures::stream::iter(ids).map(|id| {
-            let done = operate(id);
-            async move { (id, done.await) }
-        });
-        results.extend(wave.buffered(BATCH_CONCURRENCY).collect::<Vec<_>>().await);
-    }
-    let mut all = BatchOperationResult::default();
-    for (id, result) in results {
-        match result {
-            Ok(Some(done)) => all.succeeded.push(done),
-            Ok(None) => all.spared.push(id.to_string()),
-            Err(error) => {
-                all.failed.push(FailedInvocationOperation { invocation_id: id.to_string(), error: error.in_batch() })
-            }
-        }
-    }
-    Json(all).into_response()
+pub(super) fn planner<'a>(context: &'a Context, may_read: MayRead<'a>) -> Planner<'a> {
+    Planner::new(context.engine.partitions(), may_read, context.engine.has(Feature::Repairs))
 }

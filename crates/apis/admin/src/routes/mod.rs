@@ -3,6 +3,7 @@
 //! Each resource exports `router()`, which returns a [`table::RouteTable`]; the server merges them. It also exports
 //! `Api`, its part of the document that `openapi` serves. `bodies` has the JSON that several resources share.
 
+pub(crate) mod batches;
 mod bodies;
 pub(crate) mod cluster;
 mod deployment_batches;
@@ -22,7 +23,6 @@ pub(crate) mod object_state;
 pub(crate) mod openapi;
 pub(crate) mod payloads;
 pub(crate) mod placement;
-mod planned_batches;
 pub(crate) mod plans;
 pub(crate) mod query;
 pub(crate) mod repairs;

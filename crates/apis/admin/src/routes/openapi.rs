@@ -14,9 +14,9 @@ use utoipa::OpenApi;
 
 use super::table::RouteTable;
 use super::{
-    cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits, object_state,
-    payloads, placement, query, repairs, replays, schedules, search, services, subscriptions, summary, system, traffic,
-    why,
+    batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
+    object_state, payloads, placement, plans, query, repairs, replays, schedules, search, services, subscriptions,
+    summary, system, traffic, why,
 };
 use crate::openapi::responses;
 
@@ -81,7 +81,8 @@ pub(crate) fn document() -> Value {
         replays::Api::openapi,
         figures::Api::openapi,
         search::Api::openapi,
-        super::plans::Api::openapi,
+        plans::Api::openapi,
+        batches::Api::openapi,
         why::Api::openapi,
         incidents::Api::openapi,
         repairs::Api::openapi,

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use abide_admin_types::plans::{LeftOut, Plan, Reason, RepeatedStep, Selected};
-use abide_inspection::plan::{self, Page, Planner};
+use abide_inspection::plan::{self, Page};
 use abide_inspection::search::search_page;
 use abide_partition_client::Stored;
-use abide_partition_client::api::{InvocationInfo, MayRead};
-use abide_types::Feature;
+use abide_partition_client::api::InvocationInfo;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use utoipa::OpenApi;
 
+use super::invocations::planner;
 use super::search::SearchQuery;
 use super::table::RouteTable;
 use crate::authorize::Readable;
@@ -27,10 +27,6 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default().route("/api/v1/plans/{operation}", get(plan_operation))
-}
-
-pub(super) fn planner<'a>(context: &'a Context, may_read: MayRead<'a>) -> Planner<'a> {
-    Planner::new(context.engine.partitions(), may_read, context.engine.has(Feature::Repairs))
 }
 
 /// Plan a batch operation

@@ -176,6 +176,27 @@ async fn run(
     Ok(Json(ReplayResults { results }))
 }
 
+/// The first step of an invocation that a deployment does not repeat. `None` if a replay finds none, or is impossible.
+pub(super) async fn difference(
+    context: &Context,
+    id: InvocationId,
+    at: DeploymentId,
+) -> Result<Option<Difference>, AdminError> {
+    let (schema, _permit) = (context.schema(), context.replays.running.acquire().await);
+    let deployment = schema.deployment(at).filter(|it| it.sdk_version.as_deref().is_some_and(is_tested));
+    let Some((deployment, inspected)) =
+        deployment.zip(inspect(context.engine.partitions(), id, Detail::Entries).await?)
+    else {
+        return Ok(None);
+    };
+    match (Check { context, schema: &schema, deployment, moves: None, begun: Instant::now() }).verdict(&inspected).await
+    {
+        Verdict::Incompatible(difference) => Ok(Some(difference)),
+        Verdict::Escaped(message) => Err(ReleaseError::Escaped(id, message).into()),
+        _ => Ok(None),
+    }
+}
+
 /// The replays of one request.
 struct Check<'a> {
     context: &'a Context,

@@ -1,17 +1,11 @@
-//! Reads the invocations of a tree, and follows them to their repairs. Start at [`Planner::caller_of`].
-
-use std::ops::ControlFlow;
-use std::sync::Arc;
+//! One invocation of a tree, and the id of its repair.
 
 use abide_partition_client::Stored;
-use abide_partition_client::rows::{decode_entry, described_page_of, only_key, page_of};
-use abide_partition_client::scan::{ScanError, ScanRequest};
+use abide_state_machine::is_interruption;
 use abide_state_machine::proto::{Failure, Status, outcome::Outcome};
-use abide_state_machine::{is_interruption, journal_expires_at, keys};
-use abide_types::{HandlerKind, InvocationId, Timestamp};
+use abide_types::{HandlerKind, InvocationId};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::Planner;
 use super::steps::{Kind, Steps};
 
 /// An invocation with the summary of its journal.
@@ -24,6 +18,17 @@ pub(super) struct Member {
 }
 
 impl Member {
+    /// The number of runs that have begun and have no result.
+    pub(super) fn open_runs(&self) -> usize {
+        self.steps.unfinished.values().filter(|step| step.kind == Kind::Run && step.failure.is_none()).count()
+    }
+
+    /// Whether the handler has failed in its own code. The journal then does not show when: its last steps may be a
+    /// compensation.
+    pub(super) fn has_failed_itself(&self) -> bool {
+        self.steps.output.is_some() && self.steps.first_failure.is_none()
+    }
+
     /// Whether this invocation has received the failure of `callee` or waits for it. Without its journal, only a
     /// one-way call is known to have no receiver.
     pub(super) fn awaits(&self, callee: &Stored) -> bool {
@@ -56,61 +61,4 @@ pub(super) fn repair_id(stored: &Stored) -> InvocationId {
 /// The id under which an invocation continues after its repair.
 pub(super) fn successor(stored: &Stored) -> InvocationId {
     if stored.info.target.handler_kind == HandlerKind::Workflow { stored.info.id } else { repair_id(stored) }
-}
-
-fn now() -> Timestamp {
-    Timestamp::from_system(abide_clock::times().expiry)
-}
-
-impl Planner<'_> {
-    /// Reads the row of an invocation. `None` if it does not exist.
-    pub async fn read(&self, id: InvocationId) -> Result<Option<Stored>, ScanError> {
-        let (partition, request) =
-            (self.client.partition_of(&id), described_page_of(vec![only_key(keys::invocation(&id))]));
-        let row = self.client.scan(partition, request).await?.rows.pop();
-        row.map_or(Ok(None), |row| Stored::read(partition, row, now()))
-    }
-
-    /// Reads an invocation, or its last repair if it has any.
-    pub(super) async fn latest(&self, id: InvocationId) -> Result<Option<Stored>, ScanError> {
-        let mut found = self.read(id).await?;
-        while let Some(old) = found.as_ref().filter(|it| it.row.is_restarted)
-            && let Some(repair) = self.read(repair_id(old)).await?
-        {
-            found = Some(repair);
-        }
-        Ok(found)
-    }
-
-    /// Reads the journal of an invocation.
-    pub(super) async fn member(&self, stored: Stored) -> Result<Arc<Member>, ScanError> {
-        let (id, partition, row) = (stored.info.id, stored.info.partition, &stored.row);
-        let (mut steps, mut count) = (Steps::default(), 0);
-        if 0 < row.journal_length && (row.status() != Status::Completed || now() < journal_expires_at(row)) {
-            let range = keys::journal(&id, 0)..keys::journal(&id, row.journal_length);
-            let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![range]) };
-            let visited = self.client.for_each_row(partition, request, |row| {
-                steps.add(&decode_entry(partition, row.value)?, self.client.service_keys());
-                count += 1;
-                Ok(ControlFlow::Continue(()))
-            });
-            visited.await?;
-        }
-        Ok(Arc::new(Member { has_journal: 0 < count && count == row.journal_length, stored, steps }))
-    }
-
-    /// The invocation that has called or sent `callee`, or its last repair. `None` if there is none, or it has expired.
-    pub(super) async fn caller_of(&self, callee: &Stored) -> Result<Option<Arc<Member>>, ScanError> {
-        let Some(id) = callee.info.invoked_by else {
-            return Ok(None);
-        };
-        let shared = Arc::clone(self.callers.lock().await.entry(id).or_default());
-        let mut caller = shared.lock().await;
-        if caller.is_none()
-            && let Some(stored) = self.latest(id).await?
-        {
-            *caller = Some(self.member(stored).await?);
-        }
-        Ok(caller.clone())
-    }
 }

@@ -11,7 +11,8 @@ use abide_partition_client::scan::ScanError;
 use abide_types::InvocationId;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::{CONCURRENCY, DEPTH_MAX, IsMatch, Planner};
+use super::planner::{CONCURRENCY, DEPTH_MAX, IsMatch, Planner};
+use super::steps::Kind;
 
 impl Planner<'_> {
     /// Ranks the `matches`, and their callers that match too. A caller goes right before its most urgent callee.
@@ -19,31 +20,43 @@ impl Planner<'_> {
         &self,
         matches: Vec<Stored>,
         is_match: IsMatch<'_>,
-    ) -> Result<BTreeMap<InvocationId, u32>, ScanError> {
+    ) -> Result<BTreeMap<InvocationId, u64>, ScanError> {
         let mut chains = stream::iter(matches).map(|it| self.chain(it, is_match)).buffered(CONCURRENCY);
         let mut ranks = BTreeMap::new();
-        while let Some((status, chain)) = chains.try_next().await? {
-            // Callers can hold keys too, so the waiting invocations without any go first.
-            let has_callers = u32::from(1 < chain.len());
-            let wave = match status {
-                InvocationStatus::Scheduled | InvocationStatus::Pending => has_callers,
-                InvocationStatus::Ready => 2 + has_callers,
-                _ => 4,
-            };
-            for (rank, id) in (wave * (1 + DEPTH_MAX as u32)..).zip(chain.into_iter().rev()) {
-                ranks.entry(id).and_modify(|known: &mut u32| *known = rank.min(*known)).or_insert(rank);
+        while let Some((wave, chain)) = chains.try_next().await? {
+            for (rank, id) in (wave * (1 + DEPTH_MAX as u64)..).zip(chain.into_iter().rev()) {
+                ranks.entry(id).and_modify(|known: &mut u64| *known = rank.min(*known)).or_insert(rank);
             }
         }
         Ok(ranks)
     }
 
-    /// The status of an invocation, and its id followed by those of the matches that wait for it.
-    async fn chain(
-        &self,
-        mut callee: Stored,
-        is_match: IsMatch<'_>,
-    ) -> Result<(InvocationStatus, Vec<InvocationId>), ScanError> {
-        let (status, mut chain) = (callee.info.status, vec![callee.info.id]);
+    /// The most urgent wave among an invocation and its callees, which end with it even if they do not match.
+    async fn wave(&self, found: &Stored, has_callers: bool) -> Result<u64, ScanError> {
+        // Callers can hold keys too, so the waiting invocations without any go first.
+        let wave_of = |stored: &Stored, has_callers: bool| match stored.info.status {
+            InvocationStatus::Scheduled | InvocationStatus::Pending => u64::from(has_callers),
+            InvocationStatus::Ready => 2 + u64::from(has_callers),
+            _ => 4,
+        };
+        let (mut wave, mut open, mut reads) = (wave_of(found, has_callers), vec![found.clone()], 0..DEPTH_MAX);
+        while let Some(caller) = open.pop().filter(|_| 1 < wave) {
+            for step in self.member(caller).await?.steps.unfinished.values() {
+                if let (Kind::Call(id), None) = (step.kind, &step.failure)
+                    && reads.next().is_some()
+                    && let Some(callee) = self.read(id).await?
+                {
+                    wave = wave.min(wave_of(&callee, true));
+                    open.push(callee);
+                }
+            }
+        }
+        Ok(wave)
+    }
+
+    /// The wave of an invocation, and its id followed by those of the matches that wait for it.
+    async fn chain(&self, found: Stored, is_match: IsMatch<'_>) -> Result<(u64, Vec<InvocationId>), ScanError> {
+        let (mut callee, mut chain) = (found.clone(), vec![found.info.id]);
         for _ in 0..DEPTH_MAX {
             let Some(caller) = self.caller_of(&callee).await?.filter(|it| it.awaits(&callee)) else {
                 break;
@@ -53,6 +66,6 @@ impl Planner<'_> {
                 chain.push(callee.info.id);
             }
         }
-        Ok((status, chain))
+        Ok((self.wave(&found, 1 < chain.len()).await?, chain))
     }
 }

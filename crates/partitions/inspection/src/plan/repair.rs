@@ -16,8 +16,9 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 
 use super::member::{Member, failure, is_cancelled, repair_id, successor};
+use super::page::{NoPlan, Page, Reason};
+use super::planner::{CONCURRENCY, DEPTH_MAX, IsMatch, Planner, TREE_MAX};
 use super::steps::{Kind, Step, beginning};
-use super::{CONCURRENCY, DEPTH_MAX, IsMatch, NoPlan, Page, Planner, Reason, TREE_MAX};
 use crate::incidents::incident_of;
 
 /// The restarts that repair a tree, by the ids of their originals.
@@ -33,6 +34,18 @@ pub struct Restart {
     /// The request, for the latest deployment.
     pub options: RestartOptions,
     member: Arc<Member>,
+}
+
+impl Restart {
+    /// The invocation that is restarted.
+    pub fn original(&self) -> &Stored {
+        &self.member.stored
+    }
+
+    /// Whether only a replay against the fixed code can show that no kept step is a compensation.
+    pub fn needs_replay(&self) -> bool {
+        self.member.has_failed_itself() && 0 < self.options.from
+    }
 }
 
 impl Planner<'_> {
@@ -53,7 +66,8 @@ impl Planner<'_> {
         while let Some((root, tree, found)) = trees.next().await {
             match tree {
                 Ok(tree) => {
-                    page.selected.insert(root, 0);
+                    // The calls of one key run again in the order in which they have failed.
+                    page.selected.insert(root, tree[&root].original().row.completed_at);
                     if !tree.iter().any(|(id, it)| Some(*id) < first && is_match(&it.member.stored)) {
                         tree.values().for_each(|restart| count(&mut page, &restart.member));
                     }
@@ -69,7 +83,9 @@ impl Planner<'_> {
     /// A one-way call begins a tree of its own. Its senders can still forbid the repair: the shipment that a cancelled
     /// order has sent must stay failed.
     pub async fn root(&self, failed: &Stored) -> Result<Stored, NoPlan> {
-        self.check_wanted(failed, [Reason::Cancelled, Reason::Restarted])?;
+        // A cancelled invocation is in an incident if its compensation has failed. That needs a person.
+        let cancelled = if incident_of(failed).is_some() { Reason::PartCancelled } else { Reason::Cancelled };
+        self.check_wanted(failed, [cancelled, Reason::Restarted])?;
         let (mut root, mut callee, mut is_awaited) = (failed.clone(), failed.clone(), true);
         for _ in 0..DEPTH_MAX {
             let Some(caller) = self.caller_of(&callee).await? else {
@@ -151,7 +167,12 @@ impl Planner<'_> {
             || self.obstacle(Reason::RetainedFailure, stored, &format!("would get the failure of '{name}' again"));
         let callee = match step.kind {
             Kind::Other if step.failure.is_some() => return Err(retained()),
-            Kind::Other => return Ok(None),
+            Kind::Other | Kind::Sleep => return Ok(None),
+            // Without an output, it is the step whose attempts were used up.
+            Kind::Run if step.failure.is_none() && (member.steps.output.is_some() || 1 < member.open_runs()) => {
+                let text = format!("has ended while '{name}' was running, which may have had its effect");
+                return Err(self.obstacle(Reason::WentOn, stored, &text));
+            }
             Kind::Run => None,
             Kind::Call(id) => Some(self.latest(id).await?.ok_or_else(|| self.callee_gone(stored, step))?),
         };
@@ -161,10 +182,13 @@ impl Planner<'_> {
         if step.failure.is_some() && callee.as_ref().is_some_and(is_other) {
             return Err(retained());
         }
-        // After a timeout, for example, a handler no longer wants the step, unless it has failed with its failure.
         let runs_again = callee.as_ref().is_none_or(|it| failure(it).is_some());
-        if runs_again && step.index < member.steps.last_turn && message(stored) != step.failure {
-            return Err(self.obstacle(Reason::WentOn, stored, &format!("went on without the result of '{name}'")));
+        if runs_again && member.steps.may_have_given_up(step, failure(stored).map_or("", |it| &it.message)) {
+            return Err(self.obstacle(
+                Reason::WentOn,
+                stored,
+                &format!("may have gone on without the result of '{name}'"),
+            ));
         }
         Ok(callee)
     }
@@ -179,6 +203,10 @@ impl Planner<'_> {
             (Reason::NotFailed, "has succeeded or still runs")
         } else if !member.has_journal {
             (Reason::Gone, "no longer has its journal")
+        } else if steps.has_late_timer {
+            (Reason::WentOn, "has a sleep that ended after the failure, and could time out during the repair")
+        } else if steps.ends_unnamed && member.has_failed_itself() {
+            (Reason::WentOn, "has failed in its own code after a step without a name, which may have compensated")
         } else if steps.has_rejected_signal {
             (Reason::RetainedFailure, "would get the rejection of an awakeable or a signal again")
         } else if steps.reads_state && stored.info.target.service_kind == ServiceKind::VirtualObject {

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 
 use super::member::{Member, failure, is_cancelled};
+use super::page::{NoPlan, Page, Reason};
+use super::planner::{CONCURRENCY, DEPTH_MAX, IsMatch, Planner, TREE_MAX};
 use super::steps::Kind;
-use super::{CONCURRENCY, DEPTH_MAX, IsMatch, NoPlan, Page, Planner, Reason, TREE_MAX};
 
 impl Planner<'_> {
     /// Plans restarts from the beginning. A caller makes its calls again, so each tree gets only one.
@@ -26,14 +27,14 @@ impl Planner<'_> {
                     continue;
                 }
             };
-            page.selected.insert(found.info.id, 0);
+            page.selected.insert(found.info.id, found.row.completed_at);
             page.restarts += 1;
             page.keeps_state |= found.info.target.service_kind != ServiceKind::Service;
             for Member { stored, steps, .. } in
                 members.iter().map(Arc::as_ref).filter(|it| (self.may_read)(&it.stored.info))
             {
                 steps.finished.iter().for_each(|(name, count)| page.add_step(stored, name, true, *count));
-                let unfinished = steps.unfinished.values().filter(|step| step.kind != Kind::Other);
+                let unfinished = steps.unfinished.values().filter(|step| step.has_effect());
                 unfinished.for_each(|step| page.add_step(stored, &step.name, false, 1));
             }
         }

@@ -24,13 +24,18 @@ pub(super) struct Steps {
     pub(super) went_on: bool,
     pub(super) has_rejected_signal: bool,
     pub(super) reads_state: bool,
-    /// The last result on which the handler may have acted: a timer, a promise, a signal, or any result that a command
-    /// follows. It may have given up on the steps that were open then.
-    pub(super) last_turn: u32,
+    /// Whether a sleep has ended between a failure and the output. Without that failure, it could win as a timeout.
+    pub(super) has_late_timer: bool,
+    /// Whether the last command is a run without a name, which a replay cannot tell from any other.
+    pub(super) ends_unnamed: bool,
+    /// The last timer, promise or signal, and the last result that a command follows. At either, the handler may have
+    /// given up on the steps that were open.
+    last_event: u32,
+    last_turn: u32,
     last_result: u32,
     /// The last command that is not an unfinished run.
     last_kept: u32,
-    output: Option<u32>,
+    pub(super) output: Option<u32>,
     length: u32,
     /// From the completion with the id of a callee to that with its result.
     unnamed_calls: BTreeMap<u32, u32>,
@@ -43,6 +48,7 @@ pub(super) struct Step {
     pub(super) kind: Kind,
     /// The beginning of its failure's message.
     pub(super) failure: Option<String>,
+    failed_at: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,8 +56,15 @@ pub(super) enum Kind {
     Run,
     /// A call or an attachment, with the id of the callee.
     Call(InvocationId),
-    /// A sleep, a promise, or another step without an effect outside.
+    Sleep,
+    /// A promise, or another step without an effect outside.
     Other,
+}
+
+impl Step {
+    pub(super) fn has_effect(&self) -> bool {
+        matches!(self.kind, Kind::Run | Kind::Call(_))
+    }
 }
 
 /// The part of a name or a message that is kept.
@@ -76,12 +89,20 @@ impl Steps {
         dropped.min().or(self.output).unwrap_or(self.length).saturating_sub(1)
     }
 
+    /// Whether the handler may have stopped waiting for a step, as after a timeout. `failure` is that of the handler.
+    pub(super) fn may_have_given_up(&self, step: &Step, failure: &str) -> bool {
+        let has_passed_it_on = step.failure.as_ref().is_some_and(|it| !it.is_empty() && failure.contains(it));
+        let has_ended_with_it = step.failed_at == Some(self.last_result);
+        !has_passed_it_on && (step.index < self.last_event || step.index < self.last_turn && !has_ended_with_it)
+    }
+
     fn add_command(&mut self, entry: &RawEntry, keys: ServiceKeys) {
         let (index, mut name, mut kind) = (self.length, beginning(&entry.command_name()), Kind::Other);
         let mut completion = entry.result_completion();
         match Command::decode(entry) {
             Ok(Command::Output(_)) => return self.output = self.output.or(Some(index)),
             Ok(Command::Run { .. }) => kind = Kind::Run,
+            Ok(Command::Sleep { completion: id, .. }) => (kind, completion) = (Kind::Sleep, Some(id)),
             Ok(Command::Call(call)) => {
                 self.unnamed_calls.insert(call.invocation_id_completion, call.completion);
                 name = format!("{}/{}", call.service, call.handler);
@@ -102,6 +123,7 @@ impl Steps {
             }
             _ => {}
         }
+        self.ends_unnamed = kind == Kind::Run && name.is_empty();
         if name.is_empty() {
             name = format!("step {index}");
         }
@@ -110,13 +132,13 @@ impl Steps {
         }
         self.went_on |= self.first_failure.is_some();
         self.last_turn = self.last_result;
-        self.unfinished.extend(completion.map(|id| (id, Step { index, name, kind, failure: None })));
+        self.unfinished.extend(completion.map(|id| (id, Step { index, name, kind, failure: None, failed_at: None })));
     }
 
     fn add_result(&mut self, notification: Notification) {
         let NotificationId::Completion(completion) = notification.id else {
             if self.output.is_none() {
-                (self.last_result, self.last_turn) = (self.length, self.length);
+                (self.last_result, self.last_event) = (self.length, self.length);
                 self.has_rejected_signal |= notification.is_failure();
                 self.first_failure =
                     self.first_failure.take().or(self.has_rejected_signal.then(|| "a signal".to_owned()));
@@ -131,13 +153,15 @@ impl Steps {
             NotificationResult::InvocationId(id) => return step.kind = id.parse().map_or(Kind::Other, Kind::Call),
             NotificationResult::Failure(failure) => {
                 step.failure = Some(beginning(&failure.message));
+                step.failed_at = self.output.is_none().then_some(self.length);
                 self.first_failure.get_or_insert_with(|| step.name.clone());
             }
             _ => {
                 self.last_kept = self.last_kept.max(step.index);
-                match self.unfinished.remove(&completion).filter(|step| step.kind != Kind::Other) {
+                self.has_late_timer |= step.kind == Kind::Sleep && self.first_failure.is_some();
+                match self.unfinished.remove(&completion).filter(Step::has_effect) {
                     Some(step) => self.finish(step.name),
-                    None => self.last_turn = self.length,
+                    None => self.last_event = self.length,
                 }
             }
         }

@@ -9,12 +9,13 @@
 
 use std::collections::BTreeMap;
 
-use abide_service_protocol::{AttachTarget, Command, Notification};
+use abide_service_protocol::proto::SleepCommand;
+use abide_service_protocol::{AttachTarget, Command, MessageType, Notification, NotificationId};
 use abide_types::InvocationId;
+use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::invocations::repeats::remember_request;
-use crate::invocations::restart::completion;
 use crate::journal::reads::StoredEntry;
 use crate::keys::{TimerKey, TimerKind};
 use crate::proto::{self, AttemptFailure, Invocation, SinkKind, journal_event, outcome::Outcome};
@@ -38,11 +39,21 @@ impl Reopened {
 
     /// Finds the reopened steps in the copied entries. Writes the new callees into the entries, where a cancellation or
     /// a kill of the restart looks for them.
-    pub(super) fn redirect(&self, copied: &mut [StoredEntry]) -> Vec<Wait> {
+    ///
+    /// A sleep is extended by the time for which the invocation was `failed_ms`. It may be the timeout of a call, which
+    /// would otherwise expire while the repaired callee runs.
+    pub(super) fn redirect(&self, copied: &mut [StoredEntry], failed_ms: u64) -> Vec<Wait> {
         let (mut waits, mut callees) = (Vec::new(), BTreeMap::new());
         for entry in copied.iter_mut().filter(|_| !self.0.is_empty()) {
             if let Some((id, callee)) = completion(entry).and_then(|id| callees.remove_entry(&id)) {
                 entry.rest = Notification::call_invocation_id(id, &callee).into_entry();
+            } else if entry.rest.ty == MessageType::Sleep.code()
+                && let Ok(mut sleep) = SleepCommand::decode(entry.rest.payload.clone())
+                && self.has(sleep.result_completion_id)
+            {
+                sleep.wake_up_time = sleep.wake_up_time.saturating_add(failed_ms);
+                entry.rest.payload = sleep.encode_to_vec().into();
+                waits.extend(Command::decode(&entry.rest).map(|command| (command, None)));
             } else if let Some(callee) = entry.outline().result_completion().and_then(|id| self.0.get(&id))
                 && let Ok(command) = Command::decode(&entry.outline())
             {
@@ -53,6 +64,17 @@ impl Reopened {
             }
         }
         waits
+    }
+}
+
+/// The completion id of an entry, if it is a completion.
+pub(super) fn completion(entry: &StoredEntry) -> Option<u32> {
+    if !entry.rest.is_notification() {
+        return None;
+    }
+    match Notification::decode(&entry.outline()).ok()?.id {
+        NotificationId::Completion(id) => Some(id),
+        NotificationId::Signal(_) | NotificationId::NamedSignal(_) => None,
     }
 }
 

@@ -15,7 +15,7 @@ use crate::action::{Reply, RestartOutcome};
 use crate::apply::Transaction;
 use crate::convert::outcome_to_stored;
 use crate::invocations::awakeables::{Answers, answers_to_copy, awakeable_owner};
-use crate::invocations::continuation::{Reopened, is_run};
+use crate::invocations::continuation::{Reopened, completion, is_run};
 use crate::invocations::repeats::has_request;
 use crate::journal::reads::{StoredEntry, journal_rows, visit_journal};
 use crate::proto::{self, Invocation, Status, command::Kind};
@@ -81,7 +81,8 @@ impl Transaction<'_> {
             return Ok(RestartOutcome::UnclearAnswer(awakeable));
         }
         let new_id = if is_run(&old) { *id } else { new_id };
-        let (mut new, waits) = (self.row_of_restart((id, &old), &new_id, restart), reopened.redirect(&mut copied));
+        let mut new = self.row_of_restart((id, &old), &new_id, restart);
+        let waits = reopened.redirect(&mut copied, self.at.0.saturating_sub(old.completed_at));
         if is_run(&old) {
             self.replace_run(id, old.clone(), &mut new, restart)?;
         } else if self.has(Feature::MarkedRestarts) && !old.is_restarted {
@@ -246,17 +247,6 @@ fn prefix(
         }
     }
     missing.is_empty().then_some(copied)
-}
-
-/// The completion id of an entry, if it is a completion.
-pub(super) fn completion(entry: &StoredEntry) -> Option<u32> {
-    if !entry.rest.is_notification() {
-        return None;
-    }
-    match Notification::decode(&entry.outline()).ok()?.id {
-        NotificationId::Completion(id) => Some(id),
-        NotificationId::Signal(_) | NotificationId::NamedSignal(_) => None,
-    }
 }
 
 /// The completion ids that a command waits for.

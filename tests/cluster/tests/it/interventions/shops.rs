@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `run` | has the effect with this name, unless the step has a `bug` |
 //! | `calls`, `begin`, `send` | calls tasks and awaits them, calls one without awaiting it, or sends one |
+//! | `timed` | calls a task with the timeout `within` |
 //! | `count`, `sleep` | reads and changes its state, or sleeps |
 //! | only `bug` | fails in its own code |
 
@@ -76,8 +77,13 @@ impl Node {
     async fn settle(&self, waiting: usize) {
         let mut before = Vec::new();
         loop {
-            wait_for(&self.cluster, 0, "select count(*) as n from sys_invocation where status != 'completed'", waiting)
-                .await;
+            wait_for(
+                &self.cluster,
+                0,
+                "select count(*) as found from sys_invocation where status != 'completed'",
+                waiting,
+            )
+            .await;
             let now = self.cluster.query(0, "select count(*) as n, max(modified_at) as at from sys_invocation").await;
             if std::mem::replace(&mut before, now) == before {
                 return;
@@ -108,7 +114,10 @@ impl Node {
         commands.shuffle(random);
         let run = |command: &&str| {
             let output = self.abide.run(&Vec::from_iter(command.split(' ').skip(1).chain(["--yes"])));
-            assert!(output.is_success(), "{command}: {output:?}");
+            assert!(
+                output.is_success() || output.stderr.contains("may have compensated: the fixed code"),
+                "{command}: {output:?}"
+            );
             output.stdout + &output.stderr
         };
         commands.iter().map(run).collect()
@@ -237,4 +246,31 @@ async fn bulk_operations_revive_and_start_nothing_and_say_what_they_repeat() {
         "skipped 1 invocation that a restarted caller calls again",
     ];
     assert!(expected.iter().all(|line| plan.contains(line)), "{plan}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_respects_timeouts_and_the_order_of_a_key() {
+    let node = Node::with(Language::Shops).await;
+    let at = |key: &str, steps: Value| json!({ "service": "Object", "key": key, "steps": steps });
+    for (name, sleep, within) in [("awaited", 1, HOUR), ("abandoned", HOUR, 1)] {
+        let payment = at(name, json!([{ "sleep": sleep }, { "run": name, "bug": true }]));
+        let steps = json!([{ "timed": payment, "within": within }, { "run": format!("ship-{name}") }]);
+        let id = node.place(&json!({ "service": "Service", "steps": steps })).await;
+        node.has(&id, "status", "completed").await;
+    }
+    for number in 0..6 {
+        node.place(&at("list", json!([{ "run": format!("write-{number}"), "bug": true }]))).await;
+    }
+    node.place(&at("unnamed", json!([{ "run": "unknown", "name": "" }, { "bug": true }, { "run": "more" }]))).await;
+    node.settle(1).await;
+    node.abide.prints("invocations wake abandoned");
+    node.settle(0).await;
+    node.fix();
+    let said = node.abide.run("invocations restart --status failed --repair --yes").stderr;
+    assert!(said.contains("may have gone on without") && said.contains("without a name"), "{said}");
+    node.settle(0).await;
+    let (writes, others): (Vec<_>, Vec<_>) =
+        node.notes("done").await.into_iter().partition(|it| it.starts_with("write"));
+    assert_eq!(others, ["unknown", "awaited", "ship-awaited"]);
+    assert!(writes.len() == 6 && writes.is_sorted(), "{writes:?}");
 }

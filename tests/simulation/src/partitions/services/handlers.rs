@@ -20,6 +20,8 @@ const SIDE_EFFECT: Token = 1 << 31;
 const RANDOM: Token = 1 << 30;
 /// Marks the input of a child of `Scoped`.
 const CHILD: Token = 1 << 29;
+/// Marks the step of `Rental`, whose item can have a side effect too.
+const DEPOSIT: Token = 1 << 28;
 
 /// Runs the handler `service/handler`.
 pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, Stop> {
@@ -259,14 +261,13 @@ pub(crate) fn ticks(schedule: Token) -> u32 {
     u32::from(u8::MAX) + schedule
 }
 
-/// A workflow that fails with its payment, while a sleep is open. Its state must survive the repair.
+/// A workflow that fails with its payment, while a timeout is open. Its state must survive the repair.
 async fn rent(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     context.ledger.received(token | RANDOM, context.input.random_seed);
     context.set("page", page(token))?;
-    context.run(token | SIDE_EFFECT, 0).await?;
-    let sleep = context.sleep(Duration::from_millis(500))?;
+    context.run(token | DEPOSIT, 0).await?;
+    context.sleep(Duration::from_secs(86_400))?;
     context.call(Target { key: Some(format!("card-{token}")), ..target("Payment", "run") }, encode(token)).await?;
-    context.wait(sleep).await?;
     Ok(encode(decode(&context.get("page").await?)))
 }
 

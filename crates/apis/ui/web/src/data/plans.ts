@@ -1,19 +1,11 @@
 /** What an action would do to the invocations of a filter, as the server plans it. Start at [`loadPlan`]. */
+import type * as api from "../../../api";
 import { getJson, route } from "../lib/api";
 import { persistently } from "../lib/resource";
 import { type Action, operationOf } from "./invocations";
 import { type Criteria, countMatches, pagesOf } from "./search";
 
-interface Page {
-    matches: number;
-    selected: { id: string; rank: number }[];
-    restarts: number;
-    steps: { handler: string; name: string; finished: boolean; count: number }[];
-    keeps_state: boolean;
-    left_out: { id: string; target: string; reason: string; message: string }[];
-    incidents: Record<string, number>;
-    next: string | null;
-}
+type Page = api.Plan;
 
 /** The sum of all pages. */
 export interface Plan {

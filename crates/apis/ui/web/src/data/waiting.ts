@@ -8,7 +8,7 @@ import { useResource } from "../lib/resource";
 export type Repair = Link["actions"][number];
 export type Advice = NonNullable<Chain["advice"]>;
 
-export type Link = api.WaitingInvocation & { failed_attempts?: number | null };
+export type Link = api.WaitingInvocation;
 export type Chain = Narrow<api.WaitingChain, { end: "cause" | "deadlock" | "cut" }>;
 
 export function explain(id: string, signal: AbortSignal): Promise<Chain> {

@@ -1,0 +1,119 @@
+//! Reads the invocations of a tree, and follows them to their repairs. Start at [`Planner::caller_of`].
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use abide_partition_client::api::MayRead;
+use abide_partition_client::rows::{decode_entry, described_page_of, only_key, page_of};
+use abide_partition_client::scan::{ScanError, ScanRequest};
+use abide_partition_client::{PartitionClient, Stored};
+use abide_state_machine::proto::Status;
+use abide_state_machine::{journal_expires_at, keys};
+use abide_types::{InvocationId, Timestamp};
+use futures::lock::Mutex;
+
+use super::member::{Member, repair_id};
+use super::page::{NoPlan, Obstacle, Reason};
+use super::steps::Steps;
+
+/// The most invocations or trees that are read at a time.
+pub(super) const CONCURRENCY: usize = 16;
+/// The most levels of callers that are followed.
+pub(super) const DEPTH_MAX: usize = 100;
+/// The most failed invocations in one tree.
+pub(super) const TREE_MAX: usize = 10_000;
+
+/// Whether an invocation is among those that the user has selected.
+pub type IsMatch<'a> = &'a (dyn Fn(&Stored) -> bool + Sync);
+
+/// Filled by the first of the tasks that need the same caller.
+type Shared = Arc<Mutex<Option<Arc<Member>>>>;
+
+/// Plans for one request.
+pub struct Planner<'a> {
+    client: &'a PartitionClient,
+    pub(super) may_read: MayRead<'a>,
+    /// Whether `Feature::Repairs` is in force.
+    pub(super) can_continue: bool,
+    /// The callers that were read. Thousands of matches can have the same one.
+    callers: Mutex<BTreeMap<InvocationId, Shared>>,
+}
+
+impl<'a> Planner<'a> {
+    /// `can_continue` tells whether `Feature::Repairs` is in force.
+    pub fn new(client: &'a PartitionClient, may_read: MayRead<'a>, can_continue: bool) -> Self {
+        Self { client, may_read, can_continue, callers: Mutex::default() }
+    }
+
+    /// An obstacle at `stored`, which it names only if the client may see it.
+    pub(super) fn obstacle(&self, reason: Reason, stored: &Stored, text: &str) -> NoPlan {
+        let info = &stored.info;
+        NoPlan::Obstacle(if (self.may_read)(info) {
+            Obstacle { reason, message: format!("{} ({}) {text}", info.target, info.id) }
+        } else {
+            let message = "the token does not cover one of its callers or callees".to_owned();
+            Obstacle { reason: Reason::NotPermitted, message }
+        })
+    }
+
+    pub(super) fn not_finalized(&self, stored: &Stored) -> NoPlan {
+        let text = "can continue only when all nodes are upgraded and you have run `abidectl upgrade finalize`";
+        self.obstacle(Reason::NotFinalized, stored, text)
+    }
+
+    /// Reads the row of an invocation. `None` if it does not exist.
+    pub async fn read(&self, id: InvocationId) -> Result<Option<Stored>, ScanError> {
+        let (partition, request) =
+            (self.client.partition_of(&id), described_page_of(vec![only_key(keys::invocation(&id))]));
+        let row = self.client.scan(partition, request).await?.rows.pop();
+        row.map_or(Ok(None), |row| Stored::read(partition, row, now()))
+    }
+
+    /// Reads an invocation, or its last repair if it has any.
+    pub(super) async fn latest(&self, id: InvocationId) -> Result<Option<Stored>, ScanError> {
+        let mut found = self.read(id).await?;
+        while let Some(old) = found.as_ref().filter(|it| it.row.is_restarted)
+            && let Some(repair) = self.read(repair_id(old)).await?
+        {
+            found = Some(repair);
+        }
+        Ok(found)
+    }
+
+    /// Reads the journal of an invocation.
+    pub(super) async fn member(&self, stored: Stored) -> Result<Arc<Member>, ScanError> {
+        let (id, partition, row) = (stored.info.id, stored.info.partition, &stored.row);
+        let (mut steps, mut count) = (Steps::default(), 0);
+        if 0 < row.journal_length && (row.status() != Status::Completed || now() < journal_expires_at(row)) {
+            let range = keys::journal(&id, 0)..keys::journal(&id, row.journal_length);
+            let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![range]) };
+            let visited = self.client.for_each_row(partition, request, |row| {
+                steps.add(&decode_entry(partition, row.value)?, self.client.service_keys());
+                count += 1;
+                Ok(ControlFlow::Continue(()))
+            });
+            visited.await?;
+        }
+        Ok(Arc::new(Member { has_journal: 0 < count && count == row.journal_length, stored, steps }))
+    }
+
+    /// The invocation that has called or sent `callee`, or its last repair. `None` if there is none, or it has expired.
+    pub(super) async fn caller_of(&self, callee: &Stored) -> Result<Option<Arc<Member>>, ScanError> {
+        let Some(id) = callee.info.invoked_by else {
+            return Ok(None);
+        };
+        let shared = Arc::clone(self.callers.lock().await.entry(id).or_default());
+        let mut caller = shared.lock().await;
+        if caller.is_none()
+            && let Some(stored) = self.latest(id).await?
+        {
+            *caller = Some(self.member(stored).await?);
+        }
+        Ok(caller.clone())
+    }
+}
+
+fn now() -> Timestamp {
+    Timestamp::from_system(abide_clock::times().expiry)
+}
