@@ -111,7 +111,7 @@ impl Clients {
                 let next_token = &|| ledger.next_token();
                 let job = match random.index(32) {
                     0 if self.0.is_latest => Job::Stream,
-                    1 if self.0.is_latest => Job::Narrate,
+                    1 if self.0.is_latest => Job::Narrate(next_token()),
                     2 if self.0.is_latest && random.chance(0.3) => Job::Lag,
                     3 if self.0.is_latest => Job::Rent(next_token()),
                     _ => Job::random(&Author { random, next_token }, self.0.has_all_jobs),

@@ -70,7 +70,7 @@ pub(super) enum Job {
     /// Lets writers race on a stream while readers follow it.
     Stream,
     /// Follows the stream of a handler until that returns or is killed.
-    Narrate,
+    Narrate(Token),
     /// Reads a stream behind another reader of the same node.
     Lag,
     /// Lets a workflow fail with its callee, and repairs both.
@@ -173,7 +173,7 @@ impl Job {
             Self::Stream => tools.race_on_stream().await,
             Self::Rent(token) => tools.rent(*token).await,
             Self::Lag => tools.lag_on_stream().await,
-            Self::Narrate => tools.follow_handler().await,
+            Self::Narrate(token) => tools.follow_handler(*token).await,
         }
     }
 }

@@ -135,8 +135,7 @@ impl Tools {
         self.change_stream(path_of(token).id(), brief).await;
     }
 
-    pub(super) async fn follow_handler(&self) -> Result<(), String> {
-        let token = self.ledger.next_token();
+    pub(super) async fn follow_handler(&self, token: Token) -> Result<(), String> {
         let (id, is_killed) = (path_of(token).id(), token.is_multiple_of(2));
         let invocation = self.api.invocation("Programs/narrate", None, token);
         self.api.send(&invocation).await;
