@@ -12,8 +12,8 @@ use abide_types::{Feature, PartitionId};
 
 use crate::random::Random;
 
-/// The earlier versions of the state machine. Released ones are twice as likely.
-const OLD_VERSIONS: [u32; 12] = [2, 2, 3, 4, 5, 5, 6, 6, 7, 7, 8, 8];
+/// The earlier versions of the state machine.
+const OLD_VERSIONS: [u32; 7] = [2, 3, 4, 5, 6, 7, 8];
 
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]
