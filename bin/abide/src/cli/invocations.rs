@@ -145,7 +145,7 @@ pub(crate) struct Restart {
     #[arg(long, conflicts_with = "from")]
     pub(crate) repair: bool,
     /// Only show which steps would run again, and what would be left out
-    #[arg(long, conflicts_with = "from")]
+    #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) deployment: Deployment,

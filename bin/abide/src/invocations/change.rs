@@ -11,7 +11,7 @@ use serde_json::json;
 use super::conditions::{check_spelling, with_ids};
 use super::details::{Invocation, missing};
 use super::names::{Purpose, resolve};
-use super::plan::Summary;
+use super::plan::{Summary, for_a_person};
 use super::search::Pages;
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::{Failure, confirm};
@@ -78,7 +78,9 @@ impl Action<'_> {
             Self::Restart(_) => Some(
                 "all steps run again; callers do not get the new results; `--repair` repeats only the failed steps",
             ),
-            Self::Repair(_) => Some("no finished step or call runs again"),
+            Self::Repair(_) => Some(
+                "no finished step or call runs again; a tree that does not replay on the fixed code is left to a person",
+            ),
             Self::Cancel | Self::Pause | Self::Resume(_) | Self::Purge => None,
         }
     }
@@ -168,7 +170,7 @@ pub(super) async fn change_matches(
     }
     let (failed, what) = if let Action::Repair(_) = action {
         // The outermost invocation of a tree need not match the filter.
-        refused.iter().for_each(|(id, error)| note!("for a person: {id}: {}", inline(error)));
+        refused.iter().for_each(|(id, error)| note!("{}", for_a_person(id, error)));
         (refused.len(), format!("{} of calls", count(changed, "tree")))
     } else {
         (report_refusals(server, filter, refused).await?, count(changed, "invocation"))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_admin_types::plans::{LeftOut, Plan, Reason};
-use abide_terminal::{count, inline};
+use abide_terminal::{count, inline, one_line};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -17,6 +17,8 @@ use crate::server::Server;
 const STEPS_MAX: usize = 40;
 /// The most invocations that are listed for a person.
 const LISTED_MAX: usize = 1000;
+/// A reason contains a key, which can be long.
+const REASON_CHARS_MAX: usize = 400;
 
 /// All pages of a plan. Only the ids grow with the number of invocations.
 #[derive(Default)]
@@ -44,6 +46,11 @@ pub(crate) async fn page(
     let path = format!("/api/v1/plans/{operation}{}", query(filter, &[("after", after)]));
     let plan = server.persistently(Method::GET, &path, None).await;
     plan.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))
+}
+
+/// The line for an invocation on which a person has to decide.
+pub(super) fn for_a_person(id: &str, reason: &str) -> String {
+    format!("for a person: {id}: {}", one_line(reason, REASON_CHARS_MAX))
 }
 
 impl Summary {
@@ -101,7 +108,7 @@ impl Summary {
         lines.extend(self.keeps_state.then(|| "state and resolved promises stay as they are".to_owned()));
         lines
             .extend(self.skipped.iter().map(|(why, number)| format!("skipped {} {why}", count(*number, "invocation"))));
-        lines.extend(self.for_a_person.iter().map(|it| format!("for a person: {}: {}", it.id, inline(&it.message))));
+        lines.extend(self.for_a_person.iter().map(|it| for_a_person(&it.id, &it.message)));
         lines
     }
 

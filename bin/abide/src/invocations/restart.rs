@@ -1,13 +1,14 @@
 //! `abide invocations restart`: runs completed invocations again, from the beginning, from a step, or as a repair.
 
 use abide_admin_types::invocations::{RestartAsNewInvocationResponse, Succeeded};
-use abide_terminal::{json_lines, note};
+use abide_terminal::{inline, json_lines, note};
 use reqwest::Method;
+use serde_json::json;
 
 use super::change::{Action, announce, change_matches, send_batch};
 use super::conditions::with_ids;
 use super::details::Invocation;
-use super::journal::{self, Step};
+use super::journal::{self, Outcome, Step};
 use super::names::{Purpose, resolve};
 use super::plan::Summary;
 use crate::cli::{Cli, Filter, Restart};
@@ -30,7 +31,7 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
     let id = &resolve(server, name, Purpose::Change).await?;
     let status = Invocation::load(server, id).await?.status;
     let only = Filter { search: Some(id.clone()), status: Some(status), ..Filter::default() };
-    if options.dry_run {
+    if options.dry_run && options.from.is_none() {
         return show_plan(server, only, action, cli).await;
     } else if options.repair {
         return repair(server, id, &only, action, cli).await;
@@ -38,7 +39,15 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
     let from = match &options.from {
         Some(wanted) => {
             let steps = journal::load(server, id).await?.steps;
-            Some(last_kept(id, &steps, wanted)?.to_string())
+            let kept = last_kept(id, &steps, wanted)?;
+            let lines = Vec::from_iter(steps.iter().filter(|step| kept < step.index).filter_map(repetition));
+            if options.dry_run {
+                let text =
+                    if lines.is_empty() { "no finished step or call runs again".to_owned() } else { lines.join("\n") };
+                return Ok(if cli.json { json_lines([json!({ "repeated": lines })]) } else { text + "\n" });
+            }
+            lines.iter().for_each(|line| note!("{line}"));
+            Some(kept.to_string())
         }
         None => None,
     };
@@ -64,6 +73,15 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
         note!("the workflow continues under its key; its state and resolved promises stay as they are");
     }
     Ok(started(new_invocation_id, cli))
+}
+
+/// The warning for a step whose effect happens twice if it is repeated.
+fn repetition(step: &Step) -> Option<String> {
+    match (&*step.kind, &step.outcome) {
+        ("Run", Outcome::Succeeded(_)) => Some(format!("FINISHED, runs again: '{}'", inline(&step.name))),
+        ("Call" | "OneWayCall", _) => Some(format!("'{}' is called again, with all its steps", inline(&step.name))),
+        _ => None,
+    }
 }
 
 fn started(new_invocation_id: String, cli: &Cli) -> String {
@@ -124,7 +142,6 @@ fn last_kept(id: &str, steps: &[Step], wanted: &str) -> Result<u32, Failure> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::invocations::journal::Outcome;
 
     fn step(index: u32, name: &str) -> Step {
         Step {

@@ -14,7 +14,7 @@ pub fn inline(text: &str) -> String {
 }
 
 /// Like [`inline`], with up to `length` characters of the text.
-pub(crate) fn one_line(text: &str, length: usize) -> String {
+pub fn one_line(text: &str, length: usize) -> String {
     let line = escape(&cut(text, length)).into_owned();
     line.replace('\n', "\\n").replace('\t', "\\t")
 }

@@ -15,7 +15,7 @@ mod table;
 
 pub use arguments::arguments;
 pub use confirm::{Answer, confirm};
-pub use escape::{escape, inline};
+pub use escape::{escape, inline, one_line};
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};
 pub use rows::{Row, Rows};
 pub use streams::{note_line, payload, piece, redraw, report, root_cause, with_notes};

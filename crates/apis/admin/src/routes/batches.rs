@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_access::{Action, Sender};
 use abide_admin_types::invocations::{BatchOperationResult, FailedInvocationOperation, Succeeded};
-use abide_inspection::plan::{NoPlan, Planner, Reason, Restart};
+use abide_inspection::plan::{HOLDERS_RANK, NoPlan, Planner, Reason, Restart};
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo, OperateOutcome, Operation, RestartOptions};
 use abide_types::InvocationId;
@@ -138,17 +138,33 @@ async fn batch(
         }
         _ => return Ok(StatusCode::NOT_FOUND.into_response()),
     };
-    let waves = match operation {
-        Operation::CancelInBulk | Operation::Kill => waves(context, ids).await,
-        _ => vec![ids],
+    Ok(operate(context, sender, ids, operation).await)
+}
+
+async fn operate(context: &Context, sender: &Sender, ids: Vec<InvocationId>, operation: Operation) -> Response {
+    let planner = &planner(context, &|_| true);
+    let ranks = &match operation {
+        // If a partition cannot be read, the invocations of the others can still be ended.
+        Operation::CancelInBulk | Operation::Kill => rank(planner, &ids).await.unwrap_or_default(),
+        _ => BTreeMap::new(),
     };
-    let operated = each(waves, |id| async move {
+    let mut waves = BTreeMap::<_, Vec<_>>::new();
+    for id in ids {
+        waves.entry(ranks.get(&id).copied()).or_default().push(id);
+    }
+    let operated = each(waves.into_values().collect(), |id| async move {
         check(context, sender, id).await?;
+        if Some(&HOLDERS_RANK) <= ranks.get(&id) {
+            planner.let_callees_end().await;
+        }
         let outcome = context.engine.operate(id, operation).await?;
         operation_status(id, operation, outcome)?;
         Ok((outcome != OperateOutcome::Spared).then(|| Succeeded::Id(id.to_string())))
     });
-    Ok(operated.await)
+    let response = operated.await;
+    // The holders can be in the next batch.
+    planner.let_callees_end().await;
+    response
 }
 
 /// Applies `operate` to each invocation, one wave after the other, and reports which succeeded. `None` means that it
@@ -178,20 +194,12 @@ where
     Json(all).into_response()
 }
 
-/// Groups invocations in the order in which they have to end. If a partition cannot be read, they form one group, so
-/// that those of the other partitions can still be ended.
-async fn waves(context: &Context, ids: Vec<InvocationId>) -> Vec<Vec<InvocationId>> {
-    let (planner, named) = (planner(context, &|_| true), BTreeSet::from_iter(ids.clone()));
-    let ranks = async {
-        let rows = stream::iter(ids.clone()).map(|id| planner.read(id)).buffered(BATCH_CONCURRENCY);
-        let found = rows.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
-        planner.order(found, &|stored: &Stored| named.contains(&stored.info.id)).await
-    };
-    let (ranks, mut waves) = (ranks.await.unwrap_or_default(), BTreeMap::<_, Vec<_>>::new());
-    for id in ids {
-        waves.entry(ranks.get(&id)).or_default().push(id);
-    }
-    waves.into_values().collect()
+/// The order in which invocations have to end.
+async fn rank(planner: &Planner<'_>, ids: &[InvocationId]) -> Result<BTreeMap<InvocationId, u64>, AdminError> {
+    let named: BTreeSet<_> = ids.iter().copied().collect();
+    let rows = stream::iter(named.clone()).map(|id| planner.read(id)).buffered(BATCH_CONCURRENCY);
+    let found = rows.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+    Ok(planner.order(found, &|stored: &Stored| named.contains(&stored.info.id)).await?)
 }
 
 /// Repairs the trees to which the invocations belong, each once. They are planned again, because they may have changed
@@ -248,7 +256,7 @@ async fn by_key(context: &Context, ids: Vec<InvocationId>) -> Vec<Vec<Invocation
     waves.into_values().collect()
 }
 
-/// Refuses a restart whose kept steps the fixed code no longer takes, such as the refund after an error of its own.
+/// Refuses a restart whose kept steps the fixed code no longer takes. It would get stuck there.
 async fn check_kept_steps(
     context: &Context,
     restart: &Restart,
@@ -262,12 +270,12 @@ async fn check_kept_steps(
         }
         DeploymentChoice::Deployment(id) => Some(id),
     };
-    if let Some(at) = at.filter(|_| restart.needs_replay())
+    if let Some(at) = at.filter(|_| 0 < restart.options.from)
         && let Some(found) = difference(context, *id, at).await?.filter(|it| it.step <= restart.options.from)
     {
         let step = found.recorded;
         return Err(AdminError::Obstacle(format!(
-            "{target} ({id}) may have compensated: the fixed code does not repeat {step}"
+            "{target} ({id}) has taken a step that the fixed code does not: {step}. If that was no compensation, choose a step with `abide invocations restart {id} --from STEP --dry-run`"
         )));
     }
     Ok(())

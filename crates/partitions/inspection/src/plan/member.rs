@@ -26,7 +26,7 @@ impl Member {
     /// Whether the handler has failed in its own code. The journal then does not show when: its last steps may be a
     /// compensation.
     pub(super) fn has_failed_itself(&self) -> bool {
-        self.steps.output.is_some() && self.steps.first_failure.is_none()
+        failure(&self.stored).is_some() && self.steps.output.is_some() && self.steps.first_failure.is_none()
     }
 
     /// Whether this invocation has received the failure of `callee` or waits for it. Without its journal, only a

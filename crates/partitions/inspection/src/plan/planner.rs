@@ -38,12 +38,14 @@ pub struct Planner<'a> {
     pub(super) can_continue: bool,
     /// The callers that were read. Thousands of matches can have the same one.
     callers: Mutex<BTreeMap<InvocationId, Shared>>,
+    /// The waiting callees that [`Self::order`] has found.
+    pub(super) waiting: Mutex<Vec<InvocationId>>,
 }
 
 impl<'a> Planner<'a> {
     /// `can_continue` tells whether `Feature::Repairs` is in force.
     pub fn new(client: &'a PartitionClient, may_read: MayRead<'a>, can_continue: bool) -> Self {
-        Self { client, may_read, can_continue, callers: Mutex::default() }
+        Self { client, may_read, can_continue, callers: Mutex::default(), waiting: Mutex::default() }
     }
 
     /// An obstacle at `stored`, which it names only if the client may see it.

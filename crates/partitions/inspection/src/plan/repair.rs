@@ -41,11 +41,6 @@ impl Restart {
     pub fn original(&self) -> &Stored {
         &self.member.stored
     }
-
-    /// Whether only a replay against the fixed code can show that no kept step is a compensation.
-    pub fn needs_replay(&self) -> bool {
-        self.member.has_failed_itself() && 0 < self.options.from
-    }
 }
 
 impl Planner<'_> {
@@ -95,12 +90,14 @@ impl Planner<'_> {
                 return Ok(root);
             };
             is_awaited &= caller.awaits(&callee);
-            callee = caller.stored.clone();
-            self.check_wanted(&callee, [Reason::PartCancelled, Reason::PartRestarted])?;
+            self.check_wanted(&caller.stored, [Reason::PartCancelled, Reason::PartRestarted])?;
             self.check_stopped(&caller)?;
             if is_awaited {
-                root = callee.clone();
+                root = caller.stored.clone();
+            } else {
+                self.check_sender(&caller, &callee)?;
             }
+            callee = caller.stored.clone();
         }
         if is_awaited { Err(self.too_large(&root)) } else { Ok(root) }
     }
@@ -223,6 +220,19 @@ impl Planner<'_> {
             Err(self.obstacle(cancelled, stored, "was cancelled or killed"))
         } else if stored.row.is_restarted {
             Err(self.obstacle(restarted, stored, "was restarted before"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks that a caller outside of the tree still wants the call of `callee`.
+    fn check_sender(&self, sender: &Member, callee: &Stored) -> Result<(), NoPlan> {
+        let called_at = sender.steps.callees.get(&callee.info.id);
+        if sender.has_journal && called_at.is_none() && callee.row.restarted_from.is_empty() {
+            Err(self.obstacle(Reason::PartRestarted, &sender.stored, "has started again without this call"))
+        } else if sender.has_failed_itself() && called_at != Some(&sender.steps.last_command) {
+            let text = "has failed in its own code after this call, and may have compensated; repair it first";
+            Err(self.obstacle(Reason::WentOn, &sender.stored, text))
         } else {
             Ok(())
         }

@@ -16,6 +16,10 @@ const CHARS_MAX: usize = 200;
 pub(super) struct Steps {
     /// The steps that have failed or have no result, by their completion ids.
     pub(super) unfinished: BTreeMap<u32, Step>,
+    /// The ids of all callees, each with the index of its call.
+    pub(super) callees: BTreeMap<InvocationId, u32>,
+    /// The last command before the output.
+    pub(super) last_command: u32,
     /// How many runs and calls of each name have succeeded.
     pub(super) finished: BTreeMap<String, u64>,
     /// The name of the first step or signal that has failed.
@@ -131,7 +135,7 @@ impl Steps {
             self.last_kept = index;
         }
         self.went_on |= self.first_failure.is_some();
-        self.last_turn = self.last_result;
+        (self.last_turn, self.last_command) = (self.last_result, index);
         self.unfinished.extend(completion.map(|id| (id, Step { index, name, kind, failure: None, failed_at: None })));
     }
 
@@ -145,6 +149,9 @@ impl Steps {
             }
             return;
         };
+        if let NotificationResult::InvocationId(id) = &notification.result {
+            self.callees.extend(id.parse().ok().map(|id| (id, self.last_command)));
+        }
         let step = self.unnamed_calls.remove(&completion).unwrap_or(completion);
         let Some(step) = self.unfinished.get_mut(&step) else {
             return;

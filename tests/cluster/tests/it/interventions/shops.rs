@@ -115,7 +115,7 @@ impl Node {
         let run = |command: &&str| {
             let output = self.abide.run(&Vec::from_iter(command.split(' ').skip(1).chain(["--yes"])));
             assert!(
-                output.is_success() || output.stderr.contains("may have compensated: the fixed code"),
+                output.is_success() || output.stderr.contains("a step that the fixed code does not"),
                 "{command}: {output:?}"
             );
             output.stdout + &output.stderr
@@ -235,6 +235,16 @@ async fn bulk_operations_revive_and_start_nothing_and_say_what_they_repeat() {
         node.abide.prints(&["invocations", operation, "--service", "Object", "--yes"]);
         node.settle(0).await;
     }
+    // These payouts do not match, and end with their callers.
+    for number in 0..20 {
+        let step = if number == 0 { json!({ "sleep": HOUR }) } else { json!({ "run": "payout" }) };
+        node.place(&json!({ "service": "Service", "steps": [{ "calls": [at("bob", json!([step]))] }] })).await;
+        if number % 19 == 0 {
+            node.settle(2 + 2 * number).await;
+        }
+    }
+    node.abide.prints("invocations kill --service Service --yes");
+    node.settle(0).await;
     assert_eq!(node.ledger().await, ["charge".to_owned()].into());
     let incidents = node.abide.json("incidents");
     assert_eq!((&incidents[0]["command"], &incidents[0]["linked"][0]), (&incidents[1]["command"], &incidents[1]["id"]));
@@ -242,14 +252,14 @@ async fn bulk_operations_revive_and_start_nothing_and_say_what_they_repeat() {
     let expected = [
         "1 invocation with the status failed will be restarted",
         "FINISHED, runs again: 'work' in Object/run, 1 time",
-        "skipped 2 invocations that had been cancelled or killed",
+        "skipped 23 invocations that had been cancelled or killed",
         "skipped 1 invocation that a restarted caller calls again",
     ];
     assert!(expected.iter().all(|line| plan.contains(line)), "{plan}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repair_respects_timeouts_and_the_order_of_a_key() {
+async fn a_repair_respects_timeouts_refunds_restarts_and_the_order_of_a_key() {
     let node = Node::with(Language::Shops).await;
     let at = |key: &str, steps: Value| json!({ "service": "Object", "key": key, "steps": steps });
     for (name, sleep, within) in [("awaited", 1, HOUR), ("abandoned", HOUR, 1)] {
@@ -262,15 +272,24 @@ async fn a_repair_respects_timeouts_and_the_order_of_a_key() {
         node.place(&at("list", json!([{ "run": format!("write-{number}"), "bug": true }]))).await;
     }
     node.place(&at("unnamed", json!([{ "run": "unknown", "name": "" }, { "bug": true }, { "run": "more" }]))).await;
+    let steps = json!([{ "send": at("parcel", json!([{ "run": "refunded-parcel", "bug": true }])) }, { "bug": true }]);
+    node.place(&json!({ "service": "Service", "steps": steps, "refund": "refund" })).await;
+    let steps = json!([{ "calls": [at("card", json!([{ "run": "dropped", "bug": true }]))] }]);
+    let workflow = node.place(&json!({ "service": "Workflow", "key": "again", "steps": steps })).await;
     node.settle(1).await;
     node.abide.prints("invocations wake abandoned");
     node.settle(0).await;
     node.fix();
+    let plan = node.abide.prints("invocations restart again --from 1 --dry-run");
+    assert!(plan.contains("is called again, with all its steps"), "{plan}");
+    node.abide.prints("invocations restart again --from 1");
+    node.result(&workflow).await;
     let said = node.abide.run("invocations restart --status failed --repair --yes").stderr;
     assert!(said.contains("may have gone on without") && said.contains("without a name"), "{said}");
     node.settle(0).await;
-    let (writes, others): (Vec<_>, Vec<_>) =
+    let (writes, mut others): (Vec<_>, Vec<_>) =
         node.notes("done").await.into_iter().partition(|it| it.starts_with("write"));
-    assert_eq!(others, ["unknown", "awaited", "ship-awaited"]);
+    others.sort();
+    assert_eq!(others, ["awaited", "dropped", "refund", "ship-awaited", "unknown"]);
     assert!(writes.len() == 6 && writes.is_sorted(), "{writes:?}");
 }
