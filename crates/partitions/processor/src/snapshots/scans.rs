@@ -51,7 +51,7 @@ impl ExportChecks {
         if self.0.lock().get(&partition).is_some_and(|at| begun < *at) {
             return check_files(partition, export).await;
         }
-        // A busy machine can be slow with a small partition too, which is no reason to check less.
+        // A busy machine can be slow with a small partition too, and must still check it.
         if read_rows(partition, export).await? <= 1 {
             return Ok(());
         }
