@@ -254,7 +254,7 @@ impl ViewState {
     pub(crate) fn lookup(&self, request: &ReadRequest) -> Lookup {
         let epoch = request.epoch;
         let (from, trimmed) = (request.from, self.trimmed);
-        if from < trimmed {
+        if from < trimmed && self.replica.has_reached(epoch) {
             return Lookup::Answer(ReadOutcome::Trimmed { trimmed });
         }
         let Some(tail) = self.durable_tail(epoch) else {

@@ -361,7 +361,11 @@ impl LogReader {
         wait: Duration,
     ) -> Fetched {
         let request = ReadRequest { partition, epoch: segment.epoch(), from, end: segment.end(), bytes_max };
-        Self::ask(client, request, sources, wait).await
+        match (Self::ask(client, request, sources, wait).await, segment.end()) {
+            // The replica may have missed a recovery that ended the segment, and wrote other records after it.
+            (Fetched::Trimmed(first), Some(end)) => Fetched::Trimmed(first.min(end)),
+            (fetched, _) => fetched,
+        }
     }
 
     /// Asks one replica after another until one returns records.

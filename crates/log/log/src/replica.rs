@@ -135,10 +135,14 @@ impl ReplicaLog {
     /// example, it has trimmed below LSN 100, and the recovery writes new records from LSN 80 on. [`Self::rewind`] must
     /// therefore precede any other request.
     pub fn has_missed(&self, recovery: Salvaged) -> bool {
-        // A trim never deletes the segment of the promised epoch. A replica that has stored the recovery's segment
-        // therefore still has it, or has promised a higher epoch.
-        let has_joined = recovery.epoch < self.promised || self.segments.contains_key(&recovery.epoch);
-        !has_joined && recovery.at < self.trimmed
+        !self.has_reached(recovery.epoch) && recovery.at < self.trimmed
+    }
+
+    /// Whether this replica has stored the segment of `epoch`, or has gone past it. Until then, its trim point says
+    /// nothing about that segment, which a recovery may have begun further back.
+    pub fn has_reached(&self, epoch: Epoch) -> bool {
+        // A trim never deletes the segment of the promised epoch.
+        epoch < self.promised || self.segments.contains_key(&epoch)
     }
 
     /// Lowers the trim point to where a published recovery began. The chain ends the older segments

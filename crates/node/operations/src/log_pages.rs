@@ -87,12 +87,11 @@ async fn page(
     the_first: bool,
 ) -> Result<Vec<Record>, PageError> {
     let reading = async {
-        match LogReader::read_page(&member.log, partition, chain, *from, PAGE_BYTES).await {
-            Err(ReadError::Trimmed { first, .. }) if the_first && *from < first => {
-                *from = first;
-                LogReader::read_page(&member.log, partition, chain, first, PAGE_BYTES).await
+        loop {
+            match LogReader::read_page(&member.log, partition, chain, *from, PAGE_BYTES).await {
+                Err(ReadError::Trimmed { first, .. }) if the_first && *from < first => *from = first,
+                outcome => return outcome,
             }
-            outcome => outcome,
         }
     };
     let read = tokio::time::timeout(READ_TIMEOUT, reading).await;

@@ -137,6 +137,12 @@ fn a_server_that_missed_a_recovery_stores_the_new_records() {
 }
 
 #[test]
+fn a_server_that_missed_a_recovery_does_not_call_the_new_records_trimmed() {
+    let directory = tempfile::tempdir().unwrap();
+    assert_eq!(read(&absent_server(directory.path()), 3, 4, None), "Unknown");
+}
+
+#[test]
 fn a_fence_reports_no_records_that_a_recovery_replaced() {
     let directory = tempfile::tempdir().unwrap();
     let server = absent_server(directory.path());
