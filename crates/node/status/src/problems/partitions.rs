@@ -5,7 +5,7 @@ use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{NodeId, PartitionId, Role};
 
 use super::moves::is_handover;
-use super::report::{Report, Severity, can_hold_replicas, reachable_leader, replica};
+use super::report::{Report, Severity, can_hold_replicas, has_role, reachable_leader, replica};
 use crate::survival::{Layout, Survival};
 
 /// After a takeover, a follower may need this long to read the end of the closed segment from other nodes.
@@ -191,7 +191,7 @@ enum Leadership {
 }
 
 fn leadership(cluster: &ClusterStatus, entry: &PartitionEntry) -> Leadership {
-    let Some(leader) = reachable_leader(cluster, entry) else {
+    let Some(leader) = reachable_leader(cluster, entry).filter(|node| has_role(node, Role::Worker)) else {
         return Leadership::None;
     };
     match replica(leader, entry.partition) {

@@ -210,9 +210,10 @@ impl Layout {
 
     fn judge(&self, partition: &Partition) -> PartitionVerdict {
         let answers = |node: NodeId| self.works_as(node, Role::LogServer);
-        let stores = || partition.stores.iter().filter(|(node, _)| answers(**node));
+        let is_worker = |node: NodeId| answers(node) && self.works_as(node, Role::Worker);
+        let stores = || partition.stores.iter().filter(|(node, _)| is_worker(**node));
         let can_fence = partition.fence.is_met(answers);
-        let has_leader = partition.leader.is_some_and(answers);
+        let has_leader = partition.leader.is_some_and(is_worker);
         let has_quorum = partition.write.is_met(answers) && (has_leader || can_fence);
 
         let mut write = partition.write.clone();

@@ -164,3 +164,12 @@ fn a_node_counts_only_for_the_roles_that_it_has() {
         assert_eq!(found(&cluster).contains(&"warning role-missing: N3".to_owned()), role == "log-server");
     }
 }
+
+#[test]
+fn partitions_without_a_worker_have_no_leader() {
+    let mut cluster = healthy();
+    cluster.nodes.iter_mut().for_each(|node| node.roles.retain(|it| it != "worker"));
+    let survival = super::Layout::of(&cluster, &super::Chains::new()).survival();
+    assert!(survival.partitions.values().all(|it| !it.verdict.serves));
+    assert!(found(&cluster).iter().any(|it| it.starts_with("critical partitions-without-leader")));
+}
