@@ -64,6 +64,12 @@ const Cart = restate.object({
       const [other, own] = ["other", ctx.key].map((key) => ctx.objectClient(Cart, key).wait());
       await restate.RestatePromise.all([other, own]);
     },
+    // Holds its own key while it waits for one that all carts share.
+    debit: async (ctx) => {
+      note("debit", ctx.key);
+      await ctx.objectClient(Cart, "bank").wait();
+    },
+    checkout: restate.handlers.object.shared((ctx) => ctx.objectClient(Cart, ctx.key).debit()),
     abandon: async (ctx) => {
       ctx.objectClient(Cart, ctx.key).wait();
       await ctx.sleep(HOUR);

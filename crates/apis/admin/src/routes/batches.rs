@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_access::{Action, Sender};
 use abide_admin_types::invocations::{BatchOperationResult, FailedInvocationOperation, Succeeded};
-use abide_inspection::plan::{HOLDERS_RANK, NoPlan, Planner, Reason, Restart};
+use abide_inspection::plan::{NoPlan, Planner, Reason, Restart};
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo, OperateOutcome, Operation, RestartOptions};
 use abide_types::InvocationId;
@@ -154,16 +154,14 @@ async fn operate(context: &Context, sender: &Sender, ids: Vec<InvocationId>, ope
     }
     let operated = each(waves.into_values().collect(), |id| async move {
         check(context, sender, id).await?;
-        if Some(&HOLDERS_RANK) <= ranks.get(&id) {
-            planner.let_callees_end().await;
-        }
+        planner.let_callees_end(ranks.get(&id).copied().unwrap_or(0)).await;
         let outcome = context.engine.operate(id, operation).await?;
         operation_status(id, operation, outcome)?;
         Ok((outcome != OperateOutcome::Spared).then(|| Succeeded::Id(id.to_string())))
     });
     let response = operated.await;
     // The holders can be in the next batch.
-    planner.let_callees_end().await;
+    planner.let_callees_end(u64::MAX).await;
     response
 }
 

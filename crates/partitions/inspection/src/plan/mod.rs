@@ -22,7 +22,6 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-pub use self::order::HOLDERS_RANK;
 pub use self::page::{NoPlan, Obstacle, Page, Reason};
 pub use self::planner::{IsMatch, Planner};
 pub use self::repair::{Restart, Tree};

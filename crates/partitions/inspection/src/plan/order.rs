@@ -1,6 +1,7 @@
 //! The order in which many invocations are cancelled or killed. Start at [`Planner::order`].
 //!
-//! - Waiting invocations end before those that hold their key or their place. They would start otherwise.
+//! - Waiting invocations end before those that hold their key or their place. They would start otherwise. A holder
+//!   can wait for a second key, so the chains of calls that hold the fewest keys go first.
 //! - A caller ends before the callee that it awaits. It would otherwise take the callee's end for a failure, and react.
 
 use std::collections::BTreeMap;
@@ -9,31 +10,31 @@ use std::time::Duration;
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationStatus;
 use abide_partition_client::scan::ScanError;
-use abide_types::InvocationId;
+use abide_types::{HandlerKind, InvocationId};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::planner::{CONCURRENCY, DEPTH_MAX, IsMatch, Planner};
 use super::steps::Kind;
 
-/// The wave of the invocations that neither wait nor have a callee that waits.
-const HOLDERS: u64 = 4;
 /// The ranks of one wave.
 const RANKS: u64 = 1 + DEPTH_MAX as u64;
-/// The first rank of those invocations. [`Planner::let_callees_end`] comes before it.
-pub const HOLDERS_RANK: u64 = HOLDERS * RANKS;
+/// The wave of the invocations that neither wait nor have a callee that waits. No chain holds enough keys to reach it.
+const LAST_WAVE: u64 = 4 * RANKS;
 
 /// A cancelled handler need not pass its cancellation on, so its callees may never end.
 const PASSED_ON_WITHIN: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Planner<'_> {
-    /// Waits until the ends of their callers have reached the waiting callees, which can be in other partitions.
-    pub async fn let_callees_end(&self) {
+    /// Waits until the waiting callees of the waves before `rank` have ended. The end of a caller takes time to reach a
+    /// callee in another partition.
+    pub async fn let_callees_end(&self, rank: u64) {
         let mut waiting = self.waiting.lock().await;
+        let later = waiting.split_off(&(rank / RANKS));
+        let earlier = std::mem::replace(&mut *waiting, later);
         let ended = async {
-            // The iterator empties the list even if the time is up, so that only the first call waits.
-            for id in waiting.drain(..) {
-                while self.read(id).await.ok().flatten().is_some_and(|it| wave_of(&it, true) < HOLDERS) {
+            for id in earlier.into_values().flatten() {
+                while self.read(id).await.ok().flatten().is_some_and(|it| waits(&it)) {
                     abide_clock::sleep(POLL_INTERVAL).await;
                 }
             }
@@ -59,19 +60,22 @@ impl Planner<'_> {
     }
 
     /// The most urgent wave among an invocation and its callees, which end with it even if they do not match.
-    async fn wave(&self, found: &Stored, has_callers: bool) -> Result<u64, ScanError> {
-        let (mut wave, mut open, mut reads) = (wave_of(found, has_callers), vec![found.clone()], 0..DEPTH_MAX);
-        while let Some(caller) = open.pop().filter(|_| 1 < wave) {
+    /// `keys` is the number of keys that it and its callers hold.
+    async fn wave(&self, found: &Stored, keys: u64, has_callers: bool) -> Result<u64, ScanError> {
+        let mut wave = wave_of(found, keys, has_callers);
+        let (mut open, mut reads) = (vec![(found.clone(), keys)], 0..DEPTH_MAX);
+        while let Some((caller, keys)) = open.pop().filter(|_| 1 < wave) {
             for step in self.member(caller).await?.steps.unfinished.values() {
                 if let (Kind::Call(id), None) = (step.kind, &step.failure)
                     && reads.next().is_some()
                     && let Some(callee) = self.read(id).await?
                 {
-                    wave = wave.min(wave_of(&callee, true));
-                    if wave_of(&callee, true) < HOLDERS {
-                        self.waiting.lock().await.push(id);
+                    let keys = keys + keys_of(&callee);
+                    if waits(&callee) {
+                        wave = wave.min(wave_of(&callee, keys, true));
+                        self.waiting.lock().await.entry(wave).or_default().push(id);
                     }
-                    open.push(callee);
+                    open.push((callee, keys));
                 }
             }
         }
@@ -80,25 +84,32 @@ impl Planner<'_> {
 
     /// The wave of an invocation, and its id followed by those of the matches that wait for it.
     async fn chain(&self, found: Stored, is_match: IsMatch<'_>) -> Result<(u64, Vec<InvocationId>), ScanError> {
-        let (mut callee, mut chain) = (found.clone(), vec![found.info.id]);
+        let (mut callee, mut chain, mut keys) = (found.clone(), vec![found.info.id], keys_of(&found));
         for _ in 0..DEPTH_MAX {
             let Some(caller) = self.caller_of(&callee).await?.filter(|it| it.awaits(&callee)) else {
                 break;
             };
             callee = caller.stored.clone();
+            keys += keys_of(&callee);
             if is_match(&callee) && (self.may_read)(&callee.info) {
                 chain.push(callee.info.id);
             }
         }
-        Ok((self.wave(&found, 1 < chain.len()).await?, chain))
+        Ok((self.wave(&found, keys, 1 < chain.len()).await?, chain))
     }
 }
 
-/// Callers can hold keys too, so the waiting invocations without any go first.
-fn wave_of(stored: &Stored, has_callers: bool) -> u64 {
-    match stored.info.status {
-        InvocationStatus::Scheduled | InvocationStatus::Pending => u64::from(has_callers),
-        InvocationStatus::Ready => 2 + u64::from(has_callers),
-        _ => HOLDERS,
-    }
+fn waits(stored: &Stored) -> bool {
+    matches!(stored.info.status, InvocationStatus::Scheduled | InvocationStatus::Pending | InvocationStatus::Ready)
+}
+
+/// 1 if the invocation holds the key of an object, and otherwise 0.
+fn keys_of(stored: &Stored) -> u64 {
+    let has_begun = !matches!(stored.info.status, InvocationStatus::Scheduled | InvocationStatus::Pending);
+    u64::from(has_begun && stored.info.target.handler_kind == HandlerKind::Exclusive)
+}
+
+/// Callers can hold places under a limit too, so the waiting invocations without callers go first.
+fn wave_of(stored: &Stored, keys: u64, has_callers: bool) -> u64 {
+    if waits(stored) { 2 * keys + u64::from(has_callers) } else { LAST_WAVE }
 }

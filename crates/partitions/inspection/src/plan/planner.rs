@@ -38,8 +38,8 @@ pub struct Planner<'a> {
     pub(super) can_continue: bool,
     /// The callers that were read. Thousands of matches can have the same one.
     callers: Mutex<BTreeMap<InvocationId, Shared>>,
-    /// The waiting callees that [`Self::order`] has found.
-    pub(super) waiting: Mutex<Vec<InvocationId>>,
+    /// The waiting callees that [`Self::order`] has found, by wave.
+    pub(super) waiting: Mutex<BTreeMap<u64, Vec<InvocationId>>>,
 }
 
 impl<'a> Planner<'a> {

@@ -87,6 +87,20 @@ async fn callers_are_cancelled_before_the_failures_of_their_callees_reach_them()
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kill_starts_no_call_behind_a_holder_that_waits_for_a_second_key() {
+    let node = Node::start().await;
+    for number in 0..300 {
+        node.send(&format!("Cart/{}/checkout", number % 10), ()).await;
+    }
+    let count = |condition| format!("select count(*) as found from sys_invocation where {condition}");
+    wait_for(&node.cluster, 0, &count("status = 'pending'"), json!(290 + 9)).await;
+    let debits = node.notes("debit").await;
+    node.abide.prints("invocations kill --service Cart --yes");
+    wait_for(&node.cluster, 0, &count("status != 'completed'"), json!(0)).await;
+    assert_eq!(node.notes("debit").await, debits);
+}
+
 /// The command needs two batches, and the ids of callers and callees are mixed.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_callers_are_cancelled_before_their_callees() {
