@@ -88,7 +88,9 @@ impl Summary {
         for it in page.left_out {
             let why = match it.reason {
                 Reason::Cancelled => "that had been cancelled or killed",
-                Reason::Restarted => "that had been restarted before; to restart such an invocation again, name its id",
+                Reason::Restarted => {
+                    "that had been restarted before; a restart by its id would repeat the steps that have run since"
+                }
                 Reason::CallerRestarts => "that a restarted caller calls again",
                 _ => {
                     self.for_a_person.extend((self.for_a_person.len() < LISTED_MAX).then_some(it));
