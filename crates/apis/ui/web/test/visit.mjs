@@ -56,7 +56,10 @@ export async function visit(t, browser, url, { origins, timeout, expected = /^$/
     page.on("pageerror", (error) => complaints.push(error.stack));
     page.on(
         "console",
-        (message) => message.type() === "error" && !expected.test(message.text()) && complaints.push(message.text()),
+        (message) =>
+            message.type() === "error" &&
+            !expected.test(message.text()) &&
+            complaints.push(`${message.text()} at ${message.location().url}`),
     );
     page.on("dialog", (dialog) => complaints.push(`dialog: ${dialog.message()}`));
     page.on("request", (request) => {

@@ -9,8 +9,8 @@ export function InputAndResult({ invocation, steps }: { invocation: Invocation; 
     const { id, journal_size: size = 0, completion_result: result } = invocation;
     // The journal is not loaded yet, or not retained.
     if (steps[0]?.kind !== "Input") return null;
-    // The end of a long journal is not loaded.
-    const output = steps.findLast(({ kind }) => kind === "Output")?.index ?? size - 1;
+    // The end of a long journal is not loaded. After a repair, the loaded steps can still end with the failure.
+    const output = steps.findLast(({ kind, failed }) => kind === "Output" && !failed)?.index ?? size - 1;
     const view = (title: string, label: string, index: number, part: Part) => (
         <PayloadView
             id={`${id}/${index}/${part}`}
