@@ -3,7 +3,7 @@
 //! A stream of JSON keeps its messages apart. An append stores them as an array without its brackets, so that a read
 //! only has to join appends with commas.
 
-use abide_partition_client::streams::{ChangeStream, JSON, StreamOperation, StreamPage, is_same_type};
+use abide_partition_client::streams::{ChangeStream, JSON, StreamChunk, StreamOperation, StreamPage, is_same_type};
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
@@ -42,18 +42,28 @@ pub(crate) fn add_body(change: &mut ChangeStream, body: &Bytes) -> Result<(), St
 
 /// The body of a page.
 pub(crate) fn body_of(page: &StreamPage) -> Bytes {
-    let chunks = Vec::from_iter(page.chunks.iter().map(|it| &it.data[..]));
-    if is_same_type(&page.content_type, JSON) {
-        [b"[", &chunks.join(&b',')[..], b"]"].concat().into()
-    } else {
-        chunks.concat().into()
-    }
+    let data = data_of(page);
+    if is_same_type(&page.content_type, JSON) { [b"[", &data[..], b"]"].concat().into() } else { data.into() }
+}
+
+/// The appends of a page as one, because the offsets of a tiny append take far more memory than its data.
+pub(crate) fn merge(page: &StreamPage) -> Option<StreamChunk> {
+    let (start, end, data) = (page.chunks.first()?.start, page.chunks.last()?.end, data_of(page));
+    Some(StreamChunk { start, end, size: data.len() as u32, data: data.into() })
+}
+
+/// The bytes between two appends in a body.
+pub(crate) fn separator(page: &StreamPage) -> &'static [u8] {
+    if is_same_type(&page.content_type, JSON) { b"," } else { b"" }
+}
+
+fn data_of(page: &StreamPage) -> Vec<u8> {
+    Vec::from_iter(page.chunks.iter().map(|it| &it.data[..])).join(separator(page))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use abide_partition_client::streams::StreamChunk;
     use proptest::prelude::*;
     use serde_json::Value;
 

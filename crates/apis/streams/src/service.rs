@@ -10,8 +10,8 @@ use abide_listener::{ByteBudget, Parties, Reservation};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::HeldMemory;
 use abide_partition_client::streams::{
-    ChangeStream, Empty, PAGE_BYTES, ReadStream, Reader, Start, StreamId, StreamLimits, StreamOperation, StreamPage,
-    StreamStatus, Tails,
+    APPEND_BYTES_MAX, ChangeStream, Empty, ReadStream, Reader, Start, StreamId, StreamLimits, StreamOperation,
+    StreamPage, StreamStatus, Tails,
 };
 use abide_types::Timestamp;
 use bytes::Bytes;
@@ -32,8 +32,9 @@ const LONG_POLL_FOR: Duration = Duration::from_secs(20);
 const EVENTS_FOR: Duration = Duration::from_secs(55);
 /// The copies of a large append that exist until its response is ready.
 const COPIES: usize = 3;
-/// A read that is not live joins this many pages, because some clients take its first response for the whole stream.
-const JOINED_PAGES: usize = 64;
+/// A read that is not live joins pages up to this size, because some clients take its first response for the whole
+/// stream.
+const JOINED_BYTES_MAX: usize = APPEND_BYTES_MAX;
 
 /// The streams of the cluster, as one ingress serves them. Cheap to clone.
 #[derive(Clone)]
@@ -159,7 +160,7 @@ impl Streams {
             Some(Live::LongPoll) => reader().wait_until(pages.ended()).await?,
             None => pages.read(read.from).await?,
         };
-        let (page, memory) = if read.live.is_none() && !page.is_up_to_date && large_append(&page).is_none() {
+        let (page, memory) = if read.live.is_none() && !page.is_up_to_date {
             pages.join(found(page)?).await?
         } else {
             pages.complete(page, |bytes| bytes).await?
@@ -188,21 +189,25 @@ impl Pages {
         reserved.map_err(|error| StreamError::Unavailable(error.to_string()))
     }
 
-    /// Adds the following pages, up to the end of the stream or a large append.
-    async fn join(&self, mut page: StreamPage) -> Result<(StreamPage, Reservation), StreamError> {
-        let mut reserved = self.reserve(COPIES * JOINED_PAGES * PAGE_BYTES).await?;
-        for _ in 1..JOINED_PAGES {
+    /// Adds the following appends, up to the end of the stream or [`JOINED_BYTES_MAX`].
+    async fn join(&self, first: StreamPage) -> Result<(StreamPage, Reservation), StreamError> {
+        let mut reserved = self.reserve(COPIES * JOINED_BYTES_MAX).await?;
+        let mut page = self.with_data(first).await?;
+        let separator = content::separator(&page).len();
+        let mut bytes: usize = page.chunks.iter().map(|it| it.data.len() + separator).sum();
+        let mut is_full = false;
+        while !page.is_up_to_date && !is_full {
             let mut next = found(self.read(Some(Start::Offset(page.end()))).await?)?;
-            if large_append(&next).is_some() {
-                break;
-            }
-            page.chunks.append(&mut next.chunks);
-            (page.is_up_to_date, page.is_closed) = (next.is_up_to_date, next.is_closed);
-            if page.is_up_to_date {
-                break;
-            }
+            next.chunks.retain(|chunk| {
+                is_full |= JOINED_BYTES_MAX < bytes + chunk.size as usize;
+                if !is_full {
+                    bytes += chunk.size as usize + separator;
+                }
+                !is_full
+            });
+            (page.is_up_to_date, page.is_closed) = (next.is_up_to_date && !is_full, next.is_closed && !is_full);
+            page.chunks.extend(content::merge(&self.with_data(next).await?));
         }
-        let bytes = page.chunks.iter().map(|it| it.data.len() + 1).sum();
         reserved.shrink_to(&self.streams.budget, bytes, self.parties);
         Ok((page, reserved))
     }
@@ -213,13 +218,18 @@ impl Pages {
         page: StreamPage,
         size_of: impl Fn(usize) -> usize,
     ) -> Result<(StreamPage, Reservation), StreamError> {
-        let mut page = found(page)?;
+        let page = found(page)?;
         let Some(size) = large_append(&page) else {
             return Ok((page, Reservation::default()));
         };
         let reserved = self.reserve(size_of(size).max(COPIES * size)).await?;
+        Ok((self.with_data(page).await?, reserved))
+    }
+
+    /// Adds the data of a large append. The caller has reserved its memory.
+    async fn with_data(&self, mut page: StreamPage) -> Result<StreamPage, StreamError> {
         self.streams.partitions.complete_page(self.id, &mut page).await?;
-        Ok((found(page)?, reserved))
+        found(page)
     }
 
     async fn respond_with_events(

@@ -132,7 +132,7 @@ async fn a_backup_has_the_streams_and_exposes_the_offsets_that_it_lacks() {
     };
     assert_eq!(read_after(&kept).await.expect_success(), json!([3]));
     read_after(&lost).await.expect_status(410);
-    assert_eq!(world.request(Method::GET, PATH, &[], "").await.body.len(), 100_004);
+    assert_eq!(world.request(Method::GET, PATH, &[], "").await.body.len(), 100_008);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -140,13 +140,34 @@ async fn a_plain_read_has_a_long_chat_in_one_response() {
     let world = World::start(1, Options::small()).await;
     let path = "Chat/ada/answer";
     world.create(path).await;
-    let messages = Vec::from_iter((0..40).map(|index| json!(format!("{index:20000}"))));
+    // Appends above 64 KiB are stored apart. Each of them ends a page, so these are 80 pages.
+    let sizes = [70_000, 10, 20_000].repeat(40).into_iter().enumerate();
+    let messages = Vec::from_iter(sizes.map(|(index, size)| json!(format!("{index}{}", "x".repeat(size)))));
     for message in &messages {
         world.append(path, message).await.expect_status(204);
     }
     let read = world.request(Method::GET, path, &[], "").await;
     assert_eq!(header(&read, "stream-up-to-date"), "true");
-    assert_eq!(read.expect_success(), json!(messages));
+    assert!(read.expect_success() == json!(messages));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plain_read_is_filled_to_4_mib_and_the_next_one_has_the_rest() {
+    let world = World::start(1, Options::small()).await;
+    let text = ("content-type", "text/plain");
+    world.request(Method::PUT, PATH, &[text], "a").await.expect_status(201);
+    let large = "b".repeat((4 << 20) - 2);
+    for body in [large.clone(), "c".to_owned()] {
+        world.request(Method::POST, PATH, &[text], body).await.expect_status(204);
+    }
+    world.request(Method::POST, PATH, &[text, ("stream-closed", "true")], "d").await.expect_status(204);
+    let first = world.request(Method::GET, PATH, &[], "").await;
+    assert!(first.text() == format!("a{large}c"), "{} bytes", first.body.len());
+    assert!(!first.headers.contains_key("stream-up-to-date") && !first.headers.contains_key("stream-closed"));
+    let next = format!("{PATH}?offset={}", header(&first, "stream-next-offset"));
+    let rest = world.request(Method::GET, &next, &[], "").await;
+    assert_eq!(rest.text(), "d");
+    assert_eq!(header(&rest, "stream-closed"), "true");
 }
 
 #[tokio::test(flavor = "multi_thread")]
