@@ -28,6 +28,8 @@ pub struct IngressOptions {
     pub http2_streams_max: Option<NonZeroU32>,
     /// Maximum number of calls and attachments in streams of HTTP/2.
     pub waiting_streams_max: usize,
+    /// The longest lifetime that a writer can request for a durable stream.
+    pub stream_ttl_max: Option<Duration>,
     /// The number of partitions of each node that receive calls without a key at the same time.
     pub turn_width: NonZeroUsize,
     /// Websites whose scripts can use the ingress. Empty means all.
@@ -56,6 +58,7 @@ impl Default for IngressOptions {
             admin_port: None,
             http2_streams_max: None,
             waiting_streams_max: 65_536,
+            stream_ttl_max: None,
             turn_width: NonZeroUsize::MIN,
             allowed_origins: Vec::new(),
             access: Arc::new(AccessControl::new(Mode::Off)),

@@ -10,8 +10,8 @@ use abide_listener::{ByteBudget, Parties, Reservation};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::HeldMemory;
 use abide_partition_client::streams::{
-    APPEND_BYTES_MAX, ChangeStream, Empty, ReadStream, Reader, Start, StreamId, StreamLimits, StreamOperation,
-    StreamPage, StreamStatus, Tails,
+    APPEND_BYTES_MAX, ChangeStream, Empty, ExpiryKind, ReadStream, Reader, Start, StreamId, StreamLimits,
+    StreamOperation, StreamPage, StreamStatus, Tails,
 };
 use abide_types::Timestamp;
 use bytes::Bytes;
@@ -57,6 +57,8 @@ pub struct Exchange<'a> {
     pub body: Bytes,
     /// The limits of the stream's service.
     pub limits: StreamLimits,
+    /// The longest lifetime that the request can give to a stream.
+    pub ttl_max: Option<Duration>,
     /// Those for whom the memory of a large response counts.
     pub parties: Parties,
     /// The request's place in the ingress, which it keeps until its response has ended.
@@ -116,6 +118,12 @@ impl Streams {
     }
 
     async fn change(&self, mut change: ChangeStream, exchange: Exchange<'_>) -> Result<Response, StreamError> {
+        if let Some(max) = exchange.ttl_max.filter(|max| requested_ttl(&change).is_some_and(|ttl| *max < ttl)) {
+            return Err(StreamError::Invalid(format!(
+                "invalid expiry: `ingress.max-stream-ttl` allows at most {} seconds",
+                max.as_secs()
+            )));
+        }
         content::add_body(&mut change, &exchange.body)?;
         change.limits = Some(exchange.limits);
         let sent = Sent {
@@ -309,6 +317,14 @@ impl Feed {
         memory.shrink_to(&self.pages.streams.budget, events.len(), self.pages.parties);
         Some(HeldMemory::new((memory, unsent)).attach_to(events.into()))
     }
+}
+
+/// For how long a command asks to keep its stream without further use.
+fn requested_ttl(change: &ChangeStream) -> Option<Duration> {
+    Some(Duration::from_millis(match change.expiry?.kind? {
+        ExpiryKind::IdleMs(idle) => idle,
+        ExpiryKind::At(at) => at.saturating_sub(now().0),
+    }))
 }
 
 /// The size of an append whose data is not part of its page.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::text::{ByteCount, duration, ip_option};
+use crate::text::{ByteCount, duration, duration_option, ip_option};
 
 /// Where the ingress and the admin API listen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -73,6 +73,10 @@ pub struct IngressConfig {
     /// Maximum number of concurrent streams of an HTTP/2 connection. [default: the limit of the
     /// HTTP library]
     pub http2_max_concurrent_streams: Option<NonZeroU32>,
+    /// Maximum lifetime that a writer can request for a stream with `Stream-TTL` or `Stream-Expires-At`. Requests for
+    /// more are rejected with status 400. Use the same value on all nodes. [default: no limit]
+    #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]
+    pub max_stream_ttl: Option<Duration>,
     /// Headers whose values are encrypted in journals and schedules, so that queries, snapshots and
     /// backups do not reveal them. Handlers receive the values.
     pub secret_headers: Vec<String>,
@@ -107,6 +111,7 @@ impl Default for IngressConfig {
             memory_limit: ByteCount::mib(256),
             partitions_per_turn: None,
             http2_max_concurrent_streams: None,
+            max_stream_ttl: None,
             secret_headers: ["authorization", "cookie", "proxy-authorization"].map(str::to_owned).to_vec(),
             allowed_origins: Vec::new(),
             drain_timeout: Duration::from_secs(5),

@@ -201,6 +201,7 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
             .collect(),
         connections: Limits { connections: files::budget(config).ingress.clone(), ..Limits::default() },
         drain: ingress.drain_timeout,
+        stream_ttl_max: ingress.max_stream_ttl,
         ..IngressOptions::default()
     }
 }

@@ -112,6 +112,7 @@ impl IngressService {
             path: parts.uri.path(),
             body,
             limits,
+            ttl_max: self.options.stream_ttl_max,
             // Apart from those of the writers, so that stalled readers do not delay them.
             parties: parties_of_stream(&path, Kind::Follow),
             place: HeldMemory::new(place),

@@ -43,6 +43,23 @@ async fn each_limit_has_its_error_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_writer_cannot_exceed_the_maximum_lifetime() {
+    let world = World::start(1, Options { ingress: "max-stream-ttl = \"1h\"".to_owned(), ..Options::small() }).await;
+    for expiry in [("stream-ttl", "3601"), ("stream-ttl", "315360000"), ("stream-expires-at", "2999-01-01T00:00:00Z")] {
+        let answer = world.request(Method::PUT, PATH, &[expiry], "").await;
+        assert!(answer.expect_status(400).text().contains("at most 3600 seconds"), "{}", answer.text());
+    }
+    world.request(Method::PUT, PATH, &[("stream-ttl", "3600")], "").await.expect_status(201);
+    // The expiry of a link is a time within the limit.
+    let link = async || world.request(Method::POST, &format!("{PATH}?link=30m"), &[], "").await.success();
+    let link = observe::eventually("the node signs links", link).await;
+    let soon = ("stream-expires-at", link["expiresAt"].as_str().unwrap());
+    world.request(Method::PUT, "Chat/ada/soon", &[soon], "").await.expect_status(201);
+    // The retention of the service is a day, and is not limited.
+    world.create("Chat/ada/plain").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_browser_does_not_run_the_html_of_a_writer() {
     let world = World::start(1, Options::small()).await;
     let page = world.request(Method::PUT, "Chat/ada/page", &[("content-type", "text/html")], "<script>").await;
