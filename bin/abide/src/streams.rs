@@ -6,6 +6,7 @@ use abide_admin_types::Time;
 use abide_admin_types::services::ServiceMetadata;
 use abide_admin_types::streams::StreamMessages;
 use abide_terminal::{escape, json_lines, note, or_dash, size, table};
+use percent_encoding::percent_decode_str;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -95,7 +96,7 @@ async fn list(server: &Server, [service, key]: [Option<&str>; 2], limit: usize, 
     let rows = rows.into_iter().map(|WithJson { body: it, .. }| {
         let state = if it.closed { "closed" } else { "open" };
         vec![
-            it.path,
+            readable(it.path),
             or_dash(it.scope),
             state.to_owned(),
             it.messages.to_string(),
@@ -104,6 +105,14 @@ async fn list(server: &Server, [service, key]: [Option<&str>; 2], limit: usize, 
         ]
     });
     Ok(table(&["STREAM", "SCOPE", "STATE", "MESSAGES", "SIZE", "CHANGED"], rows))
+}
+
+/// Decodes a path as far as `follow` still accepts it: `%` and the slashes of a key remain encoded, and so does a path
+/// with control characters.
+fn readable(path: String) -> String {
+    let protected = path.replace("%25", "%2525").replace("%2F", "%252F");
+    let decoded = percent_decode_str(&protected).decode_utf8_lossy().into_owned();
+    if decoded.contains(char::is_control) || escape(&decoded) != decoded.as_str() { path } else { decoded }
 }
 
 async fn follow(server: &Server, options: &Follow, json: bool) -> Result<(), Failure> {

@@ -112,6 +112,21 @@ async fn abide_enables_lists_and_follows_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn abide_lists_readable_names_that_it_can_follow() {
+    let world = World::start(1, Options::small()).await;
+    let abide = Abide::at(&world.cluster, 0);
+    for (path, shown) in [
+        ("Chat/%E5%BC%A0/%E5%9B%9E%E7%AD%94", "Chat/张/回答"),
+        ("Chat/a%2Fb%40c/%252F", "Chat/a%2Fb@c/%252F"),
+        ("Chat/ada/a%0A%1B", "Chat/ada/a%0A%1B"),
+    ] {
+        world.request(Method::PUT, path, &[JSON], json!(path).to_string()).await.expect_status(201);
+        assert!(abide.prints("streams").contains(shown), "{shown}");
+        assert_eq!(abide.json(&["streams", "follow", shown, "--no-wait"]), [json!(path)]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_disabled_stream_can_be_printed_whole_and_deleted() {
     let world = World::start(1, Options::small()).await;
     let abide = Abide::at(&world.cluster, 0);
