@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use abide_test_cluster::{Api, Cluster, Language, Options, Process, Services, free_port, observe};
-use serde_json::json;
+use http::Method;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 #[tokio::test]
@@ -46,6 +47,28 @@ async fn nginx_forwards_requests_and_skips_failed_nodes() {
     cluster.kill(1);
     cluster.kill(2);
     observe::responds(&health, 200).await;
+}
+
+#[tokio::test]
+async fn a_link_to_a_stream_has_the_port_of_nginx() {
+    let cluster = Cluster::start(3, Options::small()).await;
+    let services = Services::start(Language::Rust).await;
+    cluster.register(&services.uri()).await;
+    let settings = json!({"streams": true});
+    let enable = async || cluster.ask(0, Method::PATCH, "/services/RustBasics", &settings).await.success();
+    observe::eventually("streams are enabled", enable).await;
+    let front = Nginx::start(&nginx_program(), &cluster).await;
+    let (api, stream) = (Api::default(), format!("{}/api/v1/streams/RustBasics/ada/log", front.url));
+    let created = api.request(Method::PUT, &stream, &[("content-type", "application/json")], "7").await;
+    created.unwrap().expect_status(201);
+
+    for client in [reqwest::Client::builder(), reqwest::Client::builder().http2_prior_knowledge()] {
+        let answer = client.no_proxy().build().unwrap().post(format!("{stream}?link")).send().await.unwrap();
+        let link: Value = answer.error_for_status().unwrap().json().await.unwrap();
+        let url = link["url"].as_str().unwrap();
+        assert!(url.starts_with(&stream), "{url}");
+        assert_eq!(api.get(url).await.expect_success(), json!([7]));
+    }
 }
 
 /// What the comments in nodes.conf and docs/deployment.md say about a frozen node.
