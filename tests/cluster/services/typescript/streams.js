@@ -27,6 +27,13 @@ const chat = restate.service({
         throw error;
       }
     },
+    // Lets a helper append the name of the scope twice: without the scope, and with it.
+    delegate: async (ctx, path) => {
+      const { scope } = ctx.request();
+      const input = { path, handler: "append", text: JSON.stringify(scope) };
+      await ctx.serviceClient(chat).call(input);
+      await ctx.scope(scope).serviceClient(chat).call(input);
+    },
     sendLater: async (ctx, path) => void ctx.objectSendClient(streams, path).append(1, restate.rpc.sendOpts({ delay: 1000 })),
     echo: async (ctx, value) => value,
   },

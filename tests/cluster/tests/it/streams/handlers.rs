@@ -35,6 +35,18 @@ async fn a_handler_appends_once_across_a_failover_and_its_kill_closes_the_stream
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_helper_writes_to_the_scope_of_its_caller_only_if_the_call_passes_it_on() {
+    let world = World::start(1, Options::small()).await;
+    for scope in ["acme", "globex"] {
+        let target = format!("restate/scope/{scope}/call/Chat/delegate");
+        world.cluster.call(0, &target, &json!(PATH)).await.expect_status(200);
+        let scoped = format!("{}/api/v1/scope/{scope}/streams/{PATH}", world.cluster.ingress(0));
+        assert_eq!(world.cluster.api().get(&scoped).await.expect_success(), json!([scope]));
+    }
+    assert_eq!(world.request(Method::GET, PATH, &[], "").await.expect_success(), json!(["acme", "globex"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_call_fails_with_its_status_and_an_invalid_send_is_counted() {
     let world = World::start(1, Options::small()).await;
     let call = async |target: &str, changes: serde_json::Value| {
