@@ -45,11 +45,11 @@ impl Listen for TcpListener {
         Ok((stream, Some(client)))
     }
 
-    /// Drops the SYN segments of new connections. Their clients retransmit them after a second,
-    /// when the listener is closed or the node has restarted.
+    /// Binds the listener to a network interface that does not exist, so that no new connection finds it. Unlike a packet
+    /// filter, this needs no privilege from Linux 5.7 on. The option is the same for IPv6.
     #[cfg(target_os = "linux")]
     fn refuse_new_connections(&self) -> io::Result<()> {
-        SockRef::from(self).attach_filter(&drop_syn_filter())
+        SockRef::from(self).bind_device_by_index_v4(std::num::NonZeroU32::new(i32::MAX.unsigned_abs()))
     }
 
     #[cfg(not(target_os = "linux"))]
@@ -91,23 +91,18 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&keep_alive)
 }
 
-/// A classic BPF program (Linux, `Documentation/networking/filter.rst`) that drops SYN segments.
-/// The filter of a TCP socket sees each segment from its TCP header, whose byte 13 contains the
-/// flags (RFC 9293, section 3.1).
-#[cfg(target_os = "linux")]
-fn drop_syn_filter() -> [socket2::SockFilter; 5] {
-    const LOAD_BYTE: u16 = 0x30;
-    const AND: u16 = 0x54;
-    const JUMP_IF_EQUAL: u16 = 0x15;
-    const RETURN: u16 = 0x06;
-    const SYN: u32 = 0x02;
-    const ACK: u32 = 0x10;
-    [
-        socket2::SockFilter::new(LOAD_BYTE, 0, 0, 13),
-        socket2::SockFilter::new(AND, 0, 0, SYN | ACK),
-        socket2::SockFilter::new(JUMP_IF_EQUAL, 0, 1, SYN),
-        // Drop the segment.
-        socket2::SockFilter::new(RETURN, 0, 0, 0),
-        socket2::SockFilter::new(RETURN, 0, 0, u32::MAX),
-    ]
+#[cfg(all(test, target_os = "linux"))]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_closing_listener_refuses_new_connections_and_accepts_the_established_ones() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let early = TcpStream::connect(address).await.unwrap();
+        listener.refuse_new_connections().unwrap();
+        assert_eq!(TcpStream::connect(address).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(listener.accept().await.unwrap().1, early.local_addr().unwrap());
+    }
 }
