@@ -37,6 +37,10 @@ pub struct SummarizedInvocation {
     #[schema(required = true)]
     pub key: Option<String>,
     pub handler: String,
+    /// Absent if the invocation has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub scope: Option<String>,
     pub status: String,
     #[schema(value_type = String, format = DateTime)]
     pub created_at: Time,

@@ -1,6 +1,6 @@
 //! What an operation would do to the invocations that match a filter.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -14,6 +14,9 @@ pub struct Plan {
     pub status: String,
     /// The number of matches that this page has examined.
     pub matches: u64,
+    /// The scopes of these matches. Absent if they have none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub scopes: BTreeSet<String>,
     /// What to send to the batch operation of the same name. For a repair, the outermost invocation of each tree.
     pub selected: Vec<Selected>,
     /// The number of invocations that would be restarted, including the callees in the trees of a repair.
@@ -70,6 +73,7 @@ names! {
         PartRestarted = "part-restarted",
         WentOn = "went-on",
         ReadState = "read-state",
+        NoReplay = "no-replay",
         RetainedFailure = "retained-failure",
         Gone = "gone",
         NotFailed = "not-failed",

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use abide_access::{Action, Denied, Handler, Sender, Target, Visible};
 use abide_listener::ClientInfo;
+use abide_partition_client::ObjectId;
 use abide_types::InvocationId;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::middleware::Next;
@@ -28,6 +29,9 @@ pub(crate) enum Permission<'a> {
 pub(crate) enum Subject<'a> {
     /// A service or one of its handlers. All other things belong to [`Target::Cluster`].
     Known(Target<'a>),
+    /// The state of this service. The scope is in the query or the body, so the route checks limited grants: see
+    /// [`allow_object`].
+    State(&'a str),
     /// The invocation with this ID.
     Invocation(&'a str),
     /// Several things. The route checks each of them, or returns only those that the sender may read: see
@@ -64,9 +68,11 @@ fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Su
         // Static documents.
         ("" | "ui" | "openapi", _) => Subject::Known(Target::Anything),
         ("services", [Some(name), Some("handlers"), handler]) => service(name, handler),
+        ("services", [Some(name), Some("state"), _])
+        | ("api", [Some("v1"), Some("state" | "state-entries"), Some(name)]) => Subject::State(name),
         ("services", [Some(name), ..])
         | ("internal", [Some("services"), Some(name), _])
-        | ("api", [Some("v1"), Some("state" | "state-entries" | "services"), Some(name)]) => service(name, None),
+        | ("api", [Some("v1"), Some("services"), Some(name)]) => service(name, None),
         ("invocations", [Some(id), ..]) => Subject::Invocation(id),
         ("query", _)
         | ("internal", [Some("invocations_batch_operations"), ..])
@@ -117,6 +123,8 @@ pub(crate) async fn authorize(State(context): State<Arc<Context>>, request: Requ
     let sender = access.identify(&parts, address, trusted_as).await;
     let allowed = match subject {
         Subject::Known(target) => access.allow(&sender, action, &target),
+        Subject::State(service) if sender.is_limited(action) && sender.has_grant_for(service) => Ok(()),
+        Subject::State(service) => access.allow(&sender, action, &state_of(service, None)),
         Subject::Invocation(id) => {
             let id = id.parse().ok();
             allow_invocation(&context, &sender, action, id).await
@@ -145,6 +153,31 @@ fn rejection(denied: Denied) -> Response {
     response
 }
 
+/// State belongs to no single handler.
+pub(crate) const fn state_of<'a>(service: &'a str, scope: Option<&'a str>) -> Target<'a> {
+    Target::Handler(Handler { service, handler: None, scope })
+}
+
+/// Validates the name of an object, and checks that a grant covers it. Each route of [`Subject::State`] begins here.
+pub(crate) fn allow_object(
+    context: &Context,
+    sender: &Sender,
+    action: Action,
+    object: ObjectId,
+) -> Result<ObjectId, AdminError> {
+    let scope = object.scope.as_deref();
+    abide_service_protocol::scope::check(scope, None)
+        .map_err(|error| AdminError::Field { field: "scope", reason: error.to_string() })?;
+    // Rows are stored under `scope/service`, so a slash would name another scope.
+    if object.service.contains('/') {
+        return Err(AdminError::Field { field: "service", reason: "use a name without '/'".to_owned() });
+    }
+    if sender.is_limited(action) {
+        context.access.allow(sender, action, &state_of(&object.service, scope)).map_err(AdminError::Denied)?;
+    }
+    Ok(object)
+}
+
 /// Reads the target of an invocation if the decision depends on it.
 pub(crate) async fn allow_invocation(
     context: &Context,
@@ -156,7 +189,7 @@ pub(crate) async fn allow_invocation(
         Some(id) => context.engine.get(id).await.ok().flatten(),
         None => None,
     };
-    if found.is_some_and(|info| sender.may(action, info.id, &info.target)) {
+    if found.is_some_and(|info| sender.may_in(action, info.id, &info.target, info.scope.as_deref())) {
         return Ok(());
     }
     // The error must not reveal whether the invocation exists, or its handler.

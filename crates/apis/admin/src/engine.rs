@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use abide_invoker::{DiscoverError, DiscoverRequest, DiscoveredEndpoint, Invoker, SerdesError, SerdesRequest};
 use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
-use abide_partition_client::PartitionClient as Partitions;
 use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, MayRead, NewInvocation, OperateOutcome, Operation,
     RestartOptions, RestartOutcome, ResumeError, RouteError, ScheduleOutcome, StateChange,
@@ -16,6 +15,7 @@ use abide_partition_client::scan::ScanError;
 use abide_partition_client::schedules::{Change, Schedule};
 use abide_partition_client::streams::{Reader, Start, StreamId, StreamPage, Tails};
 use abide_partition_client::summary::{Summary, SummaryFilter};
+use abide_partition_client::{ObjectId, PartitionClient as Partitions};
 use abide_service_protocol::replay::{Recording, Verdict};
 use abide_types::{DeploymentId, Feature, InvocationId, QueueId, Role, ServiceKeys};
 use async_trait::async_trait;
@@ -90,8 +90,8 @@ pub(crate) trait Engine: Send + Sync {
         index: u32,
         payload: JournalPayload,
     ) -> Result<Option<Bytes>, ScanError>;
-    async fn state(&self, service: &str, key: &str) -> Result<StateSummary, ScanError>;
-    async fn state_value(&self, service: &str, key: &str, name: &str) -> Result<Option<Bytes>, ScanError>;
+    async fn state(&self, object: &ObjectId) -> Result<StateSummary, ScanError>;
+    async fn state_value(&self, object: &ObjectId, name: &str) -> Result<Option<Bytes>, ScanError>;
     /// A page of a stream. One that begins at an offset waits a while for an append.
     async fn stream_page(&self, id: StreamId, from: Option<Start>) -> Result<StreamPage, RouteError>;
     /// Adds the data of a large append.
@@ -216,12 +216,12 @@ impl Engine for ClusterEngine {
         self.partitions.complete_page(id, page).await
     }
 
-    async fn state(&self, service: &str, key: &str) -> Result<StateSummary, ScanError> {
-        self.partitions.state(service, key).await
+    async fn state(&self, object: &ObjectId) -> Result<StateSummary, ScanError> {
+        self.partitions.state(object).await
     }
 
-    async fn state_value(&self, service: &str, key: &str, name: &str) -> Result<Option<Bytes>, ScanError> {
-        self.partitions.state_value(service, key, name).await
+    async fn state_value(&self, object: &ObjectId, name: &str) -> Result<Option<Bytes>, ScanError> {
+        self.partitions.state_value(object, name).await
     }
 
     async fn get(&self, id: InvocationId) -> Result<Option<InvocationInfo>, RouteError> {

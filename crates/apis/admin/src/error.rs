@@ -17,6 +17,7 @@ use abide_schema::{
 };
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::manifest::ManifestError;
+use abide_service_protocol::replay::DECLARE_IT;
 use abide_types::{AwakeableId, DeploymentId, IdError, InvocationId, SubscriptionId};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -131,6 +132,8 @@ pub(crate) enum AdminError {
     StateLimitsUnsupported,
     #[error("streams need a newer version on some nodes: upgrade all nodes of the cluster")]
     StreamsUnsupported,
+    #[error("cannot change the state of a scope: upgrade all nodes, then run `abidectl upgrade finalize`")]
+    ScopedObjectsUnsupported,
     #[error("the admin API has no such path; to call a handler, use the ingress at {0}")]
     UnknownRoute(String),
     #[error("the stream '{0}' does not exist")]
@@ -214,7 +217,9 @@ pub(crate) enum ReleaseError {
     Unanswered(DeploymentId, String),
     #[error("cannot replay journals at deployment {0}: checks are untested with its SDK '{1}'; use at least {2}")]
     UntestedSdk(DeploymentId, String, String),
-    #[error("the check was aborted: in the replay of {0}, the SDK sent {1}, so it may have executed a step")]
+    #[error(
+        "the check was aborted: in the replay of {0}, the SDK sent {1}, so it may have executed a step; {DECLARE_IT}"
+    )]
     Escaped(InvocationId, &'static str),
     #[error("cannot start the check: this node runs too many checks; retry later")]
     Busy,
@@ -340,6 +345,7 @@ impl AdminError {
             | Self::RulesUnsupported
             | Self::StateLimitsUnsupported
             | Self::StreamsUnsupported
+            | Self::ScopedObjectsUnsupported
             | Self::Schedule(ScheduleError::Unsupported) => StatusCode::NOT_IMPLEMENTED,
         }
     }

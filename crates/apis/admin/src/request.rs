@@ -83,7 +83,8 @@ fn whole(kind: &str, name: &str, text: &str, range: RangeInclusive<u64>) -> Resu
 
 /// The error for an unknown name that is a safeguard in a wrong spelling or place.
 fn lost_safeguard(kind: &str, name: &str, value: &str, known: &[&str]) -> Option<String> {
-    let meant = closest(name, known.iter().copied()).filter(|it| SAFEGUARDS.contains(it));
+    // Without its scope, a request would reach another object.
+    let meant = closest(name, known.iter().copied()).filter(|it| SAFEGUARDS.contains(it) || *it == "scope");
     let shown: String = name.chars().take(WARNING_CHARACTERS_MAX).collect();
     match meant {
         Some(meant) => Some(format!("unknown {kind} `{shown}`; did you mean `{meant}`?")),

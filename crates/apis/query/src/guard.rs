@@ -98,7 +98,7 @@ impl Gate {
         }
         for (id, info) in partitions.describe(&ids, DESCRIBE_TIMEOUT).await {
             let visible = &self.visible;
-            let is_visible = info.is_some_and(|it| visible.covers_invocation(id, &it.target));
+            let is_visible = info.is_some_and(|it| visible.covers_invocation(id, &it.target, it.scope.as_deref()));
             self.known.insert(id, is_visible);
         }
     }

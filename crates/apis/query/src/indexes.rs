@@ -24,12 +24,24 @@ const ROWS_MAX: usize = 500;
 /// Further invocations that are listed, because several can have the same time.
 const TIES_MAX: usize = 100;
 
-/// Limits a scan of invocations to those that may have the idempotency keys in `filters`.
+/// Limits a scan of invocations to those that may have the idempotency keys or the keys of objects in `filters`.
 pub(crate) async fn narrow_to_keys(plan: &mut ScanPlan, filters: &[Expr], partitions: &PartitionClient) -> Result<()> {
-    let Some(names) = texts_of(filters, "idempotency_key") else {
+    let (idempotency_keys, objects) = (texts_of(filters, "idempotency_key"), texts_of(filters, "target_service_key"));
+    if idempotency_keys.is_none() && objects.is_none() {
         return Ok(());
-    };
-    let lookups = plan.ranges.keys().map(|rows| partitions.find_by_keys(rows.partition, &names));
+    }
+    let names_scopes = texts_of(filters, "scope").is_some();
+    let mut lookups = Vec::new();
+    for rows in plan.ranges.keys().copied() {
+        // The index has the key of an object only if it is in a scope.
+        let names = idempotency_keys.as_ref().or(objects.as_ref().filter(|_| rows.scoped || names_scopes));
+        lookups.push(async move {
+            match names {
+                Some(names) => partitions.find_by_keys(rows.partition, names).await,
+                None => Ok(None),
+            }
+        });
+    }
     let found = futures::future::try_join_all(lookups).await;
     let found = found.map_err(|error| DataFusionError::External(Box::new(error)))?;
     for (ranges, ids) in plan.ranges.values_mut().zip(found) {

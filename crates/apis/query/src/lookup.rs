@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use abide_access::Visible;
-use abide_schema::Schema;
 use abide_state_machine::STATUSES;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
-use abide_types::{InvocationId, PartitionId, PartitionKey, QueueId, ServiceKind, partition_of};
+use abide_types::{InvocationId, PartitionId, PartitionKey, QueueId, partition_of};
 use bytes::Bytes;
 use datafusion::common::{Result, ScalarValue, plan_datafusion_err};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
@@ -76,9 +75,9 @@ impl PartitionRows {
 
 impl Lookup {
     /// Derives the scan from `filters`, all of which must hold.
-    pub(crate) fn plan(&self, filters: &[Expr], partitions: u16, registry: &Schema) -> Result<ScanPlan> {
+    pub(crate) fn plan(&self, filters: &[Expr], partitions: u16) -> Result<ScanPlan> {
         let services = self.service.and_then(|column| texts_of(filters, column));
-        let may_have_scope = !is_null(filters, "scope") && may_have_scope(services.as_ref(), registry);
+        let may_have_scope = !is_null(filters, "scope");
         let filters = Filters {
             all: filters,
             partitions: PartitionFilter {
@@ -313,14 +312,6 @@ impl KeyPrefixes {
         };
         ScanPlan { ranges: self.0.into_iter().map(ranges).collect(), ..ScanPlan::default() }
     }
-}
-
-/// Whether one of the services can have keys with a scope. Only workflows can, but a service that
-/// is no longer registered may have been a workflow.
-fn may_have_scope(services: Option<&BTreeSet<String>>, registry: &Schema) -> bool {
-    let is_workflow =
-        |name: &String| registry.service(name).map_or(true, |service| service.kind == ServiceKind::Workflow);
-    services.is_none_or(|names| names.iter().any(is_workflow))
 }
 
 fn is_null(filters: &[Expr], name: &str) -> bool {

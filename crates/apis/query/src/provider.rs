@@ -100,10 +100,9 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let count = self.sources.partitions.partition_count();
-        let registry = self.sources.schema();
         let visible = guard::visible(state.config())?;
         self.definition.guard.check(&visible)?;
-        let mut plan = self.definition.lookup.plan(filters, count, &registry)?;
+        let mut plan = self.definition.lookup.plan(filters, count)?;
         self.definition.lookup.narrow(&mut plan, &visible);
         if self.definition.lookup.table == Table::Invocation {
             indexes::narrow_to_keys(&mut plan, filters, &self.sources.partitions).await?;

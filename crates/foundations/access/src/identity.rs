@@ -128,7 +128,13 @@ impl Sender {
 
     /// Whether the sender may do something with an invocation, in any mode.
     pub fn may(&self, action: Action, id: InvocationId, target: &InvocationTarget) -> bool {
-        let target = Target::Handler(self.handler_of(id, target));
+        self.may_in(action, id, target, None)
+    }
+
+    /// As [`Self::may`], with the scope that the leader has reported. The id does not show a scope that equals the key.
+    pub fn may_in(&self, action: Action, id: InvocationId, target: &InvocationTarget, scope: Option<&str>) -> bool {
+        let handler = self.handler_of(id, target);
+        let target = Target::Handler(Handler { scope: scope.or(handler.scope), ..handler });
         self.identity.allows(action, &target).is_ok()
     }
 

@@ -89,11 +89,14 @@ impl Visible {
         self.covers(Handler { service, handler: None, scope: None })
     }
 
-    /// Whether an invocation is visible.
-    pub fn covers_invocation(&self, id: InvocationId, target: &InvocationTarget) -> bool {
+    /// Whether an invocation is visible. If its leader has reported no `scope`, the id decides.
+    pub fn covers_invocation(&self, id: InvocationId, target: &InvocationTarget, scope: Option<&str>) -> bool {
         match &self.limited_to {
             None => true,
-            Some(owner) => self.covers(owner.handler_of(id, target)),
+            Some(owner) => {
+                let handler = owner.handler_of(id, target);
+                self.covers(Handler { scope: scope.or(handler.scope), ..handler })
+            }
         }
     }
 

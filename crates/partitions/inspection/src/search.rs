@@ -37,6 +37,8 @@ pub struct Search {
     pub service: Option<String>,
     /// Only invocations of this object or workflow key.
     pub key: Option<String>,
+    /// Only invocations in this scope.
+    pub scope: Option<String>,
     /// Only invocations of this handler.
     pub handler: Option<String>,
     /// Only invocations with a matching status.
@@ -130,14 +132,21 @@ async fn visit_matches(
     mut visit: impl FnMut(Stored) -> ControlFlow<()> + Send,
 ) -> Result<(), ScanError> {
     let now = Timestamp::from_system(abide_clock::times().expiry);
+    let table = match search.scope.as_deref().map(PartitionKey::of_scope) {
+        Some(key) if partition_of(key, client.partition_count()) != partition => return Ok(()),
+        Some(key) => {
+            let prefix = keys::ids_of(Table::Invocation, key);
+            prefix.clone()..keys::prefix_end(&prefix)
+        }
+        None => keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation),
+    };
     let mut from = after;
     loop {
         let indexed = match search.name.as_ref().or(search.key.as_ref()) {
             Some(name) => candidates(client, partition, name, from).await?,
             None => None,
         };
-        let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
-        let (ranges, until) = indexed.unwrap_or_else(|| (vec![table], None));
+        let (ranges, until) = indexed.unwrap_or_else(|| (vec![table.clone()], None));
         let request = ScanRequest {
             services: search.service.iter().cloned().collect(),
             statuses: search.status.map(StatusFilter::stored).unwrap_or_default(),
@@ -233,6 +242,7 @@ impl Search {
         let (info, target) = (&stored.info, &stored.info.target);
         self.service.as_ref().is_none_or(|service| *service == target.service)
             && (self.key.is_none() || self.key == target.key)
+            && (self.scope.is_none() || self.scope == info.scope)
             && self.handler.as_ref().is_none_or(|handler| *handler == target.handler)
             && self.status.is_none_or(|status| status.matches(info))
             && self.deployment.is_none_or(|it| stored.deployment() == Some(it))

@@ -14,6 +14,8 @@ use abide_types::{
 };
 use bytes::Bytes;
 
+use crate::ObjectId;
+
 /// A request for a new invocation. If an invocation with this id exists, the request joins it instead.
 #[derive(Debug, Clone)]
 pub struct NewInvocation {
@@ -169,12 +171,10 @@ pub enum Unsuitable {
 /// A new state of an object or workflow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateChange {
-    /// The service.
-    pub service: String,
+    /// The owner of the state.
+    pub object: ObjectId,
     /// The kind of the service. Only objects and workflows have state.
     pub service_kind: ServiceKind,
-    /// The key that owns the state.
-    pub key: String,
     /// The complete state afterwards.
     pub entries: Vec<(String, Bytes)>,
     /// If set, the change applies only to a state with this version.
@@ -293,6 +293,8 @@ pub struct InvocationInfo {
     pub partition: PartitionId,
     /// The handler.
     pub target: InvocationTarget,
+    /// The scope. A leader of an older version reports it only in scans.
+    pub scope: Option<String>,
     /// The status of the invocation.
     pub status: InvocationStatus,
     /// The client's idempotency key.
@@ -336,6 +338,8 @@ pub struct InvocationFilter {
     pub service: Option<String>,
     /// Only invocations of this key.
     pub key: Option<String>,
+    /// Only invocations in this scope.
+    pub scope: Option<String>,
     /// Only invocations in this status.
     pub status: Option<InvocationStatus>,
     /// The maximum number of invocations from all partitions together. 0 means 1,000.

@@ -17,8 +17,7 @@ use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
 use abide_service_protocol::{Failure, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
-    AwakeableId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKeys, ServiceKind, Timestamp,
-    partition_of,
+    AwakeableId, HandlerKind, InvocationId, PartitionId, QueueId, ServiceKeys, ServiceKind, Timestamp, partition_of,
 };
 use bytes::Bytes;
 use tokio::sync::{Mutex, watch};
@@ -392,12 +391,11 @@ impl PartitionClient {
     /// no handler holds the key. If the leader fails before it answers, the change may be applied
     /// twice.
     pub async fn mutate_state(&self, change: StateChange) -> Result<(), RouteError> {
-        let key = PartitionKey::of_key(&change.key);
-        let partition = partition_of(key, self.inner.partitions);
+        let partition = change.object.partition(self.inner.partitions);
         let command = Kind::MutateState(state::MutateState {
-            service: change.service,
-            key: change.key,
-            scope: None,
+            service: change.object.service,
+            key: change.object.key,
+            scope: change.object.scope,
             entries: change
                 .entries
                 .into_iter()

@@ -330,6 +330,7 @@ fn unsuitable_from_wire(why: &wire::Unsuitable) -> Result<Unsuitable, Malformed>
 fn info_to_wire(info: InvocationInfo) -> wire::Info {
     let invocation = state::Invocation {
         target: Some(state::Target::from(&info.target)),
+        concurrency_scope: info.scope.map(|scope| Box::new(state::ConcurrencyScope { scope, limit_key: None })),
         created_at: info.created_at.0,
         modified_at: info.modified_at.0,
         execute_at: info.execute_at.map_or(0, |at| at.0),
@@ -378,6 +379,7 @@ pub fn describe(
         id,
         partition,
         target: InvocationTarget::from(&target),
+        scope: invocation.concurrency_scope.as_ref().map(|it| it.scope.clone()),
         status,
         idempotency_key: invocation.idempotency_key.clone(),
         invoked_by: InvocationId::from_bytes(&invocation.invoked_by),

@@ -10,12 +10,12 @@ use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::ServiceKind;
 use bytes::Bytes;
 
-use crate::PartitionClient;
 use crate::api::{OperateOutcome, RouteError};
 use crate::client::unexpected;
 use crate::protocol::{Request, Response};
 use crate::rows::page_of;
 use crate::scan::{ScanError, ScanRequest};
+use crate::{ObjectId, PartitionClient};
 
 /// A page ends with the entry that reaches this size.
 const PAGE_BYTES: usize = 1 << 20;
@@ -43,12 +43,10 @@ pub struct StatePage {
 /// A new value for one entry of an object or workflow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EntryChange {
-    /// The service.
-    pub service: String,
+    /// The owner of the state.
+    pub object: ObjectId,
     /// The kind of the service. Only objects and workflows have state.
     pub service_kind: ServiceKind,
-    /// The key that owns the state.
-    pub key: String,
     /// The name of the entry.
     pub name: String,
     /// The new value. `None` deletes the entry.
@@ -70,7 +68,9 @@ pub enum EntryOutcome {
 
 impl PartitionClient {
     /// One page of a key's state.
-    pub async fn state_page(&self, service: &str, key: &str, range: EntryRange<'_>) -> Result<StatePage, ScanError> {
+    pub async fn state_page(&self, object: &ObjectId, range: EntryRange<'_>) -> Result<StatePage, ScanError> {
+        let service = object.stored_service();
+        let (service, key) = (&*service, &*object.key);
         let name_at = keys::state_of(service, key).len();
         let prefix = keys::state(service, key, range.prefix.as_bytes());
         let end = keys::prefix_end(&prefix);
@@ -84,7 +84,7 @@ impl PartitionClient {
             rows_max: range.limit.saturating_add(1),
             ..page_of(vec![start..end])
         };
-        self.for_each_row(self.partition_of_key(key), request, |row| {
+        self.for_each_row(object.partition(self.partition_count()), request, |row| {
             let name = row.key.slice(name_at..);
             if range.limit <= page.entries.len() || PAGE_BYTES <= bytes {
                 page.next = Some(name);
@@ -101,11 +101,11 @@ impl PartitionClient {
     /// Sets or deletes one entry. Needs `Feature::EntryChanges`. If the
     /// leader fails before it answers, a change without a version may be applied twice.
     pub async fn change_entry(&self, change: EntryChange) -> Result<EntryOutcome, RouteError> {
-        let partition = self.partition_of_key(&change.key);
+        let partition = change.object.partition(self.partition_count());
         let command = Kind::MutateEntry(Box::new(state::MutateEntry {
             shared_value: None,
-            service: change.service,
-            key: change.key,
+            service: change.object.stored_service().into_owned(),
+            key: change.object.key,
             service_kind: state::ServiceKind::from(change.service_kind) as i32,
             name: change.name,
             value: change.value,
@@ -138,6 +138,7 @@ mod tests {
             partitions.insert_row(PartitionId(0), row, vec![0; bytes].into());
         }
         let client = partitions.client();
+        let object = ObjectId { scope: None, service: "S".to_owned(), key: "k".to_owned() };
         for (prefix, from, limit, expected) in [
             ("", "", 3, "a b1 b2, next b3"),
             ("", "b2", 9, "b2 b3, next c"),
@@ -147,7 +148,7 @@ mod tests {
         ] {
             let from = from.as_bytes();
             let range = EntryRange { prefix, from, limit };
-            let page = client.state_page("S", "k", range).await.unwrap();
+            let page = client.state_page(&object, range).await.unwrap();
             let text = |name: &Bytes| String::from_utf8(name.to_vec()).unwrap();
             let names: Vec<String> = page.entries.iter().map(|(name, _)| text(name)).collect();
             let next = text(&page.next.unwrap_or_default());

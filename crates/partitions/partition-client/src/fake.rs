@@ -415,6 +415,7 @@ fn completed(partition: PartitionId, id: InvocationId, finished: &Finished) -> I
     InvocationInfo {
         id,
         partition,
+        scope: None,
         target: finished.target.clone(),
         status: InvocationStatus::Completed,
         idempotency_key: None,

@@ -248,6 +248,7 @@ impl InvocationStatus {
 fn matches(filter: &InvocationFilter, info: &InvocationInfo) -> bool {
     filter.service.as_ref().is_none_or(|service| *service == info.target.service)
         && filter.key.as_ref().is_none_or(|key| Some(key) == info.target.key.as_ref())
+        && (filter.scope.is_none() || filter.scope == info.scope)
         && filter.status.is_none_or(|status| status == info.status)
 }
 

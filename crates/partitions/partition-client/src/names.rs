@@ -15,8 +15,8 @@ use crate::scan::ScanError;
 const KEYS_MAX: usize = 256;
 
 impl PartitionClient {
-    /// Returns the invocations of a partition that may have one of these idempotency keys. `None` if only a scan can
-    /// find them: the keys are too many, one is a generated key, or the index is incomplete.
+    /// Returns the invocations of a partition that may have one of these idempotency keys, or keys within a scope.
+    /// `None` if only a scan can find them: the keys are too many, one is a generated key, or the index is incomplete.
     pub async fn find_by_keys(
         &self,
         partition: PartitionId,

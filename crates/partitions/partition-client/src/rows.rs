@@ -13,8 +13,8 @@ use abide_types::{InvocationId, PartitionId, PartitionKey, partition_of};
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::PartitionClient;
 use crate::scan::{ScanError, ScanRequest, ScanRow};
+use crate::{ObjectId, PartitionClient};
 
 /// The maximum numbers of rows and bytes in one page. A single row may be larger.
 const PAGE_ROWS_MAX: usize = 1000;
@@ -84,12 +84,12 @@ impl PartitionClient {
     }
 
     /// The names and sizes of a key's state.
-    pub async fn state(&self, service: &str, key: &str) -> Result<StateSummary, ScanError> {
-        let prefix = keys::state_of(service, key);
+    pub async fn state(&self, object: &ObjectId) -> Result<StateSummary, ScanError> {
+        let prefix = keys::state_of(&object.stored_service(), &object.key);
         let range = prefix.clone()..keys::prefix_end(&prefix);
         let mut version = StateVersion::default();
         let mut entries = Vec::new();
-        let partition = self.partition_of_key(key);
+        let partition = object.partition(self.partition_count());
         self.for_each_row(partition, page_of(vec![range]), |row| {
             let name = &row.key[prefix.len()..];
             version.add(name, &row.value);
@@ -101,9 +101,9 @@ impl PartitionClient {
     }
 
     /// One value of a key's state.
-    pub async fn state_value(&self, service: &str, key: &str, name: &str) -> Result<Option<Bytes>, ScanError> {
-        let row = keys::state(service, key, name.as_bytes());
-        self.row(self.partition_of_key(key), row).await
+    pub async fn state_value(&self, object: &ObjectId, name: &str) -> Result<Option<Bytes>, ScanError> {
+        let row = keys::state(&object.stored_service(), &object.key, name.as_bytes());
+        self.row(object.partition(self.partition_count()), row).await
     }
 
     pub(crate) fn partition_of_key(&self, key: &str) -> PartitionId {
@@ -211,11 +211,12 @@ mod tests {
         }
         partitions.insert_row(PARTITION, keys::state("S", "other", b"a"), text("x"));
         let client = partitions.client();
-        let found = client.state("S", "k").await.unwrap();
+        let object = ObjectId { scope: None, service: "S".to_owned(), key: "k".to_owned() };
+        let found = client.state(&object).await.unwrap();
         assert_eq!(found.version, state_version(&entries));
         assert_eq!(found.entries.len(), entries.len());
         assert_eq!(found.entries[4], ("e".to_owned(), 5));
-        let value = async |name| client.state_value("S", "k", name).await.unwrap();
+        let value = async |name| client.state_value(&object, name).await.unwrap();
         assert_eq!(value("b").await, Some(text("value")));
         assert_eq!(value("bb").await, None);
     }

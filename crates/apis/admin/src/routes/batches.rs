@@ -204,7 +204,8 @@ async fn rank(planner: &Planner<'_>, ids: &[InvocationId]) -> Result<BTreeMap<In
 /// since the client has read its plan.
 async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, deployment: DeploymentChoice) -> Response {
     let may_change = |info: &InvocationInfo| {
-        !sender.is_limited(Action::Operate) || sender.may(Action::Operate, info.id, &info.target)
+        !sender.is_limited(Action::Operate)
+            || sender.may_in(Action::Operate, info.id, &info.target, info.scope.as_deref())
     };
     let (planner, roots) = (&planner(context, &may_change), &Mutex::new(BTreeSet::new()));
     let repaired = each(by_key(context, ids).await, |id| async move {
@@ -247,7 +248,7 @@ async fn by_key(context: &Context, ids: Vec<InvocationId>) -> Vec<Vec<Invocation
     let mut known = context.engine.partitions().describe(&ids, DESCRIBED_WITHIN).await;
     let (mut earlier, mut waves) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, Vec<_>>::new());
     for id in ids {
-        let key = known.remove(&id).flatten().and_then(|it| Some((it.target.service, it.target.key?)));
+        let key = known.remove(&id).flatten().and_then(|it| Some((it.scope, it.target.service, it.target.key?)));
         let wave = key.map_or(0, |key| *earlier.entry(key).and_modify(|count| *count += 1).or_default());
         waves.entry(wave).or_default().push(id);
     }

@@ -20,6 +20,9 @@ pub(super) struct InvocationBody {
     target_service_key: Option<String>,
     target_handler_name: String,
     target_service_ty: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    scope: Option<String>,
     status: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -72,6 +75,7 @@ impl From<InvocationInfo> for InvocationBody {
             target_service_name: info.target.service,
             target_service_key: info.target.key,
             target_handler_name: info.target.handler,
+            scope: info.scope,
             status: info.status.name(),
             idempotency_key: info.idempotency_key,
             invoked_by: if info.invoked_by.is_some() { "service" } else { "ingress" },

@@ -62,6 +62,8 @@ struct ListQuery {
     service: Option<String>,
     /// Filter by key.
     key: Option<String>,
+    /// Filter by scope.
+    scope: Option<String>,
     /// Filter by status.
     #[param(value_type = Option<StatusName>, inline)]
     status: Option<String>,
@@ -94,10 +96,11 @@ async fn list(
     let filter = InvocationFilter {
         service: query.service,
         key: query.key,
+        scope: query.scope,
         status: query.status.as_deref().map(parse_status).transpose()?,
         limit: limit + 1,
     };
-    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
+    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
     let mut found = context.engine.list(filter, &may_read).await?;
     let complete = found.len() <= limit;
     found.truncate(limit);
@@ -467,4 +470,5 @@ async fn delete(
 
 pub(super) fn planner<'a>(context: &'a Context, may_read: MayRead<'a>) -> Planner<'a> {
     Planner::new(context.engine.partitions(), may_read, context.engine.has(Feature::Repairs))
+        .with_schema(context.schema())
 }

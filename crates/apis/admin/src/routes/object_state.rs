@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use abide_access::{Action, Sender};
+use abide_partition_client::ObjectId;
 use abide_partition_client::api::StateChange;
+use axum::Extension;
 use axum::extract::{Path, State};
 use axum::routing::post;
 use bytes::Bytes;
@@ -14,15 +17,16 @@ use http::StatusCode;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use utoipa::openapi::{ArrayBuilder, ObjectBuilder, Type};
-use utoipa::{OpenApi, ToSchema};
+use utoipa::{IntoParams, OpenApi, ToSchema};
 
 pub(crate) use self::entries::is_value;
 use self::entries::keyed_kind;
 use super::table::RouteTable;
+use crate::authorize::allow_object;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, InvalidJson, NotFound, ServerError};
-use crate::request::Json;
+use crate::request::{Json, Query};
 
 #[derive(OpenApi)]
 #[openapi(paths(change, entries::page, entries::value, entries::set, entries::remove))]
@@ -41,7 +45,15 @@ struct ChangeBody {
     new_state: BTreeMap<String, Value>,
     /// Apply the change only if the current state has this version.
     version: Option<String>,
+    /// The scope of the object or workflow. Without it, the request means the one outside all scopes.
     scope: Option<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ScopeQuery {
+    /// The scope of the object or workflow. Without it, the request means the one outside all scopes.
+    pub(super) scope: Option<String>,
 }
 
 fn state_schema() -> ObjectBuilder {
@@ -102,19 +114,22 @@ impl<'de> Visitor<'de> for ValueVisitor {
 async fn change(
     State(context): State<Arc<Context>>,
     Path(service): Path<String>,
+    Extension(sender): Extension<Sender>,
+    Query(query): Query<ScopeQuery>,
     Json(body): Json<ChangeBody>,
 ) -> Result<StatusCode, AdminError> {
-    let service_kind = keyed_kind(&context, &service, body.new_state.is_empty())?;
-    if body.scope.is_some() {
-        return Err(AdminError::NotSupported("changing the state of a scope"));
+    if query.scope.is_some() && query.scope != body.scope {
+        return Err(AdminError::Parameter { parameter: "scope", reason: "set `scope` in the body".to_owned() });
     }
+    let object = ObjectId { scope: body.scope, service, key: body.object_key };
+    let object = allow_object(&context, &sender, Action::Operate, object)?;
+    let service_kind = keyed_kind(&context, &object, body.new_state.is_empty())?;
     let entries = body.new_state.into_iter();
     context
         .engine
         .change_state(StateChange {
-            service,
+            object,
             service_kind,
-            key: body.object_key,
             entries: entries.map(|(key, Value(value))| (key, value)).collect(),
             version: body.version,
         })

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use abide_access::{Action, Sender};
 use abide_admin_types::state::{StateEntry, StateSummary};
+use abide_partition_client::ObjectId;
 use abide_partition_client::rows::JournalPayload;
+use axum::Extension;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -13,11 +16,14 @@ use http::header;
 use utoipa::OpenApi;
 
 use super::invocations::parse_id;
+use super::object_state::ScopeQuery;
 use super::table::RouteTable;
+use crate::authorize::allow_object;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::parameters::PayloadName;
 use crate::openapi::responses::{BadRequest, NotFound, ServerError};
+use crate::request::Query;
 
 #[derive(OpenApi)]
 #[openapi(paths(journal_payload, state))]
@@ -69,22 +75,25 @@ async fn journal_payload(
 /// List the state of a key
 #[utoipa::path(
     get, path = "/api/v1/state/{service}/{key}", operation_id = "get_state", tag = "payload",
-    params(("service" = String, Path), ("key" = String, Path)),
+    params(("service" = String, Path), ("key" = String, Path), ScopeQuery),
     responses(
         (
             status = 200,
             description = "The names and sizes of the values. An unknown key has no entries.",
             body = StateSummary,
         ),
-        ServerError,
+        BadRequest, ServerError,
     ),
 )]
 async fn state(
     State(context): State<Arc<Context>>,
     Path((service, key)): Path<(String, String)>,
+    Extension(sender): Extension<Sender>,
+    Query(query): Query<ScopeQuery>,
 ) -> Result<Response, AdminError> {
+    let object = allow_object(&context, &sender, Action::View, ObjectId { scope: query.scope, service, key })?;
     let _permit = context.value_reads.permit().await;
-    let state = context.engine.state(&service, &key).await?;
+    let state = context.engine.state(&object).await?;
     let entries = state.entries.into_iter();
     let body = StateSummary {
         version: state.version,

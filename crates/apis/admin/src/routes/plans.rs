@@ -54,9 +54,10 @@ async fn plan_operation(
     };
     let status = query.status.get_or_insert_with(|| usual.to_owned()).clone();
     let ((search, after), limit) = (query.search()?, query.limit.unwrap_or(BATCH_MAX).clamp(1, BATCH_MAX));
-    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
+    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
     let found = search_page(context.engine.partitions(), &search, &may_read, after, limit).await?;
     let (matches, next) = (found.len() as u64, found.get(limit - 1).map(|last| last.info.id.to_string()));
+    let scopes = found.iter().filter_map(|it| it.info.scope.clone()).collect();
     let (planner, is_match) = (planner(&context, &may_read), |stored: &Stored| search.matches(stored));
     let page = match &*operation {
         "repair" => planner.repairs(found, &is_match).await?,
@@ -64,7 +65,7 @@ async fn plan_operation(
         "cancel" | "kill" => Page { selected: planner.order(found, &is_match).await?, ..Page::default() },
         _ => Page { selected: found.iter().map(|it| (it.info.id, 0)).collect(), ..Page::default() },
     };
-    Ok(Json(Plan { status, matches, next, ..body(page) }))
+    Ok(Json(Plan { status, matches, scopes, next, ..body(page) }))
 }
 
 fn body(page: Page) -> Plan {
@@ -97,6 +98,7 @@ fn reason(reason: plan::Reason) -> Reason {
         plan::Reason::PartRestarted => Reason::PartRestarted,
         plan::Reason::WentOn => Reason::WentOn,
         plan::Reason::ReadState => Reason::ReadState,
+        plan::Reason::NoReplay => Reason::NoReplay,
         plan::Reason::RetainedFailure => Reason::RetainedFailure,
         plan::Reason::Gone => Reason::Gone,
         plan::Reason::NotFailed => Reason::NotFailed,

@@ -46,6 +46,8 @@ pub(super) struct SearchQuery {
     service: Option<String>,
     /// Only of this object or workflow key.
     key: Option<String>,
+    /// Only in this scope.
+    scope: Option<String>,
     /// Only of this handler.
     handler: Option<String>,
     /// A status, or `unfinished`, `succeeded` or `failed`.
@@ -76,6 +78,7 @@ impl SearchQuery {
             name: self.q.clone(),
             service: self.service.clone(),
             key: self.key.clone(),
+            scope: self.scope.clone(),
             handler: self.handler.clone(),
             status: self.status.as_deref().map(status).transpose()?,
             deployment: id("deployment", self.deployment.as_deref())?,
@@ -96,7 +99,7 @@ enum Order {
 
 /// Search invocations
 ///
-/// `q` and `key` use indexes. Without them, a search reads all stored invocations.
+/// `q`, `key` and `scope` use indexes. Without them, a search reads all stored invocations.
 #[utoipa::path(
     get, path = "/api/v1/invocations", operation_id = "search_invocations", tag = "invocation",
     params(SearchQuery),
@@ -109,7 +112,7 @@ async fn search(
 ) -> Result<Response, AdminError> {
     let (search, after) = query.search()?;
     let limit = query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX);
-    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
+    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
     let partitions = context.engine.partitions();
     let (page, count, next) = if query.order == Order::Id || after.is_some() {
         let page = search_page(partitions, &search, &may_read, after, limit).await?;

@@ -135,7 +135,7 @@ async fn summarize_visible(
         merged.complete &= summary.complete;
     }
     merged.counts.retain(|count| visible.covers_service(&count.service));
-    merged.latest.retain(|info| visible.covers_invocation(info.id, &info.target));
+    merged.latest.retain(|info| visible.covers_invocation(info.id, &info.target, info.scope.as_deref()));
     merged.latest.sort_unstable_by(|one, other| filter.compare(&Listed::from(one), &Listed::from(other)));
     let has_more = merged.next.is_some() || merged.latest.len() > filter.limit;
     merged.latest.truncate(filter.limit);
@@ -155,6 +155,7 @@ pub(super) fn summarized(info: InvocationInfo) -> SummarizedInvocation {
         completion_failure,
         id: info.id.to_string(),
         target: info.target.to_string(),
+        scope: info.scope,
         service: info.target.service,
         key: info.target.key,
         handler: info.target.handler,

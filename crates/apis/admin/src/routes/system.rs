@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use abide_types::Feature;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -15,7 +16,7 @@ use super::table::RouteTable;
 use crate::context::Context;
 
 /// Experimental features that tools look for, and whether they are on. A key that was released stays.
-const FEATURES: [(&str, bool); 17] = [
+const FEATURES: [(&str, bool); 16] = [
     ("gcp_workload_identity_federation", false),
     ("inconsistent_state_mutation_cleanup", false),
     ("invocation_source_ingestion", false),
@@ -27,7 +28,6 @@ const FEATURES: [(&str, bool); 17] = [
     ("schema_bilrost_encoding", false),
     ("scoped_promise_table_migration", false),
     ("scoped_state_table_migration", false),
-    ("scoped_virtual_objects", false),
     ("unique_random_seeds", false),
     ("vqueue_obsolete_cleanup", false),
     ("vqueues", false),
@@ -71,7 +71,10 @@ async fn version(State(context): State<Arc<Context>>) -> Response {
         min_admin_api_version: 2,
         max_admin_api_version: 5,
         ingress_endpoint: context.options.ingress_endpoint.as_deref(),
-        features: FEATURES.into(),
+        features: FEATURES
+            .into_iter()
+            .chain([("scoped_virtual_objects", context.engine.has(Feature::ScopedObjects))])
+            .collect(),
     };
     Json(body).into_response()
 }

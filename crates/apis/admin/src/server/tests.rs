@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use abide_invoker::{DiscoverError, DiscoverRequest, DiscoveredEndpoint, SerdesError, SerdesRequest};
 use abide_metadata::keys;
+use abide_partition_client::ObjectId;
 use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, MayRead, NewInvocation, OperateOutcome,
     Operation, Outcome, RestartOptions, RestartOutcome, ResumeError, RouteError, ScheduleOutcome, StateChange,
@@ -193,12 +194,12 @@ impl Engine for FakeEngine {
         Ok(())
     }
 
-    async fn state(&self, _: &str, _: &str) -> Result<StateSummary, ScanError> {
+    async fn state(&self, _: &ObjectId) -> Result<StateSummary, ScanError> {
         Ok(StateSummary { version: "v1".to_owned(), entries: vec![("count".to_owned(), PAYLOAD.len())] })
     }
 
-    async fn state_value(&self, _: &str, key: &str, name: &str) -> Result<Option<Bytes>, ScanError> {
-        let known = ["k", "a/b"].contains(&key) && name == "count";
+    async fn state_value(&self, object: &ObjectId, name: &str) -> Result<Option<Bytes>, ScanError> {
+        let known = ["k", "a/b"].contains(&object.key.as_str()) && name == "count";
         Ok(known.then(|| PAYLOAD.into()))
     }
 
@@ -296,6 +297,7 @@ fn info() -> InvocationInfo {
     InvocationInfo {
         id: known_id(),
         partition: PartitionId(0),
+        scope: None,
         target: InvocationTarget {
             service: "counter".to_owned(),
             key: Some("k".to_owned()),

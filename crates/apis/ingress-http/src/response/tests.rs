@@ -211,6 +211,7 @@ fn status_of(status: InvocationStatus, outcome: Option<Outcome>) -> Response {
         id: id(),
         partition: PartitionId(0),
         target: target("greeter"),
+        scope: None,
         status,
         idempotency_key: None,
         invoked_by: None,

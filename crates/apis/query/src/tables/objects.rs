@@ -144,6 +144,10 @@ fn partition_key<V>() -> Column<Row<V>> {
     Column::new("partition_key", Ty::U64, |row| row.partition_key().into())
 }
 
+fn scope<V>() -> Column<Row<V>> {
+    Column::new("scope", Ty::Text, |row: &Row<V>| row.scope.as_ref().into())
+}
+
 fn object<V>() -> [Column<Row<V>>; 2] {
     [
         Column::new("service_name", Ty::Text, |row| (&row.service).into()),
@@ -152,8 +156,7 @@ fn object<V>() -> [Column<Row<V>>; 2] {
 }
 
 fn scoped_object<V>() -> Vec<Column<Row<V>>> {
-    let scope = Column::new("scope", Ty::Text, |row: &Row<V>| row.scope.as_ref().into());
-    let mut columns = vec![partition_key(), scope];
+    let mut columns = vec![partition_key(), scope()];
     columns.extend(object());
     columns.push(Column::new("key", Ty::Text, |row| row.name()));
     columns
@@ -211,6 +214,7 @@ fn inbox_columns() -> Vec<Column<Row<InvocationId>>> {
         Column::new("id", Ty::Text, |row: &Row<InvocationId>| row.value.to_string().into()),
         Column::new("sequence_number", Ty::U64, |row| row.position().into()),
         Column::null("created_at", Ty::Time),
+        scope(),
     ]);
     columns
 }
@@ -219,13 +223,14 @@ fn status_columns() -> Vec<Column<Row<InvocationId>>> {
     let mut columns = vec![partition_key()];
     columns.extend(object());
     columns.push(Column::new("invocation_id", Ty::Text, |row: &Row<InvocationId>| row.value.to_string().into()));
+    columns.push(scope());
     columns
 }
 
 fn lock_columns() -> Vec<Column<Row<InvocationId>>> {
     vec![
         partition_key(),
-        Column::new("scope", Ty::Text, |row: &Row<InvocationId>| row.scope.as_ref().into()),
+        scope(),
         Column::new("lock_name", Ty::Text, |row| format!("{}/{}", row.service, row.key).into()),
         // Not stored; `running_at` of the holder is the same.
         Column::null("acquired_at", Ty::Time),

@@ -10,7 +10,7 @@ use abide_partition_client::scan::{ScanPage, ScanRequest};
 use abide_schema::Schema;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{Status, outcome::Outcome};
-use abide_types::{PartitionId, QueueId};
+use abide_types::{HandlerKind, PartitionId, QueueId};
 
 use crate::column::{Cell, Column, Ty, at};
 use crate::guard::Guard;
@@ -126,9 +126,13 @@ fn stage_columns() -> [Column<Row>; 3] {
     [
         Column::live("stage", Ty::Text, |row| stage(row).into()),
         Column::live("status", Ty::Text, |row| status(row).into()),
-        // Objects have no scope, and a workflow does not share its key.
-        Column::new("has_lock", Ty::Bool, |_| false.into()),
+        Column::new("has_lock", Ty::Bool, |row| has_lock(row).into()),
     ]
+}
+
+fn has_lock(row: &Row) -> bool {
+    row.target.handler_kind == HandlerKind::Exclusive
+        && matches!(row.invocation.status(), Status::Invoked | Status::Suspended | Status::Paused)
 }
 
 fn sequence_number() -> Column<Row> {
@@ -136,7 +140,7 @@ fn sequence_number() -> Column<Row> {
 }
 
 fn entry_kind() -> Column<Row> {
-    // State changes have no scope.
+    // State changes wait in the inbox of their object.
     Column::new("entry_kind", Ty::Text, |_| "invocation".into())
 }
 

@@ -52,6 +52,7 @@ fn scoped() -> Rows {
     let service = keys::service_in(Some(&concurrency_scope), "Signup");
     rows.put(PartitionKey::of_scope("tenant"), keys::state(&service, "w", b"n"), &b"1"[..]);
     rows.put(PartitionKey::of_key("w"), keys::state("Signup", "w", b"n"), &b"2"[..]);
+    rows.put(PartitionKey::of_scope("shop"), keys::state("shop/Counter", "c", b"n"), &b"3"[..]);
     rows
 }
 
@@ -109,6 +110,7 @@ async fn a_key_finds_rows_in_every_scope() {
         ("service_key = 'w' and scope is null", "2"),
         ("service_key = 'w' and scope = 'other'", ""),
         ("scope = 'tenant'", "1"),
+        ("service_key = 'c' and service_name = 'Counter'", "3"),
     ] {
         let text = format!("select value_utf8 as v from state where {filters} order by value_utf8");
         let rows = sql.rows(&text).await;

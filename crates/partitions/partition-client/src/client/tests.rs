@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use abide_clock::{now, simulated};
 use abide_rpc::{FabricOptions, Identity};
 use abide_schema::Retention;
-use abide_types::{Epoch, Generation, HandlerKind, InvocationTarget, NodeId};
+use abide_types::{Epoch, Generation, HandlerKind, InvocationTarget, NodeId, PartitionKey};
 
 use super::*;
 use crate::Refusal;

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use abide_access::{Action, Sender};
 use abide_admin_types::state::{StateEntryChange, StatePage, StatePageEntry};
 use abide_input::text::excerpt;
 use abide_partition_client::api::StateChange;
 use abide_partition_client::entries::{EntryChange, EntryOutcome, EntryRange};
-use abide_partition_client::{entry_version, state_version};
+use abide_partition_client::{ObjectId, entry_version, state_version};
 use abide_types::{Feature, ServiceKind};
+use axum::Extension;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -21,6 +23,8 @@ use http::{Method, StatusCode, header};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::ScopeQuery;
+use crate::authorize::allow_object;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
@@ -47,6 +51,8 @@ pub(crate) fn is_value(request: &Parts) -> bool {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct PageQuery {
+    /// The scope of the object or workflow. Without it, the request means the one outside all scopes.
+    scope: Option<String>,
     /// The maximum number of entries. The default is 100, and values above 1000 count as 1000.
     #[param(value_type = Option<usize>, minimum = 1)]
     limit: Option<NonZeroUsize>,
@@ -84,9 +90,11 @@ fn entry(name: &[u8], value: &[u8], bytes_max: usize) -> StatePageEntry {
 )]
 pub(super) async fn page(
     State(context): State<Arc<Context>>,
+    Extension(sender): Extension<Sender>,
     Path((service, key)): Path<(String, String)>,
     Query(query): Query<PageQuery>,
 ) -> Result<Json<StatePage>, AdminError> {
+    let object = allow_object(&context, &sender, Action::View, ObjectId { scope: query.scope, service, key })?;
     let from = BASE64_URL_SAFE_NO_PAD.decode(query.cursor.unwrap_or_default());
     let from = from.map_err(|_| AdminError::Parameter {
         parameter: "cursor",
@@ -99,7 +107,7 @@ pub(super) async fn page(
     };
     let partitions = context.engine.partitions();
     let _permit = context.value_reads.permit().await;
-    let page = partitions.state_page(&service, &key, range).await?;
+    let page = partitions.state_page(&object, range).await?;
     let bytes_max = query.value_bytes.unwrap_or(usize::MAX);
     let entries = page.entries.iter().map(|(name, value)| entry(name, value, bytes_max));
     Ok(Json(StatePage { entries: entries.collect(), next: page.next.map(|name| BASE64_URL_SAFE_NO_PAD.encode(name)) }))
@@ -108,7 +116,7 @@ pub(super) async fn page(
 /// Download a value of a key's state
 #[utoipa::path(
     get, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "get_state_value", tag = "payload",
-    params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path)),
+    params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path), ScopeQuery),
     responses(
         (
             status = 200,
@@ -116,16 +124,19 @@ pub(super) async fn page(
             content(("application/octet-stream")),
             headers(("etag" = String, description = "The version of the entry, in quotes.")),
         ),
-        NotFound, ServerError,
+        BadRequest, NotFound, ServerError,
     ),
 )]
 pub(super) async fn value(
     State(context): State<Arc<Context>>,
+    Extension(sender): Extension<Sender>,
     Path((service, key, name)): Path<(String, String, String)>,
+    Query(query): Query<ScopeQuery>,
 ) -> Result<Response, AdminError> {
-    let read = context.engine.state_value(&service, &key, &name);
+    let object = allow_object(&context, &sender, Action::View, ObjectId { scope: query.scope, service, key })?;
+    let read = context.engine.state_value(&object, &name);
     let found = context.value_reads.download(read).await?;
-    let missing = || AdminError::PayloadNotFound(format!("state '{name}' of {service}/{key}"));
+    let missing = || AdminError::PayloadNotFound(format!("state '{name}' of {object}"));
     let value = found.ok_or_else(missing)?;
     let tag = format!("\"{}\"", entry_version(name.as_bytes(), Some(&value)));
     Ok(([(header::ETAG, tag)], download(value)).into_response())
@@ -134,6 +145,8 @@ pub(super) async fn value(
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ChangeQuery {
+    /// The scope of the object or workflow. Without it, the request means the one outside all scopes.
+    scope: Option<String>,
     /// Change the entry only if it has this version. `none`: only if it does not exist.
     version: Option<String>,
 }
@@ -154,11 +167,12 @@ pub(super) struct ChangeQuery {
 )]
 pub(super) async fn set(
     State(context): State<Arc<Context>>,
+    Extension(sender): Extension<Sender>,
     Path(entry): Path<(String, String, String)>,
     Query(query): Query<ChangeQuery>,
     value: Bytes,
 ) -> Result<Response, AdminError> {
-    change(&context, entry, query, Some(value)).await
+    change(&context, &sender, entry, query, Some(value)).await
 }
 
 /// Delete one entry of a key's state
@@ -176,25 +190,27 @@ pub(super) async fn set(
 )]
 pub(super) async fn remove(
     State(context): State<Arc<Context>>,
+    Extension(sender): Extension<Sender>,
     Path(entry): Path<(String, String, String)>,
     Query(query): Query<ChangeQuery>,
 ) -> Result<Response, AdminError> {
-    change(&context, entry, query, None).await
+    change(&context, &sender, entry, query, None).await
 }
 
 async fn change(
     context: &Context,
+    sender: &Sender,
     (service, key, name): (String, String, String),
     query: ChangeQuery,
     value: Option<Bytes>,
 ) -> Result<Response, AdminError> {
-    let service_kind = keyed_kind(context, &service, value.is_none())?;
+    let object = allow_object(context, sender, Action::Operate, ObjectId { scope: query.scope, service, key })?;
+    let service_kind = keyed_kind(context, &object, value.is_none())?;
     let version = entry_version(name.as_bytes(), value.as_deref());
     let conflict = AdminError::EntryChanged(excerpt(&name));
     let change = EntryChange {
-        service,
+        object,
         service_kind,
-        key,
         name,
         value,
         version: query.version.map(|version| version.trim_matches('"').to_owned()),
@@ -213,8 +229,12 @@ async fn change(
     Ok((code, Json(StateEntryChange { status, version })).into_response())
 }
 
-/// The kind of a service whose state a request changes.
-pub(super) fn keyed_kind(context: &Context, service: &str, deletes: bool) -> Result<ServiceKind, AdminError> {
+/// The kind of a service whose state a request changes. Fails if the change is impossible.
+pub(super) fn keyed_kind(context: &Context, object: &ObjectId, deletes: bool) -> Result<ServiceKind, AdminError> {
+    if object.scope.is_some() && !context.engine.has(Feature::ScopedObjects) {
+        return Err(AdminError::ScopedObjectsUnsupported);
+    }
+    let service = object.service.as_str();
     match context.schema().service(service) {
         Ok(view) if view.kind.is_keyed() => Ok(view.kind),
         Ok(_) => Err(AdminError::NoState("Service")),
@@ -230,7 +250,7 @@ async fn replace_state(context: &Context, change: EntryChange) -> Result<EntryOu
     while let Some(from) = next {
         let range = EntryRange { prefix: "", from: &from, limit: LIMIT_MAX };
         let partitions = context.engine.partitions();
-        let page = partitions.state_page(&change.service, &change.key, range).await?;
+        let page = partitions.state_page(&change.object, range).await?;
         entries.extend(page.entries);
         next = page.next;
     }
@@ -245,9 +265,8 @@ async fn replace_state(context: &Context, change: EntryChange) -> Result<EntryOu
     }
     entries.extend(change.value.map(|value| (change.name, value)));
     let replacement = StateChange {
-        service: change.service,
+        object: change.object,
         service_kind: change.service_kind,
-        key: change.key,
         entries: entries.into_iter().collect(),
         version,
     };

@@ -6,7 +6,7 @@ use expect_test::expect_file;
 use http::Method;
 
 use super::*;
-use crate::authorize::{Permission, Subject, permission_for};
+use crate::authorize::{Permission, Subject, permission_for, state_of};
 
 const GRANTS: [&str; 8] = [
     "caller",
@@ -56,6 +56,7 @@ async fn every_route_has_a_permission_for_each_grant_and_mode() {
                 continue;
             }
             Permission::For(action, Subject::Known(target)) => (action, target),
+            Permission::For(action, Subject::State(service)) => (action, state_of(service, None)),
             // Depends on the target of the invocation.
             Permission::For(action, Subject::Invocation(_)) => (action, Target::Cluster),
             Permission::For(action, Subject::Each) => {

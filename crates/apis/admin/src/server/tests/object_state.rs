@@ -20,7 +20,7 @@ async fn state_changes_require_a_keyed_service() {
     assert_eq!(
         *api.asked.lock().unwrap(),
         [
-            r#"StateChange { service: "counter", service_kind: VirtualObject, key: "k", entries: [("n", b"1"), ("t", b"x")], version: Some("v") }"#
+            r#"StateChange { object: ObjectId { scope: None, service: "counter", key: "k" }, service_kind: VirtualObject, entries: [("n", b"1"), ("t", b"x")], version: Some("v") }"#
         ]
     );
     check_error(change("greeter", body.clone()).await, 400, "Cannot modify state for service type Service");
@@ -50,4 +50,24 @@ async fn a_change_of_one_entry_keeps_the_others_while_older_nodes_remain() {
     let expected = format!(r#"entries: [("name", b"ada")], version: Some("{version}") }}"#);
     let asked = api.asked.lock().unwrap();
     assert!(asked.len() == 1 && asked[0].ends_with(&expected), "{asked:?}");
+}
+
+#[tokio::test]
+async fn a_request_with_an_unusable_scope_changes_nothing() {
+    let api = api();
+    *api.state_machine.lock().unwrap() = 8;
+    let clear = |scope: Option<&str>| json!({"object_key": "k", "scope": scope, "new_state": {}});
+    for (method, path, body, status) in [
+        ("POST", "/services/counter/state", clear(Some("acme")), 501),
+        ("POST", "/services/counter/state", clear(Some("")), 400),
+        ("POST", "/services/counter/state?scope=acme", clear(None), 400),
+        ("POST", "/services/acme%2Fcounter/state", clear(None), 400),
+        ("DELETE", "/api/v1/state/counter/k/n?scope=acme", Value::Null, 501),
+        ("DELETE", "/api/v1/state/counter/k/n?scope=", Value::Null, 400),
+        ("DELETE", "/api/v1/state/counter/k/n?scope=a%2Fb", Value::Null, 400),
+        ("DELETE", "/api/v1/state/counter/k/n?scopes=acme", Value::Null, 400),
+    ] {
+        assert_eq!(api.ask(method, path, body).await.0, status, "{path}");
+    }
+    assert!(api.asked.lock().unwrap().is_empty());
 }

@@ -176,7 +176,8 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
             change.expires = limits.is_some_and(|limits| limits.expires);
         }
         Kind::MutateEntry(change) => {
-            let limits = state_limits(&partition.context.schema.borrow(), &change.service);
+            let (_, service) = keys::scope_and_service(&change.service);
+            let limits = state_limits(&partition.context.schema.borrow(), service);
             change.expires = limits.is_some_and(|limits| limits.expires);
             return Feature::EntryChanges.is_in(partition.version);
         }
