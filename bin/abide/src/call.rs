@@ -21,12 +21,13 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Calls the handler and returns its result.
 pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<String, Failure> {
     let parts = parts(&call.target)?;
-    let mut path = route(&parts);
     let sends = call.send || call.delay.is_some();
-    if sends {
-        path.push_str("/send");
-        path.push_str(&parameters(&[("delay", call.delay.as_deref())]));
-    }
+    let path = match call.scope.as_deref() {
+        Some(scope) => route(&["restate", "scope", scope, if sends { "send" } else { "call" }]) + &route(&parts),
+        None if sends => route(&parts) + "/send",
+        None => route(&parts),
+    };
+    let path = path + &parameters(&[("delay", call.delay.as_deref())]);
     let input = call.input.as_deref().map(text_or_stdin).transpose()?;
     let request = || with_content(server.request(&path), call, input.clone());
     let response =
@@ -69,7 +70,7 @@ async fn wait_for_result(
     let send = async |request, identity| {
         tokio::select! {
             response = server.call(request) => response,
-            never = progress::report(server, parts, identity) => match never {},
+            never = progress::report(server, call.scope.as_deref(), parts, identity) => match never {},
         }
     };
     let mut headers = call.headers.iter().flat_map(|it| name_and_value(it));

@@ -7,6 +7,7 @@ mod invocations;
 mod limits;
 mod run;
 mod schedules;
+mod scope;
 mod services;
 mod state;
 mod streams;
@@ -216,6 +217,9 @@ pub(crate) struct Call {
     pub(crate) target: String,
     /// Input in JSON; `-` reads it from stdin [default: no input]
     pub(crate) input: Option<String>,
+    /// Call the handler in this scope
+    #[arg(long, value_parser = scope::parse)]
+    pub(crate) scope: Option<String>,
     /// Print the id of the invocation instead of waiting for its result
     #[arg(long)]
     pub(crate) send: bool,

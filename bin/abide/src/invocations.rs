@@ -48,14 +48,14 @@ pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Re
             hint: "write it after the command, as in `abide invocations resume --status paused`".to_owned(),
         });
     }
-    let read = async |name| resolve(server, name, Purpose::Read).await;
+    let read = async |name, scope| resolve(server, name, scope, Purpose::Read).await;
     let (selection, action) = match command {
         Command::List(filter) => return list::list(server, filter, cli.json).await,
-        Command::Show { id } => return show::show(server, &read(id).await?, cli.json).await,
-        Command::Why { id } => return why(server, &read(id).await?, cli.json).await,
-        Command::Export { id } => return replay::export(server, &read(id).await?).await,
+        Command::Show { id, scope } => return show::show(server, &read(id, scope.name()).await?, cli.json).await,
+        Command::Why { id, scope } => return why(server, &read(id, scope.name()).await?, cli.json).await,
+        Command::Export { id, scope } => return replay::export(server, &read(id, scope.name()).await?).await,
         Command::Replay(options) => return replay::replay(options, cli.json).await,
-        Command::Wake { id } => return repair::wake(server, id, cli.json).await,
+        Command::Wake { id, scope } => return repair::wake(server, id, scope.name(), cli.json).await,
         Command::Complete(options) => return repair::complete(server, options, cli.json).await,
         Command::Restart(options) => return restart::restart(server, options, cli).await,
         Command::Cancel(selection) => (selection, Action::Cancel),

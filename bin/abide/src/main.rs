@@ -24,6 +24,7 @@ mod mcp;
 mod progress;
 mod run;
 mod schedules;
+mod scope;
 mod server;
 mod services;
 mod sql;

@@ -14,6 +14,7 @@ use self::values::{Object, Part, shown};
 use crate::arguments::{check_json, text_or_stdin};
 use crate::cli::{Cli, State};
 use crate::failure::{Failure, confirm};
+use crate::scope::{checked, qualified};
 use crate::server::{Server, quote};
 use crate::services::check_names;
 
@@ -27,16 +28,17 @@ const PLANNED_NAMES_MAX: usize = 10;
 /// Runs `abide state`.
 pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<String, Failure> {
     match command {
-        State::Get { service, key, name, selection } => {
+        State::Get { service, key, name, scope, selection } => {
+            let scope = checked(server, scope.name()).await?;
             let part = Part {
                 prefix: selection.prefix.as_deref(),
                 limit: selection.limit,
                 value_bytes: (!cli.json).then_some(CELL_BYTES_MAX),
             };
             match (key, name) {
-                (None, _) => keys(server, service, part, cli.json).await,
-                (Some(key), None) => entries(server, Object { service, key }, part, cli.json).await,
-                (Some(key), Some(name)) => get(server, Object { service, key }, name, cli.json).await,
+                (None, _) => keys(server, scope, service, part, cli.json).await,
+                (Some(key), None) => entries(server, Object { scope, service, key }, part, cli.json).await,
+                (Some(key), Some(name)) => get(server, Object { scope, service, key }, name, cli.json).await,
             }
         }
         State::Set(options) => {
@@ -44,13 +46,15 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
             if !options.raw {
                 check_json(&value, "value")?;
             }
-            let object = Object { service: &options.service, key: &options.key };
+            let scope = checked(server, options.scope.name()).await?;
+            let object = Object { scope, service: &options.service, key: &options.key };
             let version = values::version(server, object, Some(&options.name)).await?;
             change::entry(server, object, &options.name, &version, Some(value)).await?;
             Ok(String::new())
         }
-        State::Clear { service, key, name } => {
-            let object = Object { service, key };
+        State::Clear { service, key, name, scope } => {
+            let scope = checked(server, scope.name()).await?;
+            let object = Object { scope, service, key };
             match name {
                 Some(name) => remove(server, object, name, cli.yes).await?,
                 None => clear(server, object, cli.yes).await?,
@@ -60,19 +64,29 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
     }
 }
 
-async fn keys(server: &Server, service: &str, part: Part<'_>, json: bool) -> Result<String, Failure> {
+async fn keys(
+    server: &Server,
+    scope: Option<&str>,
+    service: &str,
+    part: Part<'_>,
+    json: bool,
+) -> Result<String, Failure> {
     #[derive(Deserialize)]
     struct Row {
+        scope: Option<String>,
         service_key: String,
         entries: u64,
         bytes: u64,
     }
     let limit = part.limit.unwrap_or(KEYS_DEFAULT);
     let prefix = part.prefix.map(|prefix| format!("and starts_with(service_key, {})", quote(prefix)));
+    let in_scope = scope.map(|scope| format!("and scope = {}", quote(scope)));
     let query = format!(
-        "select service_key, count(*) as entries, sum(value_length) as bytes from state \
-         where service_name = {} {} group by service_key order by service_key limit {limit}",
+        "select scope, service_key, count(*) as entries, sum(value_length) as bytes from state \
+         where service_name = {} {} {} group by scope, service_key \
+         order by scope nulls first, service_key limit {limit}",
         quote(service),
+        in_scope.unwrap_or_default(),
         prefix.unwrap_or_default()
     );
     let rows: Vec<Row> = server.rows(&query).await?;
@@ -83,19 +97,28 @@ async fn keys(server: &Server, service: &str, part: Part<'_>, json: bool) -> Res
         check_names(server, Some(service), None).await?;
     }
     if json {
-        return Ok(json_lines(
-            rows.iter().map(|row| json!({ "key": row.service_key, "entries": row.entries, "size": row.bytes })),
-        ));
+        return Ok(json_lines(rows.iter().map(|row| {
+            let mut line = json!({ "key": row.service_key, "entries": row.entries, "size": row.bytes });
+            if let Some(scope) = &row.scope {
+                line["scope"] = json!(scope);
+            }
+            line
+        })));
     }
     if rows.is_empty() {
+        let service = qualified(service, scope);
         match part.prefix {
             Some(prefix) => note!("no key of {service} that begins with '{prefix}' has a state"),
             None => note!("no key of {service} has a state"),
         }
         return Ok(String::new());
     }
-    let rows = rows.into_iter().map(|row| vec![row.service_key, row.entries.to_string(), size(row.bytes)]);
-    Ok(table(&["KEY", "ENTRIES", "SIZE"], rows))
+    let columns = if rows.iter().any(|row| row.scope.is_some()) { 4 } else { 3 };
+    let rows = rows.into_iter().map(|row| {
+        let scope = row.scope.unwrap_or_else(|| "-".to_owned());
+        [row.service_key, row.entries.to_string(), size(row.bytes), scope][..columns].to_vec()
+    });
+    Ok(table(&["KEY", "ENTRIES", "SIZE", "SCOPE"][..columns], rows))
 }
 
 async fn entries(server: &Server, object: Object<'_>, part: Part<'_>, json: bool) -> Result<String, Failure> {
@@ -130,9 +153,10 @@ async fn get(server: &Server, object: Object<'_>, name: &str, json: bool) -> Res
     let value = value.ok_or_else(|| Failure::NotFound {
         what: format!("entry '{}' of {object}", inline(name)),
         hint: format!(
-            "run `abide state get {} {}` to see all entries",
+            "run `abide state get {} {}{}` to see all entries",
             object.service,
-            inline(&abide_input::text::shell_word(object.key))
+            inline(&abide_input::text::shell_word(object.key)),
+            object.scope.map(|scope| format!(" --scope {scope}")).unwrap_or_default()
         ),
     })?;
     if json {

@@ -29,10 +29,10 @@ pub(super) enum Identity {
 }
 
 /// Reports each new problem of a call, and its first long wait.
-pub(super) async fn report(server: &Server, parts: &[&str], identity: Identity) -> Infallible {
+pub(super) async fn report(server: &Server, scope: Option<&str>, parts: &[&str], identity: Identity) -> Infallible {
     let start = Instant::now();
     sleep(INTERVAL_MIN).await;
-    let id = look_up(server, parts, &identity).await;
+    let id = look_up(server, scope, parts, &identity).await;
     let mut reported = HashSet::new();
     loop {
         let chain = match &id {
@@ -48,19 +48,20 @@ pub(super) async fn report(server: &Server, parts: &[&str], identity: Identity) 
     }
 }
 
-async fn look_up(server: &Server, parts: &[&str], identity: &Identity) -> Result<String, Failure> {
+async fn look_up(server: &Server, scope: Option<&str>, parts: &[&str], identity: &Identity) -> Result<String, Failure> {
     let (service, handler) = (parts.first(), parts.last());
     let key = parts.get(1).filter(|_| parts.len() == 3);
     let target = match identity {
         Identity::IdempotencyKey(idempotency_key) => json!({
             "target": "idempotentInvocation",
             "service": service,
+            "scope": scope,
             "key": key,
             "handler": handler,
             "idempotencyKey": idempotency_key,
         }),
         Identity::Workflow => {
-            json!({ "target": "workflow", "workflowName": service, "workflowKey": key })
+            json!({ "target": "workflow", "workflowName": service, "workflowKey": key, "scope": scope })
         }
     };
     let request = server.request("/restate/lookup").json(&target);

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use abide_input::number;
 use clap::{Args, Subcommand};
 
+use super::scope::{self, Scope};
+
 /// Invocations and what to do with them.
 #[derive(Debug, Args)]
 pub(crate) struct Invocations {
@@ -22,11 +24,15 @@ pub(crate) enum InvocationsCommand {
     Show {
         /// Id of the invocation
         id: String,
+        #[command(flatten)]
+        scope: Scope,
     },
     /// Explain what an invocation waits for
     Why {
         /// Id of the invocation
         id: String,
+        #[command(flatten)]
+        scope: Scope,
     },
     /// Cancel invocations; their handlers can clean up
     Cancel(Selection),
@@ -49,6 +55,8 @@ pub(crate) enum InvocationsCommand {
     Wake {
         /// Id of the invocation
         id: String,
+        #[command(flatten)]
+        scope: Scope,
     },
     /// Resolve or reject an awakeable
     Complete(Complete),
@@ -56,6 +64,8 @@ pub(crate) enum InvocationsCommand {
     Export {
         /// Id of the invocation
         id: String,
+        #[command(flatten)]
+        scope: Scope,
     },
     /// Replay an export against a local service, for example in a debugger; needs no server
     Replay(Replay),
@@ -93,13 +103,16 @@ pub(crate) struct Filter {
     /// Select the invocations of this incident from `abide incidents`
     #[arg(long, value_name = "ID")]
     pub(crate) incident: Option<String>,
+    /// Select invocations in this scope, and look up names there
+    #[arg(long, value_parser = scope::parse)]
+    pub(crate) scope: Option<String>,
 }
 
 /// Invocations by their ids, or by conditions.
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Ids of invocations
-    #[arg(value_name = "ID", required_unless_present_any = CONDITIONS, conflicts_with_all = CONDITIONS)]
+    #[arg(value_name = "ID", required_unless_present_any = CONDITIONS.into_iter().chain(["scope"]), conflicts_with_all = CONDITIONS)]
     pub(crate) ids: Vec<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,
@@ -116,6 +129,8 @@ pub(crate) struct Complete {
     /// Reject the awakeable with this message
     #[arg(long, value_name = "REASON", conflicts_with = "value")]
     pub(crate) reject: Option<String>,
+    #[command(flatten)]
+    pub(crate) scope: Scope,
 }
 
 #[derive(Debug, Args)]
@@ -130,7 +145,7 @@ pub(crate) struct Replay {
 #[derive(Debug, Args)]
 pub(crate) struct Restart {
     /// Id of the invocation
-    #[arg(required_unless_present_any = CONDITIONS, conflicts_with_all = CONDITIONS)]
+    #[arg(required_unless_present_any = CONDITIONS.into_iter().chain(["scope"]), conflicts_with_all = CONDITIONS)]
     pub(crate) id: Option<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,

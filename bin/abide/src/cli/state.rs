@@ -3,6 +3,8 @@
 use abide_input::number;
 use clap::{Args, Subcommand};
 
+use super::scope::Scope;
+
 /// The state of objects and workflows.
 #[derive(Debug, Subcommand)]
 pub(crate) enum State {
@@ -14,6 +16,8 @@ pub(crate) enum State {
         key: Option<String>,
         /// Name of the entry [default: all entries]
         name: Option<String>,
+        #[command(flatten)]
+        scope: Scope,
         #[command(flatten)]
         selection: StateSelection,
     },
@@ -27,6 +31,8 @@ pub(crate) enum State {
         key: String,
         /// Name of the entry [default: all entries]
         name: Option<String>,
+        #[command(flatten)]
+        scope: Scope,
     },
 }
 
@@ -54,4 +60,6 @@ pub(crate) struct SetState {
     /// Store the value as it is, even if it is not JSON
     #[arg(long)]
     pub(crate) raw: bool,
+    #[command(flatten)]
+    pub(crate) scope: Scope,
 }

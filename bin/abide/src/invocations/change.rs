@@ -114,7 +114,7 @@ pub(super) async fn change(
     }
     let mut ids = Vec::new();
     for name in &selection.ids {
-        let id = resolve(server, name, Purpose::Change).await?;
+        let id = resolve(server, name, selection.filter.scope.as_deref(), Purpose::Change).await?;
         // A second cancellation would interrupt the cleanup of the handler.
         if !ids.contains(&id) {
             ids.push(id);
@@ -259,7 +259,8 @@ async fn change_each(
             let has_named_caller = it.invoked_by_id.as_ref().is_some_and(|caller| ids.contains(caller));
             (it.status != "pending" || has_named_caller, it.invoked_by_id.as_ref().map(|_| it.created_at))
         });
-        let plan: Vec<_> = named.iter().map(|it| format!("{} ({}) {effect}", inline(&it.target), it.id)).collect();
+        let plan: Vec<_> =
+            named.iter().map(|it| format!("{} ({}) {effect}", inline(&it.qualified_target()), it.id)).collect();
         ids = named.into_iter().map(|it| it.id).collect();
         confirm(&plan, cli.yes)?;
     }

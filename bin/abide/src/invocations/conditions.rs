@@ -3,11 +3,13 @@
 use crate::cli::Filter;
 use crate::deployments::names::id_of;
 use crate::failure::Failure;
+use crate::scope;
 use crate::server::Server;
 use crate::services::check_names;
 
-/// The filter with the id of its deployment.
+/// The filter with the id of its deployment. Fails if the server would ignore its scope.
 pub(super) async fn with_ids(server: &Server, mut filter: Filter) -> Result<Filter, Failure> {
+    scope::checked(server, filter.scope.as_deref()).await?;
     if let Some(name) = &filter.on {
         filter.on = Some(id_of(server, name).await?);
     }

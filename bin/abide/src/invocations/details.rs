@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 
 use crate::failure::Failure;
+use crate::scope::qualified;
 use crate::server::{Server, quote};
 
 /// An invocation.
@@ -11,6 +12,7 @@ use crate::server::{Server, quote};
 pub(super) struct Invocation {
     pub(super) id: String,
     pub(super) target: String,
+    pub(super) scope: Option<String>,
     pub(super) status: String,
     pub(super) created_at: Timestamp,
     pub(super) completed_at: Option<Timestamp>,
@@ -28,7 +30,7 @@ pub(super) struct Invocation {
 
 /// The columns of [`Invocation`].
 const COLUMNS: &str = "id, target, status, created_at, completed_at, retry_count, last_failure, pinned_deployment_id, \
-    last_attempt_deployment_id, completion_result, completion_failure, invoked_by_id, restarted_from, labels";
+    last_attempt_deployment_id, completion_result, completion_failure, invoked_by_id, restarted_from, labels, scope";
 
 impl Invocation {
     /// Looks up an invocation. `None` if it does not exist, or is no longer stored.
@@ -44,6 +46,11 @@ impl Invocation {
     /// Looks up an invocation that must exist.
     pub(super) async fn load(server: &Server, id: &str) -> Result<Self, Failure> {
         Self::find(server, id).await?.ok_or_else(|| missing(id))
+    }
+
+    /// The target with its scope.
+    pub(super) fn qualified_target(&self) -> String {
+        qualified(&self.target, self.scope.as_deref())
     }
 
     /// The deployment that runs the invocation.

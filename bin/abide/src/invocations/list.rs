@@ -12,6 +12,7 @@ use crate::cli::{self, List};
 use crate::failure::Failure;
 use crate::format::ago;
 use crate::json::with_short_times;
+use crate::scope::qualified;
 use crate::server::Server;
 
 const LIMIT: usize = 50;
@@ -46,7 +47,8 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
         return Ok(String::new());
     }
     let rows = found.iter().map(|row| {
-        vec![row.id.clone(), row.target.clone(), status(row).to_owned(), ago(row.created_at.0), details(row)]
+        let target = qualified(&row.target, row.scope.as_deref());
+        vec![row.id.clone(), target, status(row).to_owned(), ago(row.created_at.0), details(row)]
     });
     Ok(table(&["ID", "TARGET", "STATUS", "AGE", "FAILURE"], rows))
 }
@@ -77,7 +79,7 @@ async fn remembered(
     limit: usize,
 ) -> Result<Option<(Vec<SummarizedInvocation>, Option<u64>)>, Failure> {
     let (service, status) = (filter.service.as_deref(), filter.status.as_deref());
-    let conditions = [&filter.search, &filter.handler, &filter.on, &filter.incident];
+    let conditions = [&filter.search, &filter.handler, &filter.on, &filter.incident, &filter.scope];
     if conditions.iter().any(|it| it.is_some()) || status.is_some_and(|it| !COUNTED.contains(&it)) {
         return Ok(None);
     }

@@ -1,7 +1,8 @@
 //! Finds the invocation that a name stands for. Start at [`resolve`].
 //!
 //! One text can be a key, an idempotency key and a label. A change decides what it means before it looks at statuses.
-//! Otherwise a command that is repeated after its invocation has ended would change another one.
+//! Otherwise a command that is repeated after its invocation has ended would change another one. For the same reason, a
+//! change reaches a key in a scope only if the command names that scope.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +15,7 @@ use reqwest::Method;
 use super::search::Pages;
 use crate::cli::Filter;
 use crate::failure::Failure;
+use crate::scope::{checked, qualified};
 use crate::server::{Server, route};
 
 /// What a command does with the invocation that a name stands for.
@@ -29,9 +31,11 @@ pub(super) enum Purpose {
 enum Reading {
     /// `Service/key` or `Service/key/handler`.
     Target {
+        scope: Option<String>,
         key: String,
     },
     Key {
+        scope: Option<String>,
         service: String,
     },
     IdempotencyKey {
@@ -49,6 +53,8 @@ struct Choice {
     equals: usize,
     /// The readings that all matches have in common.
     shared: Option<BTreeSet<Reading>>,
+    /// The scope of a target that was left out, because the command does not name it.
+    other_scope: Option<String>,
 }
 
 /// Targets come first, then unfinished invocations: the oldest, because the others may wait for it. Otherwise the
@@ -61,13 +67,19 @@ struct Rank {
 }
 
 /// The id for an id or a name.
-pub(super) async fn resolve(server: &Server, name: &str, purpose: Purpose) -> Result<String, Failure> {
+pub(super) async fn resolve(
+    server: &Server,
+    name: &str,
+    scope: Option<&str>,
+    purpose: Purpose,
+) -> Result<String, Failure> {
     // A well-formed id has no other meaning, even if its invocation is gone.
-    if name.parse::<InvocationId>().is_ok() {
+    if scope.is_none() && name.parse::<InvocationId>().is_ok() {
         return Ok(name.to_owned());
     }
+    let scope = checked(server, scope).await?;
     let only_targets = purpose == Purpose::Change && begins_with_service(server, name).await?;
-    let mut choice = Choice::among(server, name, Some("unfinished"), only_targets).await?;
+    let mut choice = Choice::among(server, name, scope, Some("unfinished"), only_targets).await?;
     // A busy key can have millions of completed invocations. They are read only if they can change the result.
     let is_settled = choice.best.as_ref().is_some_and(|(rank, _)| match name.matches('/').count() {
         0 => purpose == Purpose::Read,
@@ -75,17 +87,27 @@ pub(super) async fn resolve(server: &Server, name: &str, purpose: Purpose) -> Re
         _ => false,
     });
     if !is_settled {
-        choice = Choice::among(server, name, None, only_targets).await?;
+        choice = Choice::among(server, name, scope, None, only_targets).await?;
     }
     choice.prefer_run(server, name, purpose).await?;
+    let needed_scope = match &choice.best {
+        Some((_, best)) => best.scope.as_ref().filter(|_| purpose == Purpose::Change && is_key_of(name, best)),
+        None => choice.other_scope.as_ref(),
+    };
+    if let (None, Some(needed)) = (scope, needed_scope) {
+        return Err(Failure::Usage {
+            message: format!("cannot change '{name}' without its scope"),
+            hint: format!("add a scope, such as `--scope {needed}`; `abide invocations list NAME` shows all"),
+        });
+    }
     let Some((_, SummarizedInvocation { id, .. })) = choice.best else {
         return Err(Failure::NotFound {
-            what: format!("an invocation with the name '{name}'"),
+            what: qualified(&format!("an invocation with the name '{name}'"), scope),
             hint: "use a complete id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`"
                 .to_owned(),
         });
     };
-    if choice.equals > 1 || choice.shared.is_some_and(|shared| shared.is_empty()) {
+    if id != name && (choice.equals > 1 || choice.shared.is_some_and(|shared| shared.is_empty())) {
         if purpose == Purpose::Change {
             return Err(Failure::Usage {
                 message: format!("several invocations have the name '{name}'"),
@@ -95,6 +117,13 @@ pub(super) async fn resolve(server: &Server, name: &str, purpose: Purpose) -> Re
         note!("showing {id}, one of several with this name; run `abide invocations list NAME` to see all");
     }
     Ok(id)
+}
+
+fn is_key_of(name: &str, found: &SummarizedInvocation) -> bool {
+    found
+        .key
+        .as_ref()
+        .is_some_and(|key| name == key || name == found.target || name == format!("{}/{key}", found.service))
 }
 
 /// Whether a name has the form `Service/key`. It keeps that meaning after the invocations of the key are deleted.
@@ -126,13 +155,13 @@ async fn run_handler(server: &Server, service: &str) -> Result<Option<String>, F
 }
 
 fn readings(text: &str, found: &FoundInvocation) -> BTreeSet<Reading> {
-    let SummarizedInvocation { id, service, key, handler, .. } = &found.invocation;
+    let SummarizedInvocation { id, scope, service, key, handler, .. } = &found.invocation;
     let mut readings = BTreeSet::new();
     if let Some(key) = key {
         if text == key {
-            readings.insert(Reading::Key { service: service.clone() });
+            readings.insert(Reading::Key { scope: scope.clone(), service: service.clone() });
         } else if text == format!("{service}/{key}") || text == format!("{service}/{key}/{handler}") {
-            readings.insert(Reading::Target { key: key.clone() });
+            readings.insert(Reading::Target { scope: scope.clone(), key: key.clone() });
         }
     }
     if found.idempotency_key.as_deref() == Some(text) {
@@ -148,9 +177,17 @@ fn readings(text: &str, found: &FoundInvocation) -> BTreeSet<Reading> {
 }
 
 impl Choice {
-    async fn among(server: &Server, name: &str, status: Option<&str>, only_targets: bool) -> Result<Self, Failure> {
+    /// With `only_targets`, a missing scope selects the object outside all scopes.
+    async fn among(
+        server: &Server,
+        name: &str,
+        scope: Option<&str>,
+        status: Option<&str>,
+        only_targets: bool,
+    ) -> Result<Self, Failure> {
         let mut pages = Pages::all(Filter {
             search: Some(name.to_owned()),
+            scope: scope.map(str::to_owned),
             status: status.map(str::to_owned),
             ..Filter::default()
         });
@@ -159,7 +196,9 @@ impl Choice {
             for found in page {
                 let mut readings = readings(name, &found);
                 let is_target = matches!(readings.first(), Some(Reading::Target { .. }));
-                if is_target || !only_targets {
+                if is_target && only_targets && found.invocation.scope.as_deref() != scope {
+                    choice.other_scope = found.invocation.scope;
+                } else if is_target || !only_targets {
                     readings.retain(|it| choice.shared.as_ref().is_none_or(|shared| shared.contains(it)));
                     choice.shared = Some(readings);
                     choice.add(found.invocation, is_target);
@@ -171,7 +210,7 @@ impl Choice {
 
     /// Lets the key of a workflow stand for its run, whatever has become of the calls of its shared handlers.
     async fn prefer_run(&mut self, server: &Server, name: &str, purpose: Purpose) -> Result<(), Failure> {
-        let Some((_, SummarizedInvocation { service, key: Some(key), .. })) = &self.best else {
+        let Some((_, SummarizedInvocation { scope, service, key: Some(key), .. })) = &self.best else {
             return Ok(());
         };
         let (workflow, has_one_key) = (format!("{service}/{key}"), self.has_one_key());
@@ -182,7 +221,7 @@ impl Choice {
         let Some(handler) = run_handler(server, service).await? else {
             return Ok(());
         };
-        let runs = Self::among(server, &format!("{workflow}/{handler}"), None, true).await?;
+        let runs = Self::among(server, &format!("{workflow}/{handler}"), scope.as_deref(), None, true).await?;
         if runs.has_one_key() && runs.best.as_ref().is_some_and(|(_, run)| run.key.as_ref() == Some(key)) {
             self.best = runs.best;
             if has_one_key {
@@ -192,7 +231,7 @@ impl Choice {
         Ok(())
     }
 
-    /// Whether all matches belong to the same key of the same service.
+    /// Whether all matches belong to the same key of the same service and scope.
     fn has_one_key(&self) -> bool {
         self.shared.iter().flatten().any(|it| matches!(it, Reading::Target { .. } | Reading::Key { .. }))
     }

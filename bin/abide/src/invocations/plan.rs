@@ -1,6 +1,6 @@
 //! Reads the server's plan for an operation on many invocations, and puts it into words. Start at [`Summary::read`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_admin_types::plans::{LeftOut, Plan, Reason};
 use abide_terminal::{count, inline, one_line};
@@ -17,10 +17,12 @@ use crate::server::Server;
 const STEPS_MAX: usize = 40;
 /// The most invocations that are listed for a person.
 const LISTED_MAX: usize = 1000;
+/// The most scopes that are named.
+const SCOPES_MAX: usize = 5;
 /// A reason contains a key, which can be long.
 const REASON_CHARS_MAX: usize = 400;
 
-/// All pages of a plan. Only the ids grow with the number of invocations.
+/// All pages of a plan. Only the ids and the scopes grow with the number of invocations.
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) status: String,
@@ -31,6 +33,7 @@ pub(super) struct Summary {
     /// By whether they had not finished, and by their names.
     steps: BTreeMap<(bool, String), u64>,
     keeps_state: bool,
+    scopes: BTreeSet<String>,
     /// How many matches are left out, by the end of the sentence that says why.
     skipped: BTreeMap<&'static str, usize>,
     pub(super) for_a_person: Vec<LeftOut>,
@@ -77,6 +80,7 @@ impl Summary {
         self.status = page.status;
         self.matches += page.matches as usize;
         self.restarts += page.restarts as usize;
+        self.scopes.extend(page.scopes);
         self.keeps_state |= page.keeps_state;
         for step in page.steps {
             let mut key = (!step.finished, format!("'{}' in {}", inline(&step.name), inline(&step.handler)));
@@ -107,6 +111,11 @@ impl Summary {
             let what = if *is_unfinished { "failed or unfinished, runs again" } else { "FINISHED, runs again" };
             format!("{what}: {name}, {}", count(*times as usize, "time"))
         }));
+        if !self.scopes.is_empty() {
+            let more = (SCOPES_MAX < self.scopes.len()).then_some("…");
+            let names = Vec::from_iter(self.scopes.iter().map(String::as_str).take(SCOPES_MAX).chain(more));
+            lines.push(format!("this affects {}: {}", count(self.scopes.len(), "scope"), names.join(", ")));
+        }
         lines.extend(self.keeps_state.then(|| "state and resolved promises stay as they are".to_owned()));
         lines
             .extend(self.skipped.iter().map(|(why, number)| format!("skipped {} {why}", count(*number, "invocation"))));

@@ -12,8 +12,8 @@ use crate::cli::Complete;
 use crate::failure::Failure;
 use crate::server::{Server, route};
 
-pub(super) async fn wake(server: &Server, name: &str, json: bool) -> Result<String, Failure> {
-    let id = resolve(server, name, Purpose::Change).await?;
+pub(super) async fn wake(server: &Server, name: &str, scope: Option<&str>, json: bool) -> Result<String, Failure> {
+    let id = resolve(server, name, scope, Purpose::Change).await?;
     let path = route(&["api", "v1", "invocations", &id, "wake"]);
     let woken = server.admin(Method::POST, &path, None).await;
     woken.map_err(|failure| failure.advise(409, why(&id)))?;
@@ -32,7 +32,7 @@ pub(super) async fn complete(server: &Server, options: &Complete, json: bool) ->
     };
     let (id, awakeable) = match options.id.parse::<AwakeableId>() {
         Ok(awakeable) => (awakeable.invocation.to_string(), options.id.clone()),
-        Err(_) => only_awakeable(server, &options.id).await?,
+        Err(_) => only_awakeable(server, &options.id, options.scope.name()).await?,
     };
     let path = route(&["api", "v1", "invocations", &id, "awakeables", &awakeable, action]);
     let completed = server.send_bytes(Method::POST, &path, body).await;
@@ -41,8 +41,8 @@ pub(super) async fn complete(server: &Server, options: &Complete, json: bool) ->
 }
 
 /// The ids of an invocation and of the awakeable for which it waits.
-async fn only_awakeable(server: &Server, name: &str) -> Result<(String, String), Failure> {
-    let id = resolve(server, name, Purpose::Change).await?;
+async fn only_awakeable(server: &Server, name: &str, scope: Option<&str>) -> Result<(String, String), Failure> {
+    let id = resolve(server, name, scope, Purpose::Change).await?;
     let chain = explain(server, &id).await?;
     let awakeables = chain.links.first().map_or(&[][..], |link| &link.awakeables);
     let message = match awakeables {

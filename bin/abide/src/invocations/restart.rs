@@ -28,7 +28,7 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
             change_matches(server, filter, action, cli).await
         };
     };
-    let id = &resolve(server, name, Purpose::Change).await?;
+    let id = &resolve(server, name, options.filter.scope.as_deref(), Purpose::Change).await?;
     let status = Invocation::load(server, id).await?.status;
     let only = Filter { search: Some(id.clone()), status: Some(status), ..Filter::default() };
     if options.dry_run && options.from.is_none() {

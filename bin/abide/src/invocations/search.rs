@@ -18,6 +18,7 @@ pub(super) fn query(filter: &Filter, more: &[(&str, Option<&str>)]) -> String {
     let conditions = [
         ("q", filter.search.as_deref()),
         ("service", filter.service.as_deref()),
+        ("scope", filter.scope.as_deref()),
         ("handler", filter.handler.as_deref()),
         ("status", filter.status.as_deref()),
         ("deployment", filter.on.as_deref()),

@@ -32,6 +32,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
         let shown = json!({
             "id": invocation.id,
             "target": invocation.target,
+            "scope": invocation.scope,
             "status": status(&invocation),
             "created_at": invocation.created_at.to_string(),
             "completed_at": invocation.completed_at.map(|at| at.to_string()),
@@ -104,7 +105,7 @@ fn summary(invocation: &Invocation, journal: &Journal) -> String {
     let value = |kind| payload_of(journal, kind).map(|payload| payload.line(LINE_MAX));
     field_lines(&[
         ("id", Some(invocation.id.clone())),
-        ("target", Some(inline(&invocation.target))),
+        ("target", Some(inline(&invocation.qualified_target()))),
         ("status", Some(status(invocation).to_owned())),
         ("age", Some(ago(invocation.created_at))),
         ("duration", invocation.completed_at.map(|end| took(invocation.created_at, end))),

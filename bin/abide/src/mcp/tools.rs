@@ -62,6 +62,8 @@ const fn optional(name: &'static str, description: &'static str, kind: Kind) -> 
 }
 
 const ID: Parameter = required("id", "Id of the invocation, which starts with inv_");
+const SCOPE: Parameter =
+    optional("scope", "Scope, such as a tenant; each has its own objects", Kind::Option("--scope"));
 
 const TOOLS: [Tool; 17] = [
     Tool {
@@ -84,6 +86,7 @@ const TOOLS: [Tool; 17] = [
                 Kind::Option("--status"),
             ),
             optional("limit", "Number of invocations", Kind::Option("--limit")),
+            SCOPE,
         ],
     },
     Tool {
@@ -117,6 +120,7 @@ const TOOLS: [Tool; 17] = [
             required("service", "Name of the service"),
             optional("key", "Key of the object", Kind::Argument),
             optional("name", "Name of an entry", Kind::Argument),
+            SCOPE,
         ],
     },
     Tool {
@@ -141,6 +145,7 @@ const TOOLS: [Tool; 17] = [
                 "Return the id of the invocation instead of waiting for its result",
                 Kind::Switch("--send"),
             ),
+            SCOPE,
         ],
     },
     Tool {
@@ -160,6 +165,7 @@ const TOOLS: [Tool; 17] = [
             required("key", "Key of the object"),
             required("name", "Name of the entry"),
             Parameter { name: "value", description: "New value, any JSON value", kind: Kind::Json, is_required: true },
+            SCOPE,
         ],
     },
     Tool {

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::values::{self, Object};
 use crate::failure::Failure;
-use crate::server::{Server, decode, parameters, quote, route};
+use crate::server::{Server, decode, quote, route};
 
 /// The first and the longest pause between two looks at the version.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
@@ -28,7 +28,7 @@ pub(super) async fn entry(
     version: &str,
     value: Option<String>,
 ) -> Result<(), Failure> {
-    let path = object.path(name)? + &parameters(&[("version", Some(version))]);
+    let path = object.path(name, Some(version))?;
     let response = match value {
         Some(value) => server.send_bytes(Method::PUT, &path, value).await,
         None => server.admin(Method::DELETE, &path, None).await,
@@ -42,7 +42,7 @@ pub(super) async fn entry(
 
 /// Deletes all entries of a state that has `version`.
 pub(super) async fn clear(server: &Server, object: Object<'_>, version: &str) -> Result<(), Failure> {
-    let body = json!({ "object_key": object.key, "version": version, "new_state": {} });
+    let body = json!({ "object_key": object.key, "scope": object.scope, "version": version, "new_state": {} });
     let path = route(&["services", object.service, "state"]);
     let response = server.admin(Method::POST, &path, Some(&body)).await;
     response.map_err(|failure| advise(failure, object))?;
@@ -103,20 +103,24 @@ async fn holder(server: &Server, object: Object<'_>) -> Result<Option<String>, F
     #[derive(Deserialize)]
     struct Row {
         id: Option<String>,
+        scope: Option<String>,
     }
     let (service, key) = (quote(object.service), quote(object.key));
+    let scope = object.scope.map_or_else(|| "is null".to_owned(), |scope| format!("= {}", quote(scope)));
     let queries = [
+        // On an older node, this table has no column `scope`.
         format!(
-            "select invocation_id as id from sys_keyed_service_status where service_name = {service} and service_key = {key}"
+            "select *, invocation_id as id from sys_keyed_service_status where service_name = {service} and service_key = {key}"
         ),
         format!(
-            "select id from sys_invocation_status where target_service_name = {service} and target_service_key = {key} \
-             and target_service_ty = 'workflow' and status not in ('completed', 'scheduled') order by created_at limit 1"
+            "select id, scope from sys_invocation_status where target_service_name = {service} and target_service_key = {key} \
+             and scope {scope} and target_service_ty = 'workflow' and status not in ('completed', 'scheduled') \
+             order by created_at limit 1"
         ),
     ];
     for query in queries {
         let rows: Vec<Row> = server.rows(&query).await?;
-        if let Some(id) = rows.into_iter().find_map(|row| row.id) {
+        if let Some(id) = rows.into_iter().filter(|row| row.scope.as_deref() == object.scope).find_map(|row| row.id) {
             return Ok(Some(id));
         }
     }

@@ -10,6 +10,7 @@ use reqwest::header::ETAG;
 use reqwest::{Method, Response};
 
 use crate::failure::Failure;
+use crate::scope::qualified;
 use crate::server::{Server, bytes, parameters, route};
 
 /// The version of an entry that does not exist.
@@ -22,13 +23,14 @@ pub(super) const OLDER_NODE: &str = "upgrade the node, or use the `abide` of its
 /// A key of a virtual object or workflow.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Object<'a> {
+    pub(super) scope: Option<&'a str>,
     pub(super) service: &'a str,
     pub(super) key: &'a str,
 }
 
 impl Object<'_> {
-    /// The path of an entry in the admin API.
-    pub(super) fn path(self, name: &str) -> Result<String, Failure> {
+    /// The path of an entry in the admin API, with its query.
+    pub(super) fn path(self, name: &str, version: Option<&str>) -> Result<String, Failure> {
         // A URL would lose these segments, and name something else.
         if name.is_empty() || [self.key, name].iter().any(|it| [".", ".."].contains(it)) {
             return Err(Failure::Usage {
@@ -36,13 +38,14 @@ impl Object<'_> {
                 hint: "use a name that is not empty, and a key and a name other than `.` and `..`".to_owned(),
             });
         }
-        Ok(route(&["api", "v1", "state", self.service, self.key, name]))
+        let query = parameters(&[("scope", self.scope), ("version", version)]);
+        Ok(route(&["api", "v1", "state", self.service, self.key, name]) + &query)
     }
 }
 
 impl fmt::Display for Object<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.service, inline(self.key))
+        write!(f, "{}/{}", self.service, qualified(&inline(self.key), self.scope))
     }
 }
 
@@ -74,6 +77,7 @@ pub(super) async fn entries(
         let count = PAGE_ENTRIES_MAX.min(limit - entries.len()).to_string();
         let query = parameters(&[
             ("limit", Some(&count)),
+            ("scope", object.scope),
             ("prefix", part.prefix),
             ("value_bytes", value_bytes.as_deref()),
             ("cursor", cursor.as_deref()),
@@ -90,7 +94,7 @@ pub(super) async fn entries(
 
 /// The server reads all values for this.
 pub(super) async fn summary(server: &Server, object: Object<'_>) -> Result<StateSummary, Failure> {
-    let path = route(&["api", "v1", "state", object.service, object.key]);
+    let path = route(&["api", "v1", "state", object.service, object.key]) + &parameters(&[("scope", object.scope)]);
     server.get(&path).await
 }
 
@@ -99,7 +103,7 @@ pub(super) async fn version(server: &Server, object: Object<'_>, name: Option<&s
     let Some(name) = name else {
         return Ok(summary(server, object).await?.version);
     };
-    let response = request(server, Method::HEAD, &object.path(name)?).await?;
+    let response = request(server, Method::HEAD, &object.path(name, None)?).await?;
     let tag = response.as_ref().map(|response| {
         let tag = response.headers().get(ETAG).and_then(|tag| tag.to_str().ok());
         // A proxy can mark it as weak.
@@ -110,7 +114,7 @@ pub(super) async fn version(server: &Server, object: Object<'_>, name: Option<&s
 
 /// One value. `None` if there is none.
 pub(super) async fn value(server: &Server, object: Object<'_>, name: &str) -> Result<Option<Vec<u8>>, Failure> {
-    let Some(response) = request(server, Method::GET, &object.path(name)?).await? else {
+    let Some(response) = request(server, Method::GET, &object.path(name, None)?).await? else {
         return Ok(None);
     };
     Ok(Some(bytes(response).await?.into()))

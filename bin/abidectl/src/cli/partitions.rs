@@ -32,6 +32,9 @@ pub(crate) enum Partitions {
         /// Invocation id (`inv_...`), or the key of a virtual object or workflow
         #[arg(value_name = "INVOCATION|KEY")]
         target: String,
+        /// Locate the key in this scope
+        #[arg(long)]
+        scope: Option<String>,
     },
     /// Transfer leadership to another replica
     #[command(

@@ -49,8 +49,8 @@ pub(crate) async fn run(cli: &Cli) -> Result<String, Failure> {
     match &cli.command {
         Command::Completions { shell } => return Ok(completions::script(*shell)),
         Command::Access(cli::Access::Ca(command)) => return access::run(command),
-        Command::Partitions(cli::Partitions::Locate { target }) => {
-            let key = partitions::key_of(target)?;
+        Command::Partitions(cli::Partitions::Locate { target, scope }) => {
+            let key = partitions::key_of(target, scope.as_deref())?;
             let cluster = Node::connect(&cli.target).await?.describe().await?;
             return Ok(partitions::locate(&cluster, key, json));
         }
@@ -120,8 +120,8 @@ async fn partitions(node: &Node, command: &cli::Partitions, cli: &Cli) -> Result
                 partitions::list(&cluster, *sort, cli.json)
             })
         }
-        P::Locate { target } => {
-            let key = partitions::key_of(target)?;
+        P::Locate { target, scope } => {
+            let key = partitions::key_of(target, scope.as_deref())?;
             Ok(partitions::locate(&node.describe().await?, key, cli.json))
         }
         P::Move { which, to } => placement::move_leader(node, which.numbers(), to, cli).await,

@@ -108,9 +108,9 @@ fn replica_row(partition: u32, id: u32, name: Option<String>, status: Option<&Re
 }
 
 /// The partition key of an invocation id, or of the key of an object or workflow.
-pub(crate) fn key_of(text: &str) -> Result<PartitionKey, Failure> {
+pub(crate) fn key_of(text: &str, scope: Option<&str>) -> Result<PartitionKey, Failure> {
     if !text.starts_with("inv_") {
-        return Ok(PartitionKey::of_key(text));
+        return Ok(scope.map_or_else(|| PartitionKey::of_key(text), PartitionKey::of_scope));
     }
     let id: InvocationId = text.parse().map_err(|_| Failure::InvocationId { text: text.to_owned() })?;
     Ok(id.partition_key())
@@ -313,18 +313,19 @@ mod tests {
 
     #[test]
     fn invocations_and_keys_are_located() {
-        let key = key_of("k1").unwrap();
+        let key = key_of("k1", None).unwrap();
         expect![[r#"
             {"applied":180,"archived":120,"durable":170,"epoch":7,"leader":"N1","leader_name":"node1","log_copies":[{"behind_ms":0,"connected":true,"end":184,"node":"N1"},{"behind_ms":0,"connected":true,"end":184,"node":"N2"},{"behind_ms":90000,"connected":false,"end":160,"node":"N3"}],"partition":0,"replicas":["N1","N2","N3"],"snapshot_lsn":120,"state":"active","tail":184}
         "#]]
         .assert_eq(&locate(&samples::cluster(), key, true));
         let id = InvocationId::new(PartitionKey(u64::MAX), [7; 16]);
-        let key = key_of(&id.to_string()).unwrap();
+        let key = key_of(&id.to_string(), None).unwrap();
         expect![[r#"
             PARTITION  LEADER  NAME   EPOCH  STATE        REPLICAS
             1          N3      node3  4      unreachable  N1 N2 N3
         "#]]
         .assert_eq(&locate(&samples::cluster(), key, false));
-        assert!(key_of("inv_nonsense").is_err());
+        assert_eq!(key_of("k1", Some("acme")).unwrap(), PartitionKey::of_scope("acme"));
+        assert!(key_of("inv_nonsense", None).is_err());
     }
 }

@@ -4,6 +4,7 @@ mod commands;
 mod input;
 mod large_state;
 mod lists;
+mod scoped_objects;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
