@@ -250,6 +250,7 @@ export type FoundInvocation = {
     next_retry_at: string | null;
     restarted?: boolean;
     retry_count: number;
+    scope?: string;
     service: string;
     status: string;
     target: string;
@@ -348,6 +349,7 @@ export type InvocationResponse = {
     pinned_deployment_id?: string;
     retry_count: number;
     scheduled_start_at?: string;
+    scope?: string;
     status: string;
     target: string;
     target_handler_name: string;
@@ -380,7 +382,7 @@ export type LeaderRequest = {
 export type LeftOut = {
     id: string;
     message: string;
-    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized";
+    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized";
     target: string;
 };
 export type ListDeploymentsResponse = {
@@ -468,6 +470,7 @@ export type Plan = {
     matches: number;
     next: string | null;
     restarts: number;
+    scopes?: Array<string>;
     selected: Array<Selected>;
     status: string;
     steps: Array<RepeatedStep>;
@@ -755,6 +758,7 @@ export type SummarizedInvocation = {
     modified_at: string;
     next_retry_at: string | null;
     retry_count: number;
+    scope?: string;
     service: string;
     status: string;
     target: string;

@@ -38,7 +38,7 @@ function answer(query: string): object[] {
         });
         return [entry(0, "Command: Call", command), entry(1, "Notification: CallInvocationId", notification)];
     }
-    return query.includes("distinct service_key") ? [{ service_key: "k1" }] : [];
+    return query.includes("distinct service_key") ? [{ service_key: "k1" }, { service_key: "k1", scope: "acme" }] : [];
 }
 
 test("the queries of the UI are recorded", async () => {
@@ -72,14 +72,14 @@ test("the queries of the UI are recorded", async () => {
     await getJournalBytes(id, signal);
     await calleeOf(id, step);
     await loadPayload(id, step, "input", signal);
-    await queueOf("Counter", "k1", signal);
+    await queueOf({ service: "Counter", key: "k1" }, signal);
     await countRemaining();
     await countInstances();
     await listInstances("payments");
-    await findKeys("Counter", "");
-    await findKeys("Counter", "k");
-    await findObjects("Counter", "k");
-    await findRuns("Signup", "run", "", "all");
+    await findKeys("Counter", { start: "", scope: "" });
+    await findKeys("Counter", { start: "k", scope: "acme" });
+    await findObjects("Counter", { start: "k", scope: "acme" });
+    await findRuns("Signup", "run", { start: "", scope: "" }, "all");
     await partitionOf(id, signal);
     await loadLog(3, signal);
     await loadLimits(signal);

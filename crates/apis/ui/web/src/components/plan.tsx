@@ -10,6 +10,7 @@ import { confirm } from "./dialog";
 import "./job.css";
 
 const maxSteps = 20;
+const maxScopes = 5;
 /** Reasons that need no decision. */
 const harmless = ["cancelled", "restarted", "caller-restarts"];
 
@@ -17,9 +18,11 @@ const harmless = ["cancelled", "restarted", "caller-restarts"];
 export function PlanView({ plan, incident }: { plan: Plan; incident?: string }) {
     const t = messages.value.plans;
     const { restarts, steps, keepsState, leftOut } = plan;
+    const scopes = [...plan.scopes].sort().slice(0, maxScopes).join(", ") + (plan.scopes.size > maxScopes ? ", …" : "");
     const others = incident ? [...plan.incidents].filter(([id]) => id !== incident) : [];
     return (
         <>
+            {scopes && <Note tone="amber">{t.scopes(plan.scopes.size, scopes)}</Note>}
             {restarts > plan.ids.length && <p>{t.withCallees(restarts)}</p>}
             {steps.some(({ finished }) => finished) && <Note tone="amber">{t.twice}</Note>}
             {steps.length > 0 && (

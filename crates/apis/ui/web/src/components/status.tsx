@@ -35,10 +35,11 @@ export function StatusBadge({ invocation }: { invocation: Summary }) {
 }
 
 /** `service/key/handler` with the handler emphasized, since it tells rows apart. */
-export function Target({ target }: { target: string }) {
+export function Target({ target, scope }: { target: string; scope?: string }) {
     const at = target.lastIndexOf("/");
     return (
         <span class="target" title={target}>
+            <ScopeTag scope={scope} />
             <span class="muted">{shorten(target.slice(0, at + 1))}</span>
             <strong>{shorten(target.slice(at + 1))}</strong>
         </span>
@@ -50,6 +51,15 @@ export function failureOf(invocation: Summary): string {
     if (invocation.completion_result === "success") return "";
     const text = invocation.completion_failure ?? invocation.last_failure ?? "";
     return text && splitFailure(text).message;
+}
+
+/** Precedes a key or a target. */
+export function ScopeTag({ scope }: { scope?: string }) {
+    return scope ? (
+        <span class="scope-tag" title={`${messages.value.limits.scope}: ${scope}`}>
+            {scope}
+        </span>
+    ) : null;
 }
 
 /** What is worth knowing beside the status: the failure, or when it starts. */
@@ -92,7 +102,7 @@ export function invocationColumns({ detail, duration = false }: ColumnOptions = 
             narrow: "minmax(0, 1fr)",
             cell: (row) => (
                 <>
-                    <Target target={row.target} />
+                    <Target target={row.target} scope={row.scope} />
                     {isNarrow.value && <small>{cell(row)}</small>}
                 </>
             ),

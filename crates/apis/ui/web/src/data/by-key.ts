@@ -1,7 +1,7 @@
 /** Workflows and objects with one row for each key. These queries read all invocations: never call them on a timer. */
 import { rows, sql } from "../lib/api";
 import type { Summary } from "./invocations";
-import { findKeys } from "./state";
+import { type KeyFilter, type ScopedKey, andInScope, findKeys, idOf } from "./state";
 
 const timeout = 30_000;
 const maxRows = 1000;
@@ -19,23 +19,24 @@ export const runFilters = Object.keys(conditions) as RunFilter[];
 
 const counts = runFilters.map((name) => `count(case when ${conditions[name]} then 1 end) as "${name}"`).join(", ");
 
-const matching = (service: string, start: string) =>
-    sql`from sys_invocation where target_service_name = ${service} and starts_with(target_service_key, ${start})`;
+const matching = (service: string, keys: KeyFilter) =>
+    sql`from sys_invocation where target_service_name = ${service} and starts_with(target_service_key, ${keys.start})` +
+    andInScope(keys);
 
 export type Run = Summary & { key: string };
 
-/** The newest runs whose keys begin with `start`, and the count for each filter. `handler` is the one that runs once. */
+/** The newest runs with matching keys, and the count for each filter. `handler` is the one that runs once. */
 export async function findRuns(
     service: string,
     handler: string,
-    start: string,
+    keys: KeyFilter,
     filter: RunFilter,
     signal?: AbortSignal,
 ) {
-    const from = `${matching(service, start)} and ${sql`target_handler_name = ${handler}`}`;
+    const from = `${matching(service, keys)} and ${sql`target_handler_name = ${handler}`}`;
     const [found, [totals]] = await Promise.all([
         rows<Run>(
-            `select target_service_key as key, id, target, status, created_at, modified_at, scheduled_start_at, last_failure,
+            `select target_service_key as key, scope, id, target, status, created_at, modified_at, scheduled_start_at, last_failure,
  completion_result, completion_failure ${from} and ${conditions[filter]} order by created_at desc limit ${maxRows + 1}`,
             { signal, timeout },
         ),
@@ -44,24 +45,23 @@ export async function findRuns(
     return { rows: found.slice(0, maxRows), isCut: found.length > maxRows, totals };
 }
 
-export interface KeyedObject extends Partial<Record<RunFilter, number>> {
-    key: string;
+export interface KeyedObject extends Partial<Record<RunFilter, number>>, ScopedKey {
     active_at?: string;
     /** Of its state. */
     size?: number;
 }
 
 /** The objects with retained invocations, the last active one first, and then those that have only state. */
-export async function findObjects(service: string, start: string, signal?: AbortSignal) {
+export async function findObjects(service: string, keys: KeyFilter, signal?: AbortSignal) {
     const [active, stored] = await Promise.all([
         rows<KeyedObject>(
-            `select target_service_key as key, max(modified_at) as active_at, ${counts} ${matching(service, start)}
- group by target_service_key order by active_at desc limit ${maxRows}`,
+            `select target_service_key as key, scope, max(modified_at) as active_at, ${counts} ${matching(service, keys)}
+ group by target_service_key, scope order by active_at desc limit ${maxRows}`,
             { signal, timeout },
         ),
-        findKeys(service, start, signal),
+        findKeys(service, keys, signal),
     ]);
-    const objects = new Map(active.map((row) => [row.key, row]));
-    for (const { key, size } of stored.keys) objects.set(key, { ...objects.get(key), key, size });
+    const objects = new Map(active.map((row) => [idOf(row), row]));
+    for (const row of stored.keys) objects.set(idOf(row), { ...objects.get(idOf(row)), ...row });
     return { rows: [...objects.values()].slice(0, maxRows), isCut: objects.size >= maxRows };
 }

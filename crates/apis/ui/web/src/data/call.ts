@@ -33,6 +33,7 @@ export interface Call {
     service: Service;
     handler: Handler;
     key: string;
+    scope?: string;
     /** Null for a handler without input. */
     body: string | null;
     idempotencyKey: string;
@@ -47,8 +48,10 @@ export function contentTypeOf({ input_description: input, input_json_schema: sch
     return /^[\w.+-]+\/[\w.+-]+/.exec(input)?.[0] ?? (input.startsWith("text/") ? "text/plain" : "application/json");
 }
 
-function pathOf({ service, handler, key }: Call): string {
+function pathOf({ service, handler, key, scope }: Call, verb: "call" | "send"): string {
     const parts = service.ty === "Service" ? [service.name, handler.name] : [service.name, key, handler.name];
+    if (scope) parts.unshift("restate", "scope", scope, verb);
+    else if (verb === "send") parts.push(verb);
     return `/${parts.map(encodeURIComponent).join("/")}`;
 }
 
@@ -60,7 +63,7 @@ function headersOf({ handler, body, idempotencyKey }: Call): Record<string, stri
 /** Starts a call. Returns the id of its invocation. */
 export async function start(ingress: string, call: Call): Promise<string> {
     const search = call.delay ? `?delay=${encodeURIComponent(call.delay)}` : "";
-    const response = await ask(`${ingress}${pathOf(call)}/send${search}`, {
+    const response = await ask(`${ingress}${pathOf(call, "send")}${search}`, {
         method: "POST",
         headers: headersOf(call),
         body: call.body || undefined,
@@ -114,6 +117,6 @@ export function toCommand(ingress: string, call: Call): string {
     // The shell replaces the variable, so that the token is not in the clipboard.
     if (callToken.value) flags.push(' -H "authorization: Bearer $TOKEN"');
     const body = call.body ? ` ${isJson ? "--json" : "--data-binary"} ${quoted(call.body)}` : " -X POST";
-    const path = call.delay ? `${pathOf(call)}/send?delay=${encodeURIComponent(call.delay)}` : pathOf(call);
+    const path = call.delay ? `${pathOf(call, "send")}?delay=${encodeURIComponent(call.delay)}` : pathOf(call, "call");
     return `curl ${quoted(ingress + path)}${flags.join("")}${body}`;
 }

@@ -40,6 +40,7 @@ export interface Selection {
     incident: string;
     service: string;
     key: string;
+    scope: string;
     /** Only invocations that were created since then. 0 for all. */
     since: number;
 }
@@ -87,9 +88,9 @@ const maxLoaded = 10_000;
 const searchLimit = 500;
 
 async function load({ filter, ...rest }: Selection, seconds: number, signal: AbortSignal): Promise<Found> {
-    const { name, deployment, incident, service, key, since } = rest;
+    const { name, deployment, incident, service, key, scope, since } = rest;
     const listed = filter === "all" || isByResult(filter) ? undefined : statuses[filter];
-    if (isByResult(filter) || name || key || deployment || incident) {
+    if (isByResult(filter) || name || key || scope || deployment || incident) {
         const criteria = { ...rest, statuses: isByResult(filter) ? [filter] : listed };
         const { rows, count, isPartial } = await findNewest(criteria, searchLimit, { signal, timeout: seconds * 1000 });
         const parts = [{ status: undefined, rows, next: null }];

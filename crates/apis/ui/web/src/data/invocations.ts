@@ -15,6 +15,7 @@ export type Status =
 export interface Summary {
     id: string;
     target: string;
+    scope?: string;
     status: Status;
     created_at: string;
     modified_at: string;
@@ -41,7 +42,6 @@ export interface Invocation extends Summary {
     pinned_deployment_id?: string;
     last_attempt_deployment_id?: string;
     trace_id?: string;
-    scope?: string;
     running_at?: string;
     completed_at?: string;
     last_start_at?: string;

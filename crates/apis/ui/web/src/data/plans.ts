@@ -15,6 +15,7 @@ export interface Plan {
     /** The finished ones first, then the most frequent. */
     steps: Page["steps"];
     keepsState: boolean;
+    scopes: Set<string>;
     /** By reason, with the first [`maxLeftOut`] of each. */
     leftOut: Map<string, { count: number; examples: Page["left_out"] }>;
     incidents: Map<string, number>;
@@ -29,7 +30,15 @@ export async function loadPlan(
     signal: AbortSignal,
     onProgress?: (matches: number) => void,
 ): Promise<Plan> {
-    const plan: Plan = { ids: [], restarts: 0, steps: [], keepsState: false, leftOut: new Map(), incidents: new Map() };
+    const plan: Plan = {
+        ids: [],
+        restarts: 0,
+        steps: [],
+        keepsState: false,
+        scopes: new Set(),
+        leftOut: new Map(),
+        incidents: new Map(),
+    };
     const ranks = new Map<string, number>();
     const steps = new Map<string, Page["steps"][number]>();
     let matches = 0;
@@ -48,6 +57,7 @@ export async function loadPlan(
         }
         for (const [id, count] of Object.entries(page.incidents))
             plan.incidents.set(id, count + (plan.incidents.get(id) ?? 0));
+        for (const scope of page.scopes ?? []) plan.scopes.add(scope);
         plan.restarts += page.restarts;
         plan.keepsState ||= page.keeps_state;
         matches += page.matches;
@@ -63,10 +73,10 @@ export async function loadPlan(
 }
 
 function getPage(action: Action, criteria: Criteria, after: string | null, signal: AbortSignal) {
-    const { name: q, service, key, deployment, incident, statuses = [] } = criteria;
+    const { name: q, service, key, scope, deployment, incident, statuses = [] } = criteria;
     const status = statuses.length > 1 ? "unfinished" : statuses[0];
     const search = new URLSearchParams();
-    for (const [name, value] of Object.entries({ q, service, key, deployment, incident, status, after })) {
+    for (const [name, value] of Object.entries({ q, service, key, scope, deployment, incident, status, after })) {
         if (value) search.set(name, value);
     }
     const url = `${route("api", "v1", "plans", operationOf(action))}?${search}`;

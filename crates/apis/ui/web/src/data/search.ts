@@ -13,6 +13,7 @@ export interface Criteria {
     name?: string;
     service?: string;
     key?: string;
+    scope?: string;
     deployment?: string;
     incident?: string;
     /** One of them. Several must all be statuses of unfinished invocations. */
@@ -27,19 +28,22 @@ type Answer = Narrow<api.InvocationSearch, { invocations: Match[] }>;
 const maxRepeatedKey = 1000;
 
 function ask(criteria: Criteria, more: Record<string, string | null | undefined>, options: RequestOptions) {
-    const { name, service, key, deployment, incident } = criteria;
+    const { name, service, key, scope, deployment, incident } = criteria;
     // Older servers find a key only as a name. A long one does not fit into the address twice.
     const q = name || (key && key.length <= maxRepeatedKey ? key : undefined);
     const search = new URLSearchParams();
-    for (const [parameter, value] of Object.entries({ q, key, service, deployment, incident, ...more })) {
+    for (const [parameter, value] of Object.entries({ q, key, scope, service, deployment, incident, ...more })) {
         if (value) search.set(parameter, value);
     }
     return getJson<Answer>(`${route("api", "v1", "invocations")}?${search}`, options);
 }
 
-/** The server has no parameter for the time, and older ones ignore those for the key and the incident. */
-const fits = ({ key, incident, since = 0 }: Criteria, row: Match) =>
-    (!key || row.key === key) && (!incident || row.incident === incident) && createdAt(row) >= since;
+/** The server has no parameter for the time, and older ones ignore those for the key, scope and incident. */
+const fits = ({ key, scope, incident, since = 0 }: Criteria, row: Match) =>
+    (!key || row.key === key) &&
+    (!scope || row.scope === scope) &&
+    (!incident || row.incident === incident) &&
+    createdAt(row) >= since;
 
 export interface Newest {
     rows: Match[];

@@ -9,11 +9,31 @@ import type { Narrow } from "../lib/narrow";
 import { type Payload, readHead } from "../components/payload-data";
 import { ApiError, getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { pause, useResource } from "../lib/resource";
+import type { Query } from "../lib/router";
 import { type Invocation, getInvocations } from "./invocations";
 
-export interface Place {
-    service: string;
+/** The same key names a different object in each scope. */
+export interface ScopedKey {
     key: string;
+    scope?: string;
+}
+
+export interface Place extends ScopedKey {
+    service: string;
+}
+
+/** Tells apart the objects of a service. A scope has no slash. */
+export const idOf = ({ scope = "", key }: ScopedKey) => `${scope}/${key}`;
+
+/** The page of an object, for a `Link` or a row. */
+export const linkToState = ({ service, key, scope }: Place, query: Query = {}) => ({
+    to: ["state", service, key],
+    query: { scope, ...query },
+});
+
+function searchOf({ scope }: Place, parameters: Record<string, string> = {}): string {
+    const search = `${new URLSearchParams({ ...(scope && { scope }), ...parameters })}`;
+    return search && `?${search}`;
 }
 
 export type Entry = Pick<api.StatePageEntry, "name" | "size" | "version">;
@@ -23,7 +43,7 @@ export type EntryPage = Narrow<api.StatePage, { entries: Entry[]; next: string |
 export const maxEagerState = 100_000;
 
 /** What the resources of a key begin with. */
-export const stateKey = ({ service, key }: Place) => `state:${JSON.stringify([service, key])}`;
+export const stateKey = (place: Place) => `state:${JSON.stringify([place.service, idOf(place)])}`;
 
 export const sizeOf = (entries: Entry[]) => entries.reduce((sum, entry) => sum + entry.size, 0);
 
@@ -34,15 +54,9 @@ const maxRequests = 10;
 /** The server reads the values to compute their versions. */
 const intervalFor = (entries: Entry[]) => (sizeOf(entries) > 1_000_000 ? 15_000 : 2000);
 
-function getEntries(
-    { service, key }: Place,
-    prefix: string,
-    cursor: string | null,
-    limit: number,
-    signal: AbortSignal,
-) {
-    const search = new URLSearchParams({ limit: `${limit}`, value_bytes: "0", prefix, ...(cursor && { cursor }) });
-    return getJson<EntryPage>(`${route("api", "v1", "state-entries", service, key)}?${search}`, { signal });
+function getEntries(place: Place, prefix: string, cursor: string | null, limit: number, signal: AbortSignal) {
+    const search = searchOf(place, { limit: `${limit}`, value_bytes: "0", prefix, ...(cursor && { cursor }) });
+    return getJson<EntryPage>(route("api", "v1", "state-entries", place.service, place.key) + search, { signal });
 }
 
 /** One page of the entries whose names begin with `prefix`, without their values. */
@@ -74,7 +88,8 @@ export function useEntry(place: Place, name: string | null) {
     });
 }
 
-const valueUrl = ({ service, key }: Place, name: string) => route("api", "v1", "state", service, key, name);
+const valueUrl = (place: Place, name: string, parameters?: Record<string, string>) =>
+    route("api", "v1", "state", place.service, place.key, name) + searchOf(place, parameters);
 
 /** The beginning of a value, to show it. */
 export async function loadValue(place: Place, name: string, signal: AbortSignal): Promise<Payload> {
@@ -93,9 +108,9 @@ export interface Queue {
 const shownWaiting = 5;
 
 /** Which invocation holds a key, and which ones wait for it. */
-export function useQueue(service: string, key: string) {
+export function useQueue(place: Place) {
     const load = async (signal: AbortSignal): Promise<Queue> => {
-        const { holder, waiting } = await queueOf(service, key, signal);
+        const { holder, waiting } = await queueOf(place, signal);
         const shown = waiting.slice(0, shownWaiting);
         const found = await getInvocations([...(holder ? [holder] : []), ...shown], signal);
         const byId = (id: string | null) => found.find((invocation) => invocation.id === id);
@@ -105,40 +120,62 @@ export function useQueue(service: string, key: string) {
             length: waiting.length,
         };
     };
-    return useResource(`queue:${JSON.stringify([service, key])}`, load, { every: 3000 });
+    return useResource(`queue:${stateKey(place)}`, load, { every: 3000 });
 }
 
-/** Keys with state that start with a text, up to a limit. Never call this on a timer. */
-export async function findKeys(service: string, start: string, signal?: AbortSignal): Promise<KeyList> {
+/** The beginning of keys, and their scope. An empty scope matches all. */
+export interface KeyFilter {
+    start: string;
+    scope: string;
+}
+
+/** The end of a condition for the scope of a filter. */
+export const andInScope = ({ scope }: KeyFilter) => scope && sql` and scope = ${scope}`;
+
+/** The matching keys with state, up to a limit. Never call this on a timer. */
+export async function findKeys(service: string, filter: KeyFilter, signal?: AbortSignal): Promise<KeyList> {
     // Unlike a query with sums, this one ends when it has found enough keys.
-    const found = await rows<{ service_key: string }>(
-        sql`select distinct service_key from state where service_name = ${service} and starts_with(service_key, ${start}) limit ${maxKeys + 1}`,
+    const select = sql`select distinct service_key, scope from state where service_name = ${service} and starts_with(service_key, ${filter.start})`;
+    const found = await rows<{ service_key: string; scope?: string }>(
+        `${select}${andInScope(filter)} limit ${maxKeys + 1}`,
         { signal, timeout },
     );
-    const names = found.slice(0, maxKeys).map((row) => row.service_key);
-    const short = names.filter((name) => name.length <= maxLiteral);
-    const longest = Math.max(1, ...short.map((name) => name.length));
+    const objects = found.slice(0, maxKeys).map(({ service_key: key, scope }) => ({ key, scope }));
+    const short = objects.filter(({ key }) => key.length <= maxLiteral);
+    const longest = Math.max(1, ...short.map((object) => idOf(object).length));
     const batch = Math.min(250, Math.ceil(maxQueryLength / longest));
     const keys: KeySize[] = [];
-    for (let at = 0; at < short.length; at += batch)
-        keys.push(...(await getSizes(service, sql`service_key in (${short.slice(at, at + batch)})`, signal)));
-    for (const key of names.filter((name) => name.length > maxLiteral)) {
-        const size = await getSize({ service, key }, signal);
+    for (let at = 0; at < short.length; at += batch) {
+        const part = short.slice(at, at + batch);
+        const wanted = new Set(part.map(idOf));
+        const scopes = [...new Set(part.map(({ scope = "" }) => scope))];
+        const inScopes = scopes.length === 1 ? hasScope(scopes[0]) : sql`coalesce(scope, '') in (${scopes})`;
+        const sizes = await getSizes(
+            service,
+            sql`service_key in (${part.map(({ key }) => key)}) and ` + inScopes,
+            signal,
+        );
+        keys.push(...sizes.filter((size) => wanted.has(idOf(size))));
+    }
+    for (const object of objects.filter(({ key }) => key.length > maxLiteral)) {
+        const size = await getSize({ service, ...object }, signal);
         if (size) keys.push(size);
     }
-    keys.sort((a, b) => a.key.localeCompare(b.key, "en", { numeric: true }));
+    keys.sort((a, b) => idOf(a).localeCompare(idOf(b), "en", { numeric: true }));
     return { keys, isCut: found.length > maxKeys };
 }
 
 /** Reads all entries of the key. Never call this on a timer. */
-export async function getSize({ service, key }: Place, signal?: AbortSignal): Promise<KeySize | undefined> {
-    return (await getSizes(service, hasKey(key), signal)).find((size) => size.key === key);
+export async function getSize({ service, key, scope }: Place, signal?: AbortSignal): Promise<KeySize | undefined> {
+    return (await getSizes(service, `${hasKey(key)} and ${hasScope(scope)}`, signal)).find((size) => size.key === key);
 }
 
 function getSizes(service: string, condition: string, signal?: AbortSignal): Promise<KeySize[]> {
-    const select = sql`select service_key as key, count(*) as entries, sum(value_length) as size from state where service_name = ${service}`;
-    return rows<KeySize>(`${select} and ${condition} group by service_key`, { signal, timeout });
+    const select = sql`select service_key as key, scope, count(*) as entries, sum(value_length) as size from state where service_name = ${service}`;
+    return rows<KeySize>(`${select} and ${condition} group by service_key, scope`, { signal, timeout });
 }
+
+const hasScope = (scope?: string) => (scope ? sql`scope = ${scope}` : "scope is null");
 
 /** Characters that always fit into one value of a query, which the server limits to 16 kB. */
 const maxLiteral = 4000;
@@ -156,8 +193,7 @@ const maxKeys = 1000;
 /** Characters of the keys in one query. The server limits its length. */
 const maxQueryLength = 50_000;
 
-export interface KeySize {
-    key: string;
+export interface KeySize extends ScopedKey {
     entries: number;
     size: number;
 }
@@ -204,7 +240,7 @@ export async function change(
     onWait: () => void,
     signal: AbortSignal,
 ): Promise<boolean> {
-    const url = `${valueUrl(place, name)}?${new URLSearchParams({ version })}`;
+    const url = valueUrl(place, name, { version });
     let answer: { status: "applied" | "queued"; version: string };
     try {
         answer = await getJson(url, bytes ? { method: "PUT", text: bytes, timeout } : { method: "DELETE", timeout });
@@ -223,23 +259,23 @@ export async function change(
 }
 
 /** The version of all entries together. */
-export async function getVersion({ service, key }: Place): Promise<string> {
-    return (await getJson<api.StateSummary>(route("api", "v1", "state", service, key), { timeout })).version;
+export async function getVersion(place: Place): Promise<string> {
+    const url = route("api", "v1", "state", place.service, place.key) + searchOf(place);
+    return (await getJson<api.StateSummary>(url, { timeout })).version;
 }
 
 /** Deletes all entries, unless they have another version by then. */
-export async function clear({ service, key }: Place, version: string) {
-    const body = { object_key: key, version, new_state: {} };
+export async function clear({ service, key, scope }: Place, version: string) {
+    const body = { object_key: key, scope, version, new_state: {} };
     await send(route("services", service, "state"), { method: "POST", body, timeout });
 }
 
 /** The invocation that holds a key, and the first 101 that wait for it, in their order. */
 export async function queueOf(
-    service: string,
-    key: string,
+    { service, key, scope }: Place,
     signal: AbortSignal,
 ): Promise<{ holder: string | null; waiting: string[] }> {
-    const condition = `${sql`service_name = ${service}`} and ${hasKey(key)}`;
+    const condition = `${sql`service_name = ${service}`} and ${hasKey(key)} and ${hasScope(scope)}`;
     const [[holder], queue] = await Promise.all([
         rows<{ invocation_id?: string }>(`select invocation_id from sys_keyed_service_status where ${condition}`, {
             signal,

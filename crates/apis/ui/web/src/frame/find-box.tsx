@@ -77,7 +77,7 @@ function useMatches(text: string): Choice[] {
     );
     return (data?.rows ?? []).map((row) => ({
         icon: "invocations",
-        text: row.target,
+        text: row.scope ? `${row.target} (${row.scope})` : row.target,
         hint: messages.value.status[shownStatus(row)],
         href: to(["invocations", row.id]),
     }));

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { eventually } from "./cluster.mjs";
 import { gate } from "./shop.mjs";
-import { button, cluster, confirm, open, row, scenario } from "./site.mjs";
+import { button, cluster, confirm, go, open, row, scenario } from "./site.mjs";
 
 const stockOf = async (key) => {
     const [row] = await cluster.query(
@@ -82,4 +82,56 @@ scenario("one entry of an object with 10,000 entries and 10 MB is found, changed
     await confirm(page, "Delete");
     await page.getByText("10,004 entries, 10.2 MB").waitFor();
     await page.getByText("No entry matches").waitFor();
+});
+
+scenario("the same key is a different object in each scope", async (t) => {
+    await eventually(
+        "objects can have a scope",
+        async () => (await cluster.admin("GET", "version")).features.scoped_virtual_objects,
+    );
+    for (const scope of [undefined, "bolt"])
+        await cluster.reaches(await cluster.send("inventory/S-1/take", 1, { scope }), "completed");
+    const holder = await cluster.send("inventory/S-1/recount", undefined, { scope: "bolt" });
+    const page = await open(t, "invocations?start=inventory/take");
+    await page.getByLabel("Key", { exact: true }).fill("S-1");
+    await page.locator(".call textarea").fill("3");
+    await page.locator(".call summary").click();
+    await page.getByLabel("Scope", { exact: true }).fill("acme");
+    await button(page, "Call").click();
+    await page.locator(".answer .link").click();
+    await page.getByRole("link", { name: "S-1", exact: true }).click();
+    await row(page, "stock").click();
+    await page.getByRole("region", { name: "Value" }).getByText("7", { exact: true }).waitFor();
+    await page.locator(".queue .row.muted").waitFor();
+    await button(page, "Edit").click();
+    await page.getByRole("textbox", { name: "Value" }).fill("42");
+    await button(page, "Save").click();
+    await page.getByText("Saved stock").waitFor();
+    const stocks = await cluster.query("select value_utf8 from state where service_key = 'S-1' order by scope");
+    assert.deepEqual(
+        stocks.map((row) => row.value_utf8),
+        ["42", "9", "9"],
+    );
+
+    for (const list of ["state/inventory", "services/inventory/keys"]) {
+        await go(page, `${list}?key=S-1`);
+        await row(page, "acme").waitFor();
+        assert.equal(await page.locator(".tbody .tr").count(), 3);
+        await page.getByLabel("Scope", { exact: true }).fill("bolt");
+        await page.keyboard.press("Enter");
+        await row(page, "acme").waitFor({ state: "detached" });
+        await row(page, "bolt").click();
+        await page.getByRole("region", { name: "Access to the key" }).getByRole("link", { name: "recount" }).waitFor();
+    }
+
+    const other = await cluster.send("inventory/S-1/recount", undefined, { scope: "acme" });
+    t.after(() => cluster.admin("PATCH", `invocations/${other}/kill`));
+    await page.locator(".page-header").getByRole("link", { name: "Invocations" }).click();
+    await row(page, "recount").waitFor();
+    await button(page, "More actions").click();
+    await page.getByRole("menuitem", { name: "Cancel all" }).click();
+    await page.getByText("This affects the scope bolt").waitFor();
+    await confirm(page, "Cancel");
+    await cluster.reaches(holder, "completed");
+    await cluster.reaches(other, "suspended");
 });

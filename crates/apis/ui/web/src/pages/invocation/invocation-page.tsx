@@ -267,11 +267,19 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
     ];
     if (invocation.scheduled_start_at)
         facts.push([t.scheduledFor, <Time at={parseTime(invocation.scheduled_start_at)} />]);
-    const { target_service_name: service, target_service_key: key } = invocation;
+    const { target_service_name: service, target_service_key: key, scope } = invocation;
+    if (scope) {
+        facts.push([
+            messages.value.limits.scope,
+            <Link class="link truncate" to={["invocations"]} query={{ scope }}>
+                {scope}
+            </Link>,
+        ]);
+    }
     if (key) {
         facts.push([
             messages.value.frame.pages.state,
-            <Link class="link truncate" to={["state", service, key]} title={key}>
+            <Link class="link truncate" to={["state", service, key]} query={{ scope }} title={key}>
                 {key}
             </Link>,
         ]);

@@ -38,6 +38,7 @@ function selectionOf(parameters: URLSearchParams): Selection {
         incident: parameters.get("incident") ?? "",
         service: parameters.get("service") ?? "",
         key: parameters.get("key") ?? "",
+        scope: parameters.get("scope") ?? "",
         since: parseTime(parameters.get("since")) || 0,
     };
 }
@@ -62,7 +63,11 @@ export function InvocationsPage() {
                         {t.start}
                     </Button>
                     {type && type !== "Service" && (
-                        <Link class="button" to={["services", selection.service, "keys"]}>
+                        <Link
+                            class="button"
+                            to={["services", selection.service, "keys"]}
+                            query={{ scope: selection.scope }}
+                        >
                             {type === "Workflow" ? byKey.runs : byKey.objects}
                         </Link>
                     )}
@@ -81,6 +86,12 @@ export function InvocationsPage() {
                     <NameFilter name={selection.name} />
                     {selection.deployment && <DeploymentFilter id={selection.deployment} />}
                     {selection.incident && <IncidentFilter id={selection.incident} />}
+                    {selection.scope && (
+                        <RemovableFilter
+                            name={`${messages.value.limits.scope}: ${selection.scope}`}
+                            parameter="scope"
+                        />
+                    )}
                     <SinceFilter since={selection.since} />
                     <ServiceFilter selection={selection} />
                 </div>
@@ -299,6 +310,7 @@ function NothingFound({ selection: { filter, ...others } }: { selection: Selecti
                                 incident: null,
                                 service: null,
                                 key: null,
+                                scope: null,
                                 since: null,
                             })
                         }

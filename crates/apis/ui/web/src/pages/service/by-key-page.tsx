@@ -1,33 +1,26 @@
 /** The runs of a workflow or the objects of a service, one row for each key. */
-import { useEffect, useState } from "preact/hooks";
-import { Button, Chips, Empty, Note, Time } from "../../components/basics";
-import { Input } from "../../components/fields";
+import { Chips, Empty, Note, Time } from "../../components/basics";
+import { KeySearch, keyFilter } from "../../components/key-search";
 import { Loaded } from "../../components/loaded";
-import { invocationColumns } from "../../components/status";
+import { ScopeTag, invocationColumns } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import { Unknown } from "../../components/unknown";
 import { type KeyedObject, type Run, findObjects, findRuns, runFilters } from "../../data/by-key";
 import { runHandlerOf, useService } from "../../data/services";
+import { type KeyFilter, type ScopedKey, linkToState } from "../../data/state";
 import { messages } from "../../i18n";
 import { formatBytes, formatCount, parseTime } from "../../lib/format";
 import { type Resource, invalidate, useResource } from "../../lib/resource";
-import { Link, query, setQuery } from "../../lib/router";
+import { Link, type Query, query, setQuery } from "../../lib/router";
 import { useTitle } from "../../lib/text";
 
 export function ByKeyPage({ service }: { service: string }) {
     const t = messages.value;
     const resource = useService(service);
     const handler = runHandlerOf(resource.data);
-    const start = query.value.get("key") ?? "";
-    const [typed, setTyped] = useState(start);
-    useEffect(() => setTyped(start), [start]);
+    const keys = keyFilter();
     useTitle(service);
     if (resource.data === null) return <Unknown name={service} list="services" texts={t.service} />;
-    const search = (event: Event) => {
-        event.preventDefault();
-        if (typed === start) invalidate("by-key:");
-        else setQuery({ key: typed });
-    };
     return (
         <Loaded resource={resource} placeholder={<div class="card loading-block" aria-busy="true" />}>
             {() => (
@@ -41,19 +34,11 @@ export function ByKeyPage({ service }: { service: string }) {
                             {t.overview.service}
                         </Link>
                     </header>
-                    <form class="key-search" onSubmit={search}>
-                        <Input
-                            aria-label={t.state.searchKeys}
-                            placeholder={t.state.searchKeys}
-                            value={typed}
-                            onValue={setTyped}
-                        />
-                        <Button type="submit">{t.state.search}</Button>
-                    </form>
+                    <KeySearch onRepeat={() => invalidate("by-key:")} />
                     {handler ? (
-                        <Runs service={service} handler={handler} start={start} />
+                        <Runs service={service} handler={handler} keys={keys} />
                     ) : (
-                        <Objects service={service} start={start} />
+                        <Objects service={service} keys={keys} />
                     )}
                 </>
             )}
@@ -61,11 +46,11 @@ export function ByKeyPage({ service }: { service: string }) {
     );
 }
 
-function Runs({ service, handler, start }: { service: string; handler: string; start: string }) {
+function Runs({ service, handler, keys }: { service: string; handler: string; keys: KeyFilter }) {
     const t = messages.value;
     const filter = runFilters.find((name) => name === query.value.get("status")) ?? "all";
-    const runs = useResource(`by-key:${JSON.stringify([service, start, filter])}`, (signal) =>
-        findRuns(service, handler, start, filter, signal),
+    const runs = useResource(`by-key:${JSON.stringify([service, keys, filter])}`, (signal) =>
+        findRuns(service, handler, keys, filter, signal),
     );
     const labels = { ...t.invocations.filters, unfinished: t.byKey.unfinished };
     return (
@@ -86,16 +71,16 @@ function Runs({ service, handler, start }: { service: string; handler: string; s
                 label={t.byKey.runs}
                 found={runs}
                 columns={invocationColumns({ duration: true }).slice(1)}
-                pathOf={({ id }) => ["invocations", id]}
+                linkTo={({ id }) => ({ to: ["invocations", id] })}
             />
         </>
     );
 }
 
-function Objects({ service, start }: { service: string; start: string }) {
+function Objects({ service, keys }: { service: string; keys: KeyFilter }) {
     const t = messages.value;
-    const objects = useResource(`by-key:${JSON.stringify([service, start])}`, (signal) =>
-        findObjects(service, start, signal),
+    const objects = useResource(`by-key:${JSON.stringify([service, keys])}`, (signal) =>
+        findObjects(service, keys, signal),
     );
     const column = (title: string, cell: Column<KeyedObject>["cell"], narrow?: string): Column<KeyedObject> => ({
         title,
@@ -112,7 +97,12 @@ function Objects({ service, start }: { service: string; start: string }) {
         column(t.byKey.lastActive, (row) => <Time at={parseTime(row.active_at)} />),
     ];
     return (
-        <List label={t.byKey.objects} found={objects} columns={columns} pathOf={({ key }) => ["state", service, key]} />
+        <List
+            label={t.byKey.objects}
+            found={objects}
+            columns={columns}
+            linkTo={(row) => linkToState({ service, ...row })}
+        />
     );
 }
 
@@ -121,16 +111,21 @@ interface ListProps<Row> {
     found: Resource<{ rows: Row[]; isCut: boolean }>;
     /** Those after the key. */
     columns: Column<Row>[];
-    pathOf: (row: Row) => string[];
+    linkTo: (row: Row) => { to: string[]; query?: Query };
 }
 
-function List<Row extends { key: string }>({ label, found, columns, pathOf }: ListProps<Row>) {
+function List<Row extends ScopedKey>({ label, found, columns, linkTo }: ListProps<Row>) {
     const t = messages.value;
     const first: Column<Row> = {
         title: t.invocations.key,
         width: "minmax(0, 2fr)",
         narrow: "minmax(0, 1fr)",
-        cell: ({ key }) => <strong>{key}</strong>,
+        cell: ({ key, scope }) => (
+            <>
+                <ScopeTag scope={scope} />
+                <strong>{key}</strong>
+            </>
+        ),
     };
     return (
         <Loaded resource={found} placeholder={<div class="card loading-block" aria-busy="true" />}>
@@ -145,8 +140,8 @@ function List<Row extends { key: string }>({ label, found, columns, pathOf }: Li
                                 label={label}
                                 columns={[first, ...columns]}
                                 rows={rows}
-                                keyOf={(row) => pathOf(row).join("/")}
-                                linkTo={(row) => ({ to: pathOf(row) })}
+                                keyOf={(row) => JSON.stringify(linkTo(row))}
+                                linkTo={linkTo}
                             />
                         )}
                     </section>

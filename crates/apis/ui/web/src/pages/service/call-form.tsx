@@ -61,7 +61,7 @@ export function CallForm({ service, handler }: { service: Service; handler: Hand
     const [input, setInput] = useState<Body>(() =>
         hasForm(schema) ? { mode: "form", draft: read(schema, schema) } : { mode: "text", text: "" },
     );
-    const [options, setOptions] = useState({ key: "", idempotencyKey: "", delay: "" });
+    const [options, setOptions] = useState({ key: "", scope: "", idempotencyKey: "", delay: "" });
     const [started, setStarted] = useState<string | null>(null);
     const [error, setError] = useState<Error | null>(null);
     const [busy, setBusy] = useState(false);
@@ -195,6 +195,7 @@ function InputFields({ handler, input, onChange, onError }: InputFieldsProps) {
 
 interface CallOptions {
     key: string;
+    scope: string;
     idempotencyKey: string;
     delay: string;
 }
@@ -211,6 +212,10 @@ function Options({ handler, options, onChange }: OptionsProps) {
         <details>
             <summary>{t.options}</summary>
             <div class="call-options">
+                <label class="label">
+                    {messages.value.limits.scope}
+                    <Input value={options.scope} onValue={(value) => onChange({ ...options, scope: value.trim() })} />
+                </label>
                 {handler.ty !== "Workflow" && (
                     <label class="label">
                         {messages.value.invocation.idempotencyKey}

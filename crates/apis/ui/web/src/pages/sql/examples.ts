@@ -16,12 +16,12 @@ from sys_invocation
 where status = 'completed'
 order by seconds desc
 limit 20`,
-    queues: `select service_name, service_key, count(*) as waiting
+    queues: `select scope, service_name, service_key, count(*) as waiting
 from sys_inbox
-group by service_name, service_key
+group by scope, service_name, service_key
 order by waiting desc
 limit 20`,
-    state: `select service_name, service_key, key, value_length
+    state: `select scope, service_name, service_key, key, value_length
 from state
 order by value_length desc
 limit 20`,

@@ -11,6 +11,7 @@ import {
     type Place,
     absent,
     getSize,
+    linkToState,
     maxEagerState,
     sizeOf,
     stateKey,
@@ -125,7 +126,7 @@ function Search({ place, next }: { place: Place; next: string | null }) {
         return () => clearTimeout(timer);
     }, [typed]);
     const link = (cursor: string | null, text: string) => (
-        <Link class="button" to={["state", place.service, place.key]} query={{ prefix, cursor }}>
+        <Link class="button" {...linkToState(place, { prefix, cursor })}>
             {text}
         </Link>
     );
@@ -163,7 +164,7 @@ function List({ place, entries, current }: { place: Place; entries: Entry[]; cur
             columns={columns}
             rows={entries}
             keyOf={({ name }) => name}
-            linkTo={({ name }) => ({ to: ["state", place.service, place.key], query: { ...page, entry: name } })}
+            linkTo={({ name }) => linkToState(place, { ...page, entry: name })}
         />
     );
 }

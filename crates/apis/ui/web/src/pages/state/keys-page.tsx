@@ -1,28 +1,33 @@
 /** The keys of a service that have state. */
-import { useEffect, useState } from "preact/hooks";
 import { Button, Command, Empty, Note } from "../../components/basics";
-import { Input } from "../../components/fields";
+import { KeySearch, keyFilter } from "../../components/key-search";
 import { Loaded } from "../../components/loaded";
+import { ScopeTag } from "../../components/status";
 import { type Column, Table } from "../../components/table";
-import { type KeySize, findKeys } from "../../data/state";
+import { type KeyFilter, type KeySize, findKeys, idOf, linkToState } from "../../data/state";
 import { messages } from "../../i18n";
 import { formatBytes, formatNumber } from "../../lib/format";
 import { useResource } from "../../lib/resource";
-import { Link, navigate, query, setQuery, to } from "../../lib/router";
+import { Link, navigate, setQuery, to } from "../../lib/router";
 import "./state.css";
 
 export function KeysPage({ service }: { service: string }) {
     const t = messages.value.state;
-    const start = query.value.get("key") ?? "";
-    const [typed, setTyped] = useState(start);
-    useEffect(() => setTyped(start), [start]);
-    const keys = useResource(`keys:${JSON.stringify([service, start])}`, (signal) => findKeys(service, start, signal));
+    const filter = keyFilter();
+    const keys = useResource(`keys:${JSON.stringify([service, filter])}`, (signal) =>
+        findKeys(service, filter, signal),
+    );
     const columns: Column<KeySize>[] = [
         {
             title: messages.value.invocations.key,
             width: "minmax(0, 1fr)",
             narrow: "minmax(0, 1fr)",
-            cell: ({ key }) => <strong>{key}</strong>,
+            cell: ({ key, scope }) => (
+                <>
+                    <ScopeTag scope={scope} />
+                    <strong>{key}</strong>
+                </>
+            ),
         },
         { title: t.entries, width: "88px", align: "end", cell: ({ entries }) => formatNumber(entries) },
         { title: t.size, width: "104px", narrow: "80px", align: "end", cell: ({ size }) => formatBytes(size) },
@@ -33,8 +38,8 @@ export function KeysPage({ service }: { service: string }) {
                 label={t.keys}
                 columns={columns}
                 rows={rows}
-                keyOf={({ key }) => key}
-                linkTo={({ key }) => ({ to: ["state", service, key] })}
+                keyOf={idOf}
+                linkTo={(row) => linkToState({ service, ...row })}
             />
         </section>
     );
@@ -48,22 +53,19 @@ export function KeysPage({ service }: { service: string }) {
                     {messages.value.overview.service}
                 </Link>
             </header>
-            <form
-                class="key-search"
-                onSubmit={(event) => {
-                    event.preventDefault();
-                    setQuery({ key: typed });
-                }}
-            >
-                <Input aria-label={t.searchKeys} placeholder={t.searchKeys} value={typed} onValue={setTyped} />
-                <Button type="submit">{t.search}</Button>
-                {typed && <Button onClick={() => navigate(to(["state", service, typed]))}>{t.openKey}</Button>}
-            </form>
+            <KeySearch
+                onRepeat={keys.reload}
+                actions={({ start, scope }) =>
+                    start && (
+                        <Button onClick={() => navigate(to(["state", service, start], { scope }))}>{t.openKey}</Button>
+                    )
+                }
+            />
             <Loaded resource={keys} placeholder={table(undefined)}>
                 {({ keys: found, isCut }) => (
                     <div class="stack">
                         {isCut && <Note>{t.cut(found.length)}</Note>}
-                        {found.length > 0 ? table(found) : <NoKeys start={start} />}
+                        {found.length > 0 ? table(found) : <NoKeys {...filter} />}
                     </div>
                 )}
             </Loaded>
@@ -71,13 +73,17 @@ export function KeysPage({ service }: { service: string }) {
     );
 }
 
-function NoKeys({ start }: { start: string }) {
+function NoKeys({ start, scope }: KeyFilter) {
     const t = messages.value.state;
     return (
         <section class="card">
-            <Empty icon="state" title={start ? t.noMatch(start) : t.noKeys} text={start ? undefined : t.noKeysText}>
-                {start ? (
-                    <Button onClick={() => setQuery({ key: null })}>{t.showAll}</Button>
+            <Empty
+                icon="state"
+                title={scope ? messages.value.byKey.none : start ? t.noMatch(start) : t.noKeys}
+                text={start || scope ? undefined : t.noKeysText}
+            >
+                {start || scope ? (
+                    <Button onClick={() => setQuery({ key: null, scope: null })}>{t.showAll}</Button>
                 ) : (
                     <Command text={`ctx.set("name", value)`} />
                 )}

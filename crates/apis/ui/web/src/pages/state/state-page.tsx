@@ -15,7 +15,8 @@ import "./state.css";
 
 /** `object` is the key: components cannot have a property `key`. */
 export function StatePage({ service, object: key }: { service: string; object: string }) {
-    const place = { service, key };
+    const scope = query.value.get("scope") || undefined;
+    const place = { service, key, scope };
     const page = useEntries(place, query.value.get("prefix") ?? "", query.value.get("cursor"));
     const reload = () => invalidate(stateKey(place));
     const t = messages.value;
@@ -25,7 +26,7 @@ export function StatePage({ service, object: key }: { service: string; object: s
             <header class="page-header">
                 <div>
                     <h1>
-                        <Target target={`${service}/${key}`} />
+                        <Target target={`${service}/${key}`} scope={scope} />
                     </h1>
                     <div class="row status-line owner">
                         <span class="muted">{t.state.subtitle}</span>
@@ -35,17 +36,17 @@ export function StatePage({ service, object: key }: { service: string; object: s
                     </div>
                 </div>
                 <div class="row">
-                    <Link class="button" to={["state", service]}>
+                    <Link class="button" to={["state", service]} query={{ scope }}>
                         {t.state.allKeys}
                     </Link>
-                    <Link class="button" to={["invocations"]} query={{ service, key }}>
+                    <Link class="button" to={["invocations"]} query={place}>
                         {t.invocations.title}
                     </Link>
                     {!!page.data?.entries.length && <Clear place={place} onChange={reload} />}
                 </div>
             </header>
-            <QueueCard service={service} object={key} />
-            <Entries place={place} page={page} onChange={reload} />
+            <QueueCard place={place} />
+            <Entries key={scope} place={place} page={page} onChange={reload} />
         </>
     );
 }
@@ -53,7 +54,7 @@ export function StatePage({ service, object: key }: { service: string; object: s
 function Clear({ place, onChange }: { place: Place; onChange: () => void }) {
     const t = messages.value.state;
     const question = {
-        title: t.clearTitle(`${place.service}/${shorten(place.key)}`),
+        title: t.clearTitle(`${place.service}/${shorten(place.key)}${place.scope ? ` (${shorten(place.scope)})` : ""}`),
         text: t.clearText,
         action: t.clear,
         danger: true,
@@ -75,9 +76,9 @@ function Clear({ place, onChange }: { place: Place; onChange: () => void }) {
     return <Menu label={messages.value.common.more} icon="more" items={items} />;
 }
 
-function QueueCard({ service, object }: { service: string; object: string }) {
+function QueueCard({ place }: { place: Place }) {
     const t = messages.value.state;
-    const queue = useQueue(service, object);
+    const queue = useQueue(place);
     return (
         <Loaded resource={queue} placeholder={<div class="card queue" aria-busy="true" />}>
             {({ holder, waiting, length }) => (
