@@ -28,7 +28,7 @@ pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit};
 pub(crate) use self::run::Run;
 pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule};
 pub(crate) use self::services::{Register, Services, ServicesCommand};
-pub(crate) use self::state::State;
+pub(crate) use self::state::{CopyState, State};
 pub(crate) use self::streams::{Follow, Streams, StreamsCommand};
 pub(crate) use self::test::Test;
 

@@ -3,6 +3,7 @@
 //! Start at [`run`]. [`values`] reads a state in pages, and [`change`] changes it without losing the changes of others.
 
 mod change;
+mod copy;
 mod values;
 
 use abide_admin_types::state::StatePageEntry;
@@ -41,6 +42,7 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
                 (Some(key), Some(name)) => get(server, Object { scope, service, key }, name, cli.json).await,
             }
         }
+        State::Copy(options) => copy::run(options, cli).await,
         State::Set(options) => {
             let value = text_or_stdin(&options.value)?;
             if !options.raw {

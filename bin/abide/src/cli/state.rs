@@ -1,5 +1,7 @@
 //! `abide state`.
 
+use std::path::PathBuf;
+
 use abide_input::number;
 use clap::{Args, Subcommand};
 
@@ -34,6 +36,29 @@ pub(crate) enum State {
         #[command(flatten)]
         scope: Scope,
     },
+    /// Copy the state of a service from Restate or another cluster, and compare both sides
+    Copy(CopyState),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CopyState {
+    /// Name of the service, which both servers must know
+    pub(crate) service: String,
+    /// Read from the admin API at this URL
+    #[arg(long, value_name = "URL")]
+    pub(crate) from: String,
+    /// Send this access token to the source
+    #[arg(long, value_name = "TOKEN", env = "ABIDE_FROM_TOKEN", hide_env_values = true)]
+    pub(crate) from_token: Option<String>,
+    /// Trust the certificate authority in this PEM file for the source [default: the authorities that this machine trusts]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) from_cacert: Option<PathBuf>,
+    /// Replace state that differs from the source
+    #[arg(long)]
+    pub(crate) overwrite: bool,
+    /// Clear objects that have no state in the source
+    #[arg(long)]
+    pub(crate) delete: bool,
 }
 
 /// A part of the keys or entries.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use abide_test_cluster::drill::{self, Ledger};
-use abide_test_cluster::{Answer, Cluster, Options, installed_program, serve};
+use abide_test_cluster::{Answer, Cluster, Options, beside_the_test, installed_program, serve};
 use abide_test_deploy::{Command, Page, differs};
 use abide_test_differential::peer::Peer;
 use serde_json::json;
@@ -50,7 +50,7 @@ async fn a_virtual_object_moves_from_restate_and_back() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let page = Page::read(&root, PAGE);
     let commands: Vec<&Command> = page.commands().collect();
-    let [register, close, wait, copy, reopen] = commands[..] else {
+    let [register, close, wait, copy, copy_back, reopen] = commands[..] else {
         panic!("{PAGE} has other commands");
     };
     let replaced = [
@@ -58,6 +58,7 @@ async fn a_virtual_object_moves_from_restate_and_back() {
         ("restate:9070", peer.admin()),
         ("abide:9070", cluster.admin(0)),
         ("http://services:9080", uri),
+        ("abide state", format!("'{}' state", beside_the_test("abide").display())),
     ];
     run(register, &replaced).await;
     run(close, &replaced).await;
@@ -68,6 +69,8 @@ async fn a_virtual_object_moves_from_restate_and_back() {
         let moved = call(cluster.ingress(0), &format!("{key}/get")).await;
         assert_eq!(moved.expect_success(), count, "{key}");
     }
+    assert_eq!(call(cluster.ingress(0), "a/add").await.expect_success(), 4);
+    run(copy_back, &replaced).await;
     run(reopen, &replaced).await;
-    assert_eq!(call(peer.ingress(), "a/add").await.expect_success(), 4);
+    assert_eq!(call(peer.ingress(), "a/add").await.expect_success(), 5);
 }

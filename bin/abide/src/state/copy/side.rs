@@ -1,0 +1,235 @@
+//! The state of one service in one server. Reads use only the SQL that Restate and Abide share. Start at [`Side`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write as _};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use reqwest::Method;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
+
+use super::listing::{Batch, Id, Listing, Size};
+use crate::cli::Target;
+use crate::failure::Failure;
+use crate::server::{Server, quote, route};
+use crate::state::values::{ABSENT, Object};
+
+/// The version of a state without entries: the SHA-256 hash of no bytes.
+const EMPTY_VERSION: &str = "47DEQpj8HBSa-_TImW-5JCeuQeRkm5NMpJWZG3hSuFU";
+/// The JSON of the entries in one request. Both servers accept 2 MiB.
+const JSON_BYTES_MAX: usize = 2_000_000;
+/// Entries of a large object that are written concurrently.
+const UPLOADS_MAX: usize = 16;
+/// The timeout for the list of all objects, and for a large value.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
+/// How often a request is repeated while the server is overloaded or lacks a leader, a second apart.
+const RETRIES_MAX: u32 = 15;
+
+/// The state of an object.
+pub(super) type Entries = BTreeMap<String, Bytes>;
+
+/// How to treat the state that an object has.
+#[derive(Clone, Copy)]
+pub(super) enum Write<'a> {
+    /// The server drops the change unless the object is still empty.
+    Create,
+    /// The object has these entries from an interrupted copy.
+    Complete(&'a Entries),
+    Replace,
+}
+
+/// The source or the target of a copy.
+pub(super) struct Side<'a> {
+    server: Server,
+    service: &'a str,
+    /// The id of the service's deployment, which differs between clusters.
+    pub(super) deployment: Value,
+}
+
+impl<'a> Side<'a> {
+    /// Fails unless the server knows the service.
+    pub(super) async fn open(target: &Target, service: &'a str) -> Result<Self, Failure> {
+        // Transfers need their own bodies and timeouts, which `Server` offers only at its ingress address.
+        let server = Server::new(&Target { ingress: target.admin.clone(), ..target.clone() })?;
+        let described: Value = server.get(&route(&["services", service])).await?;
+        Ok(Self { server, service, deployment: described["deployment_id"].clone() })
+    }
+
+    pub(super) fn object<'b>(&'b self, id: &'b Id) -> Object<'b> {
+        Object { scope: id.scope.as_deref(), service: self.service, key: &id.key }
+    }
+
+    pub(super) async fn unfinished(&self) -> Result<usize, Failure> {
+        let query = format!(
+            "select count(*) as n from sys_invocation_status where target_service_name = {} and status <> 'completed'",
+            quote(self.service)
+        );
+        let rows: Vec<BTreeMap<String, usize>> = retry(|| self.server.rows(&query)).await?;
+        Ok(rows.into_iter().flat_map(BTreeMap::into_values).sum())
+    }
+
+    pub(super) async fn list(&self) -> Result<Listing, Failure> {
+        let body = json!({ "query": self.sizes_query("true") + " order by scope" });
+        let request = || self.server.request("/query").header("accept", "application/json").json(&body);
+        let mut response = retry(|| self.server.call(request().timeout(TRANSFER_TIMEOUT))).await?;
+        let store = async {
+            let mut file = tempfile::tempfile()?;
+            while let Some(chunk) = response.chunk().await.map_err(io::Error::other)? {
+                file.write_all(&chunk)?;
+            }
+            Listing::open(file)
+        };
+        store.await.map_err(Failure::cannot("list the objects"))
+    }
+
+    /// The objects of the batch that have no state here.
+    pub(super) async fn absent(&self, batch: &Batch) -> Result<Vec<Id>, Failure> {
+        let sizes = self.sizes(batch).await?;
+        Ok(batch.keys().filter(|id| !sizes.contains_key(*id)).cloned().collect())
+    }
+
+    /// Like [`Self::read`], but does not load a state that is larger than the batch says. Such a state is `None`.
+    pub(super) async fn read_at_most(&self, batch: &Batch) -> Result<BTreeMap<Id, Option<Entries>>, Failure> {
+        let sizes = self.sizes(batch).await?.into_iter();
+        let (small, large): (Batch, Batch) = sizes.partition(|(id, size)| Some(size) <= batch.get(id));
+        let small = self.read(&small).await?.into_iter().map(|(id, entries)| (id, Some(entries)));
+        Ok(small.chain(large.into_keys().map(|id| (id, None))).collect())
+    }
+
+    pub(super) async fn read(&self, batch: &Batch) -> Result<BTreeMap<Id, Entries>, Failure> {
+        #[derive(Deserialize)]
+        struct Row {
+            scope: Option<String>,
+            service_key: String,
+            key: String,
+            #[serde(deserialize_with = "hexadecimal")]
+            value: Bytes,
+        }
+        let mut states = BTreeMap::<Id, Entries>::new();
+        if batch.is_empty() {
+            return Ok(states);
+        }
+        let (service, objects) = (quote(self.service), condition(batch));
+        let query =
+            format!("select scope, service_key, key, value from state where service_name = {service} and {objects}");
+        for row in retry(|| self.server.rows::<Row>(&query)).await? {
+            states.entry(Id { scope: row.scope, key: row.service_key }).or_default().insert(row.key, row.value);
+        }
+        Ok(states)
+    }
+
+    /// Writes the [`first_part`] in one request, and each other entry in its own.
+    pub(super) async fn write(&self, id: &Id, entries: &Entries, method: Write<'_>) -> Result<(), Failure> {
+        #[derive(Serialize)]
+        struct Change<'a> {
+            scope: Option<&'a str>,
+            object_key: &'a str,
+            version: Option<&'a str>,
+            new_state: &'a BTreeMap<&'a str, &'a [u8]>,
+        }
+        let (object, first) = (self.object(id), first_part(entries));
+        let mut rest: Vec<_> = entries.iter().filter(|(name, _)| !first.contains_key(name.as_str())).collect();
+        let failed = |failure: Failure| Failure::Negative {
+            message: format!("cannot write {object}: {failure}"),
+            hint: failure.hint(),
+        };
+        for (name, _) in &rest {
+            object.path(name, None)?;
+        }
+        if !rest.is_empty() {
+            // Restate has no routes for entries. It must not lose a state that it cannot receive in full.
+            let path = route(&["api", "v1", "state-entries", self.service, object.key]) + "?limit=1&value_bytes=0";
+            let probe = retry(|| self.server.admin(Method::GET, &path, None)).await;
+            probe.map_err(|failure| failed(failure.advise(404, "copy objects of more than 500 kB only to Abide")))?;
+        }
+        if let Write::Complete(found) = method {
+            rest.retain(|(name, _)| !found.contains_key(*name));
+        } else {
+            let version = matches!(method, Write::Create).then_some(EMPTY_VERSION);
+            let change = Change { scope: object.scope, object_key: object.key, version, new_state: &first };
+            let path = route(&["services", self.service, "state"]);
+            retry(|| self.server.admin_with(Method::POST, &path, Some(&change))).await.map_err(failed)?;
+        }
+        let uploads: Vec<_> = rest.into_iter().map(|(name, value)| self.upload(object, name, value)).collect();
+        stream::iter(uploads).buffer_unordered(UPLOADS_MAX).try_collect::<()>().await.map_err(failed)
+    }
+
+    async fn upload(&self, object: Object<'_>, name: &str, value: &Bytes) -> Result<(), Failure> {
+        let path = object.path(name, Some(ABSENT))?;
+        let request = || self.server.ingress_request(Method::PUT, &path).body(value.clone());
+        match retry(|| self.server.call(request().timeout(TRANSFER_TIMEOUT))).await {
+            // With 409, the entry exists. The final comparison checks its value.
+            Err(failure) if !failure.has_status(409) => {
+                Err(failure.advise(413, "raise `networking.message-size-limit`, and the limit of a proxy"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn sizes(&self, batch: &Batch) -> Result<Batch, Failure> {
+        let query = self.sizes_query(&condition(batch));
+        let rows: Vec<Size> = retry(|| self.server.rows(&query)).await?;
+        Ok(rows.into_iter().map(|row| (Id { scope: row.scope, key: row.service_key }, row.bytes)).collect())
+    }
+
+    /// A size includes 64 bytes for each entry, so that empty values also fill a batch.
+    fn sizes_query(&self, condition: &str) -> String {
+        format!(
+            "select scope, service_key, sum(cast(value_length + key_length as bigint) + 64) as bytes from state \
+             where service_name = {} and {condition} group by scope, service_key",
+            quote(self.service)
+        )
+    }
+}
+
+/// Whether `found` is what [`Side::write`] leaves if it stops between two requests.
+pub(super) fn is_interrupted(found: &Entries, wanted: &Entries) -> bool {
+    first_part(wanted).keys().all(|name| found.contains_key(*name))
+        && found.iter().all(|(name, value)| wanted.get(name) == Some(value))
+}
+
+/// The entries that fit into one request. A byte takes up to four characters in a value, and six in a name.
+fn first_part(entries: &Entries) -> BTreeMap<&str, &[u8]> {
+    let (mut part, mut room) = (BTreeMap::new(), JSON_BYTES_MAX);
+    for (name, value) in entries {
+        if let Some(left) = room.checked_sub(6 * (name.len() + 1) + 4 * value.len()) {
+            room = left;
+            part.insert(name.as_str(), &value[..]);
+        }
+    }
+    part
+}
+
+/// Selects exactly the objects of a batch, in a form for which both servers avoid a full scan.
+fn condition(batch: &Batch) -> String {
+    let list = |text: fn(&Id) -> Option<String>| {
+        let texts: BTreeSet<String> = batch.keys().filter_map(text).collect();
+        texts.iter().map(|text| quote(text)).collect::<Vec<_>>().join(",")
+    };
+    let (scopes, keys) = (list(|id| id.scope.clone()), list(|id| Some(id.key.clone())));
+    if scopes.is_empty() {
+        return format!("scope is null and service_key in ({keys})");
+    }
+    let pairs = list(|id| Some(format!("{}/{}", id.scope.as_ref()?, id.key)));
+    format!("scope in ({scopes}) and service_key in ({keys}) and concat(scope, '/', service_key) in ({pairs})")
+}
+
+fn hexadecimal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    let digits = <&str>::deserialize(deserializer)?;
+    let bytes = (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
+    bytes.collect::<Option<Bytes>>().ok_or_else(|| D::Error::custom("invalid hexadecimal value"))
+}
+
+async fn retry<T, F: Future<Output = Result<T, Failure>>>(request: impl Fn() -> F) -> Result<T, Failure> {
+    for _ in 0..RETRIES_MAX {
+        match request().await {
+            Err(failure) if failure.has_status(429) || failure.has_status(503) => {}
+            result => return result,
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    request().await
+}
