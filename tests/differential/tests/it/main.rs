@@ -2,8 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod copying;
 mod drill;
 mod garbage;
 mod kept;
 mod moving;
 mod operations;
+mod pair;
+mod scopes;
