@@ -21,6 +21,19 @@ const maxLength = 2000;
 /** The pause between two requests, so that a busy stream does not keep the browser busy. */
 const minInterval = 50;
 
+/** Decodes a path like `abide streams list`: `%` and the slashes of a key remain encoded, and so do control characters. */
+export function readablePath(path: string): string {
+    try {
+        return decodeURIComponent(path.replace(/%(25|2F)/gi, "%25$1")).replace(
+            /[\p{Cc}\p{Bidi_Control}]/gu,
+            encodeURIComponent,
+        );
+    } catch {
+        // The path can come from the address bar.
+        return path;
+    }
+}
+
 export function listStreams(service: string, signal?: AbortSignal): Promise<Stream[]> {
     return rows<Stream>(
         sql`select path, scope, messages, size, closed, modified_at from sys_stream where service_name = ${service} order by modified_at desc limit ${maxStreams}`,

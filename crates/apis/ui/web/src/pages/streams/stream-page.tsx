@@ -1,7 +1,7 @@
 /** The last messages of one stream, and new ones as they arrive. */
 import { Badge } from "../../components/basics";
 import { describeError } from "../../components/loaded";
-import { type Followed, useMessages } from "../../data/streams";
+import { type Followed, readablePath, useMessages } from "../../data/streams";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
 import { Link, query } from "../../lib/router";
@@ -12,12 +12,12 @@ export function StreamPage({ service, path }: { service: string; path: string })
     const t = messages.value.streams;
     const scope = query.value.get("scope");
     const followed = useMessages(path, scope);
-    useTitle(path);
+    useTitle(readablePath(path));
     return (
         <>
             <header class="page-header">
                 <div>
-                    <h1>{path}</h1>
+                    <h1>{readablePath(path)}</h1>
                     <div class="row wrap status-line">
                         {scope && <span class="muted">{`${t.scope}: ${scope}`}</span>}
                         {followed && <Status followed={followed} />}

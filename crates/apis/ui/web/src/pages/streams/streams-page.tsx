@@ -2,7 +2,7 @@
 import { Badge, Button, Empty, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
-import { type Stream, maxStreams, useStreams } from "../../data/streams";
+import { type Stream, maxStreams, readablePath, useStreams } from "../../data/streams";
 import { messages } from "../../i18n";
 import { formatBytes, formatNumber, formatTime, parseTime } from "../../lib/format";
 import { useTitle } from "../../lib/text";
@@ -60,7 +60,7 @@ function columns(): Column<Stream>[] {
             title: t.stream,
             width: "minmax(160px, 3fr)",
             narrow: "minmax(0, 1fr)",
-            cell: ({ path }) => <strong title={path}>{path}</strong>,
+            cell: ({ path }) => <strong title={readablePath(path)}>{readablePath(path)}</strong>,
         },
         { title: t.scope, width: "minmax(80px, 1fr)", cell: ({ scope }) => scope ?? <span class="muted">–</span> },
         {
