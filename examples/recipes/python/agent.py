@@ -1,22 +1,35 @@
 import json
+from datetime import timedelta
 from urllib.parse import quote
 
 import restate
 from model import Message, generate, look_up_stock
 from restate.context import Request
-from tokens import attempt
+from tokens import attempt, delete
 
 WINDOW = 20
 MAX_TURNS = 5
 
-# Abide sends only the entries that a handler reads.
-agent = restate.VirtualObject("Agent", state_preload=False)
+# Abide sends only the entries that a handler reads. After the inactivity timeout, a cancellation no longer reaches a
+# running step.
+agent = restate.VirtualObject("Agent", state_preload=False, inactivity_timeout=timedelta(minutes=15))
 
 
 # A step must not use the context, so it writes its tokens as a client.
 async def ask_model(stream: str, request: Request, index: int, messages: list[Message]) -> Message:
     async with attempt(stream, request, {"index": index, "begins": True}) as write:
         return await generate(messages, lambda token: write({"index": index, "token": token}))
+
+
+async def append(ctx: restate.ObjectContext, stream: str, event: object) -> None:
+    try:
+        # The built-in object through which handlers write to streams.
+        await ctx.generic_call("restate.streams", "append", json.dumps(event).encode(), key=stream)
+    except restate.TerminalError as error:
+        if error.status_code != 413:
+            raise
+        await ctx.run_typed("delete the full stream", delete, stream=stream, request=ctx.request())
+        await ctx.generic_call("restate.streams", "append", json.dumps(event).encode(), key=stream)
 
 
 @agent.handler()
@@ -30,19 +43,24 @@ async def ask(ctx: restate.ObjectContext, question: str) -> str:
         nonlocal count
         messages.append(message)
         ctx.set(f"message-{count}", message)
-        # The built-in object through which handlers write to streams.
-        await ctx.generic_call("restate.streams", "append", json.dumps({"index": count, **message}).encode(), key=stream)
         count += 1
         ctx.set("count", count)
+        await append(ctx, stream, {"index": count - 1, **message})
 
-    await remember({"role": "user", "text": question})
-    for _ in range(MAX_TURNS):
-        reply = await ctx.run_typed(
-            "ask the model", ask_model, stream=stream, request=ctx.request(), index=count, messages=messages
-        )
-        await remember(reply)
-        if reply["role"] == "assistant":
-            return reply["text"]
-        stock = await ctx.run_typed("look up the stock", look_up_stock, item=reply["text"])
-        await remember({"role": "tool-result", "text": stock})
-    raise restate.TerminalError(f"no answer after {MAX_TURNS} turns")
+    try:
+        await remember({"role": "user", "text": question})
+        for _ in range(MAX_TURNS):
+            reply = await ctx.run_typed(
+                "ask the model", ask_model, stream=stream, request=ctx.request(), index=count, messages=messages
+            )
+            await remember(reply)
+            if reply["role"] == "assistant":
+                return reply["text"]
+            stock = await ctx.run_typed("look up the stock", look_up_stock, item=reply["text"])
+            await remember({"role": "tool-result", "text": stock})
+        raise restate.TerminalError(f"no answer after {MAX_TURNS} turns")
+    except restate.TerminalError:
+        # A cancellation arrives here too. The draft keeps its index, and the SDK stops its step when the handler ends.
+        ctx.set("count", count + 1)
+        await append(ctx, stream, {"index": count, "cut": True})
+        raise

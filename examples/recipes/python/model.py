@@ -17,16 +17,22 @@ class Message(TypedDict):
 
 async def generate(messages: list[Message], on_token: Callable[[str], Awaitable[None]]) -> Message:
     """Calls the tool for a question about the "stock of" an item. Otherwise it answers word by word, and passes each
-    word to `on_token`."""
+    word to `on_token`. "Count to N" gets a long answer."""
     last = messages[-1]
     if last["role"] == "user" and (item := re.search(r"stock of (\w+)", last["text"])):
         return {"role": "tool-call", "text": item[1]}
 
     is_result = last["role"] == "tool-result"
     answer = f"We have {last['text']}." if is_result else f"I have read {len(messages)} of our messages."
-    for word in re.split(r"(?= )", answer):
-        await asyncio.sleep(WORD_MS / 1000)
-        await on_token(word)
+    if length := re.search(r"(?i)count to (\d{1,4})", last["text"]):
+        answer = " ".join(str(index + 1) for index in range(int(length[1])))
+    try:
+        for word in re.split(r"(?= )", answer):
+            await asyncio.sleep(WORD_MS / 1000)
+            await on_token(word)
+    except asyncio.CancelledError:
+        print("the model was stopped", flush=True)
+        raise
     return {"role": "assistant", "text": answer}
 
 
