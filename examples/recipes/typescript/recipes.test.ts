@@ -1,11 +1,14 @@
 // Run with `abide test --repeat-steps --skip-sleeps -- npm test`.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { connect } from "@restatedev/restate-sdk-clients";
+import { connect, rpc } from "@restatedev/restate-sdk-clients";
+import type { UIMessageChunk } from "ai";
 import { agent } from "./agent.ts";
 import { order } from "./approval.ts";
 import { checkout } from "./compensation.ts";
+import { chatRoute } from "./durable-chat.ts";
 import { campaign } from "./fan-out.ts";
 import { providers } from "./providers.ts";
 import { billing } from "./retries.ts";
@@ -97,18 +100,41 @@ before(async () => {
 });
 
 test("the tokens of an agent's last attempt are its answer", async () => {
-  const text = await ingress.objectClient(agent, "live").ask("What is the stock of cups?");
+  const text = await ingress.objectClient(agent, "live").ask("What is the stock of cups?", rpc.opts({ idempotencyKey: "first" }));
   assert.equal(text, "We have 7 cups in stock.");
-  const events = (await (await fetch(`${url}/api/v1/streams/Agent/live/chat`)).json()) as Record<string, string>[];
-  const roles = events.flatMap(({ role }) => role ?? []);
-  assert.deepEqual(roles, ["user", "tool-call", "tool-result", "assistant"]);
-  const draft = events.reduce((sum, { begins, token }) => (begins ? "" : sum + (token ?? "")), "");
-  assert.equal(draft, text);
+  const chunks: UIMessageChunk[] = await (await fetch(`${url}/api/v1/streams/Agent/live/first`)).json();
+  const draft = chunks.slice(chunks.findLastIndex(({ type }) => type === "reset-step"));
+  const toolChunks = draft.map(({ type }) => type).filter((type) => type.startsWith("tool"));
+  assert.deepEqual(toolChunks, ["tool-input-available", "tool-output-available"]);
+  assert.equal(draft.map((chunk) => (chunk.type === "text-delta" ? chunk.delta : "")).join(""), text);
+});
+
+test("the model learns that a tool has failed", async () => {
+  assert.equal(await ingress.objectClient(agent, "tool").ask("What is the stock of unicorns?"), "We have no such item.");
+});
+
+test("the route rejects requests that could leave their chat", async () => {
+  const statusOf = async (body: unknown, key = "ada", type = "application/json"): Promise<number> => {
+    const request = new Request(url, { method: "POST", headers: { "content-type": type }, body: JSON.stringify(body) });
+    return (await chatRoute(request, { service: "Agent", key })).status;
+  };
+  assert.equal(await statusOf({ action: "history" }, "张/a"), 200);
+  assert.equal(await statusOf({ action: "history" }, ".."), 400);
+  assert.equal(await statusOf({ action: "history" }, "ada", "text/plain"), 400);
+  for (const body of [null, { action: "../bob/history" }, { action: "read", id: "..", offset: "-1" }, { action: "ask", id: "a" }]) {
+    assert.equal(await statusOf(body), 400);
+  }
+});
+
+test("a chat needs at most 30 lines around its reusable file", () => {
+  const lines = ["agent.ts", "route.ts", "page.tsx"].flatMap((file) => readFileSync(file, "utf8").trimEnd().split("\n"));
+  assert.ok(lines.length <= 30, `${lines.length} lines`);
 });
 
 test("an agent reads only the end of a long history", async () => {
   const { ask } = ingress.objectClient(agent, "long");
-  // Each of these questions adds four messages.
-  for (let count = 0; count < 6; count++) await ask("What is the stock of pots?");
-  assert.equal(await ask("How much do you remember?"), "I have read 21 of our messages.");
+  for (let count = 0; count < 10; count++) await ask("Count to 1");
+  await ask("What is the stock of pots?");
+  // Nine turns with two messages, one with a tool and four messages, and this question.
+  assert.equal(await ask("How much do you remember?"), "I have read 23 of our messages.");
 });

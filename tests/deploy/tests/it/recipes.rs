@@ -24,7 +24,7 @@ const TYPESCRIPT: Language = Language {
     serve: "node --import tsx serve.ts",
     relay: "node --import tsx outbox.ts",
     test: "npm test",
-    passed: "... pass 10",
+    passed: "... pass 13",
 };
 
 const PYTHON: Language = Language {
@@ -39,7 +39,7 @@ const PYTHON: Language = Language {
 #[test]
 fn each_page_shows_its_files() {
     let root = root();
-    let listing = Regex::new(r"(?s)\]\(([^)]+)\)\n\n```(ts|python)\n(.*?)```\n").unwrap();
+    let listing = Regex::new(r"(?s)\]\(([^)]+)\)\n\n```(tsx?|python)\n(.*?)```\n").unwrap();
     for name in recipes() {
         let text = fs::read_to_string(root.join(&name)).unwrap();
         let mut languages = Vec::new();
@@ -47,8 +47,9 @@ fn each_page_shows_its_files() {
             let (_, [path, language, code]) = found.extract();
             let file = fs::read_to_string(root.join("docs/recipes").join(path)).unwrap();
             assert_eq!(code, file, "{name} differs from {path}");
-            languages.push(language);
+            languages.push(language.trim_end_matches('x'));
         }
+        languages.dedup();
         assert_eq!(languages, ["ts", "python"], "{name}");
     }
 }
