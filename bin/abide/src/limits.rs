@@ -13,8 +13,8 @@ use crate::failure::{Failure, confirm};
 use crate::format::ago;
 use crate::server::{Server, decode};
 
-const QUERY: &str = "select pattern, concurrency, rate, burst, priority, paused, closed_until, disabled, \
-    num_running, num_waiting, waiting_since, description from sys_rules order by pattern";
+/// Older servers lack some columns.
+const QUERY: &str = "select * from sys_rules order by pattern";
 
 /// Runs `abide limits`.
 pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<String, Failure> {
@@ -123,6 +123,9 @@ fn settings(options: &SetLimit) -> Result<Value, Failure> {
             limits["burst"] = Value::Null;
         }
     }
+    if let Some(counts) = options.count_callbacks {
+        rule["count_callbacks"] = counts.into();
+    }
     if let Some(priority) = options.priority {
         rule["priority"] = priority.into();
     }
@@ -147,6 +150,7 @@ struct Rule {
     rate: Option<String>,
     burst: Option<u32>,
     priority: Option<u32>,
+    count_callbacks: bool,
     paused: bool,
     closed_until: Option<Timestamp>,
     disabled: bool,
@@ -195,6 +199,7 @@ fn limits(rule: &Rule, now: Timestamp) -> String {
         rule.paused.then(|| "paused".to_owned()),
         closed.map(|until| format!("paused until {until:.0}")),
         rule.concurrency.map(|count| format!("{count} at once")),
+        rule.count_callbacks.then(|| "counts callbacks".to_owned()),
         rule.rate.clone(),
         rule.burst.map(|burst| format!("burst {burst}")),
         rule.priority.filter(|priority| *priority > 0).map(|seconds| format!("priority {seconds}s")),
@@ -215,6 +220,7 @@ mod tests {
             rate: rate.map(str::to_owned),
             burst: None,
             priority: None,
+            count_callbacks: None,
             description: None,
         })
     }

@@ -51,6 +51,9 @@ pub(crate) struct SetLimit {
     /// Limit how many attempts run at the same time; `none` removes the limit
     #[arg(long, value_name = "COUNT")]
     pub(crate) concurrency: Option<String>,
+    /// Let handlers that wait for a promise, an awakeable or a signal count toward `--concurrency`
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) count_callbacks: Option<bool>,
     /// Limit how many attempts start, such as `100/second`, `20/minute` or `1000/day`; `none` removes the limit
     #[arg(long, value_name = "RATE")]
     pub(crate) rate: Option<String>,

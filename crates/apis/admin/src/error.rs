@@ -126,7 +126,7 @@ pub(crate) enum AdminError {
     NoState(&'static str),
     #[error(transparent)]
     Rules(#[from] PreconditionFailed),
-    #[error("the rule needs a newer version on some nodes: upgrade all nodes of the cluster")]
+    #[error("the rule needs a newer version on some nodes: upgrade all nodes of the cluster, and finalize the upgrade")]
     RulesUnsupported,
     #[error("limits on state need a newer version on some nodes: upgrade all nodes of the cluster")]
     StateLimitsUnsupported,

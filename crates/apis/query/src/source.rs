@@ -49,6 +49,8 @@ pub struct Rule {
     pub burst: Option<u32>,
     /// A head start over other waiting invocations, in seconds.
     pub priority: u32,
+    /// Whether handlers that wait for a callback count toward the concurrency.
+    pub count_callbacks: bool,
     /// Whether nothing starts until an operator resumes it.
     pub paused: bool,
     /// Nothing starts before this time.

@@ -104,6 +104,12 @@ features! {
     ScheduledTime = Version(8),
     /// A restart can wait again for the steps that it keeps, and a failed workflow restarts under its key.
     Repairs = Version(9),
+    /// Virtual objects can be called within a scope, and operators can change the state of a scope.
+    ScopedObjects = Version(9),
+    /// A callee without a scope takes its turns as the tenant of its caller.
+    InheritedTenants = Version(9),
+    /// A rule can count the handlers that wait for a callback.
+    CountedCallbacks = Version(9),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -200,7 +200,8 @@ impl RuleBook {
             let is_extended = pattern.kind() != SubjectKind::Scope || rule.limits != plain;
             let has_period = rule.limits.rate.is_some_and(|rate| !rate.has_usual_period());
             let extended = is_extended.then_some(Feature::ExtendedRules);
-            extended.into_iter().chain(has_period.then_some(Feature::RatePeriods))
+            let callbacks = rule.limits.count_callbacks.then_some(Feature::CountedCallbacks);
+            extended.into_iter().chain(has_period.then_some(Feature::RatePeriods)).chain(callbacks)
         })
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use abide_service_protocol::replay::can_replay;
 use abide_types::{DeploymentId, HandlerKind, InvocationTarget, ServiceKind, Timestamp};
 
 use crate::evidence::Side;
@@ -449,6 +450,13 @@ impl Schema {
             .handler(handler)
     }
 
+    /// Whether a handler replays its journal at a deployment. Without a deployment that has the handler, its current
+    /// revision decides.
+    pub fn can_replay(&self, at: Option<DeploymentId>, service: &str, handler: &str) -> bool {
+        let found = at.and_then(|at| self.offer(at, service, handler));
+        found.or_else(|| self.resolve_retained(service, handler).ok()).is_none_or(|it| it.settings.can_replay)
+    }
+
     /// Like [`Self::resolve_at`], without allocating an error.
     pub(crate) fn offer(&self, deployment: DeploymentId, service: &str, handler: &str) -> Option<&ResolvedHandler> {
         self.offered.get(&deployment)?.get(service)?.handlers.get(handler)
@@ -537,6 +545,7 @@ impl Schema {
 
 fn view(deployment: &Deployment, service: &ServiceRevision, defaults: &Defaults) -> ServiceView {
     let handlers = service.handlers.values().map(|handler| {
+        let settings = HandlerSettings::effective(&[&handler.overrides, &service.overrides], defaults);
         let resolved = ResolvedHandler {
             service: service.name.clone(),
             handler: handler.name.clone(),
@@ -547,7 +556,11 @@ fn view(deployment: &Deployment, service: &ServiceRevision, defaults: &Defaults)
             revision: service.revision,
             input: handler.input.clone(),
             output: handler.output.clone(),
-            settings: HandlerSettings::effective(&[&handler.overrides, &service.overrides], defaults),
+            settings: if can_replay(&service.metadata, &handler.metadata) {
+                settings
+            } else {
+                settings.without_replay()
+            },
         };
         (handler.name.clone(), resolved)
     });

@@ -197,6 +197,8 @@ pub struct HandlerSettings {
     pub eager_state: EagerState,
     /// Whether invocations that only wait can be suspended early, to make room for others.
     pub preemptable: bool,
+    /// Whether a further attempt continues from the journal. Otherwise it executes all steps again.
+    pub can_replay: bool,
     /// When failed attempts are retried.
     pub retry: RetryPolicy,
 }
@@ -234,6 +236,7 @@ impl HandlerSettings {
             // A handler with its own setting does not inherit the keys of its service.
             eager_state: levels.iter().find_map(|level| level.eager_state()).unwrap_or(EagerState::All),
             preemptable: first(levels, |level| level.preemptable).unwrap_or(true),
+            can_replay: true,
             retry: RetryPolicy {
                 initial: first(levels, |level| level.retry.initial).unwrap_or(retry.initial),
                 factor: first(levels, |level| level.retry.factor).unwrap_or(retry.factor),
@@ -245,6 +248,15 @@ impl HandlerSettings {
                 on_max_attempts: first(levels, |level| level.retry.on_max_attempts).unwrap_or(retry.on_max_attempts),
             },
         }
+    }
+
+    /// The settings for a handler that does not replay. It is never suspended early, and ignores an inactivity timeout
+    /// of zero, with which it would begin again at each wait.
+    pub(crate) fn without_replay(mut self) -> Self {
+        if self.inactivity_timeout.is_zero() {
+            self.inactivity_timeout = Defaults::default().inactivity_timeout;
+        }
+        Self { can_replay: false, preemptable: false, ..self }
     }
 
     /// How long an invocation is retained after it has completed. `idempotent` is true if it has an idempotency key.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_pacing::LimitedPlace;
 use abide_schema::Retention;
 use abide_service_protocol::{Await, Failure, RawEntry};
 use abide_types::{
@@ -68,9 +69,8 @@ pub struct Attempt {
     pub scope: Option<String>,
     /// The limit key within the scope.
     pub limit_key: Option<String>,
-    /// Whether the invocation's partition supports streams. If not, a call of the built-in object for streams fails
-    /// like a call of an unknown service.
-    pub has_streams: bool,
+    /// The version of the partition's state machine, which decides what the handler can call.
+    pub state_machine: u32,
     /// The trace of the attempt, if it is traced.
     pub trace: Option<Box<AttemptTrace>>,
     /// A guard with which the scheduler counts this attempt as unanswered. The attempt drops it when the endpoint
@@ -141,9 +141,9 @@ pub enum ToAttempt {
     /// The queue is full, and further messages are lost. The attempt ends its request, so that the handler finishes its
     /// step and suspends. The next attempt finds the notifications in the journal.
     Overflow,
-    /// The attempt counts against a concurrency limit, which the invocations that it waits for may also need. From now
-    /// on, it suspends whenever its handler waits only for a call, a promise, an awakeable or a signal.
-    YieldPlace,
+    /// The attempt counts against limits on concurrency. It suspends if its place is needed while its handler waits only
+    /// for a call, a promise, an awakeable or a signal.
+    YieldPlace(LimitedPlace),
 }
 
 /// Controls a running attempt. Dropping it aborts the attempt and resets its stream.

@@ -165,7 +165,12 @@ impl Invoker {
         mut attempt: Attempt,
         effects: mpsc::Sender<Effects>,
     ) -> AttemptHandle {
-        let (sender, messages) = mpsc::channel(self.shared.options.messages_max.max(2));
+        let (at, target) = (attempt.pinned.map(|it| it.deployment), &attempt.target);
+        let can_replay = self.shared.schema.borrow().can_replay(at, &target.service, &target.handler);
+        // An overflow suspends the handler. Without a replay, it would make all its calls again, and overflow again.
+        let messages_max =
+            if can_replay { self.shared.options.messages_max } else { tokio::sync::Semaphore::MAX_PERMITS };
+        let (sender, messages) = mpsc::channel(messages_max.max(2));
         let token = CancellationToken::new();
         let guard = token.clone().drop_guard();
         let shared = self.shared.clone();

@@ -20,6 +20,8 @@ pub struct NewEntry {
     pub handler: HandlerId,
     /// The scope and limit key of the invocation, if it has a scope.
     pub concurrency_scope: Option<ConcurrencyScope>,
+    /// Without a scope: the scope whose turns the invocation takes, or empty.
+    pub tenant: String,
     /// The subjects with a rule, other than its scope, to which the invocation is known to belong. An example is
     /// `service:S`.
     pub subjects: Vec<String>,
@@ -39,6 +41,7 @@ pub(crate) struct Entry {
     pub(crate) age: Age,
     pub(crate) handler: HandlerId,
     pub(crate) concurrency_scope: Option<Box<ConcurrencyScope>>,
+    pub(crate) tenant: String,
     pub(crate) subjects: Vec<String>,
     pub(crate) is_cancelled: bool,
     pub(crate) is_awaited: bool,
@@ -78,6 +81,7 @@ impl Entry {
             age: (new.age, number),
             handler: new.handler,
             concurrency_scope: new.concurrency_scope.map(Box::new),
+            tenant: new.tenant,
             subjects: new.subjects,
             is_cancelled: new.is_cancelled,
             is_awaited: new.is_awaited,

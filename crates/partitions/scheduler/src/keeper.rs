@@ -47,6 +47,8 @@ use crate::leader_queue::{Claim, LeaderQueue};
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 /// A leader that waits for attempts to end elsewhere asks again after this time, in case the keeper's notice is lost.
 const TOLD_WITHIN: Duration = Duration::from_millis(100);
+/// How long a notice holds that places are needed. The keeper repeats it after half of this time.
+pub(crate) const NEEDED_FOR: Duration = Duration::from_millis(500);
 /// Unused subjects are deleted only when the keeper has at least this many subjects.
 const SUBJECTS_MIN: usize = 1024;
 /// A waiting leader loses its position in the queue if its next request is this much overdue. A longer lease for starts
@@ -98,6 +100,8 @@ struct Subject {
     queue: LeaderQueue<Waiter>,
     /// The leaders whose standing grants count as running attempts.
     standing: BTreeSet<PartitionId>,
+    /// When the next notice is due that places are needed. `None` while no leader waits.
+    notice_at: Option<Instant>,
 }
 
 /// What the keeper knows of the leader of a partition.
@@ -255,6 +259,25 @@ impl Keeper {
             }
         };
         (grant, next)
+    }
+
+    /// The leaders that have to be told now that their places are needed: all with attempts, if a leader waits and the
+    /// limit on concurrency is reached. Call it after [`Self::answer`].
+    pub fn holders_to_tell(&mut self, subject: &str, limits: &Limits, now: Instant) -> Vec<PartitionId> {
+        let (Some(subject), Some(limit)) = (self.subjects.get_mut(subject), limits.concurrency) else {
+            return Vec::new();
+        };
+        if subject.queue.leaders.is_empty() {
+            subject.notice_at = None;
+            return Vec::new();
+        }
+        // Until their leaders have reported, recalled standing grants count as attempts.
+        let notice_at = subject.notice_at.get_or_insert(now + TOLD_WITHIN);
+        if now < *notice_at || subject.running.values().sum::<u32>() < limit.get() {
+            return Vec::new();
+        }
+        *notice_at = now + NEEDED_FOR / 2;
+        subject.running.iter().filter(|(_, running)| 0 < **running).map(|(leader, _)| *leader).collect()
     }
 
     /// Deletes the unused subjects if there are many. Each client can be a subject, so their number has no other bound.

@@ -131,6 +131,7 @@ impl Lane {
         let concurrency_scope = description.concurrency_scope.clone().map(ConcurrencyScope::from);
         let party = Party(match &concurrency_scope {
             Some(concurrency_scope) => identify(&concurrency_scope.scope),
+            None if !description.tenant.is_empty() => identify(&description.tenant),
             None => identify((&description.service, &description.handler)),
         });
         let holder = match clients {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
+use abide_pacing::LimitedPlace;
 use abide_probe::{self as probe, Probe};
 use abide_types::{DeploymentId, InvocationId};
 
@@ -183,10 +184,9 @@ impl Scheduler {
         self.try_gate(handler, Gate::Service);
     }
 
-    /// Whether a running attempt counts toward a limit on concurrency. Such an attempt has to suspend while it only
-    /// waits for other invocations, because the limit may keep those from starting.
-    pub fn has_limited_place(&self, id: &InvocationId) -> bool {
-        self.lane_of(id).is_some_and(|lane| self.rules.limits_concurrency(&self.lanes[lane].levels))
+    /// The place of a running attempt, if it counts toward a limit on concurrency.
+    pub fn limited_place(&self, id: &InvocationId) -> Option<LimitedPlace> {
+        self.rules.place(&self.lanes[self.lane_of(id)?].levels)
     }
 
     /// Adapts the congestion window to a record that was applied `waited` after it was appended. `is_full` tells

@@ -116,6 +116,11 @@ impl Scheduler {
         self.take_freed();
     }
 
+    /// Accepts the keeper's notice that invocations wait, because a subject has reached its limit on concurrency.
+    pub fn on_needed(&mut self, subject: &str, now: Instant) {
+        self.rules.on_needed(subject, now);
+    }
+
     /// Makes the next request for a subject due now. The keeper asks for this when attempts have ended in other
     /// partitions, or when it recalls a standing grant.
     pub fn ask_now(&mut self, subject: &str, now: Instant) {

@@ -16,12 +16,13 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
+use abide_pacing::LimitedPlace;
 use abide_schema::RuleBook;
 use abide_types::{ConcurrencyScope, PartitionId, QueueId, Timestamp};
 
 use self::level::{Context, Level, Room};
 use crate::fair_queue::{QueuedLane, RankCounter};
-use crate::keeper::{Grant, Need};
+use crate::keeper::{Grant, NEEDED_FOR, Need};
 use crate::lane::levels_of;
 
 /// The largest number of starts that one request to the keeper asks for, for each subject.
@@ -119,9 +120,22 @@ impl Rules {
         self.restricts(Some(concurrency_scope.queue(service)), &levels)
     }
 
-    pub(crate) fn limits_concurrency(&self, levels: &[String]) -> bool {
-        let mut levels = levels.iter().filter_map(|name| self.levels.get(name));
-        levels.any(|level| level.concurrency().is_some())
+    /// The place of an attempt that counts toward these levels. `None` if none of them limits concurrency.
+    pub(crate) fn place(&self, levels: &[String]) -> Option<LimitedPlace> {
+        let limited = || levels.iter().filter_map(|name| self.levels.get(name)).filter(|it| it.concurrency().is_some());
+        limited().next().map(|_| LimitedPlace {
+            demands: limited().map(|level| level.demand.clone()).collect(),
+            counts_callbacks: limited().any(Level::counts_callbacks),
+        })
+    }
+
+    /// Implements `Scheduler::on_needed`.
+    pub(crate) fn on_needed(&mut self, name: &str, now: Instant) {
+        if let Some(level) = self.levels.get_mut(name) {
+            level.needed_until = Some(now + NEEDED_FOR);
+            level.update_demand(now);
+            self.alarms.insert((now + NEEDED_FOR, name.to_owned()));
+        }
     }
 
     /// The head start of a lane with these levels: their highest priority, in seconds.
@@ -285,6 +299,7 @@ impl Rules {
         let (Some(level), now) = (self.levels.get_mut(name), ranks.now) else {
             return;
         };
+        level.update_demand(now);
         if level.should_report(now) {
             self.asking.insert(name.to_owned());
         }

@@ -259,7 +259,8 @@ impl Scheduler {
             None => Clients::Any,
         };
         let plain = lane_id(handler.plain_lane, clients);
-        let is_plain = entry.concurrency_scope.is_none() && entry.subjects.is_empty() && !entry.is_cancelled;
+        let has_tenant = entry.concurrency_scope.is_some() || !entry.tenant.is_empty();
+        let is_plain = !has_tenant && entry.subjects.is_empty() && !entry.is_cancelled;
         if is_plain && !retries && self.lanes.get(plain).is_some() {
             return Some(plain);
         }
@@ -267,13 +268,14 @@ impl Scheduler {
             service: handler.service.clone(),
             handler: handler.name.clone(),
             concurrency_scope: entry.concurrency_scope.as_deref().cloned().map(Into::into),
+            tenant: entry.tenant.clone(),
             retries,
             ..Default::default()
         };
         if retries {
             let own = || self.lanes.get(lane_id(description.id(), clients));
             if LANES_MAX <= self.lanes.len() && own().is_none() {
-                description.concurrency_scope = None;
+                (description.concurrency_scope, description.tenant) = Default::default();
             }
             return Some(self.open(description, clients));
         }

@@ -16,12 +16,23 @@ use crate::streams::StreamId;
 use crate::values::outcomes::StoredOutcome;
 
 /// Identifies the queue in which an invocation waits for capacity.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Queue {
     /// The scope and the limit key.
     pub concurrency_scope: Option<ConcurrencyScope>,
+    /// Without a scope: the scope whose turns the invocation takes, or empty.
+    pub tenant: String,
     /// The subjects, such as a service, whose rules are known to apply to the invocation.
     pub subjects: Vec<String>,
+}
+
+impl Queue {
+    /// The queue of an invocation. `None` if it only waits with the other calls of its handler.
+    pub fn of(invocation: &crate::proto::Invocation, subjects: Vec<String>) -> Option<Self> {
+        let concurrency_scope = invocation.concurrency_scope.as_deref().map(|it| it.clone().into());
+        Some(Self { concurrency_scope, tenant: invocation.tenant.clone(), subjects })
+            .filter(|it| *it != Self::default())
+    }
 }
 
 /// An action for the leader. Actions carry ids, so that repeating them after a failover is

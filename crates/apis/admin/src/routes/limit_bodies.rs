@@ -49,6 +49,10 @@ pub(super) struct RuleRequest {
     #[serde(default)]
     #[schema(nullable = false)]
     priority: Option<u32>,
+    /// Whether handlers that wait for a promise, an awakeable or a signal count toward `concurrency`.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    count_callbacks: Option<bool>,
     /// Whether nothing starts until the subject is resumed.
     #[serde(default)]
     #[schema(nullable = false)]
@@ -184,6 +188,7 @@ impl RuleRequest {
             rate: self.rate().map_or(limits.rate, |written| written.map(|it| it.rate)),
             burst: self.limits.burst.or(self.burst).unwrap_or(limits.burst),
             priority: self.priority.unwrap_or(limits.priority),
+            count_callbacks: self.count_callbacks.unwrap_or(limits.count_callbacks),
             paused: self.paused.unwrap_or(limits.paused),
             closed_until,
         };
@@ -217,6 +222,10 @@ pub(super) struct RuleBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     priority: Option<u32>,
+    /// Whether handlers that wait for a promise, an awakeable or a signal count toward `concurrency`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    count_callbacks: Option<bool>,
     /// Whether nothing starts until the subject is resumed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -249,6 +258,7 @@ impl RuleBody {
             pattern: pattern.to_string(),
             limits: LimitsBody { concurrency: limits.concurrency, rate: limits.rate, burst: limits.burst },
             priority: Some(limits.priority).filter(|priority| *priority > 0),
+            count_callbacks: limits.count_callbacks.then_some(true),
             paused: limits.paused.then_some(true),
             closed_until: limits.closed_until.map(|until| time(Timestamp(until))),
             description: rule.description.clone(),

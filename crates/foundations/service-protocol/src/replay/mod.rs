@@ -4,11 +4,13 @@
 //! second Input, which no handler can match. The error of the SDK then tells how far the handler has come. Start at
 //! [`Recording::probes`].
 
+mod declaration;
 mod export;
 mod probe;
 mod recording;
 mod sdks;
 
+pub use declaration::{DECLARE_IT, NO_REPLAY, can_replay};
 pub use export::ExportError;
 pub use probe::{Difference, HEADER, Probe, Verdict, failed};
 pub use recording::Recording;

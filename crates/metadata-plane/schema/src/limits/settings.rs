@@ -13,6 +13,9 @@ pub struct Limits {
     /// rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<NonZeroU32>,
+    /// Whether an attempt keeps its place under `concurrency` while it waits for a promise, an awakeable or a signal.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub count_callbacks: bool,
     /// How many attempts can start per unit of time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,

@@ -53,6 +53,7 @@ impl ConcurrencyLimits for ClusterLimits {
                 rate: limits.rate.map(|rate| rate.to_string()),
                 burst: limits.burst.map(Into::into),
                 priority: limits.priority,
+                count_callbacks: limits.count_callbacks,
                 paused: limits.paused,
                 closed_until: limits.closed_until.map(Timestamp),
                 usage: uses.remove(pattern.as_str()).unwrap_or_default(),

@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use abide_clock::{Instant, Sleep, now, time_of_day};
+use abide_pacing::LimitedPlace;
 use abide_service_protocol::codes::ABORT_MESSAGE;
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
 use http::{Response, StatusCode};
@@ -26,7 +27,7 @@ use crate::attempt::plan::{Plan, start_message};
 use crate::attempt::request_limits::reducible_bytes;
 use crate::attempt::session::{Limits, Session, frame_error};
 use crate::attempt::shared::Shared;
-use crate::attempt::slots::{LongRunningAttempt, MEMORY_UNIT, memory_units};
+use crate::attempt::slots::{LongRunningAttempt, MEMORY_UNIT, QUIET_AFTER, memory_units};
 use crate::attempt::timeouts::{Activity, Durations, Timeouts};
 use crate::attempt::trace::Recorder;
 use crate::attempt::unavailable::{self, Unavailable};
@@ -130,7 +131,7 @@ impl<'a> Driver<'a> {
             Limits {
                 await_depth_max: shared.options.await_depth_max,
                 scopes: shared.options.scopes,
-                streams: attempt.has_streams,
+                state_machine: attempt.state_machine,
             },
             shared.options.secret_headers.clone(),
         );
@@ -142,7 +143,7 @@ impl<'a> Driver<'a> {
         let unanswered = attempt.unanswered.take().filter(|_| !plan.request_response);
         let start = start_message(attempt, journal.len(), plan.version);
         outgoing.put_message(MessageType::Start, &start);
-        let idle_limit = shared.idle_limits.get(plan.deployment, now());
+        let idle_limit = shared.idle_limits.get(plan.deployment, now()).filter(|_| plan.can_replay);
         let durations = Durations { inactivity: plan.inactivity_timeout, abort: plan.abort_timeout, idle_limit };
         let mut timeouts = Timeouts::new(durations, now());
         if remote.address.function.is_some() {
@@ -186,7 +187,14 @@ impl<'a> Driver<'a> {
 
     /// When to poll again at the latest.
     pub(super) fn deadline(&self) -> Instant {
-        self.timeouts.deadline(self.activity(), now())
+        let now = now();
+        let deadline = self.timeouts.deadline(self.activity(), now);
+        // Nothing wakes the attempt when its place is needed.
+        if self.spare_place().is_some() { deadline.min(now + QUIET_AFTER) } else { deadline }
+    }
+
+    fn spare_place(&self) -> Option<&LimitedPlace> {
+        self.session.spare_place().filter(|_| self.plan.preemptable && self.phase == Phase::Open)
     }
 
     fn activity(&self) -> Activity {
@@ -201,13 +209,13 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether the handler waits for invocations that may need its slot, or sleeps beyond its inactivity timeout on a
+    /// Whether the handler waits while another invocation needs its place, or sleeps beyond its inactivity timeout on a
     /// crowded node.
     fn suspends_early(&self) -> bool {
         let now = || abide_types::Timestamp::from_system(time_of_day());
         let is_long = |until: abide_types::Timestamp| self.plan.inactivity_timeout < until.since(now());
         let sleeps = || self.session.sleeps_until().is_some_and(is_long) && self.shared.slots.is_crowded();
-        self.plan.preemptable && (self.session.blocks_others() || sleeps())
+        self.spare_place().is_some_and(LimitedPlace::is_needed) || self.plan.preemptable && sleeps()
     }
 
     /// Makes as much progress as possible without waiting. Drains every source, so that frames that
@@ -240,7 +248,8 @@ impl<'a> Driver<'a> {
                     break;
                 }
             }
-            if phase != self.phase || self.long_running.is_some() && self.suspends_early() {
+            let may_suspend = || self.spare_place().is_some() || self.suspends_early();
+            if phase != self.phase || self.long_running.is_some() && may_suspend() {
                 sleep.as_mut().reset(self.deadline());
                 self.replay_memory = None;
             }
@@ -392,7 +401,7 @@ impl<'a> Driver<'a> {
     /// Notes since when the handler only waits, so that the longest waiter suspends when other invocations need a slot.
     fn note_activity(&self) {
         if let Some(attempt) = &self.long_running {
-            let can_suspend = self.plan.preemptable && self.phase == Phase::Open && !self.session.is_running_step();
+            let can_suspend = self.plan.preemptable && self.phase == Phase::Open && self.session.is_waiting();
             attempt.set_active_at(can_suspend.then_some(self.timeouts.active_at()));
         }
     }
@@ -477,7 +486,9 @@ impl<'a> Driver<'a> {
                     self.end_request();
                 }
                 Poll::Ready(Some(message)) if self.phase == Phase::Open => {
-                    self.timeouts.on_activity(now());
+                    if !matches!(message, ToAttempt::YieldPlace(_)) {
+                        self.timeouts.on_activity(now());
+                    }
                     self.session.on_message(message, &mut self.outgoing);
                     // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather`
                     // would stall.
@@ -667,7 +678,7 @@ impl<'a> Driver<'a> {
     fn cut(&self, error: AttemptError) -> AttemptError {
         let now = now();
         let silence = self.timeouts.idle_before_cut(self.phase == Phase::Open, now);
-        let Some(silence) = silence.filter(|_| !self.session.is_running_step()) else {
+        let Some(silence) = silence.filter(|_| self.plan.can_replay && !self.session.is_running_step()) else {
             return error;
         };
         self.shared.idle_limits.on_cut(self.plan.deployment, silence, now);

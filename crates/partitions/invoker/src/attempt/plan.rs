@@ -34,6 +34,7 @@ pub(crate) struct Plan {
     pub(crate) abort_timeout: Duration,
     /// Whether the handler can be asked to suspend when others need its slot.
     pub(crate) preemptable: bool,
+    pub(crate) can_replay: bool,
     pub(crate) http_version: HttpVersion,
 }
 
@@ -82,6 +83,7 @@ pub(crate) fn plan<'s>(schema: &'s Schema, attempt: &Attempt) -> Result<(Plan, &
         inactivity_timeout: settings.inactivity_timeout.min(TIMEOUT_MAX),
         abort_timeout: settings.abort_timeout.clamp(ABORT_TIMEOUT_MIN, TIMEOUT_MAX),
         preemptable: settings.preemptable,
+        can_replay: settings.can_replay,
         http_version: deployment.http_version,
     };
     Ok((plan, deployment))

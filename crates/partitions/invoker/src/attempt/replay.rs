@@ -71,7 +71,7 @@ fn attempt_of(schema: &Schema, deployment: DeploymentId, recording: &Recording) 
         random_seed: recording.random_seed,
         scope: None,
         limit_key: None,
-        has_streams: true,
+        state_machine: u32::MAX,
         trace: None,
         unanswered: None,
     })

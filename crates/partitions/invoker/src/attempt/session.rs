@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use abide_encryption::SecretHeaders;
+use abide_pacing::LimitedPlace;
 use abide_schema::Schema;
 use abide_service_protocol::{
     AttachTarget, Await, AwaitError, Command, ErrorCode, Failure, Frame, FrameError, MessageClass, MessageType,
     Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code, proto,
 };
-use abide_types::{DeploymentId, HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind, Timestamp};
+use abide_types::{DeploymentId, Feature, HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind, Timestamp};
 use prost::Message;
 use tokio::sync::watch;
 
@@ -47,9 +48,8 @@ pub(crate) struct Session {
     /// Whether the journal has a command that can take long, other than a run.
     has_waits: bool,
     waits: Waits,
-    /// Whether the handler has to suspend while it waits for other invocations or clients; see
-    /// [`ToAttempt::YieldPlace`].
-    yields_place: bool,
+    /// See [`ToAttempt::YieldPlace`].
+    place: Option<LimitedPlace>,
     /// When the handler's sleep ends, if a sleep is the last entry of the journal.
     wakes_up_at: Option<Timestamp>,
 }
@@ -61,8 +61,8 @@ pub(crate) struct Limits {
     pub(crate) await_depth_max: usize,
     /// Whether calls can have scopes and limit keys.
     pub(crate) scopes: bool,
-    /// Whether calls can write to streams.
-    pub(crate) streams: bool,
+    /// The version of the partition's state machine.
+    pub(crate) state_machine: u32,
 }
 
 /// What to do with a result that the endpoint has proposed for a run.
@@ -120,7 +120,7 @@ impl Session {
             has_awaited: false,
             has_waits: journal.iter().any(|entry| entry.message_type().is_some_and(is_wait)),
             waits: Waits::of(journal),
-            yields_place: false,
+            place: None,
             wakes_up_at: journal
                 .last()
                 .filter(|entry| entry.ty == MessageType::Sleep.code())
@@ -143,13 +143,20 @@ impl Session {
         self.wakes_up_at.filter(|_| self.open_runs == 0 && self.waits.calls == 0)
     }
 
-    /// Whether the handler should suspend to make room under a concurrency limit. That is the case after
-    /// [`ToAttempt::YieldPlace`], while it runs no step and waits for another invocation or a client.
-    pub(crate) fn blocks_others(&self) -> bool {
-        // Before protocol 7, an endpoint does not report what it waits for, and an awakeable leaves no trace in the
-        // journal. A silent handler that does not sleep may therefore await one.
+    /// Whether the handler runs no step, and waits according to its endpoint or its journal.
+    ///
+    /// Before protocol 7, an endpoint does not report what it waits for, and an awakeable leaves no trace in the
+    /// journal. Silence has to do there. That repeats no step, because all handlers of those SDKs replay.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.open_runs == 0 && (self.waits.is_known() || self.wakes_up_at.is_some() || !self.version.has_await_trees())
+    }
+
+    /// The place that the handler can give up now, because it only waits for another invocation or a client.
+    pub(crate) fn spare_place(&self) -> Option<&LimitedPlace> {
+        let place =
+            self.place.as_ref().filter(|it| self.open_runs == 0 && (!it.counts_callbacks || 0 < self.waits.calls))?;
         let may_await_signal = || !self.version.has_await_trees() && self.may_wait() && self.wakes_up_at.is_none();
-        self.yields_place && self.open_runs == 0 && (self.waits.are_for_others() || may_await_signal())
+        (self.waits.are_for_others() || may_await_signal()).then_some(place)
     }
 
     /// Validates a frame and appends its effects to `effects`. An error or a terminal effect ends
@@ -190,7 +197,7 @@ impl Session {
         match message {
             ToAttempt::Notification { index, .. } if index < self.replayed => {}
             ToAttempt::Overflow => {}
-            ToAttempt::YieldPlace => self.yields_place = true,
+            ToAttempt::YieldPlace(place) => self.place = Some(place),
             ToAttempt::Notification { entry, large_value, .. } => {
                 self.waits.add(&entry);
                 self.wakes_up_at = None;
@@ -297,7 +304,7 @@ impl Session {
             }
             _ => return Ok(None),
         };
-        if service == STREAMS_SERVICE && self.limits.streams {
+        if service == STREAMS_SERVICE && Feature::Streams.is_in(self.limits.state_machine) {
             // The leader validates a call to a stream, because the calling handler must get a result even if the call
             // is invalid.
             return Ok(Some(ResolvedTarget::of_stream(key, handler)));
@@ -307,10 +314,11 @@ impl Session {
         let resolved = schema
             .resolve_call(self.deployment, service, handler)
             .map_err(|error| AttemptError::coded(ErrorCode::Rt0018, error.to_string()))?;
-        if scope.is_some() && resolved.service_kind == ServiceKind::VirtualObject {
+        let is_scoped_object = scope.is_some() && resolved.service_kind == ServiceKind::VirtualObject;
+        if is_scoped_object && !Feature::ScopedObjects.is_in(self.limits.state_machine) {
             return Err(AttemptError::coded(
                 ErrorCode::Rt0017,
-                format!("cannot call {service} within a scope: it is a virtual object"),
+                format!("cannot call the object {service} within a scope until the upgrade is finalized"),
             ));
         }
         let key = if resolved.service_kind.is_keyed() {

@@ -22,8 +22,7 @@ use tokio::task::unconstrained;
 use crate::api::Attempt;
 use crate::transport::function::EVENT_BYTES_MAX;
 
-/// A handler that runs no step counts as waiting after this time without a message. Lower values interrupt handlers
-/// that compute, which costs a replay.
+/// A handler is suspended for others only after it has waited this long. Most waits end sooner, and cost no replay.
 pub(crate) const QUIET_AFTER: Duration = Duration::from_millis(200);
 /// How long a leader waits for a slot before handlers are asked to suspend. Most attempts end sooner.
 const SUSPEND_AFTER: Duration = Duration::from_millis(20);

@@ -13,7 +13,7 @@ pub(crate) struct Waits {
     /// The completion ids of all sleeps, in ascending order.
     sleeps: Vec<u32>,
     /// Whether the handler awaits anything but sleeps, according to the endpoint's last report. `None` if there was no
-    /// report since the last command. A report overrides the counts, because the handler may have abandoned an open
+    /// report since the last entry. A report overrides the counts, because the handler may have abandoned an open
     /// call or promise.
     awaits_others: Option<bool>,
 }
@@ -28,9 +28,7 @@ impl Waits {
     /// Counts a journal entry.
     pub(crate) fn add(&mut self, entry: &RawEntry) {
         use MessageType as Type;
-        if entry.is_command() {
-            self.awaits_others = None;
-        }
+        self.awaits_others = None;
         match entry.message_type() {
             Some(Type::Call | Type::AttachInvocation) => self.calls += 1,
             Some(Type::CallCompletion | Type::AttachInvocationCompletion) => {
@@ -53,6 +51,11 @@ impl Waits {
             NotificationId::Completion(id) => self.sleeps.binary_search(id).is_err(),
             signal => *signal != NotificationId::CANCEL,
         }));
+    }
+
+    /// Whether the endpoint has reported a wait since the last entry, or a call or a promise is open.
+    pub(crate) fn is_known(&self) -> bool {
+        self.awaits_others.is_some() || self.are_for_others()
     }
 
     /// Whether the handler awaits something that only another invocation or a client can end.

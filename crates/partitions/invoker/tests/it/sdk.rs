@@ -65,7 +65,7 @@ fn next_attempt(first: &Attempt, pinned: Option<PinnedDeployment>, journal: &[Ra
         random_seed: 1,
         scope: None,
         limit_key: None,
-        has_streams: true,
+        state_machine: u32::MAX,
         trace: None,
     }
 }

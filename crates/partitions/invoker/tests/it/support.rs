@@ -343,7 +343,7 @@ impl Leader {
             random_seed: 42,
             scope: None,
             limit_key: None,
-            has_streams: true,
+            state_machine: u32::MAX,
             trace: None,
         }
     }

@@ -90,6 +90,9 @@ impl AppliedMetadata {
         if adds_subjects {
             count_running(partition, &mut parts.attempts)?;
         }
+        for id in parts.attempts.attempted() {
+            parts.attempts.offer_place(&id);
+        }
         parts.grants.report_all(&mut partition.deadlines);
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_pacing::{RefillRate, TokenBucket};
+use abide_pacing::{Demand, RefillRate, TokenBucket};
 use abide_probe::{self as probe, Probe};
 use abide_schema::{Limits, Pattern, RuleBook};
 use abide_types::Timestamp;
@@ -58,6 +58,7 @@ struct Granted {
 struct Allowed {
     pattern: Pattern,
     concurrency: Option<u32>,
+    counts_callbacks: bool,
     starts: Starts,
     paused: bool,
     closed_until: Option<Instant>,
@@ -126,6 +127,7 @@ impl Context {
         Some(Allowed {
             pattern: pattern.clone(),
             concurrency: limits.concurrency.map(Into::into),
+            counts_callbacks: limits.count_callbacks,
             starts,
             paused: limits.paused,
             closed_until: self.end_of_pause(limits),
@@ -145,15 +147,25 @@ pub(crate) struct Level {
     pub(crate) running: u32,
     allowed: Option<Allowed>,
     pub(crate) blocked: FairQueue,
+    pub(super) demand: Demand,
+    /// When the keeper's last notice expires that another partition waits for a place.
+    pub(super) needed_until: Option<Instant>,
 }
 
 impl Level {
     pub(super) fn new(name: &str, context: &Context) -> Self {
-        Self { running: 0, allowed: context.allowed(name, None), blocked: FairQueue::default() }
+        Self {
+            running: 0,
+            allowed: context.allowed(name, None),
+            blocked: FairQueue::default(),
+            demand: Demand::default(),
+            needed_until: None,
+        }
     }
 
     pub(super) fn set_rules(&mut self, name: &str, context: &Context) {
         self.allowed = context.allowed(name, self.allowed.as_ref());
+        self.needed_until = None;
     }
 
     /// Computes the end of a pause again. Returns whether it has moved.
@@ -313,6 +325,18 @@ impl Level {
             Some(Starts::Granted(granted)) => granted.usage.forgotten_at().unwrap_or(now),
             Some(Starts::Unlimited) | None => now,
         })
+    }
+
+    /// Tells the running attempts whether the limit on concurrency keeps an invocation from starting.
+    pub(super) fn update_demand(&mut self, now: Instant) {
+        self.needed_until.take_if(|until| *until <= now);
+        let is_full = self.concurrency().is_some_and(|limit| limit <= self.running);
+        let blocks = is_full && self.blocked.iter().next().is_some_and(|first| self.pause(first, now).is_none());
+        self.demand.set(blocks || self.needed_until.is_some());
+    }
+
+    pub(super) fn counts_callbacks(&self) -> bool {
+        self.allowed.as_ref().is_some_and(|allowed| allowed.counts_callbacks)
     }
 
     /// The maximum number of concurrent attempts.

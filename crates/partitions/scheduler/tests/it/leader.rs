@@ -131,6 +131,7 @@ impl Leader {
             age: number,
             handler: self.scheduler.handler(words[0]),
             concurrency_scope: after("in").map(concurrency_scope),
+            tenant: String::new(),
             subjects: after("for").map(str::to_owned).into_iter().collect(),
             is_cancelled: false,
             is_awaited: false,

@@ -202,6 +202,7 @@ fn calls_that_wait_for_a_rule_are_not_an_overload() {
             age: number,
             handler,
             concurrency_scope: Some(concurrency_scope),
+            tenant: String::new(),
             subjects: Vec::new(),
             is_cancelled: false,
             is_awaited: false,

@@ -180,8 +180,22 @@ fn only_an_attempt_under_a_limit_on_concurrency_has_to_yield_to_its_callees() {
     let mut leader = leader(&[("few/*", at_most(1)), ("slow", rate)]);
     let targets = ["S/h in few/a", "S/h in slow", "S/h"].map(|it| leader.send(it));
     leader.after(ms(1000));
-    let yields = targets.map(|it| leader.scheduler.has_limited_place(&id(it)));
+    let yields = targets.map(|it| leader.scheduler.limited_place(&id(it)).is_some());
     assert_eq!(yields, [true, false, false]);
+}
+
+#[test]
+fn a_place_is_needed_only_while_the_limit_keeps_an_invocation_waiting() {
+    let mut leader = leader(&[("few", at_most(2))]);
+    let [first, _] = ["S/h in few"; 2].map(|it| leader.send(it));
+    leader.after(ms(1000));
+    let place = leader.scheduler.limited_place(&id(first)).unwrap();
+    assert!(!place.is_needed());
+    let third = leader.send("S/h in few");
+    leader.after(ms(1));
+    assert!(place.is_needed());
+    leader.scheduler.remove(&id(third));
+    assert!(!place.is_needed());
 }
 
 #[test]

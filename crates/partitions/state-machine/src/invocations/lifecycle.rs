@@ -128,6 +128,7 @@ impl Transaction<'_> {
             invoked_by_target: invoke.invoked_by_target,
             subscription: invoke.producer.map(|producer| producer.subscription),
             concurrency_scope: invoke.concurrency_scope,
+            tenant: if self.has(Feature::InheritedTenants) { invoke.tenant } else { String::new() },
             trace: invoke.trace,
             client: if self.has(Feature::Rules) { invoke.client } else { String::new() },
             ..Default::default()
@@ -283,14 +284,12 @@ impl Transaction<'_> {
     /// Asks the leader for an attempt, without counting a new start. `subjects` are the subjects whose rules are known
     /// to apply to the invocation.
     pub(crate) fn ask_for_attempt(&mut self, id: &InvocationId, invocation: &Invocation, subjects: Vec<String>) {
-        let concurrency_scope = invocation.concurrency_scope.as_deref().map(|it| it.clone().into());
-        let has_queue = concurrency_scope.is_some() || !subjects.is_empty();
         self.actions.push(Action::Start {
             id: *id,
             incarnation: invocation.incarnation,
             start: invocation.starts,
             handler: invocation.target.as_ref().map_or_else(String::new, proto::Target::name),
-            queue: has_queue.then(|| Box::new(Queue { concurrency_scope, subjects })),
+            queue: Queue::of(invocation, subjects).map(Box::new),
             is_cancelled: invocation.cancelled,
         });
     }

@@ -124,6 +124,7 @@ impl Transaction<'_> {
             journal_retention_ms: old.journal_retention_ms,
             pinned: restart.deployment.clone(),
             concurrency_scope: old.concurrency_scope.clone(),
+            tenant: old.tenant.clone(),
             client: old.client.clone(),
             restarted_from: Bytes::from(id),
             ..Default::default()

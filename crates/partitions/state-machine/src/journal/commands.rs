@@ -296,6 +296,8 @@ impl Transaction<'_> {
         };
         let offset = input.len() as u32;
         let shared = shared.map(|value| Box::new(proto::SharedValue { offset, ..*value }));
+        let inherits = concurrency_scope.is_none() && self.has(Feature::InheritedTenants);
+        let tenant = invocation.concurrency_scope.as_ref().map_or(&invocation.tenant, |it| &it.scope);
         let invoke = proto::Invoke {
             id: Bytes::from(callee_id),
             target: callee.target,
@@ -310,6 +312,7 @@ impl Transaction<'_> {
             concurrency_scope,
             trace,
             is_compensation,
+            tenant: if inherits { tenant.clone() } else { String::new() },
             ..Default::default()
         };
         self.send_call(&callee_id, invoke, shared)

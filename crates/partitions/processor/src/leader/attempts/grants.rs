@@ -202,7 +202,10 @@ impl Grants {
             let knows_all = reported.is_some_and(|version| rule.version <= version);
             let (grant, next) = keeper.answer(&asked.subject, &rule.limits, need, knows_all, now);
             for to in next {
-                context.post(to, call_to_ask(to, &asked.subject));
+                context.post(to, notice(to, &asked.subject, false));
+            }
+            for to in keeper.holders_to_tell(&asked.subject, &rule.limits, now) {
+                context.post(to, notice(to, &asked.subject, true));
             }
             subjects.push(granted(asked.subject, grant));
         }
@@ -232,13 +235,17 @@ impl Grants {
         }
     }
 
-    /// Passes the keeper's answer to the scheduler. A message with the number 0 answers no request, but tells this
-    /// leader to ask for its subjects at once.
+    /// Passes the keeper's answer to the scheduler. A message with the number 0 answers no request, but is a
+    /// [`notice`].
     pub(crate) fn accept(&mut self, scheduler: &mut Scheduler, answer: &wire::GrantStarts) {
         let now = abide_clock::now();
         if answer.number == 0 {
             for granted in &answer.subjects {
-                scheduler.ask_now(&granted.subject, now);
+                if granted.is_needed {
+                    scheduler.on_needed(&granted.subject, now)
+                } else {
+                    scheduler.ask_now(&granted.subject, now)
+                }
             }
             return;
         }
@@ -282,9 +289,9 @@ fn round_trip_to_keeper(partition: &Partition<'_>) -> Duration {
     keeper.map_or(Duration::ZERO, |keeper| partition.context.fabric.round_trip(keeper.node))
 }
 
-/// The message that makes a leader ask for a subject at once.
-fn call_to_ask(to: PartitionId, subject: &str) -> wire::post::Kind {
-    let subject = wire::GrantedStarts { subject: subject.to_owned(), ..Default::default() };
+/// The message that makes a leader ask for a subject at once, or with `is_needed` tells it that its places are needed.
+fn notice(to: PartitionId, subject: &str, is_needed: bool) -> wire::post::Kind {
+    let subject = wire::GrantedStarts { subject: subject.to_owned(), is_needed, ..Default::default() };
     wire::post::Kind::GrantStarts(wire::GrantStarts { to: to.0.into(), subjects: vec![subject], ..Default::default() })
 }
 
@@ -294,6 +301,7 @@ fn granted(subject: String, grant: Grant) -> wire::GrantedStarts {
         starts: grant.starts,
         ask_again_ms: millis(grant.ask_again),
         standing: grant.standing.map(standing_to_wire),
+        is_needed: false,
     }
 }
 

@@ -141,13 +141,13 @@ impl Attempts {
 
     fn insert(&mut self, started: Started<'_>, has_run: bool, now: Instant) -> &mut ActiveInvocation {
         let handler = self.scheduler.handler(started.handler);
-        let (concurrency_scope, subjects) =
-            started.queue.map_or((None, Vec::new()), |it| (it.concurrency_scope, it.subjects));
+        let Queue { concurrency_scope, tenant, subjects } = started.queue.unwrap_or_default();
         self.scheduler.add(NewEntry {
             id: started.id,
             age: started.start.incarnation,
             handler,
             concurrency_scope,
+            tenant,
             subjects,
             is_cancelled: started.is_cancelled,
             is_awaited: started.is_awaited,
@@ -170,10 +170,7 @@ impl Attempts {
             id,
             start: Start::of(row),
             handler: &row.target.as_ref().map_or_else(String::new, state::Target::name),
-            queue: row
-                .concurrency_scope
-                .as_deref()
-                .map(|it| Queue { concurrency_scope: Some(it.clone().into()), subjects: Vec::new() }),
+            queue: Queue::of(row, Vec::new()),
             is_cancelled: row.cancelled,
             is_awaited: false,
         };
@@ -214,11 +211,11 @@ impl Attempts {
         self.offer_place(id);
     }
 
-    /// Asks an attempt under a limit on concurrency to suspend whenever it only waits for other invocations or signals.
-    /// What it waits for may be blocked by the same limit.
+    /// Tells an attempt under a limit on concurrency how it learns that its place is needed. What it waits for may be
+    /// blocked by the same limit.
     pub(crate) fn offer_place(&mut self, id: &InvocationId) {
-        if self.scheduler.has_limited_place(id) {
-            self.notify(id, ToAttempt::YieldPlace);
+        if let Some(place) = self.scheduler.limited_place(id) {
+            self.notify(id, ToAttempt::YieldPlace(place));
         }
     }
 

@@ -144,7 +144,7 @@ fn start(
         random_seed: row.random_seed,
         scope: row.concurrency_scope.as_ref().map(|it| it.scope.clone()),
         limit_key: row.concurrency_scope.and_then(|it| it.limit_key),
-        has_streams: Feature::Streams.is_in(partition.version),
+        state_machine: partition.version,
         trace,
         unanswered,
     };
@@ -246,7 +246,6 @@ pub(crate) fn count_running(partition: &Partition<'_>, attempts: &mut Attempts) 
         let book = attempts.scheduler.book();
         let subjects = subjects(book, &target, active.deployment, &row.client);
         attempts.scheduler.count_toward(&id, subjects);
-        attempts.offer_place(&id);
     }
     Ok(())
 }
