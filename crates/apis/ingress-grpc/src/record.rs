@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use abide_partition_client::api::{NewInvocation, Produced};
 use abide_schema::Schema;
-use abide_types::{ConcurrencyScope, HandlerKind, ServiceKeys, ServiceKind, Timestamp, check_name, parse_limit_key};
+use abide_types::{ConcurrencyScope, HandlerKind, ServiceKeys, Timestamp, check_name, parse_limit_key};
 
 use crate::proto::{IngestionDefaults, IngestionInvocation};
 use crate::rejection::RecordError;
@@ -48,7 +48,6 @@ pub(crate) fn invocation(
     let concurrency_scope = concurrency_scope(
         or_default(record.scope, &defaults.scope),
         or_default(record.limit_key, &defaults.limit_key),
-        service.kind,
     )?;
     let scope = concurrency_scope.as_ref().map(|it| it.scope.as_str());
     let target = handler.target(key);
@@ -79,7 +78,6 @@ pub(crate) fn invocation(
 fn concurrency_scope(
     scope: Option<String>,
     limit_key: Option<String>,
-    service: ServiceKind,
 ) -> Result<Option<ConcurrencyScope>, RecordError> {
     let limit_key = match &limit_key {
         Some(limit_key) => parse_limit_key(limit_key)?.map(str::to_owned),
@@ -92,9 +90,6 @@ fn concurrency_scope(
         };
     };
     check_name(&scope)?;
-    if service == ServiceKind::VirtualObject {
-        return Err(RecordError::ScopedObject);
-    }
     Ok(Some(ConcurrencyScope { scope, limit_key }))
 }
 

@@ -73,7 +73,7 @@ pub(crate) enum IngressError {
         "cannot use the idempotency key with workflow handlers. The handler invocation will already be idempotent by the workflow key itself."
     )]
     IdempotencyKeyOnWorkflow,
-    #[error("scope is not supported for Virtual Object targets")]
+    #[error("scope is not supported for Virtual Object targets until the upgrade is finalized")]
     ScopedObject,
     #[error("bad scope value: {0}")]
     BadScope(NameError),

@@ -17,7 +17,7 @@ use abide_partition_client::{PartitionClient, Refusal};
 use abide_schema::Schema;
 use abide_service_protocol::{Failure, invocation_code};
 use abide_streams::Streams;
-use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, Timestamp, with_mark};
+use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, ServiceKind, Timestamp, with_mark};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Version, header};
@@ -375,6 +375,10 @@ impl IngressService {
         sender: &Sender,
     ) -> Result<NewInvocation, IngressError> {
         let (version, keys) = (self.status.state_machine(), self.partitions.service_keys());
+        let is_scoped_object = callee.scope.is_some() && callee.handler.service_kind == ServiceKind::VirtualObject;
+        if is_scoped_object && !Feature::ScopedObjects.is_in(version) {
+            return Err(IngressError::ScopedObject);
+        }
         let mut arrival = arrival(version);
         if callee.has_any_partition() {
             let service = &callee.handler.service;

@@ -158,9 +158,6 @@ fn callee<'a>(
     }
     if let Some(scope) = &scope {
         check_name(scope).map_err(IngressError::BadScope)?;
-        if handler.service_kind == ServiceKind::VirtualObject {
-            return Err(IngressError::ScopedObject);
-        }
     }
     Ok(Callee { handler, key, mode, idempotency_key: idempotency_key.map(Cow::into_owned), scope })
 }

@@ -161,7 +161,6 @@ fn the_newer_form_calls_and_sends() {
         ("POST", "/restate/signal/x/y", NOT_FOUND),
         ("POST", "/restate/scope/s1/call/greeter/greet", r#"Call "greeter/greet" in s1"#),
         ("POST", "/restate/scope/s%31/send/wf/k/run?limit-key=a/b/", r#"Send "wf/k/run" in s1 as a/b"#),
-        ("POST", "/restate/scope/s1/call/counter/k/add", "400 scope is not supported for Virtual Object targets"),
         ("PUT", "/restate/scope/s1/call/greeter/greet", NOT_ALLOWED),
         (
             "POST",
