@@ -124,9 +124,9 @@ impl Session<'_> {
     async fn register(&mut self, server: &Server, findings: &Findings) -> Result<(), Failure> {
         let Test { replay, repeat_steps, .. } = *self.options;
         for service in &mut self.services {
-            let mut endpoint = service.discover(server).await?;
+            let (mut endpoint, found) = service.discover(server).await?;
             if replay || repeat_steps {
-                let relay = Relay::new(&endpoint, repeat_steps, findings.clone())?;
+                let relay = Relay::new(&endpoint, &found, repeat_steps, findings.clone())?;
                 endpoint = relay.listen(&mut self.tasks).await?;
             }
             endpoint.register(server).await?;

@@ -33,6 +33,8 @@ pub enum Language {
     Shops,
     /// The same in Python.
     PythonShops,
+    /// The services of `tests/it/agents.rs`, in Python.
+    PythonAgents,
     /// The services of `tests/it/streams`, in TypeScript.
     Streams,
     /// The services of `tests/it/tenants`, in TypeScript.
@@ -43,11 +45,12 @@ impl Language {
     fn command(self) -> Command {
         match self {
             Language::Rust => Command::new(rust_services()),
-            Language::PythonShops => {
+            Language::PythonShops | Language::PythonAgents => {
+                let file = if self == Language::PythonShops { "shops.py" } else { "agents.py" };
                 let sdk = package_folder("../conformance/services/python/.venv");
                 require_installed(&sdk);
                 let mut command = Command::new(sdk.join("bin/python"));
-                command.arg("-u").arg(package_folder("services/python/shops.py"));
+                command.arg("-u").arg(package_folder("services/python").join(file));
                 command
             }
             _ => {

@@ -52,6 +52,9 @@ pub(crate) struct Check {
     /// Replay only invocations that have not completed
     #[arg(long)]
     pub(crate) unfinished_only: bool,
+    /// Pass even if some invocations are unchecked, because their handlers do not replay
+    #[arg(long)]
+    pub(crate) allow_unchecked: bool,
     /// Replay only invocations of this deployment [default: all invocations of the checked deployment's services]
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) from: Option<String>,

@@ -34,6 +34,8 @@ struct Counts {
     others: usize,
     /// Those of the others that a move with `--force` would take.
     awaiting: usize,
+    /// Those of the others whose handlers do not replay.
+    unchecked: usize,
 }
 
 /// The results that have not passed, by handler, verdict and cause: their number, and the line about the first one.
@@ -85,9 +87,13 @@ pub(super) async fn check(server: &Server, traffic: &Shares, options: &Check, js
         all.push(Pages::count(server, Filter { service, ..filter.clone() }).await?);
     }
     let path = route(&["api", "v1", "deployments", &candidate.id, "replays"]);
-    let Counts { passed, other_results, incompatible, others, .. } =
+    let Counts { passed, other_results, incompatible, others, unchecked, .. } =
         replay(server, &path, json!({}), all, json).await?;
+    let others = others - unchecked;
     let mut summary = format!("{passed} compatible, {incompatible} incompatible, {others} unknown");
+    if 0 < unchecked {
+        summary += &format!(", {unchecked} unchecked");
+    }
     if 0 < other_results {
         summary += &format!("; {other_results} completed with a result that would differ now");
     }
@@ -96,7 +102,11 @@ pub(super) async fn check(server: &Server, traffic: &Shares, options: &Check, js
             "to debug one, run `abide invocations export ID > FILE` and `abide invocations replay FILE --at URL`";
         return Err(Failure::Negative { message: summary, hint: Some(hint.to_owned()) });
     }
-    if passed + other_results == 0 {
+    if 0 < unchecked && !options.allow_unchecked {
+        let hint = "test these handlers in another way, and add `--allow-unchecked`";
+        return Err(Failure::Negative { message: summary, hint: Some(hint.to_owned()) });
+    }
+    if passed + other_results + unchecked == 0 {
         note!("nothing was checked: these services have no stored journals");
     }
     Ok(if json { String::new() } else { summary + "\n" })
@@ -217,6 +227,10 @@ impl Counts {
                 let reason = result.reason.as_deref().unwrap_or_default();
                 self.awaiting += usize::from(reason.contains("awakeable"));
                 "not moved"
+            }
+            _ if result.unchecked => {
+                self.unchecked += 1;
+                "unchecked"
             }
             (verdict, _) => verdict,
         };

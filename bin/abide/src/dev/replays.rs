@@ -3,11 +3,12 @@
 //! The service gets the whole journal, as after a crash just before the end of the call. The replays of the admin API
 //! add a barrier, at which SDKs log an error even for a correct handler.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_admin_types::deployments::{DetailedDeploymentResponse, HttpVersionName};
 use abide_admin_types::services::ServiceMetadata;
-use abide_service_protocol::replay::{Probe, Recording, Verdict};
+use abide_service_protocol::replay::{DECLARE_IT, Probe, Recording, Verdict, can_replay};
 use abide_service_protocol::{FrameDecoder, MessageType, decode_control, frame, proto};
 use bytes::{Bytes, BytesMut};
 use reqwest::Method;
@@ -25,9 +26,13 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Replays the received calls one after another. A call that cannot be replayed is left out.
 pub(super) async fn check(server: Server, mut calls: Receiver<CallEvent>, events: Sender<Event>) {
-    let mut is_first = true;
+    let (mut is_first, mut escaped) = (true, BTreeSet::new());
     while let Some(call) = calls.recv().await {
         let Some(recording) = recording(&server, &call.id).await else {
+            continue;
+        };
+        let handler = (recording.service.clone(), recording.handler.clone());
+        let Some(endpoint) = endpoint(&server, &recording).await.filter(|_| !escaped.contains(&handler)) else {
             continue;
         };
         // Sending fails only when the program ends.
@@ -35,12 +40,16 @@ pub(super) async fn check(server: Server, mut calls: Receiver<CallEvent>, events
             let target = call.target.clone();
             let _ = events.send(Event::Replaying { target }).await;
         }
-        let verdict = timeout(TIMEOUT, replay(&server, &recording)).await;
-        if let Ok(Some(Verdict::Incompatible(it) | Verdict::OtherResult(it))) = verdict {
-            let reason = format!("{it} in a replay");
-            let change = Change::Nondeterministic { reason };
-            let _ = events.send(Event::Call(CallEvent { change, ..call })).await;
-        }
+        let reason = match timeout(TIMEOUT, replay(&endpoint, &recording)).await {
+            Ok(Some(Verdict::Incompatible(it) | Verdict::OtherResult(it))) => format!("{it} in a replay"),
+            Ok(Some(Verdict::Escaped(_))) => {
+                escaped.insert(handler);
+                format!("it may have run a step again in a replay; {DECLARE_IT}")
+            }
+            _ => continue,
+        };
+        let change = Change::Nondeterministic { reason };
+        let _ = events.send(Event::Call(CallEvent { change, ..call })).await;
     }
 }
 
@@ -52,8 +61,7 @@ async fn recording(server: &Server, id: &str) -> Option<Recording> {
     (is_worth_replaying(&recording) && !has_secret_headers(server, id).await?).then_some(recording)
 }
 
-async fn replay(server: &Server, recording: &Recording) -> Option<Verdict> {
-    let endpoint = endpoint(server, &recording.service).await?;
+async fn replay(endpoint: &Endpoint, recording: &Recording) -> Option<Verdict> {
     let mut probe = recording.probes().pop()?;
     let request = replay_request(&endpoint.client().ok()?, endpoint.base(), recording);
     let request = request.body(without_barrier(&probe, recording)?);
@@ -85,8 +93,10 @@ async fn has_secret_headers(server: &Server, id: &str) -> Option<bool> {
     Some(!server.rows::<Value>(&query).await.ok()?.is_empty())
 }
 
-async fn endpoint(server: &Server, service: &str) -> Option<Endpoint> {
-    let service: ServiceMetadata = server.get(&route(&["services", service])).await.ok()?;
+/// Where the handler runs now. `None` if it does not replay.
+async fn endpoint(server: &Server, recording: &Recording) -> Option<Endpoint> {
+    let service: ServiceMetadata = server.get(&route(&["services", &recording.service])).await.ok()?;
+    service.handlers.iter().find(|it| it.name == recording.handler && can_replay(&service.metadata, &it.metadata))?;
     let path = route(&["deployments", &service.deployment_id]);
     let DetailedDeploymentResponse { fields, .. } = server.get(&path).await.ok()?;
     Some(Endpoint {

@@ -3,10 +3,11 @@
 use std::io;
 
 use abide_input::text;
-use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict, failed};
+use abide_service_protocol::manifest;
+use abide_service_protocol::replay::{DECLARE_IT, HEADER, NO_REPLAY, Probe, Recording, Verdict, can_replay, failed};
 use abide_terminal::{json_lines, root_cause};
 use reqwest::{Client, Method, RequestBuilder, Response, header};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cli::Replay;
 use crate::failure::Failure;
@@ -36,13 +37,28 @@ pub(super) async fn replay(options: &Replay, json: bool) -> Result<String, Failu
 }
 
 async fn send(base: &str, recording: &Recording, mut probe: Probe<'_>) -> reqwest::Result<Verdict> {
-    let request = request(&connect(base).await?, base, recording).body(probe.body());
+    let client = connect(base).await?;
+    if replays_at(&client, base, recording).await == Some(false) {
+        return Ok(Verdict::Unknown(NO_REPLAY.to_owned()));
+    }
+    let request = request(&client, base, recording).body(probe.body());
     let mut response = request.send().await.and_then(Response::error_for_status)?;
     loop {
         if let Some(verdict) = probe.read(response.chunk().await?) {
             return Ok(verdict);
         }
     }
+}
+
+/// Whether the handler replays, if the endpoint's manifest can be read and has it.
+async fn replays_at(client: &Client, base: &str, recording: &Recording) -> Option<bool> {
+    let response = client.get(format!("{base}/discover")).header(header::ACCEPT, manifest::ACCEPT).send().await.ok()?;
+    let found: Value = response.json().await.ok()?;
+    let service = found["services"].as_array()?.iter().find(|it| it["name"] == recording.service)?;
+    let handler = service["handlers"].as_array()?.iter().find(|it| it["name"] == recording.handler)?;
+    let [service, handler] =
+        [service, handler].map(|it| serde_json::from_value(it["metadata"].clone()).unwrap_or_default());
+    Some(can_replay(&service, &handler))
 }
 
 /// The request of a replay, without its body.
@@ -79,7 +95,7 @@ fn report(recording: &Recording, verdict: Verdict, json: bool) -> Result<String,
         }
         Verdict::Unknown(reason) => ("unknown", None, reason, None),
         Verdict::Escaped(message) => {
-            ("unknown", None, format!("the SDK sent {message}, so it may have executed a step"), None)
+            ("unknown", None, format!("the SDK sent {message}, so it may have executed a step; {DECLARE_IT}"), None)
         }
     };
     let line = if json {

@@ -1,18 +1,21 @@
 //! Passes the attempts of the node on to a service, and changes how they end. Start at [`Relay::listen`].
 //!
-//! The relay is registered with HTTP/1.1. A request therefore ends after the journal, and the handler suspends at each
-//! wait, whatever its own timeouts are. [`Attempt`] reads the frames of the response.
+//! The relay ends a request after the journal, so the handler suspends at each wait, whatever its own timeouts are.
+//! [`Attempt`] reads the frames of the response. Handlers that do not replay would never finish that way, so their
+//! streams pass unchanged.
 
 use std::collections::HashSet;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use abide_admin_types::services::ServiceMetadata;
 use abide_service_protocol::invocation_code::{INTERNAL, JOURNAL_MISMATCH};
+use abide_service_protocol::replay::can_replay;
 use abide_service_protocol::{Frame, FrameDecoder, MessageType, decode_control, frame, proto};
-use abide_terminal::root_cause;
+use abide_terminal::{note, root_cause};
 use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::State;
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, StatusCode, request::Parts};
 use axum::response::{IntoResponse as _, Response};
@@ -34,6 +37,9 @@ const REQUESTED_ACK: u16 = 0x8000;
 pub(super) struct Relay {
     client: Client,
     service: String,
+    uses_http_11: bool,
+    /// The handlers that do not replay, as `Service/handler`.
+    exempt: Vec<String>,
     repeats_steps: bool,
     /// The steps that have lost a result: their invocations and completion ids.
     repeated: Mutex<HashSet<(String, u32)>>,
@@ -52,10 +58,24 @@ struct Attempt {
 }
 
 impl Relay {
-    pub(super) fn new(service: &Endpoint, repeats_steps: bool, findings: Findings) -> Result<Self, Failure> {
+    pub(super) fn new(
+        service: &Endpoint,
+        found: &[ServiceMetadata],
+        repeats_steps: bool,
+        findings: Findings,
+    ) -> Result<Self, Failure> {
+        let exempt = Vec::from_iter(found.iter().flat_map(|service| {
+            let handlers = service.handlers.iter().filter(|it| !can_replay(&service.metadata, &it.metadata));
+            handlers.map(|handler| format!("{}/{}", service.name, handler.name))
+        }));
+        if !exempt.is_empty() {
+            note!("these handlers do not replay, and are not interrupted: {}", exempt.join(", "));
+        }
         Ok(Self {
             client: service.client()?,
             service: service.base().to_owned(),
+            uses_http_11: service.uses_http_11 || exempt.is_empty(),
+            exempt,
             repeats_steps,
             repeated: Mutex::default(),
             findings,
@@ -69,16 +89,26 @@ impl Relay {
         let (address, listener) = listener.map_err(Failure::cannot("find a free port"))?;
         // Frames are small, and the node waits for each.
         let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
-        let router =
-            axum::Router::new().fallback(pass_on).layer(DefaultBodyLimit::disable()).with_state(Arc::new(self));
+        let uses_http_11 = self.uses_http_11;
+        let router = axum::Router::new().fallback(pass_on).with_state(Arc::new(self));
         // It never returns.
         tasks.spawn(async move { drop(axum::serve(listener, router).await) });
-        Ok(Endpoint { uses_http_11: true, ..Endpoint::parse(&address.to_string())? })
+        Ok(Endpoint { uses_http_11, ..Endpoint::parse(&address.to_string())? })
     }
 }
 
-async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Bytes) -> Response {
+async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Body) -> Response {
     let path = request.uri.path();
+    let target = path.strip_prefix("/invoke/");
+    let is_exempt = relay.exempt.iter().any(|it| Some(it.as_str()) == target);
+    let body = if is_exempt {
+        reqwest::Body::wrap_stream(body.into_data_stream())
+    } else {
+        match journal(body).await {
+            Ok(journal) => journal.into(),
+            Err(error) => return (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
+        }
+    };
     let sent = relay
         .client
         .request(request.method, format!("{}{path}", relay.service))
@@ -90,8 +120,8 @@ async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Bytes) -
     };
     let (status, headers) = (response.status(), end_to_end(response.headers()));
     let invocation = request.headers.get("x-restate-invocation-id");
-    let body = match (path.strip_prefix("/invoke/"), invocation) {
-        (Some(target), Some(invocation)) if status.is_success() => {
+    let body = match (target, invocation) {
+        (Some(target), Some(invocation)) if status.is_success() && !is_exempt => {
             let invocation = String::from_utf8_lossy(invocation.as_bytes());
             let mut attempt = Attempt::new(relay, &invocation, target);
             let pieces = response.bytes_stream();
@@ -100,6 +130,28 @@ async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Bytes) -
         _ => Body::from_stream(response.bytes_stream()),
     };
     (status, headers, body).into_response()
+}
+
+/// Reads a request up to the end of its journal. The rest is discarded, and the next attempt finds it in the journal.
+async fn journal(body: Body) -> io::Result<Bytes> {
+    let (mut pieces, mut decoder) = (body.into_data_stream(), FrameDecoder::new(usize::MAX));
+    let (mut out, mut frames_left) = (BytesMut::new(), 1);
+    while 0 < frames_left {
+        if let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
+            frames_left -= 1;
+            if frame.ty == MessageType::Start.code() {
+                frames_left = decode_control::<proto::Start>(&frame).map_err(io::Error::other)?.known_entries;
+            }
+            put_frame(&frame, &mut out)?;
+        } else if let Some(piece) = pieces.next().await {
+            decoder.push(piece.map_err(io::Error::other)?);
+        } else {
+            return Ok(out.freeze());
+        }
+    }
+    // Dropping the rest would reset the stream.
+    tokio::spawn(async move { while let Some(Ok(_)) = pieces.next().await {} });
+    Ok(out.freeze())
 }
 
 /// The headers that do not describe the connection.

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::future::pending;
 use std::time::Duration;
 
+use abide_admin_types::services::ServiceMetadata;
 use abide_terminal::note;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use rustix::process::Signal;
@@ -75,18 +76,18 @@ impl Service {
     }
 
     /// Waits until the service answers a discovery.
-    pub(super) async fn discover(&mut self, server: &Server) -> Result<Endpoint, Failure> {
+    pub(super) async fn discover(&mut self, server: &Server) -> Result<(Endpoint, Vec<ServiceMetadata>), Failure> {
         self.until_listening().await?;
         let mut endpoint = self.endpoint.clone();
         let found = tokio::select! {
             found = endpoint.discover(server) => found,
             failure = self.exited() => return Err(failure),
         };
-        found.map_err(|failure| Failure::Negative {
+        let found = found.map_err(|failure| Failure::Negative {
             message: format!("cannot register the services at {}: {failure}", endpoint.base()),
             hint: Some("check that the endpoint of an SDK listens there".to_owned()),
         })?;
-        Ok(endpoint)
+        Ok((endpoint, found))
     }
 
     pub(super) async fn stop(&mut self) {

@@ -23,6 +23,9 @@ pub struct ReplayResult {
     #[serde(default)]
     #[schema(required = true)]
     pub other_result: bool,
+    /// Whether the journal was not sent, because the handler does not replay. The verdict is then `unknown`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchecked: bool,
     /// The index in the journal of the first command that differs.
     #[schema(required = true)]
     pub step: Option<u32>,

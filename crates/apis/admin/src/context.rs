@@ -11,6 +11,7 @@ use abide_schema::Schema;
 use tokio::sync::{Semaphore, watch};
 
 use crate::engine::Engine;
+use crate::first_replays::FirstReplays;
 use crate::stranded::StrandedCounts;
 use crate::value_reads::ValueReads;
 use crate::watches::Watches;
@@ -84,11 +85,16 @@ pub(crate) const REPLAYS_MAX: usize = 8;
 pub(crate) struct ReplayLimits {
     pub(crate) requests: Semaphore,
     pub(crate) running: Semaphore,
+    pub(crate) first: FirstReplays,
 }
 
 impl Default for ReplayLimits {
     fn default() -> Self {
-        Self { requests: Semaphore::new(REPLAYS_MAX), running: Semaphore::new(REPLAYS_MAX) }
+        Self {
+            requests: Semaphore::new(REPLAYS_MAX),
+            running: Semaphore::new(REPLAYS_MAX),
+            first: FirstReplays::default(),
+        }
     }
 }
 

@@ -13,6 +13,7 @@ mod context;
 mod document_change;
 mod engine;
 mod error;
+mod first_replays;
 mod openapi;
 mod request;
 mod routes;

@@ -5,6 +5,7 @@
 mod abide;
 mod accepted;
 mod age;
+mod agents;
 mod backlog;
 mod backups;
 mod bad_input;

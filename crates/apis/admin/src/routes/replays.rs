@@ -10,7 +10,7 @@ use abide_inspection::inspect::{Detail, Inspected, inspect};
 use abide_partition_client::api::{DeploymentChoice, InvocationStatus, OperateOutcome, Operation, ResumeError};
 use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
-use abide_service_protocol::replay::{Difference, Recording, TESTED_SDKS, Verdict, failed, is_tested};
+use abide_service_protocol::replay::{Difference, NO_REPLAY, Recording, TESTED_SDKS, Verdict, failed, is_tested};
 use abide_types::{DeploymentId, Feature, InvocationId};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -261,7 +261,7 @@ impl Check<'_> {
                     result.verdict = VerdictName::Compatible
                 }
             }
-            Verdict::Unknown(reason) => result.reason = Some(reason),
+            Verdict::Unknown(reason) => (result.unchecked, result.reason) = (reason == NO_REPLAY, Some(reason)),
             Verdict::Escaped(message) => return Err(ReleaseError::Escaped(id, message).into()),
         }
         drop(permit);
@@ -288,6 +288,10 @@ impl Check<'_> {
                 message: String::new(),
             });
         }
+        let can_replay = |at| self.schema.can_replay(at, &recording.service, &recording.handler);
+        if !can_replay(Some(self.deployment.id)) || !can_replay(inspected.stored.info.deployment) {
+            return Verdict::Unknown(NO_REPLAY.to_owned());
+        }
         // Without a recorded step, there is nothing to compare.
         if recording.probes().is_empty() {
             return Verdict::Compatible;
@@ -296,6 +300,13 @@ impl Check<'_> {
     }
 
     async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
+        match self.schema.resolve_at(deployment, &recording.service, &recording.handler) {
+            Ok(handler) => self.context.replays.first.run(self.schema, handler, self.send(deployment, recording)).await,
+            Err(error) => Verdict::Unknown(error.to_string()),
+        }
+    }
+
+    async fn send(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
         if TIMEOUT < self.begun.elapsed() {
             return Verdict::Unknown("earlier replays took too long".to_owned());
         }

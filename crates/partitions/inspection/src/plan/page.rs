@@ -49,6 +49,8 @@ pub enum Reason {
     WentOn,
     /// A kept step has read the state of an object.
     ReadState,
+    /// A handler begins at its first line in each attempt.
+    NoReplay,
     /// A step would get its failure again.
     RetainedFailure,
     /// A row or a journal is no longer stored.

@@ -8,6 +8,7 @@ use abide_partition_client::api::MayRead;
 use abide_partition_client::rows::{decode_entry, described_page_of, only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_partition_client::{PartitionClient, Stored};
+use abide_schema::Schema;
 use abide_state_machine::proto::Status;
 use abide_state_machine::{journal_expires_at, keys};
 use abide_types::{InvocationId, Timestamp};
@@ -36,6 +37,8 @@ pub struct Planner<'a> {
     pub(super) may_read: MayRead<'a>,
     /// Whether `Feature::Repairs` is in force.
     pub(super) can_continue: bool,
+    /// Without one, all handlers count as replaying.
+    schema: Option<Arc<Schema>>,
     /// The callers that were read. Thousands of matches can have the same one.
     callers: Mutex<BTreeMap<InvocationId, Shared>>,
     /// The waiting callees that [`Self::order`] has found, by wave.
@@ -45,7 +48,23 @@ pub struct Planner<'a> {
 impl<'a> Planner<'a> {
     /// `can_continue` tells whether `Feature::Repairs` is in force.
     pub fn new(client: &'a PartitionClient, may_read: MayRead<'a>, can_continue: bool) -> Self {
-        Self { client, may_read, can_continue, callers: Mutex::default(), waiting: Mutex::default() }
+        Self { client, may_read, can_continue, schema: None, callers: Mutex::default(), waiting: Mutex::default() }
+    }
+
+    /// Lets the planner find the handlers that do not replay.
+    #[must_use]
+    pub fn with_schema(self, schema: Arc<Schema>) -> Self {
+        Self { schema: Some(schema), ..self }
+    }
+
+    /// Fails if a restart cannot keep steps, because the handler does not replay in its own or its current revision.
+    pub(super) fn check_replay(&self, stored: &Stored) -> Result<(), NoPlan> {
+        let target = &stored.info.target;
+        let can_replay = |at| self.schema.as_ref().is_none_or(|it| it.can_replay(at, &target.service, &target.handler));
+        if can_replay(stored.info.deployment) && can_replay(None) {
+            return Ok(());
+        }
+        Err(self.obstacle(Reason::NoReplay, stored, "does not replay its journal, so it would do all its work again"))
     }
 
     /// An obstacle at `stored`, which it names only if the client may see it.

@@ -209,7 +209,7 @@ impl Planner<'_> {
         } else if steps.reads_state && stored.info.target.service_kind == ServiceKind::VirtualObject {
             (Reason::ReadState, "has read the state of its object, and could overwrite later changes")
         } else {
-            return Ok(());
+            return self.check_replay(stored);
         };
         Err(self.obstacle(reason, stored, text))
     }

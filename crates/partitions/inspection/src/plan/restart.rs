@@ -88,6 +88,9 @@ impl Planner<'_> {
         if stored.row.status() != Status::Completed || is_workflow && failure(&stored).is_none() {
             return Ok(None);
         }
+        if 0 < from {
+            self.check_replay(&stored)?;
+        }
         let (member, mut reopened) = (self.member(stored).await?, Vec::new());
         for (completion, step) in &member.steps.unfinished {
             let callee = match step.kind {
