@@ -97,7 +97,7 @@ scenario("the same key is a different object in each scope", async (t) => {
     await page.locator(".call textarea").fill("3");
     await page.locator(".call summary").click();
     await page.getByLabel("Scope", { exact: true }).fill("acme");
-    await button(page, "Call").click();
+    await page.locator(".call [type=submit]").click();
     await page.locator(".answer .link").click();
     await page.getByRole("link", { name: "S-1", exact: true }).click();
     await row(page, "stock").click();
@@ -131,7 +131,7 @@ scenario("the same key is a different object in each scope", async (t) => {
     await button(page, "More actions").click();
     await page.getByRole("menuitem", { name: "Cancel all" }).click();
     await page.getByText("This affects the scope bolt").waitFor();
-    await confirm(page, "Cancel");
+    await confirm(page, /cancel/i);
     await cluster.reaches(holder, "completed");
     await cluster.reaches(other, "suspended");
 });
