@@ -23,6 +23,13 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
     let parts = parts(&call.target)?;
     let sends = call.send || call.delay.is_some();
     let path = match call.scope.as_deref() {
+        // A URL would lose this segment, and name another object.
+        Some(scope @ ("." | "..")) => {
+            return Err(Failure::Usage {
+                message: format!("cannot call a handler in the scope '{scope}'"),
+                hint: "use a scope other than `.` and `..`".to_owned(),
+            });
+        }
         Some(scope) => route(&["restate", "scope", scope, if sends { "send" } else { "call" }]) + &route(&parts),
         None if sends => route(&parts) + "/send",
         None => route(&parts),

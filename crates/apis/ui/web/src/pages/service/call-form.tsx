@@ -214,7 +214,12 @@ function Options({ handler, options, onChange }: OptionsProps) {
             <div class="call-options">
                 <label class="label">
                     {messages.value.limits.scope}
-                    <Input value={options.scope} onValue={(value) => onChange({ ...options, scope: value.trim() })} />
+                    <Input
+                        // A URL would lose the segments `.` and `..`, and name another object.
+                        pattern="(?![.]{1,2}$).*"
+                        value={options.scope}
+                        onValue={(value) => onChange({ ...options, scope: value.trim() })}
+                    />
                 </label>
                 {handler.ty !== "Workflow" && (
                     <label class="label">
