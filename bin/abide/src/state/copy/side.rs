@@ -218,9 +218,14 @@ fn condition(batch: &Batch) -> String {
 }
 
 fn hexadecimal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-    let digits = <&str>::deserialize(deserializer)?;
-    let bytes = (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
-    bytes.collect::<Option<Bytes>>().ok_or_else(|| D::Error::custom("invalid hexadecimal value"))
+    let mut digits = <&str>::deserialize(deserializer)?.as_bytes();
+    let mut bytes = Vec::with_capacity(digits.len() / 2);
+    let value = |digit: u8| if digit <= b'9' { digit - b'0' } else { digit - b'a' + 10 };
+    while let [high @ (b'0'..=b'9' | b'a'..=b'f'), low @ (b'0'..=b'9' | b'a'..=b'f'), rest @ ..] = digits {
+        bytes.push(value(*high) * 16 + value(*low));
+        digits = rest;
+    }
+    if digits.is_empty() { Ok(bytes.into()) } else { Err(D::Error::custom("invalid hexadecimal value")) }
 }
 
 async fn retry<T, F: Future<Output = Result<T, Failure>>>(request: impl Fn() -> F) -> Result<T, Failure> {
