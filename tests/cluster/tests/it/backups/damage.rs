@@ -201,8 +201,18 @@ async fn a_backup_fails_if_the_disk_of_the_leader_has_damaged_a_file() {
     let file = fs::File::options().write(true).open(table).unwrap();
     file.write_all_at(b"damage", file.metadata().unwrap().len() / 2).unwrap();
 
-    let failed = cluster.try_operator(&["backup", "create", "--to", &url]).await.unwrap_err();
-    assert!(failed.contains("check its disk") && failed.contains(".sst"), "{failed}");
+    let created = cluster.try_operator(&["backup", "create", "--to", &url]).await;
     let latest = cluster.operator(&["backup", "verify", "--at", &url]).await;
-    assert_eq!(latest[0]["id"], intact);
+    let failed = match created {
+        Err(failed) => {
+            assert_eq!(latest[0]["id"], intact);
+            failed
+        }
+        // The leader can step down for its repair before it has reported the failure. The backup is then tried again.
+        Ok(retried) => {
+            assert_eq!(latest[0]["id"], retried[0]["id"]);
+            cluster.output(0).split_once("backup failed, retrying").expect("a failed try").0.to_owned()
+        }
+    };
+    assert!(failed.contains("check its disk") && failed.contains(".sst"), "{failed}");
 }
