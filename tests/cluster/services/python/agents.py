@@ -37,6 +37,7 @@ async def spread(ctx: restate.Context, job: dict):
 async def order(ctx: restate.Context, _input: int):
     name, callback = ctx.awakeable()
     await ctx.run_typed("order", work, name=f"order {name}")
+    ctx.service_call(deliver, {"name": "audit", "seconds": 3})
     await callback
 
 

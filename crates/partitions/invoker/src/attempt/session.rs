@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::api::{Effect, LargeValue, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt};
 use crate::attempt::plan::Plan;
-use crate::attempt::waits::Waits;
+use crate::attempt::waits::{Awaited, Waits};
 use crate::failure::{AttemptError, Details};
 use crate::transport::outgoing::Outgoing;
 
@@ -148,15 +148,20 @@ impl Session {
     /// Before protocol 7, an endpoint does not report what it waits for, and an awakeable leaves no trace in the
     /// journal. Silence has to do there. That repeats no step, because all handlers of those SDKs replay.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.open_runs == 0 && (self.waits.is_known() || self.wakes_up_at.is_some() || !self.version.has_await_trees())
+        self.open_runs == 0
+            && (self.waits.awaited().is_some() || self.wakes_up_at.is_some() || !self.version.has_await_trees())
     }
 
     /// The place that the handler can give up now, because it only waits for another invocation or a client.
     pub(crate) fn spare_place(&self) -> Option<&LimitedPlace> {
-        let place =
-            self.place.as_ref().filter(|it| self.open_runs == 0 && (!it.counts_callbacks || 0 < self.waits.calls))?;
         let may_await_signal = || !self.version.has_await_trees() && self.may_wait() && self.wakes_up_at.is_none();
-        (self.waits.are_for_others() || may_await_signal()).then_some(place)
+        self.place.as_ref().filter(|place| match self.waits.awaited() {
+            _ if self.is_running_step() => false,
+            Some(Awaited::Callee) => true,
+            Some(Awaited::Callback) => !place.counts_callbacks,
+            Some(Awaited::Time) => false,
+            None => !place.counts_callbacks && may_await_signal(),
+        })
     }
 
     /// Validates a frame and appends its effects to `effects`. An error or a terminal effect ends

@@ -1,5 +1,5 @@
 //! Tells whether a handler waits for others, such as a callee or an approver, or only for time. Start at
-//! [`Waits::are_for_others`].
+//! [`Waits::awaited`].
 
 use abide_service_protocol::{Await, Command, MessageType, NotificationId, RawEntry};
 
@@ -12,10 +12,21 @@ pub(crate) struct Waits {
     promises: usize,
     /// The completion ids of all sleeps, in ascending order.
     sleeps: Vec<u32>,
-    /// Whether the handler awaits anything but sleeps, according to the endpoint's last report. `None` if there was no
-    /// report since the last entry. A report overrides the counts, because the handler may have abandoned an open
-    /// call or promise.
-    awaits_others: Option<bool>,
+    /// The completion ids of all requested promises, in ascending order.
+    promise_ids: Vec<u32>,
+    /// The endpoint's report since the last entry. It overrides the counts, because the handler may have abandoned an
+    /// open call or promise.
+    reported: Option<Awaited>,
+}
+
+/// What a handler awaits. Of several things, the last kind counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Awaited {
+    Time,
+    /// A promise, an awakeable or a signal.
+    Callback,
+    /// A call or an attachment.
+    Callee,
 }
 
 impl Waits {
@@ -28,13 +39,16 @@ impl Waits {
     /// Counts a journal entry.
     pub(crate) fn add(&mut self, entry: &RawEntry) {
         use MessageType as Type;
-        self.awaits_others = None;
+        self.reported = None;
         match entry.message_type() {
             Some(Type::Call | Type::AttachInvocation) => self.calls += 1,
             Some(Type::CallCompletion | Type::AttachInvocationCompletion) => {
                 self.calls = self.calls.saturating_sub(1);
             }
-            Some(Type::GetPromise) => self.promises += 1,
+            Some(Type::GetPromise) => {
+                self.promises += 1;
+                self.promise_ids.extend(entry.result_completion());
+            }
             Some(Type::GetPromiseCompletion) => self.promises = self.promises.saturating_sub(1),
             Some(Type::Sleep) => {
                 if let Ok(Command::Sleep { completion, .. }) = Command::decode(entry) {
@@ -47,19 +61,21 @@ impl Waits {
 
     /// Notes the endpoint's report of what the handler awaits.
     pub(crate) fn on_awaiting(&mut self, tree: &Await) {
-        self.awaits_others = Some(tree.leaves().any(|id| match id {
-            NotificationId::Completion(id) => self.sleeps.binary_search(id).is_err(),
-            signal => *signal != NotificationId::CANCEL,
-        }));
+        let kinds = tree.leaves().map(|id| match id {
+            NotificationId::Completion(id) if self.sleeps.binary_search(id).is_ok() => Awaited::Time,
+            NotificationId::Completion(id) if 0 < self.calls && self.promise_ids.binary_search(id).is_err() => {
+                Awaited::Callee
+            }
+            signal if *signal == NotificationId::CANCEL => Awaited::Time,
+            _ => Awaited::Callback,
+        });
+        self.reported = kinds.max();
     }
 
-    /// Whether the endpoint has reported a wait since the last entry, or a call or a promise is open.
-    pub(crate) fn is_known(&self) -> bool {
-        self.awaits_others.is_some() || self.are_for_others()
-    }
-
-    /// Whether the handler awaits something that only another invocation or a client can end.
-    pub(crate) fn are_for_others(&self) -> bool {
-        self.awaits_others.unwrap_or(0 < self.calls || 0 < self.promises)
+    /// What the handler awaits, by its report or else by its open calls and promises. `None` without such evidence.
+    pub(crate) fn awaited(&self) -> Option<Awaited> {
+        self.reported
+            .or((0 < self.calls).then_some(Awaited::Callee))
+            .or((0 < self.promises).then_some(Awaited::Callback))
     }
 }
