@@ -53,20 +53,20 @@ impl Grants<'_> {
         self.allow(&named.target())
     }
 
-    /// Checks whether the sender may call the handler of an invocation.
+    /// Checks whether the sender may call the handler of an invocation. Returns its scope if it had to read it.
     pub(crate) async fn allow_invocation(
         &self,
         id: InvocationId,
         partitions: &PartitionClient,
-    ) -> Result<(), IngressError> {
+    ) -> Result<Option<String>, IngressError> {
         if !self.is_limited() {
-            return Ok(());
+            return Ok(None);
         }
         let attempted = Attempted::Read;
         let found = partitions.get(id).await;
         match found.map_err(|cause| IngressError::Routing { attempted, cause })? {
-            Some(info) if self.sender.may(Action::Call, id, &info.target) => Ok(()),
-            _ => self.allow(&Target::Cluster),
+            Some(info) if self.sender.may_in(Action::Call, id, &info.target, info.scope.as_deref()) => Ok(info.scope),
+            _ => self.allow(&Target::Cluster).map(|()| None),
         }
     }
 

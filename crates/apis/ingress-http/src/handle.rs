@@ -186,24 +186,31 @@ impl IngressService {
     }
 
     /// Checks the grants of a limited sender before an invocation is read: for the handler that the request names, or
-    /// else for that of the invocation.
+    /// else for that of the invocation. Returns the scope that it has checked.
     async fn allow_selecting(
         &self,
         sender: &Sender,
         id: InvocationId,
         named: Option<NamedHandler>,
-    ) -> Result<(), IngressError> {
-        let grants = self.grants(sender);
+    ) -> Result<Option<String>, IngressError> {
+        let (grants, scope) = (self.grants(sender), named.as_ref().and_then(|it| it.scope.clone()));
         match named {
-            _ if !grants.is_limited() => Ok(()),
-            Some(named) => grants.allow_handler(named, &self.schema()),
+            _ if !grants.is_limited() => Ok(None),
+            Some(named) => grants.allow_handler(named, &self.schema()).map(|()| scope),
             None => Box::pin(grants.allow_invocation(id, &self.partitions)).await,
         }
     }
 
     /// Checks whether the sender may read the result of an invocation: if it may call the handler.
-    fn allow_reading(&self, sender: &Sender, id: InvocationId, target: &InvocationTarget) -> Result<(), IngressError> {
-        let handler = sender.handler_of(id, target);
+    fn allow_reading(
+        &self,
+        sender: &Sender,
+        id: InvocationId,
+        target: &InvocationTarget,
+        scope: Option<&str>,
+    ) -> Result<(), IngressError> {
+        let mut handler = sender.handler_of(id, target);
+        handler.scope = scope.or(handler.scope);
         self.grants(sender).allow(&Target::Handler(handler))
     }
 
@@ -471,7 +478,7 @@ impl IngressService {
         id: InvocationId,
         named: Option<NamedHandler>,
     ) -> Result<HandledRequest, IngressError> {
-        self.allow_selecting(sender, id, named).await?;
+        let scope = self.allow_selecting(sender, id, named).await?;
         let _place = match read_mode {
             ReadMode::Attach => self.place_to_attach(parts, id).await?,
             _ => self.place(parts, Kind::Brief, |kind| parties_of_id(id, None, kind))?,
@@ -485,7 +492,7 @@ impl IngressService {
             // Clients can compute the ids of invocations with a key.
             AttachOutcome::Finished(finished) if self.schema().is_private(&finished.target) => AttachOutcome::NotFound,
             AttachOutcome::Finished(finished) => {
-                self.allow_reading(sender, id, &finished.target)?;
+                self.allow_reading(sender, id, &finished.target, scope.as_deref())?;
                 AttachOutcome::Finished(finished)
             }
             attached => attached,
@@ -506,7 +513,7 @@ impl IngressService {
         let found = found.map_err(routing(Attempted::Read))?;
         let info = found.filter(|info| !self.schema().is_private(&info.target));
         let mut info = info.ok_or(IngressError::InvocationNotFound)?;
-        self.allow_reading(sender, id, &info.target)?;
+        self.allow_reading(sender, id, &info.target, info.scope.as_deref())?;
         let mut memory = HeldMemory::default();
         if let Some(Outcome::Failure(failure)) = &mut info.outcome {
             let whole = self.partitions.whole_failure(id).await;

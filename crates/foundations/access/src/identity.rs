@@ -126,12 +126,8 @@ impl Sender {
         }
     }
 
-    /// Whether the sender may do something with an invocation, in any mode.
-    pub fn may(&self, action: Action, id: InvocationId, target: &InvocationTarget) -> bool {
-        self.may_in(action, id, target, None)
-    }
-
-    /// As [`Self::may`], with the scope that the leader has reported. The id does not show a scope that equals the key.
+    /// Whether the sender may do something with an invocation, in any mode. `scope` is the one that its leader has
+    /// reported, because the id does not show a scope that equals the key.
     pub fn may_in(&self, action: Action, id: InvocationId, target: &InvocationTarget, scope: Option<&str>) -> bool {
         let handler = self.handler_of(id, target);
         let target = Target::Handler(Handler { scope: scope.or(handler.scope), ..handler });

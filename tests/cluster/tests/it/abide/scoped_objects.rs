@@ -112,6 +112,23 @@ async fn require_tokens(cluster: &mut Cluster, certificates: &Certificates, gran
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_caller_reads_the_result_of_a_key_that_equals_its_scope() {
+    let (_services, mut cluster, abide) = start(1).await;
+    let [own, foreign] =
+        [" --scope acme", ""].map(|scope| abide.prints(&format!("call TsStore/acme/add 1 --send{scope}")));
+    let certificates = Certificates::create(&cluster).await;
+    let client = require_tokens(&mut cluster, &certificates, &["caller in acme"]).await.remove(0);
+    for (id, expected) in [(own, 200), (foreign, 403)] {
+        let url = format!("{}/restate/invocation/{id}/attach", cluster.ingress(0).replace("http", "https"));
+        eventually(&url, async || {
+            let answer = client.request(Method::GET, &url, &[], "").await.map_err(|error| error.to_string())?;
+            require(answer.status == expected, answer.text())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_token_reaches_the_state_of_another_scope() {
     let (_services, mut cluster, abide) = start(1).await;
     // The key equals the scope, so the two ids have the same partition key.
