@@ -2,7 +2,7 @@
 //!
 //! One text can be a key, an idempotency key and a label. A change decides what it means before it looks at statuses.
 //! Otherwise a command that is repeated after its invocation has ended would change another one. For the same reason, a
-//! change reaches a key in a scope only if the command names that scope.
+//! change reaches an object in a scope only if the command names that scope. A workflow needs only a unique name.
 
 use std::collections::BTreeSet;
 
@@ -91,7 +91,11 @@ pub(super) async fn resolve(
     }
     choice.prefer_run(server, name, purpose).await?;
     let needed_scope = match &choice.best {
-        Some((_, best)) => best.scope.as_ref().filter(|_| purpose == Purpose::Change && is_key_of(name, best)),
+        Some((_, best)) if purpose == Purpose::Change && best.scope.is_some() && is_key_of(name, best) => {
+            let is_object = run_handler(server, &best.service).await?.is_none();
+            best.scope.as_ref().filter(|_| is_object)
+        }
+        Some(_) => None,
         None => choice.other_scope.as_ref(),
     };
     if let (None, Some(needed)) = (scope, needed_scope) {
@@ -191,12 +195,14 @@ impl Choice {
             status: status.map(str::to_owned),
             ..Filter::default()
         });
+        let service = name.split('/').next().unwrap_or_default();
+        let is_object = only_targets && run_handler(server, service).await?.is_none();
         let mut choice = Self::default();
         while let Some(page) = pages.next(server).await? {
             for found in page {
                 let mut readings = readings(name, &found);
                 let is_target = matches!(readings.first(), Some(Reading::Target { .. }));
-                if is_target && only_targets && found.invocation.scope.as_deref() != scope {
+                if is_target && is_object && found.invocation.scope.as_deref() != scope {
                     choice.other_scope = found.invocation.scope;
                 } else if is_target || !only_targets {
                     readings.retain(|it| choice.shared.as_ref().is_none_or(|shared| shared.contains(it)));
