@@ -552,6 +552,7 @@ export type ReplayResult = {
     reason: string | null;
     step: number | null;
     target: string | null;
+    unchecked?: boolean;
     verdict: "compatible" | "incompatible" | "unknown";
 };
 export type ReplayResults = {
@@ -562,6 +563,7 @@ export type RestartAsNewInvocationResponse = {
 };
 export type RuleResponse = {
     closed_until?: string | null;
+    count_callbacks?: boolean;
     description?: string | null;
     disabled: boolean;
     last_modified_millis_since_epoch: number;
@@ -784,6 +786,7 @@ export type UpdateKafkaClusterRequest = {
 };
 export type UpsertRuleRequest = {
     closed_until?: string | null;
+    count_callbacks?: boolean;
     description?: string | null;
     disabled?: boolean;
     limits?: UserLimits;

@@ -61,7 +61,7 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
     let response = response.map_err(|failure| {
         failure
             .advise(409, format!("run `abide invocations cancel {id}` first, or wait until it has ended"))
-            .advise(400, format!("run `abide invocations show {id}` to choose another step"))
+            .advise(400, format!("run `abide invocations show {id}` to see what it has done"))
             .advise(410, "call the handler again with `abide call`")
             .advise(
                 422,

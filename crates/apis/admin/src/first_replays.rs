@@ -35,17 +35,21 @@ impl FirstReplays {
         of: &ResolvedHandler,
         replay: impl Future<Output = Verdict>,
     ) -> Verdict {
-        let shown = {
+        let known = {
             let mut all = self.0.lock().await;
             all.retain(|(deployment, ..), _| schema.deployment(*deployment).is_some());
             Arc::clone(all.entry((of.deployment, of.revision, of.service.clone(), of.handler.clone())).or_default())
         };
-        let mut shown = shown.lock().await;
+        let mut shown = known.lock().await;
         match *shown {
             Shown::Escapes(message) => Verdict::Escaped(message),
             Shown::Replays => {
                 drop(shown);
-                replay.await
+                let verdict = replay.await;
+                if let Verdict::Escaped(message) = verdict {
+                    *known.lock().await = Shown::Escapes(message);
+                }
+                verdict
             }
             Shown::Nothing => {
                 let verdict = replay.await;
