@@ -25,7 +25,7 @@ type Chunk = ai.UIMessageChunk<Metadata>;
 type Turn = { id: string; question: string; invocation?: Restate.InvocationId; answer?: Chunk[] };
 type Page = { chunks: Chunk[]; offset: string; hasEnded?: boolean; error?: string };
 type Chat = { service: string; scope?: string; key: string };
-type Settings = Omit<Parameters<typeof ai.streamText<ai.ToolSet>>[0], "prompt" | "messages" | "stopWhen" | "abortSignal">;
+type Settings = Omit<Parameters<typeof ai.streamText<ai.ToolSet>>[0], "prompt" | "messages" | "stopWhen" | "abortSignal" | "toolsContext"> & { toolsContext?: Record<string, unknown> };
 
 const RESET: Chunk = { type: "reset-step" };
 const FAILED: Chunk[] = [{ type: "finish", messageMetadata: { cut: "failed" } }];
@@ -128,7 +128,7 @@ class Answer {
       }
       const calls = reply.filter((it) => it.type === "tool-input-available").filter((it) => !it.providerExecuted);
       if (calls.length === 0 && !reply.some(({ type }) => type === "tool-input-error")) return;
-      for (const call of calls) await this.callTool(tools[call.toolName], call, messages);
+      for (const call of calls) await this.callTool(settings, call, messages);
     }
     throw new this.restate.TerminalError(`no answer after ${MODEL_CALLS_MAX} calls of the model`);
   }
@@ -148,7 +148,7 @@ class Answer {
     return this.step("ask the model", async (draft) => {
       let failure: unknown;
       const onError = ({ error }: { error: unknown }): void => void (failure = error);
-      const { stream } = ai.streamText({ maxRetries: 0, ...settings, tools, messages, onError, abortSignal: this.stopped.signal });
+      const { stream } = ai.streamText({ maxRetries: 0, ...(settings as Omit<Settings, "toolsContext">), tools, messages, onError, abortSignal: this.stopped.signal });
       for await (const chunk of ai.toUIMessageStream<ai.ToolSet, Message>({ stream, tools, sendStart: false, sendFinish: false })) {
         if (chunk.type === "error") throw failure ?? new Error(chunk.errorText);
         if (chunk.type === "abort") throw new Error("the call of the model was aborted");
@@ -157,12 +157,14 @@ class Answer {
     });
   }
 
-  private async callTool(tool: ai.Tool, call: Chunk & { type: "tool-input-available" }, messages: ai.ModelMessage[]): Promise<void> {
+  private async callTool(settings: Settings, call: Chunk & { type: "tool-input-available" }, messages: ai.ModelMessage[]): Promise<void> {
     const { toolName, toolCallId, input } = call;
+    const tool: ai.Tool = settings.tools![toolName];
+    const context = settings.toolsContext?.[toolName];
     try {
       await this.step(toolName, async (draft) => {
         if (!tool.execute) throw new this.restate.TerminalError(`the tool ${toolName} has no function 'execute'`);
-        const output = await tool.execute(input, { toolCallId, messages, abortSignal: this.stopped.signal, context: undefined });
+        const output = await tool.execute(input, { toolCallId, messages, abortSignal: this.stopped.signal, context });
         draft.add({ type: "tool-output-available", toolCallId, output: output ?? null });
       });
     } catch (error) {
@@ -282,7 +284,9 @@ export async function chatRoute(request: Request, chat: Chat): Promise<Response>
   if (action === "stop" && isId) return forward(await ingress("POST", urlOf("call"), id));
   if (action === "read" && isId && typeof offset === "string") return readDraft(chat, id, offset);
   if (action === "ask" && isId && isQuestion(question)) {
-    return forward(await ingress("POST", urlOf("send"), question, { "idempotency-key": id }));
+    // A rule for this limit key holds back answers, but not `stop` and `history`.
+    const headers = { "idempotency-key": id, ...(chat.scope && { "x-restate-limit-key": "answers" }) };
+    return forward(await ingress("POST", urlOf("send"), question, headers));
   }
   return reject("invalid request");
 }
