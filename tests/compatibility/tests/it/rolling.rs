@@ -29,6 +29,16 @@ async fn a_rolling_upgrade_with_a_downgrade_fails_no_request() {
     }
 }
 
+/// Stops a node gracefully. Releases up to 0.4.0 close their port with a packet filter, which new kernels refuse without
+/// privileges. They can then reset a new connection, so the clients of such a node may repeat their requests.
+async fn stop(cluster: &mut Cluster, users: &Clients, node: usize, is_released: bool) {
+    if is_released {
+        users.expect_down(node);
+    }
+    cluster.terminate(node).await;
+    users.expect_up(node);
+}
+
 /// Starts a cluster under load, restarts one node after the other with the given server, and audits the responses.
 /// After each restart, the replicas must be equal.
 async fn roll(first: &Path, steps: &[(usize, &Path)]) {
@@ -40,7 +50,7 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     for &(node, server) in steps {
         draws.add(&cluster).await;
         users.take_longest_wait();
-        cluster.terminate(node).await;
+        stop(&mut cluster, &users, node, servers[node] != Programs::current().path("abide-server")).await;
         users.wait_for_progress("with a node stopped").await;
         cluster.set_program(node, server.to_owned());
         cluster.start_node(node);
@@ -163,7 +173,7 @@ async fn switch(cluster: &mut Cluster, users: &Clients, server: &Path) {
     for node in 0..NODES {
         cluster.set_program(node, server.to_owned());
         if node + 1 < NODES {
-            cluster.terminate(node).await;
+            stop(cluster, users, node, server == Programs::current().path("abide-server")).await;
             cluster.start_node(node);
             cluster.wait_until_node_serves(node).await;
         } else {
