@@ -78,16 +78,24 @@ export function chatObject(restate: typeof Restate, service: string, settingsOf:
         return answer.chunks.map((chunk) => (chunk.type === "text-delta" ? chunk.delta : "")).join("");
       },
       history: shared((ctx: Restate.ObjectSharedContext, from?: string) => lastTurns(ctx, PAGE_TURNS, from)),
-      // Returns false if the question is not the current one.
+      // A question that waits for its turn is not in the state yet, so its invocation is found by its idempotency key.
       stop: shared(async (ctx: Restate.ObjectSharedContext, id: string): Promise<boolean> => {
         const turn = (await lastTurns(ctx, 1)).find((it) => it.id === id);
-        if (turn?.invocation) ctx.cancel(turn.invocation);
-        return turn !== undefined;
+        const chat = { service, scope: ctx.request().scope, key: ctx.key };
+        const invocation = turn ? turn.invocation : await ctx.run("find the question", () => lookUp(chat, id), STEP_RETRIES);
+        if (invocation) ctx.cancel(invocation);
+        return invocation !== undefined;
       }),
     },
     // After the inactivity timeout, a cancellation no longer reaches a running step.
     options: { enableLazyState: true, inactivityTimeout: { minutes: 15 } },
   });
+}
+
+async function lookUp(chat: Chat, id: string): Promise<Restate.InvocationId> {
+  const response = await ingress("POST", "/restate/lookup", questionOf(chat, id));
+  if (!response.ok) throw new Error(`cannot find the question: ${response.status} ${await response.text()}`);
+  return (await response.json()).invocationId;
 }
 
 // Reads up to `limit` turns, but none before the one with the id `from`.
@@ -133,12 +141,21 @@ class Answer {
     throw new this.restate.TerminalError(`no answer after ${MODEL_CALLS_MAX} calls of the model`);
   }
 
-  // Stops the model, and keeps what it has written in this attempt.
+  // Stops the model, and keeps what it has written.
   async cut(): Promise<void> {
     this.stopped.abort();
-    const kept = this.ctx.run("keep the draft", () => compact(this.draft?.chunks ?? this.chunks));
+    const kept = this.ctx.run("keep the draft", async () => compact(await this.lastDraft()));
     // A second cancellation rejects this step.
     this.chunks = await kept.catch(() => this.chunks);
+  }
+
+  // After a pause or a failure, only the stream has the text of the interrupted step.
+  private async lastDraft(): Promise<Chunk[]> {
+    if (this.draft?.hasGrown) return this.draft.chunks;
+    const response = await ingress("GET", this.url);
+    const streamed: Chunk[] = response.ok && response.headers.has("stream-up-to-date") ? await response.json() : [];
+    const draft = compact(streamed.slice(streamed.findLastIndex(({ type }) => type === RESET.type) + 1));
+    return draft.length > this.chunks.length ? draft : this.chunks;
   }
 
   private askModel(settings: Settings, messages: ai.ModelMessage[]): Promise<Chunk[]> {
@@ -198,6 +215,7 @@ class Answer {
 class Draft {
   readonly chunks: Chunk[];
   written = Promise.resolve();
+  hasGrown = false;
   private sent = 0;
   private epoch = Date.now();
   private seq = 0;
@@ -212,6 +230,7 @@ class Draft {
   // Chunks that arrive during an append share the next one.
   add(chunk: Chunk): void {
     this.chunks.push(chunk);
+    this.hasGrown = true;
     this.written = this.written.then(() => this.send());
   }
 
@@ -298,8 +317,7 @@ async function readDraft(chat: Chat, id: string, offset: string): Promise<Respon
   const page: Page = { chunks: [], offset: read.headers.get("stream-next-offset") ?? "-1" };
   if (read.status === 200) return Response.json({ ...page, chunks: await read.json() });
 
-  const target = { target: "idempotentInvocation", ...chat, handler: "ask", idempotencyKey: id };
-  const status = await ingress("POST", "/restate/status", target);
+  const status = await ingress("POST", "/restate/status", questionOf(chat, id));
   if (!status.ok && status.status !== 404) return forward(status);
   const { stage, error } = await status.json();
   return Response.json({ ...page, hasEnded: !status.ok || stage === "completed", error: error?.message });
@@ -333,6 +351,7 @@ export async function openChat(url: string, headers: Record<string, string> = {}
   if (waiting && !turns.some(({ id }) => id === waiting.id)) turns.push(waiting);
   let current = turns.at(-1)?.answer ? undefined : turns.at(-1);
   let cancelled: Turn | undefined;
+  let sent: Promise<unknown> | undefined;
 
   async function* follow(turn: Turn, signal?: AbortSignal): AsyncGenerator<Chunk> {
     const { id } = turn;
@@ -348,6 +367,7 @@ export async function openChat(url: string, headers: Record<string, string> = {}
       current = undefined;
       storage?.removeItem(url);
     }
+    if (!stored && turn === cancelled) return yield { type: "finish", messageMetadata: { cut: "stopped" } };
     yield* [RESET, ...(stored?.answer ?? FAILED)];
     if (!stored) yield { type: "error", errorText: page.error ?? "the question was not sent" };
   }
@@ -362,14 +382,16 @@ export async function openChat(url: string, headers: Record<string, string> = {}
       }
       const turn = (current = { id, question: parts.map(({ text }) => text).join("\n") });
       storage?.setItem(url, JSON.stringify(turn));
-      await post({ action: "ask", ...turn }, abortSignal);
+      await (sent = post({ action: "ask", ...turn }, abortSignal));
       return readable(follow(turn, abortSignal));
     },
   };
   const cancel = async (): Promise<void> => {
     if (current === cancelled) return;
     const turn = (cancelled = current);
-    while (turn && current === turn && !(await post<boolean>({ action: "stop", id: turn.id }))) await sleep(RETRY_MS);
+    // A cancellation must not overtake its question.
+    await Promise.allSettled([sent]);
+    if (turn) await post({ action: "stop", id: turn.id });
   };
   const messages = await messagesOf(turns);
   return { id: url, messages: current ? messages.slice(0, -1) : messages, transport, resume: true, cancel };
@@ -403,6 +425,11 @@ function readable(chunks: Iterator<Chunk> | AsyncIterator<Chunk>): ReadableStrea
 
 function isQuestion(value: unknown): boolean {
   return typeof value === "string" && value.trim() !== "";
+}
+
+// Names the invocation of a question for the ingress.
+function questionOf(chat: Chat, id: string): object {
+  return { target: "idempotentInvocation", ...chat, handler: "ask", idempotencyKey: id };
 }
 
 function scopeOf({ scope }: Chat): string {

@@ -179,6 +179,29 @@ scenario("useChat shows each answer exactly through reloads and kills", async (t
     assert.deepEqual(await finished(page, /^1 2 3$/), [...expected, "Count to 3", "1 2 3"]);
 });
 
+scenario("the stop button ends a question that waits, and keeps the text of a paused answer", async (t) => {
+    const { service, visit } = await startChat(t, "typescript");
+    const limit = (concurrency) =>
+        cluster.admin("PUT", "limits/rules", [{ pattern: "*/answers", limits: { concurrency } }]);
+    await limit(1);
+    t.after(() => limit(null));
+    const [running, waiting] = [await visit("running"), await visit("waiting")];
+    await ask(running, endless);
+    await lastShows(running, "1 2 3");
+    await ask(waiting, "What is the stock of cups?");
+    await button(waiting, "Stop").click();
+    await finished(waiting, "(stopped)");
+
+    const id = await invocationOf("running");
+    await cluster.admin("PATCH", `invocations/${id}/pause`);
+    await cluster.reaches(id, "paused");
+    await button(running, "Stop").click();
+    assert.match((await finished(running, "(stopped)")).at(-1), /^1 2 3[ \d]* \(stopped\)$/);
+    await ask(waiting, "Count to 3");
+    await finished(waiting, /^1 2 3$/);
+    assert.doesNotMatch(service.output, /look up/);
+});
+
 scenario("the stop button stops the model of one tenant, and the chat continues after each kind of cut", async (t) => {
     const { service, visit } = await startChat(t, "typescript");
     const [acme, globex] = [await visit("bob", "acme"), await visit("bob", "globex")];
