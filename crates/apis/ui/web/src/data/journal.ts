@@ -271,12 +271,13 @@ const maxFallbackBytes = 4_000_000;
 /** The beginning of a payload. A server without the route for bytes is asked by SQL. */
 export async function loadPayload(
     id: string,
-    step: Pick<Step, "index" | "resultIndex">,
+    step: Pick<Step, "index" | "resultIndex" | "failed">,
     part: Part,
     signal: AbortSignal,
 ): Promise<Payload> {
     const href = route("api", "v1", "invocations", id, "journal", step.index, part);
-    const response = await send(href, { signal }).catch(nullOn(404, 501));
+    // A failure has no bytes.
+    const response = step.failed && part === "output" ? null : await send(href, { signal }).catch(nullOn(404, 501));
     if (response) return readHead(response, href);
     const index = part === "output" ? (step.resultIndex ?? step.index) : step.index;
     const [row] = await rows<{ entry_json: string }>(

@@ -16,7 +16,7 @@ export function InputAndResult({ invocation, steps }: { invocation: Invocation; 
             id={`${id}/${index}/${part}`}
             title={title}
             label={label}
-            load={(signal) => loadPayload(id, { index, resultIndex: null }, part, signal)}
+            load={(signal) => loadPayload(id, { index, resultIndex: null, failed: false }, part, signal)}
         />
     );
     return (
