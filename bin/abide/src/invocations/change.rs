@@ -54,7 +54,7 @@ impl Action<'_> {
             (Self::Cancel, false) => "is being cancelled",
             (Self::Kill, _) => "killed",
             (Self::Pause, true) => "paused",
-            (Self::Pause, false) => "pauses after its current step",
+            (Self::Pause, false) => "pauses; a step that runs now is repeated when it resumes",
             (Self::Resume(_), _) => "resumed",
             (Self::Restart(_) | Self::Repair(_), _) => "restarted",
             (Self::Purge, _) => "deleted",
