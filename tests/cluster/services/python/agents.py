@@ -67,6 +67,7 @@ async def think(ctx: restate.Context, _input: int):
 async def pay(ctx: restate.Context, cents: int):
     await ctx.run_typed("charge", work, name="charge")
     if cents < 0:
+        await ctx.run_typed("receipt", work, name="receipt")
         raise restate.TerminalError("no receipt")
 
 

@@ -141,7 +141,7 @@ async fn a_failed_handler_that_does_not_replay_is_left_to_a_person() {
     std::fs::write(&export, node.abide.prints(&["invocations", "export", &id])).unwrap();
     for command in [
         &["invocations", "restart", &id, "--repair", "--yes"][..],
-        &["invocations", "restart", &id, "--from", "1", "--yes"],
+        &["invocations", "restart", &id, "--from", "3", "--yes"],
         &["invocations", "replay", export.to_str().unwrap(), "--at", &node.services.uri()],
     ] {
         let output = node.abide.run(&command.to_vec());
