@@ -17,10 +17,11 @@ use http::StatusCode;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use utoipa::openapi::{ArrayBuilder, ObjectBuilder, Type};
-use utoipa::{IntoParams, OpenApi, ToSchema};
+use utoipa::{OpenApi, ToSchema};
 
 pub(crate) use self::entries::is_value;
 use self::entries::keyed_kind;
+use super::payloads::ScopeQuery;
 use super::table::RouteTable;
 use crate::authorize::allow_object;
 use crate::context::Context;
@@ -47,13 +48,6 @@ struct ChangeBody {
     version: Option<String>,
     /// The scope of the object or workflow. Without it, the request means the one outside all scopes.
     scope: Option<String>,
-}
-
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ScopeQuery {
-    /// The scope of the object or workflow. Without it, the request means the one outside all scopes.
-    pub(super) scope: Option<String>,
 }
 
 fn state_schema() -> ObjectBuilder {

@@ -13,10 +13,10 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use http::header;
-use utoipa::OpenApi;
+use serde::Deserialize;
+use utoipa::{IntoParams, OpenApi};
 
 use super::invocations::parse_id;
-use super::object_state::ScopeQuery;
 use super::table::RouteTable;
 use crate::authorize::allow_object;
 use crate::context::Context;
@@ -24,6 +24,13 @@ use crate::error::AdminError;
 use crate::openapi::parameters::PayloadName;
 use crate::openapi::responses::{BadRequest, NotFound, ServerError};
 use crate::request::Query;
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ScopeQuery {
+    /// The scope of the object or workflow. Without it, the request means the one outside all scopes.
+    pub(super) scope: Option<String>,
+}
 
 #[derive(OpenApi)]
 #[openapi(paths(journal_payload, state))]

@@ -23,13 +23,12 @@ use http::{Method, StatusCode, header};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::ScopeQuery;
 use crate::authorize::allow_object;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
 use crate::request::{Json, Query};
-use crate::routes::payloads::download;
+use crate::routes::payloads::{ScopeQuery, download};
 use crate::routes::table::RouteTable;
 
 const LIMIT_DEFAULT: usize = 100;
