@@ -12,11 +12,11 @@ import time
 from argparse import Namespace
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from cluster import BELOW_THE_LOAD, Cluster, Side, free_ports
+from cluster import BELOW_THE_LOAD, Cluster, Setup, Side, free_ports
 from figures import Failure, Figures, formatted
 from programs import WORK, Programs, node_command, typescript_packages
 
@@ -32,17 +32,6 @@ UNLIMITED = 24 * 3600
 WARMUP = 2
 # The core of the load generator with --apart.
 LOAD_CORE = max(os.sched_getaffinity(0))
-
-
-@dataclass(frozen=True)
-class Setup:
-    """What a case needs of its cluster. Only Abide reads `settings`, which are environment variables."""
-
-    nodes: int = 3
-    nodes_max: int = 3
-    typescript: bool = False
-    snapshots: bool = False
-    settings: dict[str, str] = field(default_factory=dict)
 
 
 class Round:
@@ -68,7 +57,8 @@ class Round:
             if setup.typescript or self.arguments.typescript:
                 command = node_command("services.js", typescript_packages(), folder)
             with service(command, {**os.environ, "PORT": str(port), "RESTATE_LOGGING": "ERROR"}):
-                cluster = Cluster(self.side, setup.nodes, setup.nodes_max, folder, self.settings(setup, folder), self.arguments.round_trip)
+                round_trip_ms = setup.round_trip_ms or self.arguments.round_trip
+                cluster = Cluster(self.side, folder, replace(setup, settings=self.settings(setup, folder), round_trip_ms=round_trip_ms))
                 try:
                     yield Bench(self, cluster, cluster.start(f"http://127.0.0.1:{port}"))
                 finally:
@@ -181,6 +171,10 @@ def service(command: list[str | Path], environment: dict[str, str]) -> Iterator[
         finally:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
+
+
+def rate_of(calls_a_second: float) -> list[str]:
+    return ["--rate", str(calls_a_second)]
 
 
 def result_of(load: subprocess.Popen[bytes]) -> Line:

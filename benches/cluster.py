@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import shlex
 import shutil
 import socket
 import ssl
@@ -11,6 +12,7 @@ import sys
 import time
 import urllib.request
 from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
@@ -35,28 +37,48 @@ class Side(NamedTuple):
         return self.name not in ("peer", "dbos", "ursula")
 
 
-class Cluster:
-    """The nodes of one side, which a copy of cluster.sh runs in the empty `folder`. There are ports for `nodes_max`."""
+@dataclass(frozen=True)
+class Setup:
+    """What a case needs of its cluster."""
 
-    def __init__(self, side: Side, nodes: int, nodes_max: int, folder: Path, settings: dict[str, str], round_trip_ms: float):
+    nodes: int = 3
+    # There are ports for this many nodes.
+    nodes_max: int = 3
+    typescript: bool = False
+    snapshots: bool = False
+    # Environment variables, which only Abide reads.
+    settings: dict[str, str] = field(default_factory=dict)
+    # Unless it is 0, the nodes reach each other through a relay.
+    round_trip_ms: float = 0
+    # A command that runs each server, such as valgrind.
+    wrapper: list[str] = field(default_factory=list)
+
+
+class Cluster:
+    """The nodes of one side, which a copy of cluster.sh runs in the empty `folder`."""
+
+    def __init__(self, side: Side, folder: Path, setup: Setup):
         self.side = side
-        self.nodes = range(nodes)
+        self.nodes, nodes_max = range(setup.nodes), setup.nodes_max
         self.folder = folder
         self.state = folder / ".cluster"
         (folder / "bin").mkdir()
         shutil.copy(ROOT / "cluster.sh", folder)
-        (folder / "bin/abide-server").symlink_to(side.server)
+        server = folder / "bin/abide-server"
+        server.write_text(f'#!/bin/sh\nexec {shlex.join([*setup.wrapper, str(side.server)])} "$@"\n')
+        server.chmod(0o755)
         # The script requires the file, and runs it only for a secure side.
         (folder / "bin/abidectl").symlink_to(side.ctl if side.is_secure else shutil.which("false") or "/bin/false")
         first = free_ports(4 * nodes_max)
         self.ports = {"INGRESS": first, "ADMIN": first + nodes_max, "NODE": first + 2 * nodes_max}
         self.relay = None
-        if round_trip_ms:
+        if setup.round_trip_ms:
             self.ports["RELAY"] = first + 3 * nodes_max
             pairs = [f"{self.ports['RELAY'] + index}:{self.ports['NODE'] + index}" for index in range(nodes_max)]
-            self.relay = subprocess.Popen([sys.executable, ROOT / "benches/relay.py", str(round_trip_ms / 2), *pairs])
+            relay = [sys.executable, str(ROOT / "benches/relay.py"), str(setup.round_trip_ms / 2), *pairs]
+            self.relay = subprocess.Popen(relay, stdin=subprocess.PIPE, text=True)
         ports = {f"ABIDE_{kind}_BASE_PORT": str(port) for kind, port in self.ports.items()}
-        self.environment = {**os.environ, "DO_NOT_TRACK": "1", "ABIDE_BIN": "bin", **ports, **settings}
+        self.environment = {**os.environ, "DO_NOT_TRACK": "1", "ABIDE_BIN": "bin", **ports, **setup.settings}
         self.token: str | None = None
         self.http = opener(None)
         self.running: list[int] = []
@@ -82,6 +104,11 @@ class Cluster:
             raise Failure("cannot start the nodes")
         self.running = [int(self.pid_file(index).read_text()) for index in self.nodes]
         return seconds
+
+    def set_round_trip(self, milliseconds: float) -> None:
+        """Makes the links slower."""
+        assert self.relay, "the cluster has started with a round trip"
+        print(milliseconds / 2, file=self.relay.stdin, flush=True)
 
     def restart(self) -> float:
         """Kills all nodes and starts them again. Returns the seconds until every node has handled a call."""
@@ -169,6 +196,14 @@ class Cluster:
                 return
             time.sleep(0.01)
         raise Failure(f"timed out after {seconds} s waiting for {what}")
+
+
+def require(program: str) -> str:
+    """The path of a program that a case needs."""
+    found = shutil.which(program)
+    if not found:
+        raise Failure(f"{program} is not installed")
+    return found
 
 
 def opener(tls: ssl.SSLContext | None) -> urllib.request.OpenerDirector:

@@ -1,6 +1,8 @@
 """The results of benches/compare, and the table that shows them. Start at `print_table`."""
 
+import csv
 import statistics
+from pathlib import Path
 
 # The values of one round by name and unit. A value is None if the server lacks the metric for it.
 Figures = dict[tuple[str, str], float | None]
@@ -31,6 +33,17 @@ def print_table(results: dict[str, list[Figures]]) -> None:
         ratios = [quotient(median(values[side]), median(values[first])) for side in others]
         cells = [*name, *map(with_spread, values.values()), *("–" if ratio is None else f"{ratio:.2f}" for ratio in ratios)]
         print("| " + " | ".join(cells) + " |")
+
+
+def save(results: dict[str, list[Figures]], file: Path) -> None:
+    """Writes a row for each figure and side, with the value of each round."""
+    with file.open("w", newline="", encoding="utf-8") as output:
+        rows = csv.writer(output, lineterminator="\n")
+        for side, rounds in results.items():
+            for name in dict.fromkeys(name for figures in rounds for name in figures):
+                values = [figures.get(name) for figures in rounds]
+                if any(value is not None for value in values):
+                    rows.writerow([*name, side, *("" if value is None else f"{value:.5g}" for value in values)])
 
 
 def with_spread(values: list[float | None]) -> str:

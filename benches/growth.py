@@ -11,7 +11,8 @@ from contextlib import contextmanager
 from functools import partial
 from threading import Event
 
-from bench import LOW_RATE, Bench, Round, Setup, result_of, wait_for, without_errors
+from bench import LOW_RATE, Bench, Round, result_of, wait_for, without_errors
+from cluster import Setup
 from figures import Failure
 
 SMALL, LARGE = 3, 9

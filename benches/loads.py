@@ -59,7 +59,7 @@ def measure_loads(measuring: Round, names: list[str]) -> None:
         if measuring.side.name == "snapshots":
             bench.note("snapshots during the loads", "", bench.cluster.metrics().total("abide_partition_snapshots_total"))
         if not measuring.arguments.no_kill:
-            line = bench.load_with_kill("echo" if measuring.arguments.typescript else "counter", ["--rate", "100"])
+            line = bench.load_with_kill("counter", ["--rate", "100"])
             bench.note("slowest call after a kill", "ms", line["max_ms"])
             bench.note("errors after a kill", "calls", line["errors"] + line["refused"])
 

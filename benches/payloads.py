@@ -9,7 +9,8 @@ import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from bench import Bench, Round, Setup, wait_for
+from bench import Bench, Round, wait_for
+from cluster import Setup
 from figures import Failure, quotient
 from usage import Metrics, written_until_quiet
 

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from urllib.error import HTTPError
 
-from bench import IN_FLIGHT, LOW_RATE, MANY_IN_FLIGHT, UNLIMITED, Bench, Round, Setup
+from bench import IN_FLIGHT, LOW_RATE, MANY_IN_FLIGHT, UNLIMITED, Bench, Round
+from cluster import Setup
 from figures import Failure
 from usage import peak_mib
 

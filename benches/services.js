@@ -1,4 +1,4 @@
-// Services for benches/compare, written with the official TypeScript SDK. `echo` and `steps` equal those of abide-bench-endpoint.
+// Services for benches/compare, written with the official TypeScript SDK. `echo`, `steps` and `add` equal those of abide-bench-endpoint.
 import { createHash } from "node:crypto";
 import { createServer } from "node:http2";
 import * as restate from "@restatedev/restate-sdk";
@@ -27,6 +27,18 @@ const bench = restate.service({
 });
 
 const workflow = restate.workflow({ name: "BenchWorkflow", handlers: { run: steps } });
+
+const counter = restate.object({
+  name: "BenchCounter",
+  handlers: {
+    /** @param {restate.ObjectContext} ctx @param {number} amount */
+    add: async (ctx, amount) => {
+      const count = ((await ctx.get("count")) ?? 0) + amount;
+      ctx.set("count", count);
+      return count;
+    },
+  },
+});
 
 const value = restate.object({
   name: "BenchValue",
@@ -62,5 +74,5 @@ const chat = restate.object({
   },
 });
 
-const handler = restate.createEndpointHandler({ services: [bench, workflow, value, chat] });
+const handler = restate.createEndpointHandler({ services: [bench, workflow, counter, value, chat] });
 createServer(handler).listen(Number(process.env.PORT), "127.0.0.1");

@@ -4,8 +4,8 @@ import os
 import socket
 from contextlib import suppress
 
-from bench import Round, Setup, result_of, service, wait_for, without_errors
-from cluster import free_ports
+from bench import Round, result_of, service, wait_for, without_errors
+from cluster import Setup, free_ports
 from figures import Failure
 from loads import Load, in_flight, measure_load, note_speed
 from postgres import postgres
