@@ -36,6 +36,8 @@ pub struct AdminOptions {
     pub require_certificate: bool,
     /// Maximum size of a value that a request writes to a state.
     pub state_value_bytes_max: usize,
+    /// The memory for values that requests read, such as downloads.
+    pub value_reads_bytes_max: usize,
     /// How long a shutdown waits for requests in progress.
     pub drain: Duration,
 }
@@ -51,6 +53,7 @@ impl Default for AdminOptions {
             hosts: Vec::new(),
             require_certificate: false,
             state_value_bytes_max: 32 << 20,
+            value_reads_bytes_max: 96 << 20,
             drain: Duration::from_secs(5),
         }
     }
@@ -108,6 +111,7 @@ impl Context {
         schema: watch::Receiver<Arc<Schema>>,
         metrics: MetricsText,
     ) -> Self {
+        let value_reads = ValueReads::new(options.value_reads_bytes_max);
         let request_permits =
             options.concurrent_requests_max.map(|max| Semaphore::new(max.get().min(Semaphore::MAX_PERMITS)));
         Self {
@@ -120,7 +124,7 @@ impl Context {
             operator: None,
             watches: Watches::default(),
             replays: ReplayLimits::default(),
-            value_reads: ValueReads::default(),
+            value_reads,
             stranded: StrandedCounts::default(),
             request_permits,
             access: Arc::new(AccessControl::new(Mode::Off)),

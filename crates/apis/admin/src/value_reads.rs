@@ -1,45 +1,57 @@
 //! Limits the memory of requests that read stored values, such as downloads.
 //!
-//! The size of a value is known only after it is read, so each such request takes one of a few permits. A large
-//! download keeps its permit until the client has received it. Start at [`ValueReads::download`].
+//! The size of a value is known only after it is read, so each read reserves a third of the pool. A large download
+//! keeps the memory of its value until the client has received it. Downloads can keep only two thirds, so stalled
+//! clients never prevent a read. Start at [`ValueReads::download`].
 
-use std::sync::Arc;
-
+use abide_memory::{MemoryPool, Reservation};
 use abide_partition_client::api::HeldMemory;
 use bytes::Bytes;
-use tokio::sync::Semaphore;
 
-/// The requests that can have a large value in memory at once.
-const PERMITS: usize = 2;
-/// A download of this size gives its permit back before it is sent.
+/// The reads that can run at once while nothing is downloaded.
+const READS: usize = 3;
+/// A download of this size frees its memory before it is sent.
 const SMALL_BYTES_MAX: usize = 1 << 20;
 
-/// The permits of a node.
-pub(crate) struct ValueReads(Arc<Semaphore>);
-
-impl Default for ValueReads {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(PERMITS)))
-    }
+/// The memory of a node for values that the admin API reads.
+pub(crate) struct ValueReads {
+    all: MemoryPool,
+    /// The part of `all` that downloads can keep. A download has a reservation in both pools.
+    downloads: MemoryPool,
 }
 
 impl ValueReads {
-    /// Waits for a permit, which lasts until the result is dropped.
-    pub(crate) async fn permit(&self) -> HeldMemory {
-        // The semaphore is never closed.
-        HeldMemory::new(self.0.clone().acquire_owned().await.ok())
+    pub(crate) fn new(bytes: usize) -> Self {
+        Self {
+            all: MemoryPool::new("value reads", bytes),
+            downloads: MemoryPool::new("downloads", bytes - bytes / READS),
+        }
     }
 
-    /// Runs `read` with a permit.
-    pub(crate) async fn download<Error>(
-        &self,
-        read: impl Future<Output = Result<Option<Bytes>, Error>>,
-    ) -> Result<Option<Bytes>, Error> {
-        let permit = self.permit().await;
-        Ok(read.await?.map(|value| match value.len() {
-            ..=SMALL_BYTES_MAX => value,
-            _ => permit.attach_to(value),
-        }))
+    /// Waits for the memory of one read.
+    pub(crate) async fn reserve(&self) -> Reservation {
+        self.all.reserve(self.all.size() - self.downloads.size()).await
+    }
+
+    /// Reads a value for a download. If other downloads leave no room for it, drops it, waits, and reads it again.
+    pub(crate) async fn download<Error, Read>(&self, read: impl Fn() -> Read) -> Result<Option<Bytes>, Error>
+    where
+        Read: Future<Output = Result<Option<Bytes>, Error>>,
+    {
+        let mut needed = 0;
+        loop {
+            let mut of_downloads = self.downloads.reserve(needed).await;
+            let mut of_all = self.reserve().await;
+            let value = match read().await? {
+                Some(value) if SMALL_BYTES_MAX < value.len() => value,
+                small => return Ok(small),
+            };
+            needed = value.len();
+            if self.downloads.try_grow(&mut of_downloads, needed) {
+                of_all.shrink_to(needed);
+                return Ok(Some(HeldMemory::new((of_all, of_downloads)).attach_to(value)));
+            }
+        }
     }
 }
 
@@ -50,17 +62,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_large_downloads_keep_their_permit() {
-        let reads = ValueReads::default();
-        let download = |size| {
-            let read = async move { Ok::<_, ()>(Some(Bytes::from(vec![0; size]))) };
-            reads.download(read).now_or_never()
-        };
-        let sizes = [[SMALL_BYTES_MAX; PERMITS], [SMALL_BYTES_MAX + 1; PERMITS]];
-        let mut held = Vec::from_iter(sizes.concat().into_iter().map(download));
-        assert!(held.iter().all(Option::is_some));
-        assert!(download(1).is_none());
-        held.pop();
-        assert!(download(1).is_some());
+    fn stalled_downloads_delay_only_other_large_ones() {
+        const LARGE: usize = 2 * SMALL_BYTES_MAX;
+        let reads = ValueReads::new(READS * LARGE);
+        let download = |size| reads.download(move || async move { Ok::<_, ()>(Some(Bytes::from(vec![0; size]))) });
+        let mut stalled = vec![download(LARGE).now_or_never(), download(LARGE).now_or_never()];
+        assert!(stalled.iter().all(Option::is_some));
+        let mut waiting = [(); 5].map(|()| Box::pin(download(LARGE)));
+        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+        assert!(download(SMALL_BYTES_MAX).now_or_never().is_some());
+        assert!(reads.reserve().now_or_never().is_some());
+        stalled.pop();
+        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_some()));
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use abide_access::{Action, Denied, Sender, Target};
-use abide_listener::{ByteBudget, ClientInfo, Parties, Reservation, discard_body, read_body};
+use abide_listener::{BodyMemory, ByteBudget, ClientInfo, Parties, discard_body, read_body};
 use abide_partition_client::api::{AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError};
 use abide_partition_client::instance_directory::InstanceDirectory;
 use abide_partition_client::{PartitionClient, Refusal};
@@ -423,7 +423,7 @@ impl IngressService {
     }
 
     /// Reads the body of a request that names no invocation in its head. All of these are one party.
-    async fn read_other(&self, parts: &Parts, body: &mut Incoming) -> Result<(Bytes, Reservation), IngressError> {
+    async fn read_other(&self, parts: &Parts, body: &mut Incoming) -> Result<(Bytes, BodyMemory), IngressError> {
         let _place = self.place(parts, Kind::Brief, |_| Parties::only("other"))?;
         self.read(body, || Parties::only("other")).await
     }
@@ -432,7 +432,7 @@ impl IngressService {
         &self,
         body: &mut Incoming,
         parties: impl Fn() -> Parties,
-    ) -> Result<(Bytes, Reservation), IngressError> {
+    ) -> Result<(Bytes, BodyMemory), IngressError> {
         let bytes_max = self.options.request_bytes_max;
         let read = read_body(body, bytes_max, &self.budget, parties).await;
         read.map_err(IngressError::from)
@@ -442,7 +442,7 @@ impl IngressService {
         &self,
         mode: Mode,
         invocation: NewInvocation,
-        memory: Reservation,
+        memory: BodyMemory,
     ) -> Result<HandledRequest, IngressError> {
         let id = invocation.id;
         let finished = match mode {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_encryption::HeaderCipher;
-use abide_listener::{ByteBudget, Parties, Reservation};
+use abide_listener::{BodyMemory, ByteBudget, Parties};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::HeldMemory;
 use abide_partition_client::streams::{
@@ -192,13 +192,13 @@ impl Pages {
         Ok(self.streams.partitions.read_stream(self.id, read).await?)
     }
 
-    async fn reserve(&self, bytes: usize) -> Result<Reservation, StreamError> {
+    async fn reserve(&self, bytes: usize) -> Result<BodyMemory, StreamError> {
         let reserved = self.streams.budget.reserve(bytes, self.parties).await;
         reserved.map_err(|error| StreamError::Unavailable(error.to_string()))
     }
 
     /// Adds the following appends, up to the end of the stream or [`JOINED_BYTES_MAX`].
-    async fn join(&self, first: StreamPage) -> Result<(StreamPage, Reservation), StreamError> {
+    async fn join(&self, first: StreamPage) -> Result<(StreamPage, BodyMemory), StreamError> {
         let mut reserved = self.reserve(COPIES * JOINED_BYTES_MAX).await?;
         let mut page = self.with_data(first).await?;
         let separator = content::separator(&page).len();
@@ -225,10 +225,10 @@ impl Pages {
         &self,
         page: StreamPage,
         size_of: impl Fn(usize) -> usize,
-    ) -> Result<(StreamPage, Reservation), StreamError> {
+    ) -> Result<(StreamPage, BodyMemory), StreamError> {
         let page = found(page)?;
         let Some(size) = large_append(&page) else {
-            return Ok((page, Reservation::default()));
+            return Ok((page, BodyMemory::default()));
         };
         let reserved = self.reserve(size_of(size).max(COPIES * size)).await?;
         Ok((self.with_data(page).await?, reserved))

@@ -48,6 +48,7 @@ impl Config {
                 queries: self.admin.query_engine.memory_size,
                 ingress: self.ingress.memory_limit,
                 records: log.record_cache_memory_size,
+                peer_results: Budgets::peer_results_of(self),
                 invocations: self.worker.invoker.concurrent_invocations_limit.get() as usize,
             },
             files: FileShares {

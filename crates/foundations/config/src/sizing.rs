@@ -55,8 +55,7 @@ pub struct Sizing {
     pub files: FileShares,
 }
 
-/// The memory budgets of a node. They add up to less than two thirds of its memory, which leaves room for connections,
-/// queues and the allocator.
+/// The memory budgets of a node. See [`Self::total`] for their sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Budgets {
     /// For all databases.
@@ -65,10 +64,12 @@ pub struct Budgets {
     pub invoker: ByteCount,
     /// For SQL queries.
     pub queries: ByteCount,
-    /// For large requests.
+    /// For large requests, and as much again for large results.
     pub ingress: ByteCount,
-    /// For recent log records.
+    /// For recent log records, and as much again for large records that replicas apply.
     pub records: ByteCount,
+    /// For large results on their way to other nodes and partitions.
+    pub peer_results: ByteCount,
     /// The number of running invocations.
     pub invocations: usize,
 }
@@ -130,6 +131,22 @@ impl Sizing {
 }
 
 impl Budgets {
+    /// For the values that the admin API reads: three of the largest that the defaults allow.
+    pub const VALUE_READS: ByteCount = ByteCount::mib(96);
+
+    /// The memory that the node uses if all caches and pools are full at once. With 512 MiB or more, the defaults
+    /// leave at least a fifth for the program, its connections and its queues.
+    pub fn total(&self) -> ByteCount {
+        let Self { databases, invoker, queries, ingress, records, peer_results, invocations: _ } = *self;
+        let all = [databases, invoker, queries, ingress, ingress, records, records, peer_results, Self::VALUE_READS];
+        ByteCount(all.iter().fold(0, |sum, budget| sum.saturating_add(budget.0)))
+    }
+
+    /// A response that finds the queue to its node full closes the connection, so results get half of that queue.
+    pub(crate) fn peer_results_of(config: &Config) -> ByteCount {
+        ByteCount(config.networking.send_queue_size.0 / 2)
+    }
+
     /// Each budget is a share of the memory, up to what the cores can use.
     fn of(cores: usize, memory: Option<ByteCount>) -> Self {
         let usable = memory.map(|memory| ByteCount(memory.0.saturating_sub(BASE_MEMORY.0)));
@@ -150,6 +167,7 @@ impl Budgets {
             queries: budget(base.admin.query_engine.memory_size, 8),
             ingress: budget(base.ingress.memory_limit, 4),
             records: budget(base.log_server.record_cache_memory_size, 1),
+            peer_results: Self::peer_results_of(&base),
             invocations: invocations.min(count_within(usable, MEMORY_PER_INVOCATION).max(256)),
         }
     }

@@ -1,16 +1,15 @@
-//! Limits the memory for request bodies. A body that finds none waits as long as others make progress. Start at
-//! [`ByteBudget`].
+//! Shares the pool for large bodies among the parties. A body that finds no memory waits as long as others make
+//! progress. Start at [`ByteBudget`].
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_memory::{MemoryPool, Reservation};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::room::{Parties, Room, Share};
 
-/// The unit of reservations.
-const PAGE_BYTES: usize = 4 << 10;
 /// Bodies up to this size need no reservation. They are most bodies, and the limits of connections
 /// and streams are sufficient for them.
 const FREE_BYTES: usize = 64 << 10;
@@ -29,7 +28,7 @@ pub struct BudgetError;
 /// for the rest forever. Therefore one request at a time may exceed the budget, so that it completes.
 #[derive(Debug, Clone)]
 pub struct ByteBudget {
-    pages: Arc<Semaphore>,
+    pool: MemoryPool,
     room: Room,
     freed: Arc<Notify>,
     /// The permit to exceed the budget. Requests get it in the order in which they have begun to wait.
@@ -40,10 +39,10 @@ pub struct ByteBudget {
 impl ByteBudget {
     /// Creates a budget of `bytes`.
     pub fn new(bytes: usize) -> Self {
-        let pages = (bytes / PAGE_BYTES).min(Semaphore::MAX_PERMITS);
+        let pool = MemoryPool::new("bodies", bytes);
         Self {
-            pages: Arc::new(Semaphore::new(pages)),
-            room: Room::new(pages),
+            room: Room::new(pool.size()),
+            pool,
             freed: Arc::default(),
             excess: Arc::new(Semaphore::new(1)),
             standstill_max: STANDSTILL_MAX,
@@ -54,33 +53,33 @@ impl ByteBudget {
     ///
     /// # Errors
     /// No memory has become free for a long time.
-    pub async fn reserve(&self, bytes: usize, parties: Parties) -> Result<Reservation, BudgetError> {
-        let mut reservation = Reservation::default();
+    pub async fn reserve(&self, bytes: usize, parties: Parties) -> Result<BodyMemory, BudgetError> {
+        let mut reservation = BodyMemory::default();
         if FREE_BYTES < bytes {
             reservation.grow_to(self, bytes, parties).await?;
         }
         Ok(reservation)
     }
 
-    fn try_take(&self, pages: usize, parties: Parties) -> Option<(OwnedSemaphorePermit, Share)> {
-        let permit = Arc::clone(&self.pages).try_acquire_many_owned(pages.try_into().ok()?);
-        let (permit, free) = (permit.ok()?, self.pages.available_permits());
-        Some((permit, self.room.enter(pages, free, || parties)?))
+    fn try_take(&self, bytes: usize, parties: Parties) -> Option<(Reservation, Share)> {
+        // A body that is larger than the pool needs the permit to exceed it.
+        let reservation = self.pool.try_reserve(Some(bytes).filter(|it| *it <= self.pool.size())?)?;
+        Some((reservation, self.room.enter(bytes, self.pool.free(), || parties)?))
     }
 }
 
-/// Reserved memory, freed when dropped.
+/// The memory of a body and its share of the room, freed when dropped.
 #[derive(Debug, Default)]
-pub struct Reservation(Option<Box<Reserved>>);
+pub struct BodyMemory(Option<Box<Reserved>>);
 
 #[derive(Debug)]
 struct Reserved {
-    parts: Vec<(OwnedSemaphorePermit, Share)>,
+    parts: Vec<(Reservation, Share)>,
     excess: Option<OwnedSemaphorePermit>,
     freed: Arc<Notify>,
 }
 
-impl Reservation {
+impl BodyMemory {
     /// Whether no memory is reserved. Small bodies need none.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
@@ -88,26 +87,24 @@ impl Reservation {
 
     /// Keeps only the memory for `bytes`. A reservation that exceeds the budget ends that if the budget has room for
     /// them.
-    pub fn shrink_to(&mut self, budget: &ByteBudget, bytes: usize, parties: Parties) {
+    pub fn shrink_to(&mut self, budget: &ByteBudget, mut bytes: usize, parties: Parties) {
         let Some(reserved) = &mut self.0 else { return };
-        let mut pages = bytes.div_ceil(PAGE_BYTES);
         if reserved.excess.is_some()
-            && let Some(part) = budget.try_take(pages, parties)
+            && let Some(part) = budget.try_take(bytes, parties)
         {
             (reserved.parts, reserved.excess) = (vec![part], None);
         }
-        for (permit, share) in &mut reserved.parts {
-            let kept = pages.min(permit.num_permits());
-            drop(permit.split(permit.num_permits() - kept));
-            share.reduce_to(kept);
-            pages -= kept;
+        for (reservation, share) in &mut reserved.parts {
+            reservation.shrink_to(bytes);
+            share.reduce_to(bytes);
+            bytes = bytes.saturating_sub(reservation.bytes());
         }
         reserved.freed.notify_waiters();
     }
 
     /// Whether a body can grow to `bytes` without more memory.
     pub(crate) fn covers(&self, bytes: usize) -> bool {
-        let suffices = |it: &Reserved| it.excess.is_some() || bytes <= it.pages() * PAGE_BYTES;
+        let suffices = |it: &Reserved| it.excess.is_some() || bytes <= it.bytes();
         bytes <= FREE_BYTES || self.0.as_deref().is_some_and(suffices)
     }
 
@@ -121,7 +118,7 @@ impl Reservation {
         let reserved = self
             .0
             .get_or_insert_with(|| Box::new(Reserved { parts: Vec::new(), excess: None, freed: budget.freed.clone() }));
-        let missing = bytes.div_ceil(PAGE_BYTES) - reserved.pages();
+        let missing = bytes - reserved.bytes();
         let mut excess = pin!(Arc::clone(&budget.excess).acquire_owned());
         loop {
             let freed = budget.freed.notified();
@@ -144,8 +141,8 @@ impl Reservation {
 }
 
 impl Reserved {
-    fn pages(&self) -> usize {
-        self.parts.iter().map(|(it, _)| it.num_permits()).sum()
+    fn bytes(&self) -> usize {
+        self.parts.iter().map(|(it, _)| it.bytes()).sum()
     }
 }
 
@@ -198,7 +195,7 @@ mod tests {
             reserved.shrink_to(&budget, MIB, parties);
             stalled.push(reserved);
         }
-        assert_eq!(budget.pages.available_permits() * PAGE_BYTES, 34 * MIB);
+        assert_eq!(budget.pool.free(), 34 * MIB);
     }
 
     #[tokio::test]

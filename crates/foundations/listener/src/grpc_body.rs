@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body::{Body, Frame};
 
-use crate::budget::{BudgetError, ByteBudget, Reservation};
+use crate::budget::{BodyMemory, BudgetError, ByteBudget};
 use crate::room::Parties;
 
 /// Number of bytes before each message: a flag and the length.
@@ -23,14 +23,14 @@ pub struct GrpcBody<B> {
     budget: ByteBudget,
     messages: Messages,
     /// Waits for the memory of a message.
-    reserving: Option<BoxFuture<'static, Result<Reservation, BudgetError>>>,
-    reservation: Reservation,
+    reserving: Option<BoxFuture<'static, Result<BodyMemory, BudgetError>>>,
+    reservation: BodyMemory,
 }
 
 impl<B> GrpcBody<B> {
     /// Wraps a body.
     pub fn new(body: B, budget: ByteBudget) -> Self {
-        Self { body, budget, messages: Messages::default(), reserving: None, reservation: Reservation::default() }
+        Self { body, budget, messages: Messages::default(), reserving: None, reservation: BodyMemory::default() }
     }
 }
 
@@ -48,13 +48,13 @@ where
             self.reservation = reserved?;
         }
         if self.messages.missing == 0 {
-            self.reservation = Reservation::default();
+            self.reservation = BodyMemory::default();
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
         if let Some(length) = data.and_then(|data| self.messages.advance(data)) {
             // Of the message before.
-            self.reservation = Reservation::default();
+            self.reservation = BodyMemory::default();
             let budget = self.budget.clone();
             let reserving = async move { budget.reserve(length, Parties::only("gRPC")).await };
             self.reserving = Some(reserving.boxed());

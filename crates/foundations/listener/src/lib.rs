@@ -21,7 +21,7 @@ mod room;
 mod serve;
 mod socket;
 
-pub use budget::{BudgetError, ByteBudget, Reservation};
+pub use budget::{BodyMemory, BudgetError, ByteBudget};
 pub use connection::{ClientInfo, Connection, Slot, UnchargedConnection};
 pub use connection_limit::ConnectionLimit;
 pub use file_limit::raise_file_limit;

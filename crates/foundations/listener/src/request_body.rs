@@ -8,7 +8,7 @@ use http_body::Body;
 use http_body_util::BodyExt as _;
 use tokio::time::{Instant, timeout_at};
 
-use crate::budget::{BudgetError, ByteBudget, Reservation};
+use crate::budget::{BodyMemory, BudgetError, ByteBudget};
 use crate::room::Parties;
 
 /// Maximum time between two frames of a body.
@@ -45,13 +45,13 @@ pub async fn read_body<B>(
     bytes_max: usize,
     budget: &ByteBudget,
     parties: impl Fn() -> Parties,
-) -> Result<(Bytes, Reservation), BodyError>
+) -> Result<(Bytes, BodyMemory), BodyError>
 where
     B: Body<Data = Bytes, Error: Display> + Unpin,
 {
     let mut start = Instant::now();
     let announced = body.size_hint().exact();
-    let mut reservation = Reservation::default();
+    let mut reservation = BodyMemory::default();
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();
     while !body.is_end_stream() {

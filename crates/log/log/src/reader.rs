@@ -94,6 +94,13 @@ pub struct Found {
     pub borrowed: bool,
 }
 
+impl Found {
+    /// The size of the records.
+    pub fn weight(&self) -> usize {
+        self.records.iter().map(Record::weight).sum()
+    }
+}
+
 enum Fetched {
     Records(Found),
     Trimmed(Lsn),

@@ -105,8 +105,8 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
         copy_bytes_per_second: worker.copy_bandwidth_limit.0,
         message_bytes_max: config.networking.frame_bytes_max(),
         client_results_bytes_max: config.ingress.memory_limit.as_usize(),
-        // A response that finds the queue to its node full closes the connection.
-        peer_results_bytes_max: config.networking.send_queue_size.as_usize() / 2,
+        peer_results_bytes_max: sizing(config).budgets.peer_results.as_usize(),
+        large_records_bytes_max: config.log_server.record_cache_memory_size.as_usize(),
         ..ProcessorOptions::default()
     }
 }
@@ -261,6 +261,7 @@ pub(crate) fn admin(config: &Config, ports: &[BoundPort]) -> AdminOptions {
         require_certificate: admin.require_client_certificate,
         connections: files::budget(config).admin.clone(),
         state_value_bytes_max: config.invoker_message_bytes_max().as_usize(),
+        value_reads_bytes_max: abide_config::Budgets::VALUE_READS.as_usize(),
         drain: ADMIN_DRAIN,
     }
 }

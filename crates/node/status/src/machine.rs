@@ -39,4 +39,11 @@ fn log(sizing: &Sizing) {
         concurrent_invocations = budgets.invocations,
         "sized the node"
     );
+    if let Some(memory) = machine.memory.filter(|memory| *memory < budgets.total()) {
+        tracing::warn!(
+            budgets_mib = budgets.total().0 >> 20,
+            memory_mib = memory.0 >> 20,
+            "the memory budgets add up to more than the node has, so large values can exhaust its memory"
+        );
+    }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_memory::Reservation;
 use abide_pacing::LimitedPlace;
 use abide_schema::Retention;
 use abide_service_protocol::{Await, Failure, RawEntry};
@@ -15,7 +16,7 @@ use abide_types::{
     DeploymentId, HandlerKind, InvocationId, InvocationTarget, RunTag, STREAMS_SERVICE, ServiceKind, TraceContext,
 };
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 /// Distinguishes the attempts of an invocation. Effects of a superseded attempt are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -167,7 +168,7 @@ pub struct Effects {
     /// The effects, at least one. Nothing follows a terminal effect.
     pub effects: Vec<Effect>,
     /// The share of the memory budget that large messages among the effects use. Dropping it returns it to the budget.
-    pub memory: Option<OwnedSemaphorePermit>,
+    pub memory: Reservation,
     /// What the attempt has sent since its previous effects.
     pub sent: Sent,
 }

@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Instant;
 
+use abide_memory::{MemoryPool, Reservation};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::replay::{Recording, Verdict};
@@ -21,7 +22,7 @@ use crate::attempt;
 use crate::attempt::idle_limits::IdleLimits;
 use crate::attempt::request_limits::RequestLimits;
 use crate::attempt::shared::Shared;
-use crate::attempt::slots::{MEMORY_UNIT, Slots, memory_units};
+use crate::attempt::slots::Slots;
 use crate::attempt::unfinished::Unfinished;
 use crate::auth::identity::RELOAD_INTERVAL;
 use crate::failure::AttemptError;
@@ -72,7 +73,7 @@ impl Invoker {
         let sockets = Arc::new(Sockets::new(options.sockets_max));
         let shared = Arc::new_cyclic(|shared| Shared {
             slots: Slots::new(options.concurrency_max, options.memory_bytes_max - options.message_memory_bytes()),
-            memory: Arc::new(Semaphore::new(memory_units(options.message_memory_bytes()))),
+            memory: MemoryPool::new("messages", options.message_memory_bytes()),
             pool: Pool::new(options.clone(), metrics.clone(), sockets.clone()),
             balancers: Balancers::new(options.clone(), metrics.clone(), sockets),
             unfinished: Unfinished::default(),
@@ -128,13 +129,12 @@ impl Invoker {
     pub fn load(&self) -> InvokerLoad {
         let shared = &self.shared;
         let options = &shared.options;
-        let messages = memory_units(options.message_memory_bytes()).saturating_sub(shared.memory.available_permits());
         let (connections, streams) = shared.pool.counts();
         InvokerLoad {
             slots: options.concurrency_max,
             slots_used: shared.slots.used(),
             memory_bytes: options.memory_bytes_max,
-            memory_bytes_used: shared.slots.memory_used() + messages * MEMORY_UNIT,
+            memory_bytes_used: shared.slots.memory_used() + shared.memory.used(),
             connections,
             streams,
         }
@@ -168,8 +168,7 @@ impl Invoker {
         let (at, target) = (attempt.pinned.map(|it| it.deployment), &attempt.target);
         let can_replay = self.shared.schema.borrow().can_replay(at, &target.service, &target.handler);
         // An overflow suspends the handler. Without a replay, it would make all its calls again, and overflow again.
-        let messages_max =
-            if can_replay { self.shared.options.messages_max } else { tokio::sync::Semaphore::MAX_PERMITS };
+        let messages_max = if can_replay { self.shared.options.messages_max } else { Semaphore::MAX_PERMITS };
         let (sender, messages) = mpsc::channel(messages_max.max(2));
         let token = CancellationToken::new();
         let guard = token.clone().drop_guard();
@@ -195,8 +194,13 @@ impl Invoker {
             };
             if let Some(error) = error {
                 let effect = Effect::Failed(error.into_attempt_failure(None));
-                let failed =
-                    Effects { invocation, attempt: number, effects: vec![effect], memory: None, sent: Sent::default() };
+                let failed = Effects {
+                    invocation,
+                    attempt: number,
+                    effects: vec![effect],
+                    memory: Reservation::default(),
+                    sent: Sent::default(),
+                };
                 let _ = effects.send(failed).await;
             }
             shared.metrics.ended(begun.elapsed());

@@ -48,6 +48,8 @@ pub struct ProcessorOptions {
     pub sequencer: SequencerLimits,
     /// Bytes of the log that a replica reads at a time.
     pub read_bytes_max: usize,
+    /// The memory for the large records that the replicas of this node have read and not applied.
+    pub large_records_bytes_max: usize,
     /// The number of stores that the node copies from other nodes at a time. The same limit applies separately to the
     /// stores that it sends.
     pub copies_max: usize,
@@ -111,6 +113,7 @@ impl Default for ProcessorOptions {
             records_in_flight_max: PartitionLoad::RECORDS_MAX,
             sequencer: SequencerLimits::default(),
             read_bytes_max: 1 << 20,
+            large_records_bytes_max: 64 << 20,
             copies_max: 8,
             copy_bytes_per_second: 128 << 20,
             progress_interval: Duration::from_secs(5),

@@ -73,7 +73,7 @@ async fn journal_payload(
         "output" => JournalPayload::Output,
         _ => return Err(AdminError::PayloadNotFound(payload)),
     };
-    let read = context.engine.journal_payload(id, index, which);
+    let read = || context.engine.journal_payload(id, index, which);
     let found = context.value_reads.download(read).await?;
     let missing = || AdminError::PayloadNotFound(format!("{payload} of entry {index} of {id}"));
     Ok(download(found.ok_or_else(missing)?))
@@ -99,7 +99,7 @@ async fn state(
     Query(query): Query<ScopeQuery>,
 ) -> Result<Response, AdminError> {
     let object = allow_object(&context, &sender, Action::View, ObjectId { scope: query.scope, service, key })?;
-    let _permit = context.value_reads.permit().await;
+    let _memory = context.value_reads.reserve().await;
     let state = context.engine.state(&object).await?;
     let entries = state.entries.into_iter();
     let body = StateSummary {

@@ -69,7 +69,7 @@ async fn messages(
         return Err(AdminError::StreamNotFound(path.to_string()));
     }
     let mut page = context.engine.stream_page(path.id(), from).await?;
-    let _permit = context.value_reads.permit().await;
+    let _memory = context.value_reads.reserve().await;
     context.engine.complete_stream_page(path.id(), &mut page).await?;
     match page.status() {
         StreamStatus::Done => Ok(Json(describe(&page))),

@@ -92,11 +92,12 @@ fn the_defaults_follow_cores_and_memory() {
 }
 
 #[test]
-fn the_budgets_leave_a_third_of_the_memory() {
+fn all_budgets_together_leave_a_fifth_of_512_mib_or_more() {
     for cores in CORES {
-        for mib in MEMORY_MIB {
-            let sum: u64 = budgets_mib(&sizing(machine(cores, mib), &[])).iter().sum();
-            assert!(sum <= mib * 2 / 3, "{sum} of {mib} MiB with {cores} cores");
+        for mib in MEMORY_MIB.into_iter().chain([512]) {
+            let sum = sizing(machine(cores, mib), &[]).budgets.total().0 >> 20;
+            // The fixed budgets do not fit into a smaller node, which warns about that at its start.
+            assert_eq!(sum <= mib * 4 / 5, 512 <= mib, "{sum} of {mib} MiB with {cores} cores");
         }
     }
 }

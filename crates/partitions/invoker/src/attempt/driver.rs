@@ -13,11 +13,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use abide_clock::{Instant, Sleep, now, time_of_day};
+use abide_memory::Reservation;
 use abide_pacing::LimitedPlace;
 use abide_service_protocol::codes::ABORT_MESSAGE;
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
 use http::{Response, StatusCode};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{Attempt, Effect, Effects, Guard, LargeValue, OutageWaiter, Sent, ToAttempt};
@@ -27,7 +28,7 @@ use crate::attempt::plan::{Plan, start_message};
 use crate::attempt::request_limits::reducible_bytes;
 use crate::attempt::session::{Limits, Session, frame_error};
 use crate::attempt::shared::Shared;
-use crate::attempt::slots::{LongRunningAttempt, MEMORY_UNIT, QUIET_AFTER, memory_units};
+use crate::attempt::slots::{LongRunningAttempt, QUIET_AFTER};
 use crate::attempt::timeouts::{Activity, Durations, Timeouts};
 use crate::attempt::trace::Recorder;
 use crate::attempt::unavailable::{self, Unavailable};
@@ -97,9 +98,9 @@ pub(super) struct Driver<'a> {
     after_last_effect: StreamEnd,
     reserving: Option<Reserving>,
     /// The memory that is reserved for incomplete messages, and for effects that are not delivered yet.
-    memory: Option<OwnedSemaphorePermit>,
+    memory: Reservation,
     /// The memory that is reserved for the journal and the state, until the endpoint has read them.
-    pub(super) replay_memory: Option<OwnedSemaphorePermit>,
+    pub(super) replay_memory: Option<Reservation>,
     /// Set when the attempt has not ended soon after the endpoint has read the journal.
     long_running: Option<LongRunningAttempt<'a>>,
     pub(super) recorder: Option<Recorder>,
@@ -178,7 +179,7 @@ impl<'a> Driver<'a> {
             terminal: false,
             after_last_effect: StreamEnd::Drain,
             reserving: None,
-            memory: None,
+            memory: Reservation::default(),
             replay_memory: None,
             long_running: None,
             recorder: None,
@@ -433,39 +434,18 @@ impl<'a> Driver<'a> {
         let buffered = self.decoder.buffered();
         if buffered <= MEMORY_FREE_BYTES {
             if self.effect_bytes <= MEMORY_FREE_BYTES {
-                self.memory = None;
+                self.memory = Reservation::default();
             }
             return Ok(());
         }
-        let needed = buffered.div_ceil(MEMORY_UNIT);
-        let held = self.memory.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let Some(missing) = needed.checked_sub(held).filter(|missing| *missing > 0) else {
+        let fits_alone = buffered <= self.shared.memory.size();
+        if fits_alone && self.shared.memory.try_grow(&mut self.memory, buffered) {
             return Ok(());
-        };
-        let more = u32::try_from(missing)
-            .ok()
-            .and_then(|missing| self.shared.memory.clone().try_acquire_many_owned(missing).ok())
-            .ok_or_else(|| {
-                self.shared.metrics.memory_refused.increment(1);
-                let message = "the memory budget for incomplete messages is exhausted";
-                let error = AttemptError::coded(ErrorCode::Rt0001, message);
-                // If the message fits on its own, other invocations are the cause.
-                if needed <= memory_units(self.shared.options.message_memory_bytes()) {
-                    error.not_started()
-                } else {
-                    error.not_counted()
-                }
-            })?;
-        self.hold(Some(more));
-        Ok(())
-    }
-
-    fn hold(&mut self, more: Option<OwnedSemaphorePermit>) {
-        match (&mut self.memory, more) {
-            (Some(memory), Some(more)) => memory.merge(more),
-            (None, more) => self.memory = more,
-            (Some(_), None) => {}
         }
+        self.shared.metrics.memory_refused.increment(1);
+        let error = AttemptError::coded(ErrorCode::Rt0001, "the memory budget for incomplete messages is exhausted");
+        // If the message fits on its own, other invocations are the cause.
+        Err(if fits_alone { error.not_started() } else { error.not_counted() })
     }
 
     /// Encodes messages of the leader while the request is open. Returns `false` if the leader has
@@ -597,7 +577,7 @@ impl<'a> Driver<'a> {
                 self.effects = effects.effects;
                 self.effect_bytes = bytes;
                 self.sent = effects.sent;
-                self.hold(effects.memory);
+                self.memory.merge(effects.memory);
                 self.reserving = Some(Box::pin(self.reporter.sender.clone().reserve_owned()));
                 self.poll_deliver(cx)
             }
@@ -607,13 +587,8 @@ impl<'a> Driver<'a> {
     fn take_effects(&mut self) -> Effects {
         // The time that the leader needed does not count as inactivity of the endpoint.
         self.timeouts.on_activity(now());
-        let units = self.effect_bytes.div_ceil(MEMORY_UNIT);
-        self.effect_bytes = 0;
-        let effects = std::mem::take(&mut self.effects);
-        let memory = match &mut self.memory {
-            Some(memory) if !self.terminal => memory.split(units.min(memory.num_permits())),
-            memory => memory.take(),
-        };
+        let (effects, bytes) = (std::mem::take(&mut self.effects), std::mem::take(&mut self.effect_bytes));
+        let memory = if self.terminal { std::mem::take(&mut self.memory) } else { self.memory.split(bytes) };
         Effects { memory, sent: std::mem::take(&mut self.sent), ..self.reporter.effects(effects) }
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use abide_memory::Reservation;
 use tokio::sync::mpsc;
 
 use crate::api::{Effect, Effects, Sent};
@@ -25,7 +26,13 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn effects(&self, effects: Vec<Effect>) -> Effects {
-        Effects { invocation: self.invocation, attempt: self.attempt, effects, memory: None, sent: Sent::default() }
+        Effects {
+            invocation: self.invocation,
+            attempt: self.attempt,
+            effects,
+            memory: Reservation::default(),
+            sent: Sent::default(),
+        }
     }
 }
 

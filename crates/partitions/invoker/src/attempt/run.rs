@@ -46,7 +46,7 @@ pub(crate) async fn run(
     let mut outage_waiter = None;
     let started = async {
         shared.unfinished.reset(&attempt.invocation).await;
-        let memory = OptionFuture::from(memory).await.flatten();
+        let memory = OptionFuture::from(memory).await;
         let started = start_exchange(shared, &mut attempt, &mut recorder, &mut outage_waiter).await;
         (started, memory)
     };

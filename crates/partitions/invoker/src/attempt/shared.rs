@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use abide_memory::MemoryPool;
 use abide_schema::{Deployment, Schema};
 use abide_types::DeploymentId;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{Effect, Retry};
@@ -27,7 +28,7 @@ pub(crate) struct Shared {
     pub(crate) pool: Pool,
     pub(crate) balancers: Balancers,
     /// The memory budget for messages of endpoints that are incomplete, or not yet delivered to the leader.
-    pub(crate) memory: Arc<Semaphore>,
+    pub(crate) memory: MemoryPool,
     pub(crate) slots: Slots,
     pub(crate) unfinished: Unfinished,
     pub(crate) idle_limits: IdleLimits,

@@ -12,6 +12,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use abide_clock::{Instant, timeout};
+use abide_memory::{MemoryPool, Reservation};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use futures::task::AtomicWaker;
@@ -42,9 +43,6 @@ const CROWDED_FROM: usize = 256;
 /// An attempt whose journal and state need at most this many bytes does not count towards the memory budget.
 const START_FREE_BYTES: usize = 16 * 1024;
 
-/// Bytes per permit of the memory budgets.
-pub(crate) const MEMORY_UNIT: usize = 1024;
-
 /// The slots and the memory for starting attempts.
 pub(crate) struct Slots {
     common: Share,
@@ -59,26 +57,19 @@ pub(crate) struct Slots {
 /// the endpoint has read them.
 struct Share {
     slots: Arc<Semaphore>,
-    memory: Arc<Semaphore>,
-    memory_max: usize,
+    memory: MemoryPool,
 }
 
 impl Share {
-    fn new(slots: usize, memory_max: usize) -> Self {
-        // Without any memory, no attempt could start.
-        let memory_max = memory_max.max(1);
-        Self { slots: Arc::new(Semaphore::new(slots)), memory: Arc::new(Semaphore::new(memory_max)), memory_max }
+    fn new(slots: usize, memory: MemoryPool) -> Self {
+        Self { slots: Arc::new(Semaphore::new(slots)), memory }
     }
 
     fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
-        if self.memory.available_permits() == 0 {
+        if self.memory.free() == 0 {
             return None;
         }
         self.slots.clone().try_acquire_owned().ok()
-    }
-
-    fn memory_used(&self) -> usize {
-        (self.memory_max - self.memory.available_permits()) * MEMORY_UNIT
     }
 }
 
@@ -86,7 +77,7 @@ impl Share {
 pub(crate) struct Claim {
     pub(crate) slot: OwnedSemaphorePermit,
     /// Resolves when the attempt has all the memory that it needs. `None` if it needs at most [`START_FREE_BYTES`].
-    pub(crate) memory: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
+    pub(crate) memory: Option<BoxFuture<'static, Reservation>>,
 }
 
 /// The attempts that did not end soon after their start. Only these can be asked to suspend.
@@ -109,17 +100,16 @@ struct Progress {
 const BUSY: u64 = u64::MAX;
 
 impl Slots {
-    pub(crate) fn new(slots_max: usize, memory_bytes_max: usize) -> Self {
+    pub(crate) fn new(slots_max: usize, memory_max: usize) -> Self {
         let slots_max = slots_max.min(Semaphore::MAX_PERMITS);
-        let memory_max = memory_units(memory_bytes_max);
         let (reserved, reserved_memory) = if RESERVED_FROM <= slots_max {
             (slots_max / RESERVED_ONE_OF, memory_max / RESERVED_MEMORY_ONE_OF)
         } else {
             (0, 0)
         };
         Self {
-            common: Share::new(slots_max - reserved, memory_max - reserved_memory),
-            reserved: Share::new(reserved, reserved_memory),
+            common: Share::new(slots_max - reserved, MemoryPool::new("journals", memory_max - reserved_memory)),
+            reserved: Share::new(reserved, MemoryPool::new("journals of reserved slots", reserved_memory)),
             slots_max,
             long_running: Mutex::default(),
             begun: abide_clock::now(),
@@ -141,7 +131,7 @@ impl Slots {
 
     /// Waits for a slot, and asks handlers that only wait to suspend. `None` if the invoker has stopped.
     pub(crate) async fn acquire(&self) -> Option<OwnedSemaphorePermit> {
-        drop(self.common.memory.acquire().await.ok()?);
+        drop(self.common.memory.reserve(1).await);
         let mut slot = pin!(self.common.slots.clone().acquire_owned());
         let mut count = 1;
         loop {
@@ -187,12 +177,9 @@ impl Slots {
     fn claim_bytes(&self, slot: OwnedSemaphorePermit, bytes: usize) -> Claim {
         let share = if Arc::ptr_eq(slot.semaphore(), &self.reserved.slots) { &self.reserved } else { &self.common };
         let memory = (START_FREE_BYTES < bytes).then(|| {
-            // An attempt that needs more than the whole budget claims the whole budget.
-            let units = bytes.div_ceil(MEMORY_UNIT).min(share.memory_max);
-            let units = u32::try_from(units).unwrap_or(u32::MAX);
-            let acquire = share.memory.clone().acquire_many_owned(units);
-            let mut memory = unconstrained(acquire).map(Result::ok).boxed();
-            // The first poll takes the free permits, and joins the semaphore's queue for the rest.
+            let pool = share.memory.clone();
+            let mut memory = unconstrained(async move { pool.reserve(bytes).await }).boxed();
+            // The first poll takes the free memory, and joins the pool's queue for the rest.
             match memory.as_mut().now_or_never() {
                 Some(all) => ready(all).boxed(),
                 None => memory,
@@ -225,7 +212,7 @@ impl Slots {
 
     /// The size of the journals and states that are being sent.
     pub(crate) fn memory_used(&self) -> usize {
-        self.common.memory_used() + self.reserved.memory_used()
+        self.common.memory.used() + self.reserved.memory.used()
     }
 
     fn millis(&self, at: Instant) -> u64 {
@@ -261,11 +248,6 @@ impl Drop for LongRunningAttempt<'_> {
     }
 }
 
-/// Converts bytes to permits of a memory budget.
-pub(crate) fn memory_units(bytes: usize) -> usize {
-    (bytes / MEMORY_UNIT).min(Semaphore::MAX_PERMITS)
-}
-
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(BUSY - 1)
 }
@@ -278,7 +260,7 @@ mod tests {
 
     #[test]
     fn those_suspend_first_that_have_waited_longest() {
-        let slots = Slots::new(1, MEMORY_UNIT);
+        let slots = Slots::new(1, 1024);
         let at = |seconds| slots.begun + Duration::from_secs(seconds);
         let attempts = [None, Some(at(3)), Some(at(2)), Some(at(9))].map(|active_at| {
             let attempt = slots.add_long_running();
@@ -299,7 +281,7 @@ mod tests {
 
     #[test]
     fn reserved_slots_count_toward_the_limit() {
-        let slots = Slots::new(RESERVED_FROM, MEMORY_UNIT);
+        let slots = Slots::new(RESERVED_FROM, 1024);
         let usual: Vec<_> = std::iter::from_fn(|| slots.try_acquire()).collect();
         let reserved: Vec<_> = std::iter::from_fn(|| slots.try_acquire_reserved()).collect();
         assert_eq!((usual.len(), reserved.len()), (960, 64));
@@ -316,7 +298,7 @@ mod tests {
         assert!(slots.try_acquire().is_none());
         assert!(second.as_mut().now_or_never().is_none());
         drop(first);
-        let _held = second.await.expect("free memory");
+        let _held = second.await;
         assert_eq!(slots.memory_used(), 2 * START_FREE_BYTES);
         assert!(slots.try_acquire().is_some());
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_clock::agreement::Times;
 use abide_log::Sequencer;
+use abide_memory::Reservation;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Request, Response};
 use abide_probe::{self as probe, Probe};
@@ -22,7 +23,6 @@ use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::streams::StreamId;
 use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};
 use prost::Message as _;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::attempts::active::Start;
 use crate::limits::ProcessorOptions;
@@ -58,8 +58,8 @@ pub(crate) enum Callback {
     Wake(bytes::Bytes, Responder),
     /// Answer a query again, now that this leader is confirmed.
     Read(Box<Request>, Responder),
-    /// Answer a command that changes a stream, and return its permit to the stream's limit on waiting commands.
-    ChangeStream(StreamId, OwnedSemaphorePermit, Responder),
+    /// Answer a command that changes a stream, and return its memory to the stream's pool.
+    ChangeStream(StreamId, Reservation, Responder),
     /// Read a stream, now that this leader is confirmed.
     ReadStream(Box<state::ReadStream>, Responder),
     /// Release the scheduler's hold on the invocation, if it is still in this start. The hold keeps the next attempt
@@ -69,7 +69,7 @@ pub(crate) enum Callback {
         Start,
         /// The invoker's memory for large effects, which the command still occupies on its way through the log.
         #[expect(dead_code, reason = "only dropped")]
-        Option<OwnedSemaphorePermit>,
+        Reservation,
     ),
 }
 

@@ -1,12 +1,18 @@
-//! Shares the threads and the network among the replicas of a node that are behind, as all are after a restart.
+//! Shares threads, memory and the network among the replicas of a node that are behind, as all are after a restart.
 //!
 //! Clients wait for leaders, so leaders catch up first. Followers then get half of the threads. With all threads, they
 //! would delay heartbeats and elections for seconds. Start at [`CatchUps::follower`].
 
+use abide_log::{Found, ReadError};
+use abide_memory::{MemoryPool, Reservation};
 use abide_pacing::Bandwidth;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::limits::ProcessorOptions;
+
+/// A read up to this size needs no reservation. It is twice the size that replicas ask for, so only a large record
+/// exceeds it.
+const FREE_BYTES: usize = 2 << 20;
 
 /// The limits for the replicas of a node that have many records to apply or a store to copy.
 pub(crate) struct CatchUps {
@@ -14,6 +20,7 @@ pub(crate) struct CatchUps {
     leaders: watch::Sender<()>,
     followers: Semaphore,
     copies: Semaphore,
+    large_records: MemoryPool,
     /// The limit on the data that new or lagging replicas fetch. A replica that catches up in order to lead is exempt.
     pub(crate) bandwidth: Bandwidth,
 }
@@ -24,6 +31,7 @@ impl CatchUps {
             leaders: watch::Sender::new(()),
             followers: Semaphore::new(threads.div_ceil(2)),
             copies: Semaphore::new(options.copies_max),
+            large_records: MemoryPool::new("large records", options.large_records_bytes_max),
             bandwidth: Bandwidth::new(options.copy_bytes_per_second),
         }
     }
@@ -44,13 +52,67 @@ impl CatchUps {
         self.leaders.closed().await;
         permit
     }
+
+    /// The memory for the reads of one replica.
+    pub(crate) fn reads(&self) -> LogReads {
+        LogReads { pool: self.large_records.clone(), needed: 0 }
+    }
+}
+
+/// Keeps the reads of a replica within the node's memory for large records.
+///
+/// A read returns at least one record, whose size is not known before. If a record of 30 MB finds no memory, the
+/// replica therefore drops it, waits for 30 MB, and reads it again.
+pub(crate) struct LogReads {
+    pool: MemoryPool,
+    /// The size of the last read, if it was dropped.
+    needed: usize,
+}
+
+impl LogReads {
+    /// Runs `read`, and returns its records with their memory. After `None`, the caller reads again. Cancel-safe.
+    pub(crate) async fn read(
+        &mut self,
+        read: impl Future<Output = Result<Found, ReadError>>,
+    ) -> Result<Option<(Found, Reservation)>, ReadError> {
+        let mut memory = self.pool.reserve(self.needed).await;
+        let found = read.await?;
+        let bytes = found.weight();
+        let fits = bytes <= FREE_BYTES || self.pool.try_grow(&mut memory, bytes);
+        self.needed = if fits { 0 } else { bytes };
+        Ok(fits.then_some((found, memory)))
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
+    use abide_log::Record;
+    use abide_types::{Epoch, Lsn, PartitionId};
     use futures::FutureExt as _;
 
     use super::*;
+
+    #[test]
+    fn a_replica_waits_for_memory_without_its_large_record() {
+        const LARGE: usize = 3 << 20;
+        let options = ProcessorOptions { large_records_bytes_max: LARGE, ..ProcessorOptions::default() };
+        let (catch_ups, reads) = (CatchUps::new(2, &options), Cell::new(0));
+        let record = async |bytes| {
+            reads.set(reads.get() + 1);
+            let record = Record::new(PartitionId(0), Epoch(1), Lsn(1), vec![0; bytes].into());
+            Ok(Found { records: vec![record], borrowed: false })
+        };
+        let first = catch_ups.reads().read(record(LARGE)).now_or_never();
+        let mut second = catch_ups.reads();
+        assert!(matches!(second.read(record(LARGE)).now_or_never(), Some(Ok(None))));
+        assert!(second.read(record(LARGE)).now_or_never().is_none());
+        assert_eq!(reads.get(), 2);
+        assert!(matches!(catch_ups.reads().read(record(1000)).now_or_never(), Some(Ok(Some(_)))));
+        drop(first);
+        assert!(matches!(second.read(record(LARGE)).now_or_never(), Some(Ok(Some(_)))));
+    }
 
     #[test]
     fn followers_wait_for_all_leaders_and_for_each_other() {

@@ -9,7 +9,8 @@ mod learner;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_log::{Found, LogReader, ReadError, Record};
+use abide_log::{Found, LogReader, ReadError};
+use abide_memory::Reservation;
 use abide_partition_client::protocol::Response;
 use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn, PartitionId};
@@ -22,6 +23,7 @@ use super::progress;
 use super::state::Replica;
 use crate::error::PartitionError;
 use crate::log_trim::abandoned_end;
+use crate::node::catch_ups::LogReads;
 use crate::node::context::Context;
 use crate::reporting::status::PartitionRole;
 use crate::store_writes;
@@ -78,6 +80,7 @@ async fn apply_log(
     let mut reader = LogReader::new(context.log.clone(), partition, chains)
         .without_removed(move |node| nodes.borrow().nodes.is_removed(node));
     let mut schedule = Schedule::new(&context, assignment.as_ref(), led);
+    let mut reads = context.catch_ups.reads();
     let mut read_after = abide_clock::now();
     let mut machine = StateMachine::new(partition, context.partitions);
     loop {
@@ -103,8 +106,8 @@ async fn apply_log(
             changed = newest.changed() => if changed.is_err() {
                 replica.stop.cancelled().await;
             },
-            found = read(&context, &mut reader, applied.next(), read_after) => match found {
-                Ok((found, _permit)) => {
+            found = read(&context, &mut reader, &mut reads, applied.next(), read_after) => match found {
+                Ok((found, _memory, _permit)) => {
                     // The log may have been recovered without these records while they were read.
                     let chain = newest.borrow().clone();
                     if !check_history(&mut replica.store, &chain)? {
@@ -130,7 +133,7 @@ async fn apply_log(
 /// The pause before the next read. After a large read, the follower is probably behind, and pauses only to let other
 /// tasks run.
 fn pause_after(context: &Context, found: &Found) -> Duration {
-    if weight(found) < context.options.read_bytes_max / 2 { FOLLOW_INTERVAL } else { Duration::from_millis(1) }
+    if found.weight() < context.options.read_bytes_max / 2 { FOLLOW_INTERVAL } else { Duration::from_millis(1) }
 }
 
 /// Charges records that came from other nodes to the node's bandwidth for copies, except for those that are new to a
@@ -140,30 +143,31 @@ fn spend_bandwidth(context: &Context, partition: PartitionId, found: &Found, lea
     if !found.borrowed || learner.is_some_and(|learner| learner.are_new(&found.records)) {
         return now;
     }
-    let bytes = weight(found);
+    let bytes = found.weight();
     progress::count_copied(context, partition, bytes);
     context.catch_ups.bandwidth.spend(bytes as u64, now)
 }
 
-fn weight(found: &Found) -> usize {
-    found.records.iter().map(Record::weight).sum()
-}
-
-/// Reads the next records, and waits for a permit to apply them if they are many.
+/// Reads the next records. Waits for their memory if one is large, and for a permit to apply them if they are many.
 async fn read<'a>(
     context: &'a Context,
     reader: &mut LogReader,
+    reads: &mut LogReads,
     from: Lsn,
     read_after: Instant,
-) -> Result<(Found, Option<SemaphorePermit<'a>>), ReadError> {
+) -> Result<(Found, Reservation, Option<SemaphorePermit<'a>>), ReadError> {
     abide_clock::sleep_until(read_after).await;
     // Applying records needs disk space as well, so wait while the disk is full. The log keeps the records meanwhile.
     while (context.disk_full)() {
         abide_clock::sleep(DISK_FULL_INTERVAL).await;
     }
-    let found = reader.read(from, context.options.read_bytes_max).await?;
-    let permit = if TURN_BYTES < weight(&found) { context.catch_ups.follower().await } else { None };
-    Ok((found, permit))
+    loop {
+        if let Some((found, memory)) = reads.read(reader.read(from, context.options.read_bytes_max)).await? {
+            // The permit waits for leaders, so a follower must not hold memory meanwhile that a leader may need.
+            let is_many = memory.bytes() == 0 && TURN_BYTES < found.weight();
+            return Ok((found, memory, if is_many { context.catch_ups.follower().await } else { None }));
+        }
+    }
 }
 
 /// The times of a follower's periodic work: maintaining the store, reporting progress and requesting an epoch.

@@ -155,13 +155,15 @@ async fn catch_up(
     let begun = abide_clock::now();
     let mut progress_at = begun;
     let mut precedence = Some(context.catch_ups.leader());
+    let mut reads = context.catch_ups.reads();
     while store.applied().next() < base {
         precedence.take_if(|_| begun + PRECEDENCE_MAX <= abide_clock::now());
         let from = store.applied().next();
         let (log, is_removed) = (&context.log, |node| context.view().nodes.is_removed(node));
         let read = LogReader::read_chain(log, partition, chain, from, base, bytes_max, is_removed);
-        match read.await {
-            Ok(found) => {
+        match reads.read(read).await {
+            Ok(None) => {}
+            Ok(Some((found, _memory))) => {
                 apply_found(context, &mut machine, store, found).await?;
                 progress_at = abide_clock::now();
             }

@@ -105,7 +105,7 @@ pub(super) async fn page(
         limit: query.limit.map_or(LIMIT_DEFAULT, |limit| limit.get().min(LIMIT_MAX)),
     };
     let partitions = context.engine.partitions();
-    let _permit = context.value_reads.permit().await;
+    let _memory = context.value_reads.reserve().await;
     let page = partitions.state_page(&object, range).await?;
     let bytes_max = query.value_bytes.unwrap_or(usize::MAX);
     let entries = page.entries.iter().map(|(name, value)| entry(name, value, bytes_max));
@@ -133,7 +133,7 @@ pub(super) async fn value(
     Query(query): Query<ScopeQuery>,
 ) -> Result<Response, AdminError> {
     let object = allow_object(&context, &sender, Action::View, ObjectId { scope: query.scope, service, key })?;
-    let read = context.engine.state_value(&object, &name);
+    let read = || context.engine.state_value(&object, &name);
     let found = context.value_reads.download(read).await?;
     let missing = || AdminError::PayloadNotFound(format!("state '{name}' of {object}"));
     let value = found.ok_or_else(missing)?;

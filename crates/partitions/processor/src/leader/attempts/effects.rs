@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_invoker::api::{AttemptFailure, Effect, Effects, OutageWaiter, Retry};
+use abide_memory::Reservation;
 use abide_partition_client::millis;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
@@ -15,7 +16,7 @@ use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
 use abide_types::{DeploymentId, Feature, InvocationId, STREAMS_SERVICE, Timestamp};
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 
 use super::active::{ActiveInvocation, Start};
 use super::counts;
@@ -125,7 +126,7 @@ fn propose(
     id: &InvocationId,
     start: Start,
     mut command: state::AttemptEffects,
-    memory: Option<OwnedSemaphorePermit>,
+    memory: Reservation,
 ) -> Result<(), StoreError> {
     sharing::share(partition, id, start, &mut command.effects)?;
     let is_lazy = command.effects.iter().all(lazy::is_lazy);
@@ -251,7 +252,7 @@ fn record_retry(
     let callback = match (delay, &failure) {
         (None, None) => return,
         (None, Some(_)) => Callback::None,
-        (Some(_), _) => Callback::Effects(id, active.start, None),
+        (Some(_), _) => Callback::Effects(id, active.start, Reservation::default()),
     };
     let record = state::RecordEvent {
         id: Bytes::from(id),

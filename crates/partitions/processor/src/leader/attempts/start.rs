@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
+use abide_memory::Reservation;
 use abide_partition_client::deployment_of;
 use abide_partition_store::is_corruption;
 use abide_schema::{RuleBook, Schema, StateLimits};
@@ -219,7 +220,7 @@ fn expire_state_first(
         }],
         ..Default::default()
     };
-    let callback = Callback::Effects(*id, active.start, None);
+    let callback = Callback::Effects(*id, active.start, Reservation::default());
     partition.proposals.propose(Kind::AttemptEffects(effects), callback);
     attempts.scheduler.hold(id);
     attempts.back_off(id, Duration::ZERO, abide_clock::now());

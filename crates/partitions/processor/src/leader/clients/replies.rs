@@ -55,8 +55,8 @@ pub(crate) fn on_applied(
             responder.answer(response_to(reply));
         }
         (Callback::Reply(responder), reply) => responder.answer(response_to(reply)),
-        (Callback::ChangeStream(id, permit, responder), reply) => {
-            parts.stream_writers.release(id, permit);
+        (Callback::ChangeStream(id, memory, responder), reply) => {
+            parts.stream_writers.release(id, memory);
             responder.answer(response_to(reply));
         }
         (Callback::ReadStream(request, responder), _) => Readers::answer(partition, &request, responder),

@@ -57,7 +57,7 @@ impl Results {
             match abide_clock::timeout(WAIT_MAX, pool.reserve(size)).await {
                 Ok(_) if responder.is_known_to_be_gone() => {}
                 Ok(reservation) => match answer.read(&reader) {
-                    Ok(finished) => send(finished, reservation, responder),
+                    Ok(finished) => send(finished, HeldMemory::new(reservation), responder),
                     Err(error) => responder.answer(unreadable(error)),
                 },
                 Err(_) if answer.is_awaited => responder.answer(Response::Pending),

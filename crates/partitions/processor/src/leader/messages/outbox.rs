@@ -16,6 +16,8 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_memory::MemoryPool;
+use abide_partition_client::api::HeldMemory;
 use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition as wire;
 use abide_state_machine::keys::{self, Table};
@@ -28,7 +30,7 @@ use super::inbound::{from_wire, to_wire};
 use crate::leader::partition::Partition;
 use crate::leader::proposals::{Callback, Proposals};
 use crate::limits::ProcessorOptions;
-use crate::node::value_memory::Pool;
+use crate::node::value_memory::FREE_BYTES;
 
 /// The pause before the leader tries again to send a message for whose large value no memory was available.
 const MEMORY_WAIT: Duration = Duration::from_millis(10);
@@ -49,14 +51,14 @@ impl Waiting {
 
     /// Returns the encoded message, reading its large value if it has one. `None` if no memory is available for the
     /// value.
-    fn message(&mut self, store: &dyn Store, memory: &Pool) -> Result<Option<Bytes>, StoreError> {
+    fn message(&mut self, store: &dyn Store, memory: &MemoryPool) -> Result<Option<Bytes>, StoreError> {
         let Some(value_bytes) = self.value_bytes else {
             return Ok(Some(self.row.clone()));
         };
         if self.whole.is_none()
-            && let Some(reservation) = memory.try_reserve(value_bytes)
+            && let Some(reservation) = memory.try_reserve(if value_bytes <= FREE_BYTES { 0 } else { value_bytes })
         {
-            self.whole = Some(reservation.attach_to(whole_message(store, &self.row)?));
+            self.whole = Some(HeldMemory::new(reservation).attach_to(whole_message(store, &self.row)?));
         }
         Ok(self.whole.clone())
     }
@@ -191,7 +193,7 @@ impl<'a> Outbox<'a> {
         &mut self,
         from: PartitionId,
         store: &dyn Store,
-        memory: &Pool,
+        memory: &MemoryPool,
         now: Instant,
     ) -> Result<Vec<wire::Deliveries>, StoreError> {
         let mut posts = Vec::new();

@@ -3,26 +3,23 @@
 //! Appends start no attempts, so the scheduler cannot limit them, but they share the queue of commands with calls. Each
 //! stream can therefore have only 64 commands or 8 MiB on their way into the log. Start at [`Writers::propose`].
 
-use std::sync::Arc;
-
 use abide_clock::random::HashMap;
+use abide_memory::{MemoryPool, Reservation};
 use abide_partition_client::protocol::Response;
 use abide_partition_client::{Refusal, Responder};
 use abide_state_machine::proto::{ChangeStream, StreamReply, StreamStatus, command::Kind};
 use abide_state_machine::streams::StreamId;
 use abide_types::Feature;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 
-const PERMITS: usize = 64;
-/// A command takes one of its stream's permits for each multiple of this size, rounded up, and at least one.
-const BYTES_A_PERMIT: usize = 128 << 10;
+const BYTES_MAX: usize = 8 << 20;
+const COMMANDS_MAX: usize = 64;
 
-/// A semaphore with the free permits of each stream that has commands on their way into the log.
+/// A pool for each stream that has commands on their way into the log.
 #[derive(Default)]
-pub(crate) struct Writers(HashMap<StreamId, Arc<Semaphore>>);
+pub(crate) struct Writers(HashMap<StreamId, MemoryPool>);
 
 impl Writers {
     /// Proposes a command, unless too many wait for its stream.
@@ -37,20 +34,20 @@ impl Writers {
             reply.set_status(StreamStatus::Unsupported);
             return responder.answer(Response::StreamReply(reply));
         };
-        let places = change.data.len().div_ceil(BYTES_A_PERMIT).clamp(1, PERMITS);
-        let free = self.0.entry(id).or_insert_with(|| Arc::new(Semaphore::new(PERMITS)));
-        let Ok(permit) = Arc::clone(free).try_acquire_many_owned(places as u32) else {
+        let pool = self.0.entry(id).or_insert_with(|| MemoryPool::new("appends", BYTES_MAX));
+        let Some(memory) = pool.try_reserve(change.data.len().max(BYTES_MAX / COMMANDS_MAX)) else {
             return responder.answer(Response::Refused(Refusal::Key));
         };
         // Only the commands of handlers may have a sink or an owner, so clear whatever the client has sent.
         (change.sink, change.owner) = (None, None);
-        let callback = Callback::ChangeStream(id, permit, responder);
+        let callback = Callback::ChangeStream(id, memory, responder);
         partition.proposals.propose(Kind::ChangeStream(change), callback);
     }
 
-    /// Returns the permits of an applied command, and forgets the stream if it has no other commands on their way.
-    pub(crate) fn release(&mut self, id: StreamId, permit: OwnedSemaphorePermit) {
-        if permit.semaphore().available_permits() + permit.num_permits() == PERMITS {
+    /// Frees the memory of an applied command, and forgets the stream if it has no other commands on their way.
+    pub(crate) fn release(&mut self, id: StreamId, memory: Reservation) {
+        drop(memory);
+        if self.0.get(&id).is_some_and(|pool| pool.used() == 0) {
             self.0.remove(&id);
         }
     }

@@ -485,7 +485,7 @@ impl World {
             invocation: running.invocation,
             attempt: running.attempt,
             effects,
-            memory: None,
+            memory: Default::default(),
             sent: Default::default(),
         };
         let sent = running.effects.send(effects).await;

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_memory::Reservation;
 use abide_partition_store::PartitionStore;
 use abide_probe::{self as probe, Probe};
 use abide_scheduler::{Read, Unread};
@@ -37,7 +38,7 @@ impl Attempts {
                 due: deferral.due.map_or(0, |due| time.plus(wait(due)).0),
                 attempts: active.past(now, time),
             };
-            let callback = Callback::Effects(deferral.id, active.start, None);
+            let callback = Callback::Effects(deferral.id, active.start, Reservation::default());
             proposals.propose(Kind::Defer(Box::new(defer)), callback);
         }
     }
