@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use abide_access::{Action, Denied, Sender, Target};
-use abide_listener::{BodyMemory, ByteBudget, ClientInfo, Parties, discard_body, read_body};
+use abide_listener::{BodyMemory, ByteBudget, ClientInfo, Parties, RequestBody, read_body};
 use abide_partition_client::api::{AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError};
 use abide_partition_client::instance_directory::InstanceDirectory;
 use abide_partition_client::{PartitionClient, Refusal};
@@ -21,7 +21,6 @@ use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, ServiceK
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Version, header};
-use hyper::body::Incoming;
 use metrics::Gauge;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
@@ -111,7 +110,7 @@ impl IngressService {
     }
 
     /// Handles one request and returns its response.
-    pub(crate) async fn respond(&self, request: Request<Incoming>, client: &ClientInfo) -> Response {
+    pub(crate) async fn respond(&self, request: Request<RequestBody>, client: &ClientInfo) -> Response {
         let (mut parts, body) = request.into_parts();
         if announced_length(&parts).is_some_and(|length| length > self.options.request_bytes_max as u64) {
             return response::content_length_exceeded();
@@ -235,7 +234,7 @@ impl IngressService {
     async fn resolve(
         &self,
         parts: &Parts,
-        mut body: Incoming,
+        mut body: RequestBody,
         sender: &Sender,
         series: &mut Arc<Series>,
     ) -> Result<HandledRequest, IngressError> {
@@ -246,8 +245,6 @@ impl IngressService {
         }
         if executed.as_ref().is_err_and(IngressError::is_lack_of_room) {
             self.admission.note_refusal();
-            // After the response, so that a slow body does not keep its connection in use.
-            tokio::spawn(discard_body(body));
         }
         executed
     }
@@ -294,7 +291,7 @@ impl IngressService {
     async fn execute(
         &self,
         parts: &Parts,
-        body: &mut Incoming,
+        body: &mut RequestBody,
         sender: &Sender,
         series: &mut Arc<Series>,
     ) -> Result<HandledRequest, IngressError> {
@@ -404,7 +401,7 @@ impl IngressService {
     async fn serve_registry(
         &self,
         parts: &Parts,
-        body: &mut Incoming,
+        body: &mut RequestBody,
         sender: &Sender,
         route: registry::Route,
     ) -> Result<Response, IngressError> {
@@ -423,14 +420,14 @@ impl IngressService {
     }
 
     /// Reads the body of a request that names no invocation in its head. All of these are one party.
-    async fn read_other(&self, parts: &Parts, body: &mut Incoming) -> Result<(Bytes, BodyMemory), IngressError> {
+    async fn read_other(&self, parts: &Parts, body: &mut RequestBody) -> Result<(Bytes, BodyMemory), IngressError> {
         let _place = self.place(parts, Kind::Brief, |_| Parties::only("other"))?;
         self.read(body, || Parties::only("other")).await
     }
 
     async fn read(
         &self,
-        body: &mut Incoming,
+        body: &mut RequestBody,
         parties: impl Fn() -> Parties,
     ) -> Result<(Bytes, BodyMemory), IngressError> {
         let bytes_max = self.options.request_bytes_max;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use abide_access::{Action, Target};
 use abide_ingress_grpc::{Ingestion, IngestionOptions};
-use abide_listener::{ByteBudget, ClientInfo, Closing, GrpcBody, Handler, HttpServer, Listen, Slot};
+use abide_listener::{ByteBudget, ClientInfo, Closing, GrpcBody, Handler, HttpServer, Listen, RequestBody, Slot};
 use abide_partition_client::PartitionClient;
 use abide_schema::Schema;
 use abide_tls::Tls;
 use futures::future::BoxFuture;
 use http::{Method, Request, Response};
 use http_body_util::{Either, Full};
-use hyper::body::{Bytes, Incoming};
+use hyper::body::Bytes;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -107,7 +107,7 @@ impl Requests {
         }
     }
 
-    async fn ingest(&self, request: Request<Incoming>, client: &ClientInfo) -> Response<tonic::body::Body> {
+    async fn ingest(&self, request: Request<RequestBody>, client: &ClientInfo) -> Response<tonic::body::Body> {
         let Ingress { service, ingestion } = &*self.ingress;
         let (parts, body) = request.into_parts();
         let sender = service.sender(&parts, client).await;
@@ -127,7 +127,7 @@ impl Requests {
 impl Handler for Requests {
     type Body = Either<Full<Bytes>, tonic::body::Body>;
 
-    async fn respond(&self, mut request: Request<Incoming>, client: &ClientInfo) -> Response<Self::Body> {
+    async fn respond(&self, mut request: Request<RequestBody>, client: &ClientInfo) -> Response<Self::Body> {
         if Ingestion::is_for(&request) {
             let response = Box::pin(self.ingest(request, client)).await;
             return response.map(Either::Right);
@@ -148,7 +148,7 @@ impl Handler for Requests {
         service.respond(request, client).await.map(Either::Left)
     }
 
-    fn refusal(&self, request: &Request<Incoming>) -> Option<Response<Self::Body>> {
+    fn refusal(&self, request: &Request<RequestBody>) -> Option<Response<Self::Body>> {
         if is_health_check(request.uri().path()) {
             return None;
         }

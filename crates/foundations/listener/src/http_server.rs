@@ -24,8 +24,8 @@ use tower::Service as _;
 
 use crate::activity::Order;
 use crate::connection::{ClientInfo, Slot, UnchargedConnection, UnreadProbe};
-use crate::request_body::discard_body;
 use crate::response_body::{InProgress, ResponseBody};
+use crate::unread_body::{RequestBody, discard};
 
 /// The interval of HTTP/2 pings, which detect clients that disappeared.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -47,19 +47,19 @@ pub trait Handler: Send + Sync + 'static {
     /// Handles one request.
     fn respond(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         client: &ClientInfo,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
 
     /// The response to a request above the limit of connections. `None` for a health check, which is handled anyway.
-    fn refusal(&self, request: &Request<Incoming>) -> Option<Response<Self::Body>>;
+    fn refusal(&self, request: &Request<RequestBody>) -> Option<Response<Self::Body>>;
 }
 
 /// Requests have the extension [`ClientInfo`].
 impl Handler for Router {
     type Body = axum::body::Body;
 
-    async fn respond(&self, mut request: Request<Incoming>, client: &ClientInfo) -> Response<Self::Body> {
+    async fn respond(&self, mut request: Request<RequestBody>, client: &ClientInfo) -> Response<Self::Body> {
         request.extensions_mut().insert(client.clone());
         // A router without a state is always ready.
         let responding = self.clone().call(request);
@@ -67,7 +67,7 @@ impl Handler for Router {
         response
     }
 
-    fn refusal(&self, request: &Request<Incoming>) -> Option<Response<Self::Body>> {
+    fn refusal(&self, request: &Request<RequestBody>) -> Option<Response<Self::Body>> {
         let is_probe = matches!(request.uri().path(), "/health" | "/metrics");
         let headers = [(CONTENT_TYPE, "application/json"), (RETRY_AFTER, "1")];
         let body = r#"{"message":"too many connections, retry later"}"#;
@@ -110,13 +110,16 @@ impl HttpServer {
         slot: &Arc<Slot>,
         handler: &Arc<H>,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let service = service_fn(|mut request: Request<Incoming>| {
+        let service = service_fn(|request: Request<Incoming>| {
+            let (parts, body) = request.into_parts();
+            let (body, mut unread) = RequestBody::lend(body);
+            let mut request = Request::from_parts(parts, body);
             let is_surplus = slot.is_surplus();
             if request.version() == Version::HTTP_2 && slot.share.lock().is_none() {
                 request.extensions_mut().insert(UnchargedConnection(Arc::clone(slot)));
             }
             let refusal = is_surplus.then(|| handler.refusal(&request)).flatten();
-            let in_progress = refusal.is_none().then(|| InProgress::new(Arc::clone(slot)));
+            let mut in_progress = refusal.is_none().then(|| InProgress::new(Arc::clone(slot)));
             let (slot, handler) = (Arc::clone(slot), Arc::clone(handler));
             if request.headers().contains_key(UPGRADE) {
                 request.extensions_mut().insert(Arc::clone(&slot));
@@ -127,13 +130,21 @@ impl HttpServer {
                     None => handler.respond(request, slot.client()).await,
                     Some(refusal) => {
                         slot.connections.limit().on_refused(Instant::now());
-                        if keeps_alive {
-                            discard_body(request.into_body()).await;
-                        }
+                        drop(request);
                         refusal
                     }
                 };
-                // The rest of such a body is not read, so no request can follow.
+                if let Ok(rest) = unread.try_recv() {
+                    // Some clients of HTTP/2 fail if an error precedes the end of their body, and a surplus connection
+                    // can be closed right after its response. Others can stop sending when they see the response.
+                    if StatusCode::BAD_REQUEST <= response.status() && (is_surplus || !keeps_alive) {
+                        in_progress = None;
+                        Box::pin(discard(rest)).await;
+                    } else {
+                        tokio::spawn(discard(rest));
+                    }
+                }
+                // Such a body can be too long to discard, and then no request can follow.
                 let is_unread = response.status() == StatusCode::PAYLOAD_TOO_LARGE;
                 if keeps_alive && (is_surplus || is_unread || slot.connections.is_closing()) {
                     let headers = response.headers_mut();

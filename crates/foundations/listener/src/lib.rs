@@ -20,6 +20,7 @@ mod response_body;
 mod room;
 mod serve;
 mod socket;
+mod unread_body;
 
 pub use budget::{BodyMemory, BudgetError, ByteBudget};
 pub use connection::{ClientInfo, Connection, Slot, UnchargedConnection};
@@ -28,8 +29,9 @@ pub use file_limit::raise_file_limit;
 pub use grpc_body::GrpcBody;
 pub use http_server::{Handler, HttpServer};
 pub use limits::{Closing, Limits};
-pub use request_body::{BodyError, discard_body, read_body};
+pub use request_body::{BodyError, read_body};
 pub use response_body::{InProgress, ResponseBody};
 pub use room::{Parties, Room, Share};
 pub use serve::serve;
 pub use socket::Listen;
+pub use unread_body::RequestBody;

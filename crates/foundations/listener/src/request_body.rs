@@ -15,8 +15,6 @@ use crate::room::Parties;
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// Slower clients are disconnected, because the received part of a body occupies memory.
 const BYTES_PER_SECOND_MIN: u64 = 16 << 10;
-/// How long the body of a refused request may take to arrive.
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a body cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -93,13 +91,6 @@ where
     }
     let bytes = if rest.is_empty() { first } else { rest.freeze() };
     Ok((bytes, reservation))
-}
-
-/// Reads the body of a refused request without keeping it. Closing a connection with unread bytes resets it, and the
-/// client could miss the response.
-pub async fn discard_body(mut body: impl Body + Unpin) {
-    let read = async { while body.frame().await.is_some_and(|it| it.is_ok()) {} };
-    let _ = tokio::time::timeout(DISCARD_TIMEOUT, read).await;
 }
 
 /// When the next frame must have arrived.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use abide_access::{Handler, Target};
-use abide_listener::{BodyError, ClientInfo, discard_body, read_body};
+use abide_listener::{BodyError, ClientInfo, RequestBody, read_body};
 use abide_partition_client::api::HeldMemory;
 use abide_partition_client::streams::{APPEND_BYTES_MAX, StreamLimits, StreamPath, StreamStatus, limits_of};
 use abide_streams::{Exchange, Request as StreamRequest, Response, StreamError};
@@ -13,7 +13,6 @@ use abide_types::Feature;
 use http::request::Parts;
 use http::{Request, header};
 use http_body_util::Either;
-use hyper::body::{Body as _, Incoming};
 use tokio_util::sync::CancellationToken;
 
 use super::{IngressService, announced_length, rejection};
@@ -31,7 +30,7 @@ pub(crate) struct Port {
 /// A request to a stream, before it is checked.
 struct Arrived<'a> {
     parts: Parts,
-    body: Incoming,
+    body: RequestBody,
     client: &'a ClientInfo,
     port: &'a Port,
     series: Arc<Series>,
@@ -41,7 +40,7 @@ impl IngressService {
     /// Handles a request to the stream at `path`.
     pub(crate) async fn respond_to_stream(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         path: Result<StreamPath, StreamError>,
         (client, port): (&ClientInfo, &Port),
     ) -> Response {
@@ -49,7 +48,7 @@ impl IngressService {
         let series = self.metrics.unknown.clone();
         let mut arrived = Arrived { parts, body, client, port, series };
         let result = self.execute_on_stream(&mut arrived, path).await;
-        let Arrived { parts, body, series, .. } = arrived;
+        let Arrived { parts, series, .. } = arrived;
         let (response, outcome) = match result {
             Ok(response) if response.status().is_server_error() => (response, RequestOutcome::IngressError),
             Ok(response) if response.status().is_client_error() => (response, RequestOutcome::RequestError),
@@ -57,9 +56,6 @@ impl IngressService {
             Err(error) => {
                 if error.is_lack_of_room() {
                     self.admission.note_refusal();
-                }
-                if !body.is_end_stream() {
-                    tokio::spawn(discard_body(body));
                 }
                 (rejection(&parts, &error).map(Either::Left), RequestOutcome::of_error(&error))
             }
