@@ -101,6 +101,17 @@ impl Admission {
         Some(Place { _share: self.streams.enter(1, free, || parties(kind))?, _stream: Some(stream) })
     }
 
+    /// Counts the connection of a request whose parties have to be looked up first. All of these are one party, so that
+    /// a burst of them leaves connections to others. `None` if they hold too many.
+    pub(crate) fn enter_lookup(&self, request: &Parts) -> Option<Share> {
+        let is_counted =
+            Version::HTTP_2 <= request.version && request.extensions.get::<UnchargedConnection>().is_none();
+        if is_counted {
+            return Some(Share::default());
+        }
+        self.connections.enter(1, self.limit.free(), || Parties::only("lookups"))
+    }
+
     /// Whether so many requests are open that their parties count.
     pub(crate) fn is_counting(&self) -> bool {
         self.connections.is_counting(self.limit.free())

@@ -257,7 +257,11 @@ impl IngressService {
 
     /// Finds a place for an attachment. Its id does not show its handler, so that is looked up if it matters.
     async fn place_to_attach(&self, parts: &Parts, id: InvocationId) -> Result<Place, IngressError> {
-        let found = if self.admission.is_counting() { self.partitions.get(id).await.ok().flatten() } else { None };
+        let mut found = None;
+        if self.admission.is_counting() {
+            let _share = self.admission.enter_lookup(parts).ok_or(IngressError::TooManyConnections)?;
+            found = self.partitions.get(id).await.ok().flatten();
+        }
         let schema = self.schema();
         let handler = found.and_then(|it| schema.resolve_retained(&it.target.service, &it.target.handler).ok());
         self.place(parts, Kind::Attach, |kind| parties_of_id(id, handler, kind))
