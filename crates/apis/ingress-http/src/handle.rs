@@ -390,7 +390,8 @@ impl IngressService {
         let mut arrival = arrival(version);
         if callee.has_any_partition() {
             let service = &callee.handler.service;
-            let choose = |nodes: &[_]| self.ingress_rates.choose(nodes, self.partitions.fabric());
+            let choose =
+                |nodes: &[_]| self.ingress_rates.choose(nodes, self.partitions.fabric(), &*self.options.used_slots);
             arrival.unique = self.rotation.steer(service, arrival, version, choose);
         }
         let mut invocation = plan::new_invocation(callee, parts, body, arrival, keys)?;

@@ -1,9 +1,9 @@
-//! Chooses the node for an invocation that can be in any partition: this one, unless it has more than its share of
-//! them.
+//! Chooses the node for an invocation that can be in any partition: this one, unless it is busy and has more than
+//! its share of them.
 //!
-//! Forwarding costs two messages and a round trip. The ingresses tell each other which nodes they have chosen, so that
-//! each knows the recent load of all nodes. The excess of a node goes to the node with the least load. Start at
-//! [`IngressRates::choose`].
+//! Forwarding costs two messages and a round trip, and the other node can be far from its quorum. The ingresses tell
+//! each other which nodes they have chosen, so that each knows the recent load of all nodes. The excess of a busy node
+//! goes to the node with the least load. Start at [`IngressRates::choose`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,8 @@ use abide_rpc::{Fabric, Handler, Reply, Service};
 use abide_types::NodeId;
 use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
+
+use crate::utilization::{Reading, Utilization};
 
 /// An invocation counts half after this time. Much longer than the pauses of an overloaded node.
 const HALF_LIFE: Duration = Duration::from_secs(4);
@@ -33,6 +35,7 @@ const ENTRY_BYTES: usize = 8;
 /// The invocations that the ingresses of a cluster receive.
 pub(crate) struct IngressRates {
     loads: Mutex<Loads>,
+    utilization: Mutex<Utilization>,
 }
 
 /// What one ingress knows.
@@ -57,15 +60,17 @@ impl IngressRates {
     /// Follows the reports that arrive through `fabric`.
     pub(crate) fn new(fabric: &Fabric) -> Arc<Self> {
         let loads = Loads::new(fabric.identity().node, abide_clock::now());
-        let ingress_rates = Arc::new(Self { loads: Mutex::new(loads) });
+        let ingress_rates = Arc::new(Self { loads: Mutex::new(loads), utilization: Mutex::default() });
         fabric.register(Service::IngressRates, ingress_rates.clone());
         ingress_rates
     }
 
     /// Counts an invocation, and returns the index of its node among the `nodes` that lead partitions.
-    pub(crate) fn choose(&self, nodes: &[NodeId], fabric: &Fabric) -> usize {
+    pub(crate) fn choose(&self, nodes: &[NodeId], fabric: &Fabric, used_slots: &dyn Fn() -> f64) -> usize {
+        let now = abide_clock::now();
+        let is_busy = self.utilization.lock().is_busy(now, || Reading::with_slots(used_slots()));
         let mut loads = self.loads.lock();
-        let chosen = loads.choose(nodes, abide_clock::now());
+        let chosen = loads.choose(nodes, is_busy, now);
         let (report, own) = (loads.take_report(), loads.own);
         drop(loads);
         if let Some(report) = report {
@@ -93,7 +98,7 @@ impl Loads {
         Self { own, nodes: Vec::new(), received: 0.0, aged_at: now }
     }
 
-    fn choose(&mut self, nodes: &[NodeId], now: Instant) -> usize {
+    fn choose(&mut self, nodes: &[NodeId], is_busy: bool, now: Instant) -> usize {
         if !self.nodes.iter().map(|load| &load.node).eq(nodes) {
             // All start equal. Otherwise a node that joins would receive all invocations until it has caught up.
             self.received = mean_min(nodes.len());
@@ -105,7 +110,7 @@ impl Loads {
         let excess = (self.received - TOLERANCE * mean).max(0.0);
         let share = (TOLERANCE * mean - excess).max(TOLERANCE_MIN * mean);
         let loads = || self.nodes.iter().enumerate();
-        let own = loads().find(|(_, load)| load.node == self.own && load.recent < share);
+        let own = loads().find(|(_, load)| load.node == self.own && (!is_busy || load.recent < share));
         let least = || loads().min_by(|a, b| a.1.recent.total_cmp(&b.1.recent));
         let Some((index, _)) = own.or_else(least) else {
             return 0;

@@ -32,6 +32,7 @@ mod serve;
 mod status;
 mod subscribe;
 mod trace;
+mod utilization;
 
 pub use options::IngressOptions;
 pub use rate::{RateLimiter, RateOptions};

@@ -32,6 +32,8 @@ pub struct IngressOptions {
     pub stream_ttl_max: Option<Duration>,
     /// The number of partitions of each node that receive calls without a key at the same time.
     pub turn_width: NonZeroUsize,
+    /// Returns the part of the node's slots for attempts that is in use, from 0 to 1.
+    pub used_slots: Arc<dyn Fn() -> f64 + Send + Sync>,
     /// Websites whose scripts can use the ingress. Empty means all.
     pub allowed_origins: Vec<abide_input::origin::OriginPattern>,
     /// Decides whether a request needs a token.
@@ -60,6 +62,7 @@ impl Default for IngressOptions {
             waiting_streams_max: 65_536,
             stream_ttl_max: None,
             turn_width: NonZeroUsize::MIN,
+            used_slots: Arc::new(|| 0.0),
             allowed_origins: Vec::new(),
             access: Arc::new(AccessControl::new(Mode::Off)),
             secret_headers: SecretHeaders::default(),

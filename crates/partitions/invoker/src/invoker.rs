@@ -125,6 +125,11 @@ impl Invoker {
         async move { shared.slots.acquire().await }
     }
 
+    /// The part of the slots that is in use, from 0 to 1.
+    pub fn used_slots(&self) -> f64 {
+        self.shared.slots.used() as f64 / self.shared.options.concurrency_max as f64
+    }
+
     /// The current use of the limits.
     pub fn load(&self) -> InvokerLoad {
         let shared = &self.shared;

@@ -11,6 +11,7 @@ struct Cluster {
     /// The nodes that lead partitions. They are the first ingresses.
     leaders: Vec<NodeId>,
     ingresses: Vec<Loads>,
+    is_busy: bool,
     now: Instant,
     /// How long reports travel.
     delay: Duration,
@@ -36,6 +37,7 @@ impl Cluster {
         Self {
             leaders: (0..leaders).map(NodeId).collect(),
             ingresses: (0..=leaders).map(ingress).collect(),
+            is_busy: true,
             now,
             delay: Duration::from_millis(1),
             reports: VecDeque::new(),
@@ -52,7 +54,7 @@ impl Cluster {
         for from in (0..calls).map(ingress) {
             self.now += Duration::from_secs_f64(1.0 / rate);
             self.deliver();
-            let to = self.ingresses[from].choose(&self.leaders, self.now);
+            let to = self.ingresses[from].choose(&self.leaders, self.is_busy, self.now);
             received[to] += 1;
             forwarded += usize::from(to != from);
             if let Some(report) = self.ingresses[from].take_report() {
@@ -179,9 +181,19 @@ fn reports_are_much_rarer_than_calls() {
 fn a_report_that_is_cut_or_names_unknown_nodes_changes_nothing() {
     let mut cluster = Cluster::new(3);
     let loads = &mut cluster.ingresses[0];
-    loads.choose(&cluster.leaders, cluster.now);
+    loads.choose(&cluster.leaders, true, cluster.now);
     loads.age(cluster.now);
     let before = loads.mean();
     loads.add_report(Bytes::from_static(&[0xFF; 15]), cluster.now);
     assert!((loads.mean() - before).abs() < 0.001);
+}
+
+#[test]
+fn a_node_that_is_not_busy_forwards_only_if_it_leads_nothing() {
+    for rate in RATES {
+        let idle = || Cluster { is_busy: false, ..Cluster::new(3) };
+        assert_eq!(idle().call(rate, |_| 0).busiest, 300);
+        let without_leaders = idle().call(rate, |_| 3);
+        assert!(without_leaders.busiest <= 101, "{without_leaders:?}");
+    }
 }

@@ -74,7 +74,9 @@ impl ClientServers<'_> {
         let mut ports = self.running.state.ports.iter();
         let admin = ports.find(|bound| bound.port == Port::Admin);
         let admin = admin.and_then(|bound| bound.advertised.parse::<http::Uri>().ok());
+        let invoker = Arc::clone(&self.engine.invoker);
         let options = IngressOptions {
+            used_slots: Arc::new(move || invoker.used_slots()),
             rate: Arc::clone(&self.running.rate),
             admin_port: admin.and_then(|url| url.port_u16()),
             tracer: self.running.tracer.clone(),
