@@ -16,8 +16,8 @@ use crate::pressure::{Policy, Pressure};
 pub(crate) const COMMITS: Policy = Policy {
     target: Duration::from_millis(50),
     step: Duration::from_millis(20),
-    // Slow commits become the usual ones only gradually, because the attempts of other partitions can be their cause.
-    adopt_steps: 128,
+    // The attempts of other partitions can be the cause. See `on_quickest` instead.
+    adopts_delays: false,
 };
 /// The shortest length of a period. An attempt is recent during the period in which it starts, and during the next one.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -55,6 +55,11 @@ impl CongestionWindow {
 
     pub(crate) fn has_room(&self) -> bool {
         self.recent() < self.pressure.limit()
+    }
+
+    /// Notes that no recent commit on this leader's path was quicker than `quickest`.
+    pub(crate) fn on_quickest(&mut self, quickest: Duration) {
+        self.pressure.adopt(quickest, self.recent());
     }
 
     /// Adapts the window to a record that was applied `waited` after it was appended. If the leader's queue of commands

@@ -26,9 +26,8 @@ use crate::shared::{HandlerLoad, NodeLoad, Part};
 const ANSWERS: Policy = Policy {
     target: Duration::from_millis(250),
     step: Duration::from_millis(100),
-    // A delay that remains at the lowest limit becomes the usual one at once. Some SDKs respond only with the first
-    // action of a handler, which can take any time.
-    adopt_steps: 1,
+    // Some SDKs respond only with the first action of a handler, which can take any time.
+    adopts_delays: true,
 };
 /// How often to check a closed gate that can open without waking the leader, for example when a service responds.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);

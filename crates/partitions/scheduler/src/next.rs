@@ -20,6 +20,7 @@ use crate::fair_queue::QueuedLane;
 use crate::handlers::{Gate, HandlerId};
 use crate::lane::{Clients, Lane, LaneState};
 use crate::leader_queue::Claim;
+use crate::quickest_commits::CommitPath;
 use crate::scheduler::Scheduler;
 
 /// How often a leader that lacks slots looks for a reserved one. It has to poll, because it is not woken when another
@@ -191,8 +192,9 @@ impl Scheduler {
 
     /// Adapts the congestion window to a record that was applied `waited` after it was appended. `is_full` tells
     /// whether the leader's queue of commands is full.
-    pub fn on_commit(&mut self, waited: Duration, is_full: bool, now: Instant) {
+    pub fn on_commit(&mut self, path: CommitPath, waited: Duration, is_full: bool, now: Instant) {
         self.ranks.advance(now);
+        self.window.on_quickest(self.handlers.node.commits.lock().observe(path, waited, now));
         self.window.on_commit(waited, is_full, now);
     }
 

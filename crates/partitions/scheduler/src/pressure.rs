@@ -21,8 +21,8 @@ pub(crate) struct Policy {
     pub(crate) target: Duration,
     /// The pause between two changes of the limit.
     pub(crate) step: Duration,
-    /// If the delay stays high even at the lowest limit, it becomes the usual delay in about this many steps.
-    pub(crate) adopt_steps: u32,
+    /// Whether a delay that stays high even at the lowest limit becomes the usual delay at once.
+    pub(crate) adopts_delays: bool,
 }
 
 /// A limit on the work in progress, which adapts to the delays of that work.
@@ -67,6 +67,14 @@ impl Pressure {
         }
     }
 
+    /// Raises the usual delay to `delay`, if so little work is in progress that it cannot be the cause. A disk, a link
+    /// or the handler has then become slower. The delay of an overload thus never becomes the usual one.
+    pub(crate) fn adopt(&mut self, delay: Duration, used: usize) {
+        if used < 2 * self.limit_min {
+            self.usual = self.usual.max(Some(delay));
+        }
+    }
+
     /// Adjusts the limit, at most once in a step. `used` is the amount of work in progress.
     ///
     /// If no delay was observed in the step, a limit that is in use grows, unless there was a queue recently. Work that
@@ -81,10 +89,8 @@ impl Pressure {
         let (excess, excess_max) = (delay.saturating_sub(usual), self.late() - usual);
         self.next_step = now + self.policy.step;
         if excess_max <= excess {
-            if used.max(self.limit) < 2 * self.limit_min {
-                // So little work cannot be the cause of the delay. Perhaps a disk, a link or the handler has become
-                // slower.
-                self.usual = Some(usual + excess / self.policy.adopt_steps);
+            if self.policy.adopts_delays {
+                self.adopt(delay, used.max(self.limit));
             }
             self.limit = (self.limit.min(used) * 7 / 8).max(self.limit_min);
             self.careful_until = now + CAREFUL_FOR + 4 * delay.min(CAREFUL_FOR);
@@ -107,7 +113,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     fn pressure(now: Instant) -> Pressure {
-        let policy = Policy { target: 50 * MS, step: 20 * MS, adopt_steps: 128 };
+        let policy = Policy { target: 50 * MS, step: 20 * MS, adopts_delays: true };
         Pressure::new(policy, 8, 8, now)
     }
 
@@ -131,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_link_that_has_become_slower_does_not_keep_the_limit_at_its_minimum() {
-        assert!(12 <= settled(300 * MS));
+        assert!(1000 <= settled(300 * MS));
     }
 
     #[test]

@@ -9,12 +9,14 @@ use abide_types::DeploymentId;
 use parking_lot::Mutex;
 
 use crate::desertions::Desertions;
+use crate::quickest_commits::QuickestCommits;
 
 /// What the schedulers of one node count together.
 #[derive(Debug, Default)]
 pub struct NodeLoad {
     /// The counters of each handler, by the name `service/handler`.
     handlers: Mutex<HashMap<String, Arc<HandlerLoad>>>,
+    pub(crate) commits: Mutex<QuickestCommits>,
 }
 
 /// What the schedulers of one node count together for one handler.
