@@ -41,8 +41,7 @@ pub struct ProcessorOptions {
     pub record_commands_max: usize,
     /// The size in bytes of the commands in one record. A single command may be larger.
     pub record_bytes_max: usize,
-    /// The number of records that may be appended but not yet committed. It is small, so that commands accumulate while
-    /// these records are written and one fsync serves more of them.
+    /// The number of records that may be appended but not yet committed.
     pub records_in_flight_max: usize,
     /// The limits on the records that a leader keeps in memory and has in flight to log servers.
     pub sequencer: SequencerLimits,

@@ -484,7 +484,7 @@ impl<'a> Leader<'a> {
             Deadline::Backup => self.maintenance.hold_expiry(),
             Deadline::Archive => Some(self.maintenance.next_archive()),
             Deadline::Log => {
-                let wakes = [self.log.next_wake(), partition.proposals.lazy_until()];
+                let wakes = [self.log.next_wake(), partition.proposals.due_at().filter(|_| !self.maintenance.holds())];
                 wakes.into_iter().flatten().min()
             }
         }
@@ -499,8 +499,7 @@ impl<'a> Leader<'a> {
     fn append(&mut self) {
         self.report();
         if self.maintenance.holds() {
-            // A backup holds the partition, so nothing is appended. Clear the deadline of the lazy commands, which
-            // would otherwise stay in the past until the hold ends.
+            // A backup holds the partition, so nothing is appended. Lazy commands need not wait beyond the hold.
             self.partition.proposals.flush();
         } else {
             let (context, scheduler) = (self.partition.context, &self.parts.attempts.scheduler);

@@ -3,7 +3,7 @@
 //! [`Proposals::propose`] queues a command with a [`Callback`]. [`Proposals::append`] puts everything that waits into
 //! one record. [`Proposals::pop_committed`] returns the record when a quorum has stored it; the leader then applies it
 //! and runs the callbacks. A command that nothing waits for can share the record of a later one: see
-//! [`Proposals::propose_lazily`].
+//! [`Proposals::propose_lazily`]. See [`Proposals::next_record_at`] for how many records can be on their way.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,8 +28,25 @@ use super::attempts::active::Start;
 use crate::limits::ProcessorOptions;
 use crate::reporting::metrics::Appended;
 
-/// How long lazy commands wait for another command.
+/// This many records may be uncommitted, however close together they were appended.
+const UNSPACED_RECORDS: usize = 3;
+/// Further records are spaced, so that about this many are appended during one commit.
+const RECORDS_A_COMMIT: u32 = 8;
+/// The shortest spacing. With quicker commits, further records would cost more CPU than they save time.
+const SPACING_MIN: Duration = Duration::from_millis(2);
+/// The longest wait of a lazy command.
 const LAZY_WAIT_MAX: Duration = Duration::from_millis(50);
+
+/// How long a command can wait to share the record of a later one. The most urgent kind comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Laziness {
+    /// Something waits for its commit.
+    None,
+    /// For a small part of a commit: others should see it soon, but the next command usually follows at once.
+    Brief,
+    /// For [`LAZY_WAIT_MAX`].
+    Long,
+}
 
 /// What to do when a command is applied.
 pub(crate) enum Callback {
@@ -119,6 +136,8 @@ pub(crate) struct Proposals<'a> {
     /// The time at which the waiting commands get a record of their own. Set only while all of them are lazy.
     lazy_until: Option<Instant>,
     in_flight: VecDeque<Record>,
+    /// The time between two records while several are uncommitted. It follows the duration of the last commit.
+    spacing: Duration,
     /// Whether the disks of the log are full; see [`super::full_disk`].
     pub(crate) lacks_space: bool,
 }
@@ -132,6 +151,7 @@ impl<'a> Proposals<'a> {
             waiting_bytes: 0,
             lazy_until: None,
             in_flight: VecDeque::new(),
+            spacing: SPACING_MIN,
             lacks_space: false,
         }
     }
@@ -161,9 +181,14 @@ impl<'a> Proposals<'a> {
     /// Queues a lazy command. Nothing may wait for it, and losing it must be equivalent to a slightly earlier crash.
     ///
     /// The command keeps its position in the order. It is appended with the next command that is not lazy, when the
-    /// queue or a record is full, or after [`LAZY_WAIT_MAX`].
-    pub(crate) fn propose_lazily(&mut self, kind: Kind, callback: Callback) {
-        let until = if self.waiting.is_empty() { Some(abide_clock::now() + LAZY_WAIT_MAX) } else { self.lazy_until };
+    /// queue or a record is full, or when the wait of any lazy command is over.
+    pub(crate) fn propose_lazily(&mut self, kind: Kind, callback: Callback, laziness: Laziness) {
+        let own = match laziness {
+            Laziness::None => return self.propose(kind, callback),
+            Laziness::Brief => abide_clock::now() + self.spacing.min(LAZY_WAIT_MAX),
+            Laziness::Long => abide_clock::now() + LAZY_WAIT_MAX,
+        };
+        let until = if self.waiting.is_empty() { Some(own) } else { self.lazy_until.map(|at| at.min(own)) };
         self.propose(kind, callback);
         self.lazy_until = until.filter(|_| self.can_wait());
     }
@@ -201,15 +226,36 @@ impl<'a> Proposals<'a> {
         self.waiting.len() < self.options.proposals_max && self.waiting_bytes < self.options.proposals_bytes_max
     }
 
-    /// Appends the queued commands to the log in as few records as possible, up to the limit on records in flight. Does
-    /// nothing while only lazy commands wait and their time has not come. The records are encoded for `version` of the
-    /// state machine, which the replicas know.
+    /// When the queued commands get a record, unless a commit comes first. `None` if they wait for a commit.
+    pub(crate) fn due_at(&self) -> Option<Instant> {
+        self.lazy_until.or_else(|| self.next_record_at().filter(|_| !self.waiting.is_empty()))
+    }
+
+    /// From when on another record may follow the last uncommitted one. `None` if there is none, or if a commit has to
+    /// come first.
+    ///
+    /// A record costs far more than a command in it, so commands should accumulate. But if they waited for the next
+    /// commit, each step of a call would take up to two. With commits of 80 ms, a command waits for at most 10 ms.
+    fn next_record_at(&self) -> Option<Instant> {
+        let last = self.in_flight.back().filter(|_| self.in_flight.len() < self.options.records_in_flight_max)?;
+        if self.in_flight.len() < UNSPACED_RECORDS {
+            return Some(last.appended_at);
+        }
+        let bytes: usize = self.in_flight.iter().map(|record| record.appended.bytes).sum();
+        (bytes < UNSPACED_RECORDS * self.options.record_bytes_max).then(|| last.appended_at + self.spacing)
+    }
+
+    /// Appends the queued commands to the log in as few records as possible, as far as the records in flight allow.
+    /// Does nothing while only lazy commands wait and their time has not come. The records are encoded for `version` of
+    /// the state machine, which the replicas know.
     pub(crate) fn append(&mut self, sequencer: &mut Sequencer, version: u32, clock: impl Fn() -> Times) {
         self.lazy_until.take_if(|at| *at <= abide_clock::now());
         if self.lazy_until.is_some() {
             return;
         }
-        while !self.waiting.is_empty() && self.in_flight.len() < self.options.records_in_flight_max {
+        while !self.waiting.is_empty()
+            && (self.is_applied() || self.next_record_at().is_some_and(|at| at <= abide_clock::now()))
+        {
             let (commands, callbacks) = self.take_record();
             let times = clock();
             let expiry = (times.expiry < times.current).then_some(times.expiry);
@@ -249,7 +295,9 @@ impl<'a> Proposals<'a> {
 
     /// Removes the first record, if it lies below `committed`.
     pub(crate) fn pop_committed(&mut self, committed: Lsn) -> Option<Record> {
-        self.in_flight.pop_front_if(|record| record.lsn < committed)
+        let record = self.in_flight.pop_front_if(|record| record.lsn < committed)?;
+        self.spacing = ((abide_clock::now() - record.appended_at) / RECORDS_A_COMMIT).max(SPACING_MIN);
+        Some(record)
     }
 
     /// Whether all appended records are applied.
@@ -304,7 +352,7 @@ impl<'a> Proposals<'a> {
             self.waiting.is_empty()
                 || is_held
                 || self.lazy_until.is_some()
-                || self.in_flight.len() == self.options.records_in_flight_max,
+                || UNSPACED_RECORDS.min(self.options.records_in_flight_max) <= self.in_flight.len(),
             "commands wait only for a backup, for another command or for records in flight"
         );
     }

@@ -228,7 +228,7 @@ impl PartitionLoad {
     /// The limit of [`Self::proposals_bytes`].
     pub const PROPOSALS_BYTES_MAX: usize = 32 << 20;
     /// The limit of [`Self::records`].
-    pub const RECORDS_MAX: usize = 3;
+    pub const RECORDS_MAX: usize = 16;
 }
 
 /// The state of a partition's scheduled snapshots.

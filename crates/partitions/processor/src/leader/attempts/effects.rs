@@ -28,7 +28,7 @@ use super::start::state_limits;
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::partition::Partition;
-use crate::leader::proposals::Callback;
+use crate::leader::proposals::{Callback, Laziness};
 use crate::leader::rows::read_invocation;
 use crate::leader::streams;
 
@@ -129,14 +129,9 @@ fn propose(
     memory: Reservation,
 ) -> Result<(), StoreError> {
     sharing::share(partition, id, start, &mut command.effects)?;
-    let is_lazy = command.effects.iter().all(lazy::is_lazy);
-    let command = Kind::AttemptEffects(command);
+    let laziness = command.effects.iter().map(lazy::laziness).min().unwrap_or(Laziness::None);
     let callback = Callback::Effects(*id, start, memory);
-    if is_lazy {
-        partition.proposals.propose_lazily(command, callback)
-    } else {
-        partition.proposals.propose(command, callback)
-    }
+    partition.proposals.propose_lazily(Kind::AttemptEffects(command), callback, laziness);
     Ok(())
 }
 

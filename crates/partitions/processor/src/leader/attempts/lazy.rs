@@ -3,21 +3,23 @@
 use abide_service_protocol::MessageType;
 use abide_state_machine::proto::{AttemptEffect, attempt_effect::Kind};
 
+use crate::leader::proposals::Laziness;
+
 /// The commands of a handler that only add an entry to the journal. An output is among them, because it takes effect
 /// only with the end that follows it.
-///
-/// Changes of state are not among them: a handler that sets its status before a step expects other handlers to see it.
-const LAZY_COMMANDS: [MessageType; 4] =
+const JOURNAL_ONLY: [MessageType; 4] =
     [MessageType::Run, MessageType::GetEagerState, MessageType::GetEagerStateKeys, MessageType::Output];
+/// A handler that sets its status before a step expects other handlers to see it. But most changes of state directly
+/// precede the end, which would have to wait behind their sync.
+const STATE_CHANGES: [MessageType; 3] = [MessageType::SetState, MessageType::ClearState, MessageType::ClearAllState];
 
-/// Whether neither the handler nor anything else waits for the commit of an effect.
-pub(super) fn is_lazy(effect: &AttemptEffect) -> bool {
+/// How long an effect can wait for another command.
+pub(super) fn laziness(effect: &AttemptEffect) -> Laziness {
+    let has = |types: &[MessageType], code| types.iter().any(|ty| u32::from(ty.code()) == code);
     match &effect.kind {
-        Some(Kind::Pinned(_)) => true,
-        Some(Kind::Command(entry)) => {
-            let is_entry = |ty: &MessageType| u32::from(ty.code()) == entry.ty;
-            !effect.ack && LAZY_COMMANDS.iter().any(is_entry)
-        }
-        _ => false,
+        Some(Kind::Pinned(_)) => Laziness::Long,
+        Some(Kind::Command(entry)) if !effect.ack && has(&JOURNAL_ONLY, entry.ty) => Laziness::Long,
+        Some(Kind::Command(entry)) if !effect.ack && has(&STATE_CHANGES, entry.ty) => Laziness::Brief,
+        _ => Laziness::None,
     }
 }

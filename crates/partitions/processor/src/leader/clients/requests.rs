@@ -26,7 +26,7 @@ use crate::leader::attempts::start::state_limits;
 use crate::leader::deadlines::Deadline;
 use crate::leader::partition::Partition;
 use crate::leader::parts::Parts;
-use crate::leader::proposals::{Callback, Proposals};
+use crate::leader::proposals::{Callback, Laziness, Proposals};
 use crate::leader::rows::read_invocation;
 
 /// Handles a client's request.
@@ -115,6 +115,8 @@ fn on_invoke(
             return Ok(());
         }
     };
+    // Such a call cannot start before another one has ended. A sync of its own would only delay that end.
+    let is_queued = mode == Mode::Call && call.is_some_and(|call| scheduler.waits_behind_others(call));
     let callback = Callback::Invoke {
         id,
         target: Box::new(InvocationTarget::from(target)),
@@ -122,7 +124,8 @@ fn on_invoke(
         call,
         responder,
     };
-    partition.proposals.propose(Kind::Invoke(invoke), callback);
+    let laziness = if is_queued { Laziness::Long } else { Laziness::None };
+    partition.proposals.propose_lazily(Kind::Invoke(invoke), callback, laziness);
     Ok(())
 }
 

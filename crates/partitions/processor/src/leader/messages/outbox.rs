@@ -28,7 +28,7 @@ use bytes::Bytes;
 
 use super::inbound::{from_wire, to_wire};
 use crate::leader::partition::Partition;
-use crate::leader::proposals::{Callback, Proposals};
+use crate::leader::proposals::{Callback, Laziness, Proposals};
 use crate::limits::ProcessorOptions;
 use crate::node::value_memory::FREE_BYTES;
 
@@ -228,7 +228,7 @@ impl<'a> Outbox<'a> {
                 positions: delivered.iter().map(|it| it.position.into()).collect(),
                 with_values: with_values.map(|it| it.position.into()).collect(),
             };
-            proposals.propose_lazily(Kind::OutboxAcked(acked), Callback::None);
+            proposals.propose_lazily(Kind::OutboxAcked(acked), Callback::None, Laziness::Long);
         }
     }
 
