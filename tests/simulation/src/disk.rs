@@ -79,6 +79,8 @@ pub struct Faults {
     pub fail_write: bool,
     /// Synchronous writes take this much longer.
     pub slow: Duration,
+    /// Synchronous writes take no random time in addition.
+    pub is_exact: bool,
     /// No space is left.
     pub is_full: bool,
     /// Little space is left.
@@ -260,12 +262,12 @@ impl Mounted {
     /// Waits as long as a disk sync takes.
     async fn sync(&self) -> io::Result<()> {
         self.count_write()?;
-        let (delay, fails) = self.access(|state| {
+        let (delay, is_exact, fails) = self.access(|state| {
             let fails = std::mem::take(&mut state.faults.fail_write);
-            Ok((state.faults.slow, fails))
+            Ok((state.faults.slow, state.faults.is_exact, fails))
         })?;
         let random = &self.disk.0.random;
-        let usual = if random.chance(0.3) { random.millis(1..6) } else { Duration::ZERO };
+        let usual = if !is_exact && random.chance(0.3) { random.millis(1..6) } else { Duration::ZERO };
         if !(delay + usual).is_zero() {
             sleep(delay + usual).await;
         }

@@ -309,6 +309,12 @@ impl ControlPlane {
         self.links.set_latency(latency);
     }
 
+    /// Ends the jitter of packets and timers. A packet between two nodes takes the longer one of their `delays`.
+    pub fn set_exact_delays(&mut self, delays: &[Duration]) {
+        self.hosts.set_exact();
+        self.links.set_exact(delays);
+    }
+
     /// Takes a snapshot of the metadata's disk.
     pub fn copy_disk(&self, host: HostId) -> MetadataCopy {
         self.nodes[host].disk.copy()

@@ -39,6 +39,8 @@ pub struct Hosts {
     skipped: i64,
     /// The clock of code that runs in no process.
     outside: HostClock,
+    /// See [`Self::set_exact`].
+    is_exact: bool,
 }
 
 struct Process {
@@ -60,6 +62,7 @@ impl Hosts {
             skews: vec![0; count],
             skipped: 0,
             outside: HostClock::default(),
+            is_exact: false,
         }
     }
 
@@ -133,6 +136,12 @@ impl Hosts {
         simulated::set_host(self.outside.clone());
     }
 
+    /// From now on, no timer fires late, and the clock waits for tasks that another host has woken. That costs more
+    /// turns, but adds nothing to a measured time.
+    pub(super) fn set_exact(&mut self) {
+        self.is_exact = true;
+    }
+
     /// Starts a task in a process.
     pub fn spawn<T: Send + 'static>(
         &self,
@@ -147,9 +156,7 @@ impl Hosts {
     pub fn step(&mut self) {
         for (process, skew) in self.processes.iter().zip(&self.skews) {
             let Some(process) = process else { continue };
-            // Timers and other processes put the tasks that they wake into this queue.
-            let is_woken = 0 < process.runtime.metrics().global_queue_depth();
-            if is_woken && process.frozen_until <= now() {
+            if process.is_ready() {
                 simulated::set_host(HostClock {
                     skew_ms: self.skipped + *skew,
                     agreement: Arc::clone(&process.agreement),
@@ -158,11 +165,21 @@ impl Hosts {
                 simulated::set_host(self.outside.clone());
             }
         }
+        if self.is_exact && self.processes.iter().flatten().any(Process::is_ready) {
+            return;
+        }
         simulated::advance();
-        let until = now() + RESOLUTION;
+        let until = now() + if self.is_exact { Duration::from_nanos(1) } else { RESOLUTION };
         while simulated::next_timer().is_some_and(|next| next < until) {
             simulated::advance();
         }
+    }
+}
+
+impl Process {
+    fn is_ready(&self) -> bool {
+        // Timers and other processes put the tasks that they wake into this queue.
+        0 < self.runtime.metrics().global_queue_depth() && self.frozen_until <= now()
     }
 }
 

@@ -12,6 +12,8 @@ use crate::random::Random;
 
 /// Interval at which a lost packet is sent again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// The shortest delay of a packet while delays are exact.
+const NEARBY: Duration = Duration::from_micros(50);
 
 /// The links between all hosts. Clones share them.
 #[derive(Clone)]
@@ -32,6 +34,8 @@ struct State {
     /// Hosts that drop all packets to their ports.
     firewalled: BTreeSet<HostId>,
     latency: Duration,
+    /// Set while delays are exact: the delay of the links of each node.
+    exact: Option<Vec<Duration>>,
     delays_readers: bool,
 }
 
@@ -85,6 +89,12 @@ impl Links {
         self.0.state.lock().latency = latency;
     }
 
+    /// Replaces the latency and the jitter with one delay for each node. A link has the longer delay of its two nodes.
+    /// Other hosts are near all nodes.
+    pub(super) fn set_exact(&self, delays: &[Duration]) {
+        self.0.state.lock().exact = Some(delays.to_vec());
+    }
+
     /// Turns a host on or off. A host that is off does not answer at all.
     pub fn set_on(&self, host: HostId, is_on: bool) {
         let mut state = self.0.state.lock();
@@ -97,7 +107,7 @@ impl Links {
 
     /// Waits until a packet has arrived. It is repeated while the direction is cut.
     pub async fn pass(&self, from: HostId, to: HostId) {
-        abide_clock::sleep(self.delay()).await;
+        abide_clock::sleep(self.delay(from, to)).await;
         self.wait_until_open(from, to).await;
     }
 
@@ -147,7 +157,13 @@ impl Links {
     }
 
     /// How long a packet takes. Usually less than a millisecond, sometimes much more.
-    pub(super) fn delay(&self) -> Duration {
+    pub(super) fn delay(&self, from: HostId, to: HostId) -> Duration {
+        if let Some(delays) = &self.0.state.lock().exact {
+            return match (delays.get(from), delays.get(to)) {
+                (Some(one), Some(other)) if from != to => NEARBY.max(*one).max(*other),
+                _ => NEARBY,
+            };
+        }
         let random = &self.0.random;
         let jitter =
             if random.chance(0.01) { random.millis(1..40) } else { Duration::from_micros(random.number(50..1000)) };

@@ -219,7 +219,7 @@ impl Pipe {
             return Poll::Pending;
         }
         let count = bytes.len().min(WINDOW_BYTES);
-        let at = state.last_at.max(now() + self.links.delay());
+        let at = state.last_at.max(now() + self.links.delay(self.from, self.to));
         state.last_at = at;
         state.bytes += count;
         let packet = Bytes::copy_from_slice(&bytes[..count]);

@@ -5,8 +5,9 @@
 //! the handlers, `workload` are the clients, and [`operators`] run commands. Handlers and clients note what they see in
 //! the `ledger` and in `visits`. `replicas` examines the stores, and `durability` the disks and the `repository`. Start
 //! at [`scenario::run`]. [`scale`] runs the same nodes in a large cluster, and [`promises`] tests what status and
-//! commands say.
+//! commands say. [`commits`] measures calls on slow links and disks.
 
+pub mod commits;
 mod durability;
 pub mod faults;
 pub mod lasting;

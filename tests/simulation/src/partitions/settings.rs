@@ -44,6 +44,8 @@ pub struct Settings {
     pub has_snapshots: bool,
     /// Whether operators run commands.
     pub has_operators: bool,
+    /// Whether the run measures latencies; see [`super::commits`].
+    pub(super) is_timed: bool,
     /// The number of nodes that create the cluster, if the scenario adds the others.
     pub(super) founders: Option<usize>,
     /// The `region.zone` of each node, or none.
@@ -78,6 +80,7 @@ impl Settings {
             effects_lag: millis(random.one_of([0, 2, 15])),
             has_snapshots,
             has_operators: old_version.is_none() && random.chance(0.27),
+            is_timed: false,
             founders: None,
             locations: Vec::new(),
             processor: with_copies(processor(&random), &Random::new(seed, "copies")),
@@ -165,6 +168,7 @@ impl Settings {
             effects_lag: Duration::ZERO,
             has_snapshots: false,
             has_operators: false,
+            is_timed: false,
             founders: Some(3),
             locations,
             processor: ProcessorOptions::default(),

@@ -58,6 +58,10 @@ impl Composition {
             })
         };
         let mut options = platform::options(&machine.disk, &process, &machine.random, fail.clone());
+        if machine.surroundings.settings.is_timed {
+            // Each new file costs syncs, which are rare in a server.
+            options.wal_file_bytes = 4 << 20;
+        }
         let weak = Arc::downgrade(machine);
         options.free_space = Arc::new(move |_| Ok(weak.upgrade().map_or(0, |machine| machine.free_bytes())));
         let started = LogServer::start(Path::new("/log"), options).await;

@@ -74,7 +74,14 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
     // It has a deployment of its own, because a move would reset the count of its attempts.
     let uri = format!("http://{}:{}/climber/", ADDRESS.0, ADDRESS.1);
     let climber = json!([failing("Climber", BACK_OFF, "KILL")]);
-    let schema = with_deployment(&schema, settings, uri, climber);
+    let mut schema = with_deployment(&schema, settings, uri, climber);
+    if settings.is_timed {
+        let timed = json!([
+            {"name": "Steps", "ty": "SERVICE", "handlers": [{"name": "run"}]},
+            {"name": "Hot", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "swap", "ty": "EXCLUSIVE"}]},
+        ]);
+        schema = with_deployment(&schema, settings, format!("http://{}:{}/timed/", ADDRESS.0, ADDRESS.1), timed);
+    }
     let changes = ServiceChanges { state_retention: Some(Some(RETENTION)), ..ServiceChanges::default() };
     let schema = update_service(&schema, "Session", &changes).expect("it is a virtual object");
     let changes = ServiceChanges {

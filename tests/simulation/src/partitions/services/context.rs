@@ -52,6 +52,8 @@ pub(super) struct Context {
     pub(super) vm: CoreVM,
     pub(super) input: Input,
     pub(super) ledger: Ledger,
+    /// Whether side effects take a random time, or none.
+    pub(super) has_slow_steps: bool,
     random: Arc<Random>,
     request: RecvStream,
     response: SendStream<Bytes>,
@@ -78,7 +80,7 @@ impl Context {
             read(&mut request, &mut vm).await.ok()?;
         }
         let input = vm.sys_input().expect("a journal begins with the input");
-        Some(Self { vm, input, ledger, random, request, response })
+        Some(Self { vm, input, ledger, has_slow_steps: true, random, request, response })
     }
 
     /// Ends the attempt with what the handler has returned.
@@ -170,7 +172,9 @@ impl Context {
     async fn execute(&mut self, handle: NotificationHandle, token: Token, failures: u32) -> Result<(), Stop> {
         self.flush()?;
         let execution = self.ledger.execute(token);
-        sleep(Duration::from_millis(self.random.one_of([0, 2, 20, 150]))).await;
+        if self.has_slow_steps {
+            sleep(Duration::from_millis(self.random.one_of([0, 2, 20, 150]))).await;
+        }
         if execution <= failures {
             return Err(Stop::Retry);
         }

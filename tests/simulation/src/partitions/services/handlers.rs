@@ -40,11 +40,12 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Payment/run" => pay(context, token).await,
         "Vote/run" => count_vote(context, token).await,
         "Vote/cast" => cast_vote(context, token).await,
-        "Receipt/run" | "Session/touch" => swap(context, token).await,
+        "Receipt/run" | "Session/touch" | "Hot/swap" => swap(context, token).await,
         "Page/edit" => edit_page(context, token).await,
         "Page/read" => context.get("text").await,
         "Scoped/run" => run_scoped(context, token).await,
         "Echo/run" => Ok(encode(token)),
+        "Steps/run" => run_three_steps(context, token).await,
         "Climber/run" => climb(context, token).await,
         "Limited/run" | "Nested/run" => context.run(token, 0).await.map(|()| encode(token)),
         // A client leaves the note when the handler may succeed.
@@ -95,6 +96,15 @@ async fn run_scoped(context: &mut Context, token: Token) -> Result<Bytes, Stop> 
             let result = context.call(child, encode(token | CHILD)).await?;
             expect(context, token | CHILD, &result);
         }
+    }
+    Ok(encode(token))
+}
+
+/// Runs three side effects that take no time.
+async fn run_three_steps(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    context.has_slow_steps = false;
+    for step in 0..3 {
+        context.run((3 * token + step) | SIDE_EFFECT, 0).await?;
     }
     Ok(encode(token))
 }

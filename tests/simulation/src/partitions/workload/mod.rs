@@ -1,5 +1,6 @@
 //! The clients of a cluster. [`clients`] invent [`jobs`] and run them through any node with the [`api`].
 //! [`appends`] is a plain load for large clusters, and [`failovers`] times single requests with a fault.
+//! [`timed`] measures how long calls take.
 
 mod api;
 pub(super) mod appends;
@@ -8,3 +9,4 @@ pub(super) mod failovers;
 mod jobs;
 mod repairs;
 mod streams;
+pub(super) mod timed;
