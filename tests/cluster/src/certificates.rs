@@ -2,7 +2,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::TlsConnector;
 
 use crate::api::Api;
 use crate::cluster::Cluster;
@@ -80,6 +85,17 @@ impl Certificates {
     /// A client that trusts the authority.
     pub fn client(&self, deadline: Duration) -> Api {
         Api::with_authority(deadline, &self.authority())
+    }
+
+    /// Like [`Certificates::client`], for tests that write the bytes of a connection themselves.
+    pub fn connector(&self) -> TlsConnector {
+        let mut roots = rustls::RootCertStore::empty();
+        for certificate in CertificateDer::pem_slice_iter(&self.authority()) {
+            let certificate = certificate.expect("the authority has a certificate");
+            roots.add(certificate).expect("the certificate is valid");
+        }
+        let config = rustls::ClientConfig::builder().with_root_certificates(roots);
+        TlsConnector::from(Arc::new(config.with_no_client_auth()))
     }
 
     /// Runs `abidectl` with the certificate of the operator against a node. Panics if it fails. Returns its output.

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use rand::Rng as _;
 use rand::rngs::StdRng;
@@ -118,17 +118,4 @@ async fn open(address: SocketAddr, random: &mut StdRng) -> io::Result<TcpStream>
     let stream = socket.connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
-}
-
-/// A TLS client that trusts an authority.
-pub(super) fn connector(authority: &[u8]) -> TlsConnector {
-    use rustls::pki_types::CertificateDer;
-    use rustls::pki_types::pem::PemObject as _;
-    let mut roots = rustls::RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(authority) {
-        let certificate = certificate.expect("the authority has a certificate");
-        roots.add(certificate).expect("the certificate is valid");
-    }
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots);
-    TlsConnector::from(Arc::new(config.with_no_client_auth()))
 }

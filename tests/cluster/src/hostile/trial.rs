@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::attacker::Attacker;
 use super::attacks::Attack;
-use super::targets::{Node, Targets, Tokens, connector};
+use super::targets::{Node, Targets, Tokens};
 use crate::api::{Api, success};
 use crate::certificates::Certificates;
 use crate::clients::{Clients, Load};
@@ -261,7 +261,7 @@ async fn targets(cluster: &Cluster, certificates: &Certificates) -> Targets {
                 is_protected: node == PROTECTED,
             })
             .collect(),
-        connector: connector(&certificates.authority()),
+        connector: certificates.connector(),
         tokens: Tokens { viewer, caller, revoked },
         fingerprint: u64::from_str_radix(fingerprint, 16).expect("the node has joined"),
         breaches: Mutex::default(),

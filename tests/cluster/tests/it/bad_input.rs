@@ -95,10 +95,7 @@ async fn oversized_bodies_are_rejected() {
     let (mut cluster, _services) = start().await;
     let large = json!("x".repeat(BODY_BYTES_MAX + 10)).to_string();
     let url = format!("{}/RustBasics/echo", cluster.ingress(0));
-    // A server may close the connection before it has read the whole body, so an error is fine, too.
-    if let Ok(answer) = cluster.api().request(Method::POST, &url, JSON, large).await {
-        assert_eq!(answer.status.as_u16(), 413, "{}", answer.text());
-    }
+    cluster.api().request(Method::POST, &url, JSON, large).await.unwrap().expect_status(413);
     let fits = json!("x".repeat(BODY_BYTES_MAX / 4));
     let answer = cluster.call(0, "RustBasics/echo", &fits).await;
     assert_eq!(answer.expect_success(), fits);

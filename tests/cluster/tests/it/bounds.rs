@@ -1,13 +1,17 @@
 //! A node with 512 MiB handles values of 30 MB and journals of 10,000 entries, also when it applies its log again.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use abide_test_cluster::observe::{self, eventually, require};
 use abide_test_cluster::usage::memory_mib;
 use abide_test_cluster::{Api, Cluster, Language, Options, Services};
+use abide_types::{InvocationId, partition_of};
 use futures::future::join_all;
 use http::Method;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use crate::abide::Abide;
 
@@ -27,10 +31,14 @@ struct World {
 
 impl World {
     async fn start(nodes: usize, size: usize) -> World {
+        World::start_with(nodes, size, Options::small()).await
+    }
+
+    async fn start_with(nodes: usize, size: usize, options: Options) -> World {
         let services = Services::start(Language::Bounds).await;
         // No flush by time, so that a start applies much of the log again.
         let config = format!("memory-limit = \"{MEMORY_MIB}MiB\"\nworker.storage.flush-interval = \"1h\"");
-        let mut cluster = Cluster::start(nodes, Options::small().with_config(config)).await;
+        let mut cluster = Cluster::start(nodes, options.with_config(config)).await;
         cluster.set_api(Api::new(Duration::from_secs(300)));
         cluster.register(&services.uri()).await;
         // The version of the state machine is raised shortly after the start.
@@ -256,4 +264,69 @@ async fn within_its_memory_a_node_handles_many_states_of_30_mb() {
 #[tokio::test(flavor = "multi_thread")]
 async fn within_its_memory_a_node_handles_journals_of_10_000_entries() {
     World::start(1, 1).await.long_journal(10_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn within_its_memory_a_node_catches_up_on_30_mb_in_each_partition() {
+    const PARTITIONS: u16 = 12;
+    let mut world = World::start_with(3, 30_000_000, Options::small().with_partitions(PARTITIONS)).await;
+    let (partitions, mut objects) = (usize::from(PARTITIONS), BTreeMap::new());
+    for object in (0..1000).map(|key| format!("Eager/{key}")) {
+        let id: InvocationId = world.cluster.send(0, &format!("{object}/set"), &json!(1)).await.parse().unwrap();
+        objects.insert(partition_of(id.partition_key(), PARTITIONS).0, object);
+        if objects.len() == partitions {
+            break;
+        }
+    }
+    let caught_up = async |cluster: &Cluster| {
+        observe::healthy(cluster).await;
+        observe::rows(cluster, "partitions list --replicas", |rows| {
+            let positions = rows.iter().map(|row| (row["partition"].as_u64(), row["applied"].as_u64()));
+            rows.len() == 3 * partitions && BTreeSet::from_iter(positions).len() == partitions
+        })
+        .await;
+    };
+    caught_up(&world.cluster).await;
+    world.cluster.terminate(2).await;
+    for object in objects.values() {
+        world.call(&format!("{object}/set"), json!(world.size)).await;
+    }
+
+    world.cluster.start_node(2);
+    let (process, mut peak) = (world.cluster.id(2).unwrap(), 0_u64);
+    let mut catching_up = std::pin::pin!(caught_up(&world.cluster));
+    // The kernel's own peak includes mapped files, which it can evict.
+    while tokio::time::timeout(Duration::from_millis(10), &mut catching_up).await.is_err() {
+        peak = peak.max(memory_mib(process, "RssAnon"));
+    }
+    assert!((1..=MEMORY_MIB).contains(&peak), "the node has needed {peak} MiB");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_downloads_do_not_block_a_small_read() {
+    // The memory for downloads holds this many of the values.
+    const FITTING: usize = 3;
+    let world = World::start(1, 20_000_000).await;
+    world.call("Reader/k/set", json!(world.size)).await;
+    let address = world.cluster.admin(0).replace("http://", "");
+    let request = format!("GET /api/v1/state/Reader/k/value HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+    let mut stalled = Vec::new();
+    while stalled.len() < READERS {
+        let mut stream = TcpStream::connect(&address).await.unwrap();
+        stream.write_all(request.as_bytes()).await.unwrap();
+        if stalled.len() < FITTING {
+            assert_eq!(stream.peek(&mut [0]).await.unwrap(), 1);
+        }
+        stalled.push(stream);
+        let small = world.cluster.ask(0, Method::GET, "/api/v1/state/Reader/other/value", &Value::Null).await;
+        assert_eq!(small.expect_success(), json!(1));
+    }
+    // If a small read had waited until the node disconnected a stalled client, that download would be incomplete.
+    let finish = async |mut stream: TcpStream| {
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await.unwrap();
+        response.len() - response.windows(4).position(|it| it == b"\r\n\r\n").unwrap() - 4
+    };
+    assert_eq!(join_all(stalled.into_iter().map(finish)).await, [world.size; READERS]);
+    world.check_memory("stalled downloads");
 }

@@ -35,6 +35,7 @@ mod proxies;
 mod query;
 mod rates;
 mod recovery;
+mod refusals;
 mod registration;
 mod registry;
 mod releases;

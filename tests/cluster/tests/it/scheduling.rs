@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use abide_test_cluster::observe::{all_nodes_lead, eventually, require};
+use abide_test_cluster::observe::{all_nodes_lead, eventually, metric, require, until};
+use abide_test_cluster::scripted::{Ending, Script, ScriptedEndpoint};
 use abide_test_cluster::{Cluster, Options};
 use abide_types::{InvocationId, partition_of};
 use futures::StreamExt as _;
@@ -15,6 +16,9 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::backlog::wait_for;
+
+/// The slots of each node in a [`Routing`].
+const SLOTS: usize = 128;
 
 /// The tenant of each attempt of `deliver`.
 #[derive(Clone, Default)]
@@ -56,10 +60,10 @@ mod services {
 }
 
 async fn start(partitions: u16) -> (Cluster, Job) {
-    start_nodes(1, partitions).await
+    start_nodes(1, partitions, "").await
 }
 
-async fn start_nodes(nodes: usize, partitions: u16) -> (Cluster, Job) {
+async fn start_nodes(nodes: usize, partitions: u16, config: &str) -> (Cluster, Job) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let uri = format!("http://{}", listener.local_addr().unwrap());
     let job = Job::default();
@@ -68,8 +72,9 @@ async fn start_nodes(nodes: usize, partitions: u16) -> (Cluster, Job) {
     let options = Options {
         partitions: Some(partitions),
         config: "default-retry-policy = { initial-interval = \"10ms\", max-interval = \"10ms\" }\n\
-                 worker.invoker.inactivity-timeout = \"1h\""
-            .to_owned(),
+                 worker.invoker.inactivity-timeout = \"1h\"\n"
+            .to_owned()
+            + config,
         ..Options::small()
     };
     let cluster = Cluster::start(nodes, options).await;
@@ -105,7 +110,7 @@ async fn a_burst_is_accepted_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_thousand_calls_at_once_are_accepted_whole() {
-    let (cluster, _) = start_nodes(3, 3).await;
+    let (cluster, _) = start_nodes(3, 3, "").await;
     let call = async |number: usize| {
         let target = format!("Stock/{}/reserve", number % 100);
         cluster.call(number % 3, &target, &json!(0)).await.expect_status(200);
@@ -184,10 +189,75 @@ async fn a_parent_that_awaits_its_child_gives_up_its_place() {
     assert_eq!(join_all((0..3).map(walk)).await, [2; 3].map(|it| json!(it)));
 }
 
+/// Three nodes that all lead, and a handler that never ends.
+struct Routing {
+    cluster: Cluster,
+    hanging: ScriptedEndpoint,
+}
+
+impl Routing {
+    async fn start() -> Self {
+        let (cluster, _) = start_nodes(3, 6, &format!("worker.invoker.concurrent-invocations-limit = {SLOTS}")).await;
+        let scripts = [("hold".to_owned(), Script::send([]).then(Ending::Hang))];
+        let hanging = ScriptedEndpoint::start("Slot", scripts.into()).await.unwrap();
+        cluster.register(&hanging.uri()).await;
+        all_nodes_lead(&cluster).await;
+        Self { cluster, hanging }
+    }
+
+    /// Holds a little more than half of the first node's slots, which makes it busy on a machine of any speed.
+    async fn occupy(&self) {
+        let slots =
+            async |what: &str| metric(&self.cluster, 0, &format!("restate_invoker_concurrency_slots_{what}")).await;
+        eventually("the first node is busy", async || {
+            let used = (slots("acquired").await - slots("released").await) as usize;
+            let missing = (SLOTS * 5 / 8).saturating_sub(used);
+            let (attempts, input) = (self.hanging.attempts() + missing, json!(0));
+            join_all((0..missing).map(|_| self.cluster.send(0, "Slot/hold", &input))).await;
+            until("the handlers run", async || attempts <= self.hanging.attempts()).await;
+            require(SLOTS / 2 < used, used)
+        })
+        .await;
+    }
+
+    /// How many invocations the first node has passed to a `local` or a `remote` leader.
+    async fn routed(&self, leader: &str) -> u32 {
+        let url = format!("http://{}/metrics", self.cluster.node_address(0));
+        let (metrics, label) = (self.cluster.api().get(&url).await.text(), format!("leader=\"{leader}\""));
+        let line = metrics.lines().find(|it| it.starts_with("abide_invocations_routed_total") && it.contains(&label));
+        line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_node_forwards_no_call_until_half_of_its_slots_are_held() {
+    let routing = Routing::start().await;
+    let forwarded = async |target: &str| {
+        let before = routing.routed("remote").await;
+        for _ in 0..300 {
+            routing.cluster.call(0, target, &json!(0)).await.expect_success();
+            tokio::time::sleep(Duration::from_millis(25)).await;
+        }
+        routing.routed("remote").await - before
+    };
+    // The leaders of a new cluster can still move, and take calls and held slots with them.
+    eventually("all calls stay local", async || {
+        let count = forwarded("Job/walk").await;
+        require(count == 0, count)
+    })
+    .await;
+    eventually("sends at the same pace reach other nodes", async || {
+        routing.occupy().await;
+        let count = forwarded("Job/walk/send").await;
+        require(150 < count, count)
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
-    let (cluster, _) = start_nodes(3, 6).await;
-    all_nodes_lead(&cluster).await;
+    let routing = Routing::start().await;
+    let cluster = &routing.cluster;
     // The share of some calls through the first nodes that each node has received and led.
     let shares = async |nodes: usize| {
         let client = async |number: usize| {
@@ -212,22 +282,17 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
         shares
     };
     eventually("even load stays local", async || {
+        routing.occupy().await;
         let shares = shares(3).await;
         require(0.9 < (0..3).map(|it| shares[it][it]).sum::<f64>(), shares)
     })
     .await;
     eventually("load through one node spreads", async || {
+        routing.occupy().await;
         let [shares, ..] = shares(1).await;
         require(shares.iter().all(|share| 0.25 < *share), shares)
     })
     .await;
-    let metrics = format!("http://{}/metrics", cluster.node_address(0));
-    let metrics = cluster.api().get(&metrics).await.text();
-    let routed = |leader: &str| -> u32 {
-        let mut lines = metrics.lines();
-        let line = lines.find(|it| it.starts_with("abide_invocations_routed") && it.contains(leader));
-        line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
-    };
-    assert!(150 < routed(r#"leader="local""#));
-    assert!(300 < routed(r#"leader="remote""#));
+    assert!(150 < routing.routed("local").await);
+    assert!(300 < routing.routed("remote").await);
 }
