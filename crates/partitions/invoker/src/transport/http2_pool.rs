@@ -7,7 +7,7 @@ use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use abide_clock::{Instant, now, sleep};
@@ -17,6 +17,7 @@ use h2::client::SendRequest;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::yield_now;
 
 use crate::connection::connect::handshake_with_settings;
 use crate::options::InvokerOptions;
@@ -263,7 +264,14 @@ async fn drive<T>(
     let mut tick = pin!(sleep(interval));
     let mut unanswered: Option<Instant> = None;
     let mut silence = pin!(sleep(Duration::ZERO));
+    let mut has_yielded = false;
     poll_fn(|cx| {
+        // Tokio runs a woken task next, so each message would get a write of its own. The attempts of the other streams
+        // often have theirs ready too, because one commit has answered them all.
+        has_yielded = !has_yielded && shared.upgrade().is_some_and(|it| 1 < it.streams());
+        if has_yielded {
+            ready!(pin!(yield_now()).poll(cx));
+        }
         if let Poll::Ready(ended) = connection.as_mut().poll(cx) {
             if let Err(error) = ended {
                 tracing::debug!(%error, "connection to a deployment ended");

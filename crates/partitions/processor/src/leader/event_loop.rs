@@ -188,15 +188,15 @@ impl<'a> Leader<'a> {
                 }
                 Some(notice) = self.incoming.notices.recv(), if self.active => {
                     self.on_notices(notice);
-                    self.take_in()?;
+                    self.take_in().await?;
                 }
                 Some(effects) = self.effects.recv(), if takes_in && !self.is_turn_of_events() => {
                     self.on_effects(effects)?;
-                    self.take_in()?;
+                    self.take_in().await?;
                 }
                 Some(event) = self.incoming.events.recv(), if takes_events => {
                     self.on_event(event)?;
-                    self.take_in()?;
+                    self.take_in().await?;
                 }
                 () = abide_clock::sleep_until(wake_at) => {}
             }
@@ -205,7 +205,12 @@ impl<'a> Leader<'a> {
 
     /// Handles waiting events and effects while the queue of commands has room. The two alternate, so that a partition
     /// with busy attempts still accepts calls.
-    fn take_in(&mut self) -> Result<(), PartitionError> {
+    async fn take_in(&mut self) -> Result<(), PartitionError> {
+        // Tokio runs a woken task next, so each input would get a pass of the loop, and perhaps a record. Other
+        // attempts often have their effects ready too, because one read has brought them all.
+        if 1 < self.parts.attempts.len() {
+            tokio::task::yield_now().await;
+        }
         while self.partition.proposals.has_room() {
             if !self.is_turn_of_events()
                 && let Ok(effects) = self.effects.try_recv()
