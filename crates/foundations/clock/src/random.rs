@@ -4,7 +4,9 @@
 //! repeated.
 
 use std::cell::Cell;
-use std::hash::{BuildHasher, DefaultHasher, RandomState};
+use std::hash::BuildHasher;
+
+use ahash::{AHasher, RandomState};
 
 thread_local! {
     /// The state of the generator of this thread, if it was seeded.
@@ -50,21 +52,20 @@ pub type HashMap<K, V> = std::collections::HashMap<K, V, HashKeys>;
 
 /// The keys of a [`HashMap`]: random, except on a thread that was [seeded](seed).
 #[derive(Debug, Clone)]
-pub struct HashKeys(Option<RandomState>);
+pub struct HashKeys(RandomState);
 
 impl Default for HashKeys {
     fn default() -> Self {
-        Self(STATE.get().is_none().then(RandomState::new))
+        Self(if STATE.get().is_none() { RandomState::new() } else { RandomState::with_seeds(0, 0, 0, 0) })
     }
 }
 
 impl BuildHasher for HashKeys {
-    type Hasher = DefaultHasher;
+    type Hasher = AHasher;
 
     #[inline]
-    fn build_hasher(&self) -> DefaultHasher {
-        let keys = self.0.as_ref();
-        keys.map_or_else(DefaultHasher::new, RandomState::build_hasher)
+    fn build_hasher(&self) -> AHasher {
+        self.0.build_hasher()
     }
 }
 

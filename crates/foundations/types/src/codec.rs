@@ -44,12 +44,18 @@ pub(crate) const U128_DIGITS: usize = 22;
 /// Appends `value` in base 62, left-padded with `0` to `width` characters.
 fn push_base62(out: &mut String, mut value: u128, width: usize) {
     let mut digits = [b'0'; U128_DIGITS];
-    for slot in digits[..width].iter_mut().rev() {
-        *slot = ALPHABET[(value % 62) as usize];
-        value /= 62;
+    // A division of 128 bits is slow, so each one yields the ten digits that fit into 64 bits.
+    const TEN_DIGITS: u128 = 62_u128.pow(10);
+    for group in digits[..width].rchunks_mut(10) {
+        let mut part = (value % TEN_DIGITS) as u64;
+        value /= TEN_DIGITS;
+        for slot in group.iter_mut().rev() {
+            *slot = ALPHABET[(part % 62) as usize];
+            part /= 62;
+        }
+        debug_assert_eq!(part, 0, "the width must fit all values of the type");
     }
-    debug_assert_eq!(value, 0, "the width must fit all values of the type");
-    out.extend(digits[..width].iter().map(|digit| char::from(*digit)));
+    out.push_str(str::from_utf8(&digits[..width]).expect("the alphabet is ASCII"));
 }
 
 /// Appends eight bytes, interpreted as a little-endian number, in base 62.

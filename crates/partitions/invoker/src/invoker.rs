@@ -179,7 +179,8 @@ impl Invoker {
         let guard = token.clone().drop_guard();
         let shared = self.shared.clone();
         let claim = shared.slots.claim(slot, &attempt);
-        tokio::spawn(async move {
+        // Without the box, the runtime would copy this large future several times.
+        tokio::spawn(Box::pin(async move {
             let begun = Instant::now();
             shared.metrics.started();
             let (invocation, number) = (attempt.invocation, attempt.attempt);
@@ -209,7 +210,7 @@ impl Invoker {
                 let _ = effects.send(failed).await;
             }
             shared.metrics.ended(begun.elapsed());
-        });
+        }));
         AttemptHandle { sender, guard }
     }
 }

@@ -8,7 +8,7 @@
 //! status there.
 
 use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, RunTag, Timestamp};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use std::borrow::Cow;
 
 use crate::invocations::lane::LaneId;
@@ -152,20 +152,20 @@ pub struct TallyId {
     pub(crate) hash: u128,
 }
 
-fn start(table: Table, capacity: usize) -> BytesMut {
-    let mut key = BytesMut::with_capacity(1 + capacity);
+fn start(table: Table, capacity: usize) -> Vec<u8> {
+    let mut key = Vec::with_capacity(1 + capacity);
     key.put_u8(table as u8);
     key
 }
 
-fn put_text(key: &mut BytesMut, text: &str) {
+fn put_text(key: &mut Vec<u8>, text: &str) {
     key.put_u32(text.len() as u32);
     key.put_slice(text.as_bytes());
 }
 
 /// The first key of `table`.
 pub fn table_start(table: Table) -> Bytes {
-    start(table, 0).freeze()
+    start(table, 0).into()
 }
 
 /// The first key after `table`.
@@ -186,7 +186,7 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
     Bytes::from(end)
 }
 
-fn with_id(table: Table, id: &InvocationId, extra: usize) -> BytesMut {
+fn with_id(table: Table, id: &InvocationId, extra: usize) -> Vec<u8> {
     let mut key = start(table, InvocationId::LENGTH + extra);
     key.put_slice(&id.to_bytes());
     key
@@ -194,7 +194,7 @@ fn with_id(table: Table, id: &InvocationId, extra: usize) -> BytesMut {
 
 /// Key of [`Table::Invocation`].
 pub fn invocation(id: &InvocationId) -> Bytes {
-    with_id(Table::Invocation, id, 0).freeze()
+    with_id(Table::Invocation, id, 0).into()
 }
 
 /// Reads a key of [`Table::Invocation`], [`Table::Invoked`] or [`Table::Unfinished`].
@@ -206,12 +206,12 @@ pub fn parse_invocation(key: &[u8]) -> Option<InvocationId> {
 pub fn journal(id: &InvocationId, index: u32) -> Bytes {
     let mut key = with_id(Table::Journal, id, 4);
     key.put_u32(index);
-    key.freeze()
+    key.into()
 }
 
 /// Key of [`Table::Schedule`].
 pub fn schedule(id: &InvocationId) -> Bytes {
-    with_id(Table::Schedule, id, 0).freeze()
+    with_id(Table::Schedule, id, 0).into()
 }
 
 /// Prefix of the instances of a service in [`Table::Instance`].
@@ -224,7 +224,7 @@ pub fn instance(service: &str, id: &str) -> Bytes {
     let mut key = start(Table::Instance, 4 + service.len() + id.len());
     put_text(&mut key, service);
     key.put_slice(id.as_bytes());
-    key.freeze()
+    key.into()
 }
 
 /// The service and the id in a key of [`Table::Instance`].
@@ -237,12 +237,12 @@ pub fn parse_instance(key: &[u8]) -> Option<(&str, &str)> {
 pub fn event(id: &InvocationId, number: u32) -> Bytes {
     let mut key = with_id(Table::Event, id, 4);
     key.put_u32(number);
-    key.freeze()
+    key.into()
 }
 
 /// Prefix of an invocation's rows in [`Table::Event`].
 pub fn events_of(id: &InvocationId) -> Bytes {
-    with_id(Table::Event, id, 0).freeze()
+    with_id(Table::Event, id, 0).into()
 }
 
 /// Reads a key of [`Table::Journal`] or [`Table::Event`].
@@ -256,7 +256,7 @@ pub fn parse_journal(key: &[u8]) -> Option<(InvocationId, u32)> {
 pub fn queue(id: &QueueId) -> Bytes {
     let mut key = start(Table::Queue, QueueId::LENGTH);
     key.put_slice(&id.to_bytes());
-    key.freeze()
+    key.into()
 }
 
 /// Reads a key of [`Table::Queue`].
@@ -283,15 +283,15 @@ pub fn scope_and_service(service: &str) -> (Option<&str>, &str) {
 
 /// Key of [`Table::Invoked`].
 pub fn invoked(id: &InvocationId) -> Bytes {
-    with_id(Table::Invoked, id, 0).freeze()
+    with_id(Table::Invoked, id, 0).into()
 }
 
 /// Key of [`Table::Unfinished`].
 pub fn unfinished(id: &InvocationId) -> Bytes {
-    with_id(Table::Unfinished, id, 0).freeze()
+    with_id(Table::Unfinished, id, 0).into()
 }
 
-fn with_number(table: Table, number: u64, extra: usize) -> BytesMut {
+fn with_number(table: Table, number: u64, extra: usize) -> Vec<u8> {
     let mut key = start(table, 8 + extra);
     key.put_u64(number);
     key
@@ -304,14 +304,14 @@ pub fn number_in(key: &[u8]) -> Option<u64> {
 
 /// Prefix of the rows for a time in [`Table::Tally`].
 pub fn tallies_until(until: Timestamp) -> Bytes {
-    with_number(Table::Tally, until.0, 0).freeze()
+    with_number(Table::Tally, until.0, 0).into()
 }
 
 /// Key of [`Table::Tally`].
 pub(crate) fn tally(id: TallyId) -> Bytes {
     let mut key = with_number(Table::Tally, id.until.0, 16);
     key.put_u128(id.hash);
-    key.freeze()
+    key.into()
 }
 
 /// Reads a key of [`Table::Tally`].
@@ -324,7 +324,7 @@ pub(crate) fn expiry(tally: TallyId, page: &proto::PageLink) -> Bytes {
     let mut key = with_number(Table::Expiry, page.due, 16 + 4);
     key.put_u128(tally.hash);
     key.put_u32(page.number);
-    key.freeze()
+    key.into()
 }
 
 /// Key of [`Table::Piece`] or [`Table::PieceUse`].
@@ -344,7 +344,7 @@ pub(crate) fn is_leaf_row(key: &[u8]) -> bool {
 pub(crate) fn garbage(since: u64, piece: &[u8]) -> Bytes {
     let mut key = with_number(Table::Garbage, since, piece.len());
     key.put_slice(piece);
-    key.freeze()
+    key.into()
 }
 
 /// The name of the piece in a key of [`Table::Garbage`].
@@ -361,7 +361,7 @@ pub(crate) fn state_value(state: &[u8]) -> Bytes {
 pub(crate) fn restarts_of(owner: &InvocationId, run: RunTag) -> Bytes {
     let mut key = with_id(Table::Restart, owner, 4);
     key.put_u32(run.0);
-    key.freeze()
+    key.into()
 }
 
 /// Key of [`Table::Restart`].
@@ -374,14 +374,14 @@ pub(crate) fn notification(id: &InvocationId, hash: u128, index: u32) -> Bytes {
     let mut key = with_id(Table::Notification, id, 16 + 4);
     key.put_u128(hash);
     key.put_u32(index);
-    key.freeze()
+    key.into()
 }
 
 /// Prefix of the rows of a name in [`Table::Name`].
 pub fn named(name: &str) -> Bytes {
     let mut key = start(Table::Name, 8);
     key.put_u64(xxhash_rust::xxh3::xxh3_64(name.as_bytes()));
-    key.freeze()
+    key.into()
 }
 
 /// Key of [`Table::Name`].
@@ -398,7 +398,7 @@ pub fn parse_name(key: &[u8]) -> Option<InvocationId> {
 pub fn lane(table: Table, lane: LaneId) -> Bytes {
     let mut key = start(table, 16);
     key.put_u128(lane.0);
-    key.freeze()
+    key.into()
 }
 
 /// Key of [`Table::Backlog`].
@@ -408,7 +408,7 @@ pub fn backlog(id: &InvocationId, deferred: &proto::Deferred) -> Bytes {
     key.put_u64(deferred.order);
     key.put_u32(deferred.index);
     key.put_slice(&id.to_bytes());
-    key.freeze()
+    key.into()
 }
 
 /// The order and the invocation in a key of [`Table::Backlog`].
@@ -418,7 +418,7 @@ pub fn parse_backlog(key: &[u8]) -> Option<(u64, InvocationId)> {
     Some((u64::from_be_bytes(*order), id))
 }
 
-fn with_object(table: Table, service: &str, object_key: &str, extra: usize) -> BytesMut {
+fn with_object(table: Table, service: &str, object_key: &str, extra: usize) -> Vec<u8> {
     let mut key = start(table, 8 + service.len() + object_key.len() + extra);
     put_text(&mut key, object_key);
     put_text(&mut key, service);
@@ -454,51 +454,51 @@ fn take_text(bytes: &[u8]) -> Option<(&str, &[u8])> {
 pub fn objects_of(table: Table, object_key: &str) -> Bytes {
     let mut prefix = start(table, 4 + object_key.len());
     put_text(&mut prefix, object_key);
-    prefix.freeze()
+    prefix.into()
 }
 
 /// Prefix of an object's rows, in a table whose keys start with an object.
 pub fn object_of(table: Table, service: &str, object_key: &str) -> Bytes {
-    with_object(table, service, object_key, 0).freeze()
+    with_object(table, service, object_key, 0).into()
 }
 
 /// Prefix of an invocation's rows, in a table whose keys start with an invocation id.
 pub fn rows_of(table: Table, id: &InvocationId) -> Bytes {
-    with_id(table, id, 0).freeze()
+    with_id(table, id, 0).into()
 }
 
 /// Prefix of the rows of one partition key, in a table whose keys start with an invocation id.
 pub fn ids_of(table: Table, partition_key: PartitionKey) -> Bytes {
     let mut prefix = start(table, 8);
     prefix.put_u64(partition_key.0);
-    prefix.freeze()
+    prefix.into()
 }
 
 /// Prefix of an object's rows in [`Table::State`].
 pub fn state_of(service: &str, object_key: &str) -> Bytes {
-    with_object(Table::State, service, object_key, 0).freeze()
+    with_object(Table::State, service, object_key, 0).into()
 }
 
 /// Key of [`Table::State`].
 pub fn state(service: &str, object_key: &str, name: &[u8]) -> Bytes {
     let mut key = with_object(Table::State, service, object_key, name.len());
     key.put_slice(name);
-    key.freeze()
+    key.into()
 }
 
 /// Key of [`Table::StateUse`].
 pub fn state_use(service: &str, object_key: &str) -> Bytes {
-    with_object(Table::StateUse, service, object_key, 0).freeze()
+    with_object(Table::StateUse, service, object_key, 0).into()
 }
 
 /// Key of [`Table::Lock`].
 pub fn lock(service: &str, object_key: &str) -> Bytes {
-    with_object(Table::Lock, service, object_key, 0).freeze()
+    with_object(Table::Lock, service, object_key, 0).into()
 }
 
 /// Prefix of an object's rows in [`Table::Inbox`].
 pub fn inbox_of(service: &str, object_key: &str) -> Bytes {
-    with_object(Table::Inbox, service, object_key, 0).freeze()
+    with_object(Table::Inbox, service, object_key, 0).into()
 }
 
 /// Key of [`Table::Inbox`].
@@ -506,19 +506,19 @@ pub fn inbox(service: &str, object_key: &str, lsn: Lsn, index: u32) -> Bytes {
     let mut key = with_object(Table::Inbox, service, object_key, 12);
     key.put_u64(lsn.0);
     key.put_u32(index);
-    key.freeze()
+    key.into()
 }
 
 /// Key of [`Table::Promise`].
 pub fn promise(service: &str, workflow_key: &str, name: &str) -> Bytes {
     let mut key = with_object(Table::Promise, service, workflow_key, name.len());
     key.put_slice(name.as_bytes());
-    key.freeze()
+    key.into()
 }
 
 /// Prefix of a workflow's rows in [`Table::Promise`].
 pub fn promises_of(service: &str, workflow_key: &str) -> Bytes {
-    with_object(Table::Promise, service, workflow_key, 0).freeze()
+    with_object(Table::Promise, service, workflow_key, 0).into()
 }
 
 /// Key of [`Table::Sink`].
@@ -526,12 +526,12 @@ pub fn sink(id: &InvocationId, lsn: Lsn, index: u32) -> Bytes {
     let mut key = with_id(Table::Sink, id, 12);
     key.put_u64(lsn.0);
     key.put_u32(index);
-    key.freeze()
+    key.into()
 }
 
 /// Prefix of the rows of a promise in [`Table::PromiseWaiter`].
 pub fn promise_waiters_of(service: &str, workflow_key: &str, name: &str) -> Bytes {
-    promise_waiter_start(service, workflow_key, name, 0).freeze()
+    promise_waiter_start(service, workflow_key, name, 0).into()
 }
 
 /// Key of [`Table::PromiseWaiter`].
@@ -539,10 +539,10 @@ pub fn promise_waiter(service: &str, workflow_key: &str, name: &str, lsn: Lsn, i
     let mut key = promise_waiter_start(service, workflow_key, name, 12);
     key.put_u64(lsn.0);
     key.put_u32(index);
-    key.freeze()
+    key.into()
 }
 
-fn promise_waiter_start(service: &str, workflow_key: &str, name: &str, extra: usize) -> BytesMut {
+fn promise_waiter_start(service: &str, workflow_key: &str, name: &str, extra: usize) -> Vec<u8> {
     let extra = 4 + name.len() + extra;
     let mut key = with_object(Table::PromiseWaiter, service, workflow_key, extra);
     put_text(&mut key, name);
@@ -556,7 +556,7 @@ pub fn timer(timer: &TimerKey) -> Bytes {
     key.put_u8(timer.kind as u8);
     key.put_slice(&timer.invocation.to_bytes());
     key.put_u32(timer.completion_id);
-    key.freeze()
+    key.into()
 }
 
 /// Reads a key of [`Table::Timer`].
@@ -594,7 +594,7 @@ pub fn outbox(to: PartitionId, position: OutboxPosition) -> Bytes {
     }
     key.put_u64(position.lsn);
     key.put_u32(position.index);
-    key.freeze()
+    key.into()
 }
 
 /// The first key of [`Table::Outbox`] after all messages to the partition.
@@ -625,7 +625,7 @@ pub fn parse_outbox(key: &[u8]) -> Option<(PartitionId, OutboxPosition)> {
 pub fn inbound(from: PartitionId) -> Bytes {
     let mut key = start(Table::Inbound, 2);
     key.put_u16(from.0);
-    key.freeze()
+    key.into()
 }
 
 /// Reads a key of [`Table::Inbound`].
@@ -638,7 +638,7 @@ pub fn parse_inbound(key: &[u8]) -> Option<PartitionId> {
 pub fn producer(id: &[u8]) -> Bytes {
     let mut key = start(Table::Producer, id.len());
     key.put_slice(id);
-    key.freeze()
+    key.into()
 }
 
 #[cfg(test)]

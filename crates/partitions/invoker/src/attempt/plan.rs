@@ -6,7 +6,7 @@ use abide_schema::{Deployment, HttpVersion, ProtocolType, Schema};
 use abide_service_protocol::{ErrorCode, ProtocolVersion, proto};
 use abide_types::{DeploymentId, TraceContext};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
 
 use crate::api::{Attempt, PinnedDeployment};
 use crate::attempt::shared::Shared;
@@ -128,13 +128,13 @@ pub(crate) fn request(shared: &Shared, remote: &Remote, plan: &Plan, attempt: &A
     let path = ["invoke", &target.service, &target.handler];
     *request.uri_mut() = remote.address.uri(&path);
     let headers = request.headers_mut();
-    headers.extend(remote.address.headers.clone());
+    headers.clone_from(&remote.address.headers);
     let content_type = HeaderValue::from_static(plan.version.content_type());
     headers.insert(header::CONTENT_TYPE, content_type.clone());
     headers.insert(header::ACCEPT, content_type);
     let id = Bytes::from(attempt.invocation.to_string());
     if let Ok(id) = HeaderValue::from_maybe_shared(id) {
-        headers.insert("x-restate-invocation-id", id);
+        headers.insert(const { HeaderName::from_static("x-restate-invocation-id") }, id);
     }
     if let Some(key) = target.key.as_deref().map(percent_encoded)
         && key.len() <= HEADER_BYTES_MAX

@@ -19,6 +19,8 @@ use crate::store::{StoreError, decode_row};
 pub const PACKED_ENTRIES_MAX: u32 = 31;
 /// The size up to which row 0 grows. Each append copies it.
 const PACKED_BYTES_MAX: usize = 2048;
+/// The byte that precedes an element of `JournalEntry.packed` in protobuf: field 4, with a length.
+const PACKED_FIELD: u8 = 4 << 3 | 2;
 /// After an invocation has waited this long, row 0 has probably left the memory of the followers.
 const COLD_AFTER_MS: u64 = 10_000;
 
@@ -91,10 +93,11 @@ impl Transaction<'_> {
             && row.len() + entry.payload.len() <= PACKED_BYTES_MAX
         {
             // Protobuf decodes concatenated messages as one, so appending the bytes appends the entry.
-            let more = JournalEntry { packed: vec![entry], ..JournalEntry::default() };
-            let mut longer = Vec::with_capacity(row.len() + more.encoded_len());
+            let length = entry.encoded_len();
+            let mut longer = Vec::with_capacity(row.len() + 1 + prost::length_delimiter_len(length) + length);
             longer.extend_from_slice(&row);
-            more.encode(&mut longer).expect("a vector grows");
+            longer.push(PACKED_FIELD);
+            entry.encode_length_delimited(&mut longer).expect("a vector grows");
             self.store.put(key, longer.into());
             invocation.packed_entries = index;
         } else {
