@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use crate::action::{Action, Reply, Trouble};
 use crate::deletion::heads::Heads;
+use crate::invocations::decoded::DecodedRows;
 use crate::journal::waits::Waits;
 use crate::keys::{self, Table};
 use crate::legacy::indexed::Indexed;
@@ -113,12 +114,20 @@ pub struct StateMachine {
     term: Option<(Term, Indexed)>,
     waits: Waits,
     heads: Heads,
+    decoded: DecodedRows,
 }
 
 impl StateMachine {
     /// Creates the state machine for `partition` of `partitions`.
     pub fn new(partition: PartitionId, partitions: u16) -> Self {
-        Self { partition, partitions, term: None, waits: Waits::default(), heads: Heads::default() }
+        Self {
+            partition,
+            partitions,
+            term: None,
+            waits: Waits::default(),
+            heads: Heads::default(),
+            decoded: DecodedRows::default(),
+        }
     }
 
     /// The version that was announced last. 0 until this state machine has applied a record.
@@ -218,6 +227,7 @@ impl StateMachine {
             indexed,
             waits: &mut self.waits,
             heads: &mut self.heads,
+            decoded: &mut self.decoded,
             store,
             reads,
             allowance: Allowance::default(),
@@ -253,6 +263,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) indexed: Indexed,
     pub(crate) waits: &'a mut Waits,
     pub(crate) heads: &'a mut Heads,
+    pub(crate) decoded: &'a mut DecodedRows,
     pub(crate) store: &'a mut dyn Store,
     /// Counts the reads from `store`.
     pub(crate) reads: &'a Reads,

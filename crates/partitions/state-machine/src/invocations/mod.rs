@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `lifecycle` | how an invocation is created, queued, started and completed |
 //! | `identity` | the random seed and the tag that distinguish two runs with the same id |
+//! | `decoded` | the cache of the rows of running invocations |
 //! | `names` | the index by idempotency keys and labels |
 //! | `backlog`, `lane` | invocations that wait on disk, because the leader has no room for them |
 //! | `retries`, `events` | failed attempts, pauses and suspensions |
@@ -18,6 +19,7 @@ pub(crate) mod backlog;
 pub(crate) mod cancellation;
 pub(crate) mod cause;
 mod continuation;
+pub(crate) mod decoded;
 pub(crate) mod events;
 pub(crate) mod identity;
 pub(crate) mod lane;

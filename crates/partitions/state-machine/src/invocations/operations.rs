@@ -158,7 +158,7 @@ impl Transaction<'_> {
         if let Some((id, invocation)) = self.invoked(&fail.id, fail.incarnation, fail.start)? {
             let failure = fail.failure.unwrap_or_default();
             let outcome = proto::Outcome { outcome: Some(proto::outcome::Outcome::Failure(failure)) };
-            self.complete(&id, invocation, outcome)?;
+            self.complete(&id, *invocation, outcome)?;
         }
         Ok(())
     }
@@ -169,16 +169,16 @@ impl Transaction<'_> {
     /// An attempt of an earlier start must have no effect. The current attempt has already read the journal, and would
     /// miss its entries.
     pub(crate) fn invoked(
-        &self,
+        &mut self,
         id: &[u8],
         incarnation: u64,
         start: u32,
-    ) -> Result<Option<(InvocationId, Invocation)>, StoreError> {
+    ) -> Result<Option<(InvocationId, Box<Invocation>)>, StoreError> {
         let Some(id) = InvocationId::from_bytes(id) else {
             return Ok(None);
         };
         Ok(self
-            .load(&id)?
+            .load_running(&id)?
             .filter(|invocation| {
                 invocation.incarnation == incarnation
                     && invocation.starts == start

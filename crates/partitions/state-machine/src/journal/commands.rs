@@ -55,7 +55,8 @@ impl Transaction<'_> {
             use attempt_effect::Kind;
             match effect.kind {
                 Some(Kind::Pinned(pinned)) => {
-                    invocation.pinned.get_or_insert(pinned);
+                    let deployment = Bytes::copy_from_slice(&pinned.deployment);
+                    invocation.pinned.get_or_insert(proto::Pinned { deployment, ..pinned });
                 }
                 Some(Kind::Command(entry)) => {
                     self.note_progress(&mut invocation);
@@ -78,7 +79,7 @@ impl Transaction<'_> {
                     }
                     invocation.command_count += 1;
                     if let Some(failure) = self.take_state_excess(&invocation) {
-                        return self.complete(&id, invocation, failure);
+                        return self.complete(&id, *invocation, failure);
                     }
                 }
                 Some(Kind::RunProposal(entry)) => {
@@ -94,7 +95,7 @@ impl Transaction<'_> {
                 }
                 Some(Kind::End(_)) => {
                     self.record_state_use(&invocation)?;
-                    return self.complete_with_output(&id, invocation);
+                    return self.complete_with_output(&id, *invocation);
                 }
                 Some(Kind::ExpireState(used_before)) => {
                     self.expire_state_of(&id, &invocation, used_before)?;
@@ -105,7 +106,7 @@ impl Transaction<'_> {
                 Some(Kind::AwaitsAwakeable(_)) | None => {}
             }
         }
-        self.save(&id, &mut invocation);
+        self.save_running(&id, invocation);
         Ok(())
     }
 
