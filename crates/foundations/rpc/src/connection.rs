@@ -124,6 +124,10 @@ where
             }
             self.read.advance(Header::LENGTH);
             let payload = self.read.split_to(bytes).freeze();
+            if READ_AHEAD_BYTES_MAX < bytes {
+                // Otherwise the connection would reuse the buffer of its largest frame for ever.
+                self.read = BytesMut::from(&self.read[..]);
+            }
             (self.on_frame)(header, payload).map_err(Ended::Violation)?;
         }
         Ok(())

@@ -342,15 +342,20 @@ impl PartitionStore {
         Ok(is_behind)
     }
 
+    /// Waits for the running spill, if there is one. Its changes have then left the memory of the overlays.
+    pub async fn until_spilled(&mut self) {
+        if let Some(write) = &self.writer {
+            write.finished().await;
+        }
+    }
+
     /// Waits for the running spill and starts the next one. This can take seconds when the disk does
     /// not keep up.
     ///
     /// # Errors
     /// The write failed. The partition cannot continue.
     pub async fn catch_up(&mut self) -> Result<(), StoreError> {
-        if let Some(write) = &self.writer {
-            write.finished().await;
-        }
+        self.until_spilled().await;
         self.join_writer(true)?;
         self.freeze()?;
         self.start_writer();

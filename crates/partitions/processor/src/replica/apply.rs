@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use abide_log::{Found, LogChain, Record};
+use abide_memory::Reservation;
 use abide_partition_store::PartitionStore;
 use abide_state_machine::{StateMachine, batch_bytes};
 use abide_types::Timestamp;
@@ -23,17 +24,23 @@ const FLUSH_BORROWED_WITHIN: Duration = Duration::from_secs(2);
 /// The bytes of records after which a replica lets other tasks run.
 pub(super) const TURN_BYTES: usize = 32 << 10;
 
-/// Applies records that were read from the log.
+/// Applies records that were read from the log. The `memory` of a large one stays reserved while its rows are in the
+/// overlay, because each partition could otherwise keep a copy there.
 pub(super) async fn apply_found(
     context: &Context,
     machine: &mut StateMachine,
     store: &mut PartitionStore,
     found: Found,
+    memory: Reservation,
 ) -> Result<(), PartitionError> {
     if found.borrowed {
         store.flush_within(FLUSH_BORROWED_WITHIN);
     }
-    apply(context, machine, store, found.records).await
+    apply(context, machine, store, found.records).await?;
+    if 0 < memory.bytes() {
+        store.until_spilled().await;
+    }
+    Ok(())
 }
 
 /// Applies records without acting on them. Records that are applied already are skipped.

@@ -107,13 +107,13 @@ async fn apply_log(
                 replica.stop.cancelled().await;
             },
             found = read(&context, &mut reader, &mut reads, applied.next(), read_after) => match found {
-                Ok((found, _memory, _permit)) => {
+                Ok((found, memory, _permit)) => {
                     // The log may have been recovered without these records while they were read.
                     let chain = newest.borrow().clone();
                     if !check_history(&mut replica.store, &chain)? {
                         let pause = pause_after(&context, &found);
                         let paid_at = spend_bandwidth(&context, partition, &found, learner);
-                        apply_found(&context, &mut machine, &mut replica.store, found).await?;
+                        apply_found(&context, &mut machine, &mut replica.store, found, memory).await?;
                         let now = abide_clock::now();
                         read_after = paid_at.max(now + pause);
                         schedule.on_records(now);

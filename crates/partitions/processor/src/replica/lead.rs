@@ -163,8 +163,8 @@ async fn catch_up(
         let read = LogReader::read_chain(log, partition, chain, from, base, bytes_max, is_removed);
         match reads.read(read).await {
             Ok(None) => {}
-            Ok(Some((found, _memory))) => {
-                apply_found(context, &mut machine, store, found).await?;
+            Ok(Some((found, memory))) => {
+                apply_found(context, &mut machine, store, found, memory).await?;
                 progress_at = abide_clock::now();
             }
             Err(error @ ReadError::Lost { .. }) if progress_at + LOST_AFTER <= abide_clock::now() => {
