@@ -31,11 +31,13 @@ use crate::reporting::metrics::Appended;
 /// This many records may be uncommitted, however close together they were appended.
 const UNSPACED_RECORDS: usize = 3;
 /// Further records are spaced, so that about this many are appended during one commit.
-const RECORDS_A_COMMIT: u32 = 8;
+const RECORDS_A_COMMIT: u32 = 12;
 /// The shortest spacing. With quicker commits, further records would cost more CPU than they save time.
 const SPACING_MIN: Duration = Duration::from_millis(2);
-/// The longest wait of a lazy command.
-const LAZY_WAIT_MAX: Duration = Duration::from_millis(50);
+/// A lazy command waits for the time of two commits, within these limits. A sync that it started sooner could delay
+/// the command whose record it should have shared.
+const LAZY_WAIT_MIN: Duration = Duration::from_millis(50);
+const LAZY_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// How long a command can wait to share the record of a later one. The most urgent kind comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +46,7 @@ pub(crate) enum Laziness {
     None,
     /// For a small part of a commit: others should see it soon, but the next command usually follows at once.
     Brief,
-    /// For [`LAZY_WAIT_MAX`].
+    /// For [`LAZY_WAIT_MIN`] or more.
     Long,
 }
 
@@ -136,8 +138,8 @@ pub(crate) struct Proposals<'a> {
     /// The time at which the waiting commands get a record of their own. Set only while all of them are lazy.
     lazy_until: Option<Instant>,
     in_flight: VecDeque<Record>,
-    /// The time between two records while several are uncommitted. It follows the duration of the last commit.
-    spacing: Duration,
+    /// How long the last commit took.
+    commit_time: Duration,
     /// Whether the disks of the log are full; see [`super::full_disk`].
     pub(crate) lacks_space: bool,
 }
@@ -151,7 +153,7 @@ impl<'a> Proposals<'a> {
             waiting_bytes: 0,
             lazy_until: None,
             in_flight: VecDeque::new(),
-            spacing: SPACING_MIN,
+            commit_time: Duration::ZERO,
             lacks_space: false,
         }
     }
@@ -185,8 +187,8 @@ impl<'a> Proposals<'a> {
     pub(crate) fn propose_lazily(&mut self, kind: Kind, callback: Callback, laziness: Laziness) {
         let own = match laziness {
             Laziness::None => return self.propose(kind, callback),
-            Laziness::Brief => abide_clock::now() + self.spacing.min(LAZY_WAIT_MAX),
-            Laziness::Long => abide_clock::now() + LAZY_WAIT_MAX,
+            Laziness::Brief => abide_clock::now() + self.spacing().min(LAZY_WAIT_MIN),
+            Laziness::Long => abide_clock::now() + (2 * self.commit_time).clamp(LAZY_WAIT_MIN, LAZY_WAIT_MAX),
         };
         let until = if self.waiting.is_empty() { Some(own) } else { self.lazy_until.map(|at| at.min(own)) };
         self.propose(kind, callback);
@@ -235,14 +237,18 @@ impl<'a> Proposals<'a> {
     /// come first.
     ///
     /// A record costs far more than a command in it, so commands should accumulate. But if they waited for the next
-    /// commit, each step of a call would take up to two. With commits of 80 ms, a command waits for at most 10 ms.
+    /// commit, each step of a call would take up to two. With commits of 60 ms, a command waits for at most 5 ms.
     fn next_record_at(&self) -> Option<Instant> {
         let last = self.in_flight.back().filter(|_| self.in_flight.len() < self.options.records_in_flight_max)?;
         if self.in_flight.len() < UNSPACED_RECORDS {
             return Some(last.appended_at);
         }
         let bytes: usize = self.in_flight.iter().map(|record| record.appended.bytes).sum();
-        (bytes < UNSPACED_RECORDS * self.options.record_bytes_max).then(|| last.appended_at + self.spacing)
+        (bytes < UNSPACED_RECORDS * self.options.record_bytes_max).then(|| last.appended_at + self.spacing())
+    }
+
+    fn spacing(&self) -> Duration {
+        (self.commit_time / RECORDS_A_COMMIT).max(SPACING_MIN)
     }
 
     /// Appends the queued commands to the log in as few records as possible, as far as the records in flight allow.
@@ -296,7 +302,7 @@ impl<'a> Proposals<'a> {
     /// Removes the first record, if it lies below `committed`.
     pub(crate) fn pop_committed(&mut self, committed: Lsn) -> Option<Record> {
         let record = self.in_flight.pop_front_if(|record| record.lsn < committed)?;
-        self.spacing = ((abide_clock::now() - record.appended_at) / RECORDS_A_COMMIT).max(SPACING_MIN);
+        self.commit_time = abide_clock::now() - record.appended_at;
         Some(record)
     }
 

@@ -62,15 +62,32 @@ fn a_requested_acknowledgement_does_not_wait() {
 }
 
 #[test]
-fn a_change_of_state_does_not_wait() {
+fn a_change_of_state_waits_only_briefly_even_between_lazy_commands() {
     check(
         "send a to k1
-         set state in a
+         read 1 kB in a; set state in a; begin step of a
+         pass 3 ms
          count records",
         expect![[r#"
             1 a starts
             1 client 1 receives accepted
-            3 records: 2
+            4 records: 2
+        "#]],
+    );
+}
+
+#[test]
+fn a_change_of_state_shares_the_record_of_the_end_that_follows_it() {
+    check(
+        "send a to k1
+         set state in a
+         pass 1 ms
+         finish a ok
+         count records",
+        expect![[r#"
+            1 a starts
+            1 client 1 receives accepted
+            5 records: 2
         "#]],
     );
 }
