@@ -100,7 +100,7 @@ pub(crate) struct Store {
     _file_manager_task: Box<dyn Join>,
 }
 
-/// After the commit of a batch above this size, its buffers are released instead of reused.
+/// The buffer of a record or a batch above this size is released instead of reused.
 const BATCH_KEPT_BYTES_MAX: usize = 4 << 20;
 /// The maximum number of full files that wait for the thread `log-files`. The positions of their records take memory,
 /// and a restart must replay them.
@@ -199,6 +199,9 @@ impl Store {
         put_record(&mut self.value, record, committed);
         let key = Key::Record(partition, record.epoch(), record.lsn());
         self.batch.put(key.encode(), &self.value);
+        if BATCH_KEPT_BYTES_MAX < self.value.len() {
+            self.value = Vec::new();
+        }
     }
 
     pub(crate) fn trim(
@@ -254,7 +257,7 @@ impl Store {
         if bytes <= BATCH_KEPT_BYTES_MAX {
             self.batch.clear()
         } else {
-            (self.batch, self.value) = Default::default()
+            self.batch = Default::default()
         }
         Ok(())
     }
