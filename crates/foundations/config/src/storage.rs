@@ -15,7 +15,8 @@ pub struct LogServerConfig {
     /// larger files.
     pub rocksdb_memory_ratio: f64,
     /// Memory for recent records, from which followers and slow replicas read. Lower values cause
-    /// more disk reads. The default depends on the memory and the cores of the node.
+    /// more disk reads. Large records that replicas apply have a separate budget of the same size. The default
+    /// depends on the memory and the cores of the node.
     pub record_cache_memory_size: ByteCount,
     /// Maximum size of one write to disk. Higher values share a disk sync among more records. Lower
     /// values reduce latency.
