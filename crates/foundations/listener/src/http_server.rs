@@ -38,6 +38,9 @@ const STREAMS_DEFAULT: u32 = 200;
 const WINDOW_MAX: u32 = (1 << 31) - 1;
 /// The interval of checks for unread bytes.
 const UNREAD_INTERVAL: Duration = Duration::from_millis(1);
+/// How long a refusal waits for the end of its request's body, where the client could otherwise miss it. Some clients
+/// of HTTP/2 fail if an error comes first, and a surplus connection can be closed right after its response.
+const REFUSAL_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Handles the requests of a port. Requests for another protocol have the extension `Arc<Slot>`.
 pub trait Handler: Send + Sync + 'static {
@@ -135,13 +138,10 @@ impl HttpServer {
                     }
                 };
                 if let Ok(rest) = unread.try_recv() {
-                    // Some clients of HTTP/2 fail if an error precedes the end of their body, and a surplus connection
-                    // can be closed right after its response. Others can stop sending when they see the response.
+                    let discarding = tokio::spawn(discard(rest));
                     if StatusCode::BAD_REQUEST <= response.status() && (is_surplus || !keeps_alive) {
                         in_progress = None;
-                        Box::pin(discard(rest)).await;
-                    } else {
-                        tokio::spawn(discard(rest));
+                        let _ = Box::pin(tokio::time::timeout(REFUSAL_DELAY_MAX, discarding)).await;
                     }
                 }
                 // Such a body can be too long to discard, and then no request can follow.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 /// Discarding ends after this many bytes, after this time, or when the client sends nothing for [`SILENCE_MAX`].
 const DISCARDED_BYTES_MAX: usize = 256 << 20;
 const DISCARDING_MAX: Duration = Duration::from_secs(30);
-const SILENCE_MAX: Duration = Duration::from_secs(1);
+const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// The body of a request. If a handler drops it before its end, the server discards the rest.
 pub struct RequestBody(Option<(Incoming, oneshot::Sender<Incoming>)>);

@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::task::Poll;
 use std::time::Duration;
 
 use abide_test_cluster::observe::eventually;
@@ -49,6 +50,8 @@ async fn a_refused_body_is_discarded_until_it_ends_or_its_client_is_silent() {
     let stream_closes = async {
         let (response, mut body) = silent.begin_http2(silent.connect().await).await.unwrap();
         assert_eq!(response.await.unwrap().status(), 404);
+        let is_reset = poll_fn(|context| Poll::Ready(body.poll_reset(context).is_ready())).await;
+        assert!(!is_reset, "the response does not wait for the end of the discarding");
         poll_fn(|context| body.poll_reset(context)).await.unwrap();
     };
     tokio::join!(
