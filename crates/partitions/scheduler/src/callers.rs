@@ -28,6 +28,13 @@ pub struct Admitted {
     pub(crate) spread: Option<HandlerId>,
 }
 
+impl Admitted {
+    /// Identifies the key that the call needs for itself, if there is one.
+    pub fn exclusive_key(&self) -> Option<u64> {
+        self.key_queue.filter(|_| !self.is_shared)
+    }
+}
+
 /// Calls that wait for the same key, or for the same handler.
 #[derive(Debug)]
 pub(crate) struct Queue {

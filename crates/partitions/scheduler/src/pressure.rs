@@ -68,7 +68,7 @@ impl Pressure {
     }
 
     /// Raises the usual delay to `delay`, if so little work is in progress that it cannot be the cause. A disk, a link
-    /// or the handler has then become slower. The delay of an overload thus never becomes the usual one.
+    /// or the handler has then become slower.
     pub(crate) fn adopt(&mut self, delay: Duration, used: usize) {
         if used < 2 * self.limit_min {
             self.usual = self.usual.max(Some(delay));

@@ -123,9 +123,9 @@ impl Scheduler {
         }
     }
 
-    /// Whether other calls already wait for the key that an admitted call needs for itself.
-    pub fn waits_behind_others(&self, call: Admitted) -> bool {
-        !call.is_shared && call.key_queue.is_some_and(|key| self.callers.queues.contains_key(&key))
+    /// Whether accepted calls wait for an [exclusive key](Admitted::exclusive_key).
+    pub fn has_calls_for(&self, key: u64) -> bool {
+        self.callers.queues.contains_key(&key)
     }
 
     /// Notes that an admitted call has created an invocation. The call counts in its queues until the invocation starts

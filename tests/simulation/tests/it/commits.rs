@@ -42,8 +42,10 @@ fn a_light_load_on_slow_disks_takes_at_most_two_syncs_for_a_commit() {
 
 #[test]
 fn a_hot_object_takes_one_sync_for_a_call() {
-    let syncs = run(SLOW_DISKS, |timed| timed.hot_object(16, 10)).unwrap().div_duration_f64(SLOW_DISKS.sync);
-    assert!((1.0..=1.2).contains(&syncs), "a call takes {syncs:.2} syncs");
+    for clients in [3, 16] {
+        let syncs = run(SLOW_DISKS, |timed| timed.hot_object(clients, 10)).unwrap().div_duration_f64(SLOW_DISKS.sync);
+        assert!((1.0..=1.2).contains(&syncs), "a call of {clients} clients takes {syncs:.2} syncs");
+    }
 }
 
 #[test]

@@ -6,12 +6,14 @@
 //! [`Proposals::propose_lazily`]. See [`Proposals::next_record_at`] for how many records can be on their way.
 
 use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::agreement::Times;
+use abide_clock::random::HashMap;
 use abide_log::Sequencer;
 use abide_memory::Reservation;
 use abide_partition_client::Responder;
@@ -93,6 +95,13 @@ pub(crate) enum Callback {
 }
 
 impl Callback {
+    fn exclusive_key(&self) -> Option<u64> {
+        match self {
+            Self::Invoke { call: Some(call), .. } => call.exclusive_key(),
+            _ => None,
+        }
+    }
+
     /// Tells the client to ask the next leader.
     fn dismiss(self) {
         self.refuse(Response::NotLeader);
@@ -138,6 +147,8 @@ pub(crate) struct Proposals<'a> {
     /// The time at which the waiting commands get a record of their own. Set only while all of them are lazy.
     lazy_until: Option<Instant>,
     in_flight: VecDeque<Record>,
+    /// The number of calls in `waiting` and `in_flight` for each [exclusive key](Admitted::exclusive_key).
+    calls_by_key: HashMap<u64, usize>,
     /// How long the last commit took.
     commit_time: Duration,
     /// Whether the disks of the log are full; see [`super::full_disk`].
@@ -153,6 +164,7 @@ impl<'a> Proposals<'a> {
             waiting_bytes: 0,
             lazy_until: None,
             in_flight: VecDeque::new(),
+            calls_by_key: HashMap::default(),
             commit_time: Duration::ZERO,
             lacks_space: false,
         }
@@ -172,6 +184,9 @@ impl<'a> Proposals<'a> {
             let reason = format!("the command has {bytes} bytes, the limit is {limit}");
             callback.refuse(Response::Stopped(reason));
             return;
+        }
+        if let Some(key) = callback.exclusive_key() {
+            *self.calls_by_key.entry(key).or_default() += 1;
         }
         self.waiting_bytes += bytes;
         self.waiting.push_back(Proposal { command, bytes, callback });
@@ -303,7 +318,18 @@ impl<'a> Proposals<'a> {
     pub(crate) fn pop_committed(&mut self, committed: Lsn) -> Option<Record> {
         let record = self.in_flight.pop_front_if(|record| record.lsn < committed)?;
         self.commit_time = abide_clock::now() - record.appended_at;
+        for key in record.callbacks.iter().filter_map(Callback::exclusive_key) {
+            match self.calls_by_key.entry(key) {
+                Entry::Occupied(calls) if *calls.get() == 1 => _ = calls.remove(),
+                calls => _ = calls.and_modify(|count| *count -= 1),
+            }
+        }
         Some(record)
+    }
+
+    /// Whether calls for an [exclusive key](Admitted::exclusive_key) are on their way into the log.
+    pub(crate) fn has_calls_for(&self, key: u64) -> bool {
+        self.calls_by_key.contains_key(&key)
     }
 
     /// Whether all appended records are applied.
@@ -353,6 +379,7 @@ impl<'a> Proposals<'a> {
         assert_eq!(next, sequencer.next(), "all appended records are applied or in flight");
         let bytes = self.waiting.iter().map(|next| next.bytes);
         assert_eq!(self.waiting_bytes, bytes.sum::<usize>());
+        assert!(self.calls_by_key.is_empty() || self.commands().next().is_some(), "only unapplied calls count");
         assert!(self.lazy_until.is_none() || self.can_wait(), "lazy commands never keep others out");
         assert!(
             self.waiting.is_empty()

@@ -115,8 +115,10 @@ fn on_invoke(
             return Ok(());
         }
     };
-    // Such a call cannot start before another one has ended. A sync of its own would only delay that end.
-    let is_queued = mode == Mode::Call && call.is_some_and(|call| scheduler.waits_behind_others(call));
+    // A call behind another one for its key cannot start before that has ended. A sync of its own would only delay
+    // that end.
+    let key = call.and_then(|call| call.exclusive_key()).filter(|_| mode == Mode::Call);
+    let is_queued = key.is_some_and(|key| scheduler.has_calls_for(key) || partition.proposals.has_calls_for(key));
     let callback = Callback::Invoke {
         id,
         target: Box::new(InvocationTarget::from(target)),
