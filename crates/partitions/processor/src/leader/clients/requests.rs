@@ -116,9 +116,10 @@ fn on_invoke(
         }
     };
     // A call behind another one for its key cannot start before that has ended. A sync of its own would only delay
-    // that end.
+    // that end. A repeated call does not join the queue, and may already have its result.
     let key = call.and_then(|call| call.exclusive_key()).filter(|_| mode == Mode::Call);
-    let is_queued = key.is_some_and(|key| scheduler.has_calls_for(key) || partition.proposals.has_calls_for(key));
+    let is_queued = key.is_some_and(|key| scheduler.has_calls_for(key) || partition.proposals.has_calls_for(key))
+        && read_invocation(partition.store, &id)?.is_none();
     let callback = Callback::Invoke {
         id,
         target: Box::new(InvocationTarget::from(target)),
