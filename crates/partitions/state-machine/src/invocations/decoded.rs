@@ -1,58 +1,24 @@
 //! Keeps the rows of running invocations decoded, because each step of a handler reads its row again.
 //!
 //! An entry is used only if the store still has the bytes that it was encoded to. The cache thus needs no invalidation,
-//! and cannot make replicas differ. Start at [`Transaction::load_running`].
+//! and cannot make replicas differ. The module `running` uses it.
 
 use abide_types::InvocationId;
 use bytes::Bytes;
-use prost::Message as _;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::apply::Transaction;
-use crate::keys;
-use crate::proto::{Invocation, Status};
-use crate::store::{StoreError, decode_row};
+use crate::proto::Invocation;
 
 /// Each invocation has one of this many places, and replaces the row that was there.
 const PLACES: usize = 256;
-const ROW_BYTES_MAX: usize = 1024;
 
 /// Some rows of invocations, each with its decoded form.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DecodedRows(Vec<Option<(Bytes, Box<Invocation>)>>);
 
 impl DecodedRows {
-    fn place_of(&mut self, id: &InvocationId) -> &mut Option<(Bytes, Box<Invocation>)> {
+    pub(super) fn place_of(&mut self, id: &InvocationId) -> &mut Option<(Bytes, Box<Invocation>)> {
         self.0.resize(PLACES, None);
         &mut self.0[xxh3_64(&id.to_bytes()) as usize % PLACES]
-    }
-}
-
-impl Transaction<'_> {
-    /// Like [`Self::load`], for the commands about an attempt.
-    pub(crate) fn load_running(&mut self, id: &InvocationId) -> Result<Option<Box<Invocation>>, StoreError> {
-        let Some(row) = self.store.get(&keys::invocation(id))? else {
-            return Ok(None);
-        };
-        let invocation = match self.decoded.place_of(id).take_if(|(known, _)| *known == row) {
-            Some((_, invocation)) => invocation,
-            None => decode_row("decode invocation", id, row)?,
-        };
-        self.note_trouble(id, &invocation);
-        Ok(Some(invocation))
-    }
-
-    /// Like [`Self::save`], and keeps the row if more steps can follow. It must not contain a slice of the record,
-    /// except in its outcome or in what it awaits: the cache would keep the whole record in memory.
-    pub(crate) fn save_running(&mut self, id: &InvocationId, mut invocation: Box<Invocation>) {
-        invocation.modified_at = self.at.0;
-        self.report_trouble(id, Some(&*invocation));
-        let row = Bytes::from(invocation.encode_to_vec());
-        let continues =
-            invocation.status() == Status::Invoked && invocation.outcome.is_none() && invocation.awaiting.is_empty();
-        if continues && row.len() <= ROW_BYTES_MAX {
-            *self.decoded.place_of(id) = Some((row.clone(), invocation));
-        }
-        self.store.put(keys::invocation(id), row);
     }
 }

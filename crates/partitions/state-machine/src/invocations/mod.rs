@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `lifecycle` | how an invocation is created, queued, started and completed |
 //! | `identity` | the random seed and the tag that distinguish two runs with the same id |
-//! | `decoded` | the cache of the rows of running invocations |
+//! | `decoded`, `running` | the cache of the rows of running invocations |
 //! | `names` | the index by idempotency keys and labels |
 //! | `backlog`, `lane` | invocations that wait on disk, because the leader has no room for them |
 //! | `retries`, `events` | failed attempts, pauses and suspensions |
@@ -29,5 +29,6 @@ pub(crate) mod operations;
 pub(crate) mod repeats;
 pub(crate) mod restart;
 pub(crate) mod retries;
+mod running;
 pub(crate) mod trace;
 pub(crate) mod trouble;
