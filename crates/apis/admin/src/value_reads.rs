@@ -2,7 +2,7 @@
 //!
 //! The size of a value is known only after it is read, so each read reserves a third of the pool. A large download
 //! keeps the memory of its value until the client has received it. Downloads can keep only two thirds, so stalled
-//! clients never prevent a read. Start at [`ValueReads::download`].
+//! clients delay only other large downloads. Start at [`ValueReads::download`].
 
 use abide_memory::{MemoryPool, Reservation};
 use abide_partition_client::api::HeldMemory;

@@ -59,7 +59,7 @@ impl MemoryPool {
 
     /// Extends a reservation of this pool to at least `bytes`, and returns whether enough was free.
     ///
-    /// There is no way to wait for that, because two values could each hold a part and wait for the other's forever.
+    /// This method never waits, because two values could each hold a part and wait for the other's forever.
     /// Drop the value and its reservation instead, and [reserve](Self::reserve) the whole size.
     #[must_use]
     pub fn try_grow(&self, reservation: &mut Reservation, bytes: usize) -> bool {
