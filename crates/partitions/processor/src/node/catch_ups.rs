@@ -3,6 +3,8 @@
 //! Clients wait for leaders, so leaders catch up first. Followers then get half of the threads. With all threads, they
 //! would delay heartbeats and elections for seconds. Start at [`CatchUps::follower`].
 
+use std::time::Duration;
+
 use abide_log::{Found, ReadError};
 use abide_memory::{MemoryPool, Reservation};
 use abide_pacing::Bandwidth;
@@ -13,6 +15,9 @@ use crate::limits::ProcessorOptions;
 /// A read up to this size needs no reservation. It is twice the size that replicas ask for, so only a large record
 /// exceeds it.
 const FREE_BYTES: usize = 2 << 20;
+/// How long a read may keep reserved memory. A read retries until a replica answers, and the memory would meanwhile be
+/// missing for the other logs.
+const RESERVED_READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The limits for the replicas of a node that have many records to apply or a store to copy.
 pub(crate) struct CatchUps {
@@ -70,13 +75,26 @@ pub(crate) struct LogReads {
 }
 
 impl LogReads {
+    /// Whether the next read waits for memory first, in a queue with the other replicas.
+    pub(crate) fn needs_memory(&self) -> bool {
+        0 < self.needed
+    }
+
     /// Runs `read`, and returns its records with their memory. After `None`, the caller reads again. Cancel-safe.
     pub(crate) async fn read(
         &mut self,
         read: impl Future<Output = Result<Found, ReadError>>,
     ) -> Result<Option<(Found, Reservation)>, ReadError> {
         let mut memory = self.pool.reserve(self.needed).await;
-        let found = read.await?;
+        let found = if self.needs_memory() {
+            let Ok(found) = abide_clock::timeout(RESERVED_READ_TIMEOUT, read).await else {
+                self.needed = 0;
+                return Ok(None);
+            };
+            found?
+        } else {
+            read.await?
+        };
         let bytes = found.weight();
         let fits = bytes <= FREE_BYTES || self.pool.try_grow(&mut memory, bytes);
         self.needed = if fits { 0 } else { bytes };
@@ -88,15 +106,30 @@ impl LogReads {
 mod tests {
     use std::cell::Cell;
 
+    use abide_clock::simulated::{self, Simulated};
     use abide_log::Record;
     use abide_types::{Epoch, Lsn, PartitionId};
     use futures::FutureExt as _;
 
     use super::*;
 
+    const LARGE: usize = 3 << 20;
+
+    #[test]
+    fn a_record_that_cannot_be_read_again_returns_its_memory() {
+        let (_clock, pool) = (Simulated::begin(), MemoryPool::new("test", LARGE));
+        let mut reads = LogReads { pool: pool.clone(), needed: LARGE };
+        let mut reading = Box::pin(reads.read(std::future::pending()));
+        assert!(reading.as_mut().now_or_never().is_none());
+        assert_eq!(pool.used(), LARGE);
+        simulated::advance();
+        assert!(matches!(reading.now_or_never(), Some(Ok(None))));
+        assert_eq!((pool.used(), reads.needs_memory()), (0, false));
+    }
+
     #[test]
     fn a_replica_waits_for_memory_without_its_large_record() {
-        const LARGE: usize = 3 << 20;
+        let _clock = Simulated::begin();
         let options = ProcessorOptions { large_records_bytes_max: LARGE, ..ProcessorOptions::default() };
         let (catch_ups, reads) = (CatchUps::new(2, &options), Cell::new(0));
         let record = async |bytes| {

@@ -6,6 +6,7 @@
 
 mod learner;
 
+use std::pin::pin;
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -96,36 +97,47 @@ async fn apply_log(
         let chain = newest.borrow_and_update().clone();
         check_history(&mut replica.store, &chain)?;
         reader.prefer(learner.and_then(Learner::source));
-        tokio::select! {
-            biased;
-            // An error means that the metadata client or the chain store has ended: the node stops.
-            changed = views.changed() => if changed.is_err() {
-                replica.stop.cancelled().await;
-            },
-            never = replica.incoming.refuse_all(&Response::NotLeader) => match never {},
-            changed = newest.changed() => if changed.is_err() {
-                replica.stop.cancelled().await;
-            },
-            found = read(&context, &mut reader, &mut reads, applied.next(), read_after) => match found {
-                Ok((found, memory, _permit)) => {
-                    // The log may have been recovered without these records while they were read.
-                    let chain = newest.borrow().clone();
-                    if !check_history(&mut replica.store, &chain)? {
-                        let pause = pause_after(&context, &found);
-                        let paid_at = spend_bandwidth(&context, partition, &found, learner);
-                        apply_found(&context, &mut machine, &mut replica.store, found, memory).await?;
-                        let now = abide_clock::now();
-                        read_after = paid_at.max(now + pause);
-                        schedule.on_records(now);
+        let keeps_place = reads.needs_memory();
+        let mut reading = pin!(read(&context, &mut reader, &mut reads, applied.next(), read_after));
+        let found = loop {
+            tokio::select! {
+                biased;
+                // An error means that the metadata client or the chain store has ended: the node stops.
+                changed = views.changed() => if changed.is_err() {
+                    replica.stop.cancelled().await;
+                },
+                never = replica.incoming.refuse_all(&Response::NotLeader) => match never {},
+                changed = newest.changed() => if changed.is_err() {
+                    replica.stop.cancelled().await;
+                },
+                found = &mut reading => break found,
+                () = abide_clock::sleep_until(schedule.next()) => {
+                    schedule.run_due(replica, assignment.as_ref(), led).await?;
+                    // A new read would wait for memory behind all other replicas, and might never get enough time.
+                    if keeps_place {
+                        continue;
                     }
                 }
-                Err(ReadError::Gone { .. }) => replica.stop.cancelled().await,
-                Err(ReadError::Unreachable { .. }) => read_after = abide_clock::now() + READ_AGAIN_AFTER,
-                Err(error) => return Err(error.into()),
-            },
-            () = abide_clock::sleep_until(schedule.next()) => {
-                schedule.run_due(replica, assignment.as_ref(), led).await?;
             }
+            break Ok(None);
+        };
+        match found {
+            Ok(Some((found, memory, _permit))) => {
+                // The log may have been recovered without these records while they were read.
+                let chain = newest.borrow().clone();
+                if !check_history(&mut replica.store, &chain)? {
+                    let pause = pause_after(&context, &found);
+                    let paid_at = spend_bandwidth(&context, partition, &found, learner);
+                    apply_found(&context, &mut machine, &mut replica.store, found, memory).await?;
+                    let now = abide_clock::now();
+                    read_after = paid_at.max(now + pause);
+                    schedule.on_records(now);
+                }
+            }
+            Ok(None) => {}
+            Err(ReadError::Gone { .. }) => replica.stop.cancelled().await,
+            Err(ReadError::Unreachable { .. }) => read_after = abide_clock::now() + READ_AGAIN_AFTER,
+            Err(error) => return Err(error.into()),
         }
     }
 }
@@ -149,25 +161,25 @@ fn spend_bandwidth(context: &Context, partition: PartitionId, found: &Found, lea
 }
 
 /// Reads the next records. Waits for their memory if one is large, and for a permit to apply them if they are many.
+/// After `None`, the caller reads again.
 async fn read<'a>(
     context: &'a Context,
     reader: &mut LogReader,
     reads: &mut LogReads,
     from: Lsn,
     read_after: Instant,
-) -> Result<(Found, Reservation, Option<SemaphorePermit<'a>>), ReadError> {
+) -> Result<Option<(Found, Reservation, Option<SemaphorePermit<'a>>)>, ReadError> {
     abide_clock::sleep_until(read_after).await;
     // Applying records needs disk space as well, so wait while the disk is full. The log keeps the records meanwhile.
     while (context.disk_full)() {
         abide_clock::sleep(DISK_FULL_INTERVAL).await;
     }
-    loop {
-        if let Some((found, memory)) = reads.read(reader.read(from, context.options.read_bytes_max)).await? {
-            // The permit waits for leaders, so a follower must not hold memory meanwhile that a leader may need.
-            let is_many = memory.bytes() == 0 && TURN_BYTES < found.weight();
-            return Ok((found, memory, if is_many { context.catch_ups.follower().await } else { None }));
-        }
-    }
+    let Some((found, memory)) = reads.read(reader.read(from, context.options.read_bytes_max)).await? else {
+        return Ok(None);
+    };
+    // The permit waits for leaders, so a follower must not hold memory meanwhile that a leader may need.
+    let is_many = memory.bytes() == 0 && TURN_BYTES < found.weight();
+    Ok(Some((found, memory, if is_many { context.catch_ups.follower().await } else { None })))
 }
 
 /// The times of a follower's periodic work: maintaining the store, reporting progress and requesting an epoch.
