@@ -22,8 +22,8 @@ use crate::status::LastReceived;
 const READ_BYTES: usize = 64 * 1024;
 /// A new buffer is allocated if less space than this remains.
 const READ_ROOM_MIN: usize = 4 * 1024;
-/// Maximum memory reserved ahead of the received data, because the length in a header cannot be
-/// trusted.
+/// The length in a header cannot be trusted, so the memory for a larger frame is reserved only after this much of it
+/// has arrived.
 const READ_AHEAD_BYTES_MAX: usize = 1024 * 1024;
 
 /// Why a connection ended.
@@ -117,9 +117,14 @@ where
             let whole = Header::LENGTH + bytes;
             if self.read.len() < whole {
                 let missing = whole - self.read.len();
-                // Double the buffer, so that copying a large frame takes linear time.
-                let ahead = self.read.len().max(READ_AHEAD_BYTES_MAX);
-                self.read.reserve(missing.min(ahead));
+                // A buffer that grows is copied, and needs its memory twice meanwhile. A large frame therefore gets its
+                // final size in one step, with the room that the last read needs.
+                let is_arriving = READ_AHEAD_BYTES_MAX <= self.read.len();
+                self.read.reserve(if is_arriving {
+                    missing + READ_ROOM_MIN
+                } else {
+                    missing.min(READ_AHEAD_BYTES_MAX)
+                });
                 break;
             }
             self.read.advance(Header::LENGTH);

@@ -74,7 +74,7 @@ proptest! {
             prop_assert!(run.contains(Lsn(last)));
             let locations: Vec<_> = run.locations(wanted.clone()).collect();
             for span in Span::split(&locations).filter(|it| it.bytes().end - it.bytes().start < 4096) {
-                prop_assert_eq!(span.records(&vec![1; span.bytes().count()]), []);
+                prop_assert_eq!(span.records(vec![1; span.bytes().count()]), []);
             }
         }
         for extent in Extent::decode_all(3, &encode(Key::Sealed(3), numbers)).unwrap_or_default() {

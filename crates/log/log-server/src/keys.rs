@@ -181,9 +181,18 @@ pub(crate) fn read_committed(value: &[u8]) -> Option<Lsn> {
 /// Decodes the value of [`Key::Record`]: the record and the commit position stored with it. `None`
 /// if it is corrupt.
 pub(crate) fn read_record(partition: PartitionId, epoch: Epoch, lsn: Lsn, value: &[u8]) -> Option<(Record, Lsn)> {
-    let (head, payload) = value.split_at_checked(RECORD_HEAD)?;
-    let (checksum, committed) = head.split_first_chunk()?;
-    let record = Record::new(partition, epoch, lsn, Bytes::copy_from_slice(payload));
+    read_shared_record(partition, epoch, lsn, &Bytes::copy_from_slice(value))
+}
+
+/// Like [`read_record`], but the record shares the memory of `value`.
+pub(crate) fn read_shared_record(
+    partition: PartitionId,
+    epoch: Epoch,
+    lsn: Lsn,
+    value: &Bytes,
+) -> Option<(Record, Lsn)> {
+    let (checksum, committed) = value.get(..RECORD_HEAD)?.split_first_chunk()?;
+    let record = Record::new(partition, epoch, lsn, value.slice(RECORD_HEAD..));
     let fits = crc32c::crc32c_append(record.checksum(), committed) == u32::from_le_bytes(*checksum);
     fits.then_some((record, read_committed(value)?))
 }

@@ -178,7 +178,7 @@ impl Retained {
         for span in Span::split(records).take(SPANS_MAX) {
             let path = self.sealed.lock().path(span.file());
             let cached = self.disk.read_cached(&path, span.bytes());
-            let mut intact = cached.map_or_else(|_| Vec::new(), |it| span.records(&it));
+            let mut intact = cached.map_or_else(|_| Vec::new(), |it| span.records(it));
             if intact.len() < span.len() {
                 intact.clear();
                 let _ = self.visit(&path, span, &mut |location, value| {

@@ -7,6 +7,7 @@ use std::ops::Range;
 use abide_log::Record;
 
 use crate::index::Location;
+use crate::keys::read_shared_record;
 
 /// The maximum size of one read, unless a single record is larger.
 const SPAN_BYTES_MAX: u64 = 1 << 20;
@@ -64,7 +65,12 @@ impl<'a> Span<'a> {
     }
 
     /// The records in `content` before the first damaged one.
-    pub(crate) fn records(self, content: &[u8]) -> Vec<Record> {
-        self.values(content).map_while(|(it, value)| it.record(value)).collect()
+    pub(crate) fn records(self, content: Vec<u8>) -> Vec<Record> {
+        // A large record is alone in its span, and a copy would double its memory. The others are copied, because they
+        // would keep the records of other logs between them in memory.
+        if let [Location { segment: (partition, epoch), lsn, .. }] = *self.0 {
+            return read_shared_record(partition, epoch, lsn, &content.into()).into_iter().map(|it| it.0).collect();
+        }
+        self.values(&content).map_while(|(it, value)| it.record(value)).collect()
     }
 }

@@ -331,6 +331,7 @@ impl Wal {
         frame[FRAME_HEAD..][..payload.len()].copy_from_slice(payload);
         frame[FRAME_HEAD + payload.len()..].fill(0);
         self.current.write(frame, self.position).await?;
+        self.buffer.release_if_large();
         let frame = Frame {
             number: self.next,
             file: self.current.number,
@@ -677,12 +678,18 @@ impl AlignedBuffer {
     /// Returns a slice of `bytes` bytes with arbitrary content.
     fn take(&mut self, bytes: usize) -> &mut [u8] {
         let needed = bytes + MEMORY_ALIGNMENT;
-        // Release the memory after a burst.
-        if self.0.len() < needed || (8 << 20) < self.0.len() {
+        if self.0.len() < needed {
             self.0 = vec![0; needed.next_power_of_two()];
         }
         let start = self.0.as_ptr().align_offset(MEMORY_ALIGNMENT);
         &mut self.0[start..start + bytes]
+    }
+
+    /// Frees the memory of a burst or a large record, so that it is not held while the next batch is assembled.
+    fn release_if_large(&mut self) {
+        if (8 << 20) < self.0.len() {
+            self.0 = Vec::new();
+        }
     }
 
     fn take_zeroed(&mut self, bytes: usize) -> &mut [u8] {

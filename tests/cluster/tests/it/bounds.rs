@@ -268,7 +268,7 @@ async fn within_its_memory_a_node_handles_journals_of_10_000_entries() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn within_its_memory_a_node_catches_up_on_30_mb_in_each_partition() {
-    const PARTITIONS: u16 = 12;
+    const PARTITIONS: u16 = 24;
     let mut world = World::start_with(3, 30_000_000, Options::small().with_partitions(PARTITIONS)).await;
     let (partitions, mut objects) = (usize::from(PARTITIONS), BTreeMap::new());
     for object in (0..1000).map(|key| format!("Eager/{key}")) {
