@@ -43,7 +43,8 @@ fn log(sizing: &Sizing) {
         tracing::warn!(
             budgets_mib = budgets.total().0 >> 20,
             memory_mib = memory.0 >> 20,
-            "the memory budgets add up to more than the node has, so large values can exhaust its memory"
+            "the memory budgets add up to more than the node has, so large values can exhaust its memory; \
+             give it at least 512 MiB, and lower or remove the options that set budgets"
         );
     }
 }

@@ -393,3 +393,17 @@ pub enum ResumeError {
     #[error(transparent)]
     Unsuitable(#[from] Unsuitable),
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_held_until_the_last_part_of_its_value_is_dropped() {
+        let reservation = Arc::new(());
+        let part = HeldMemory::new(Arc::clone(&reservation)).attach_to(Bytes::from(vec![1; 100])).slice(90..);
+        assert_eq!(Arc::strong_count(&reservation), 2);
+        drop(part);
+        assert_eq!(Arc::strong_count(&reservation), 1);
+    }
+}

@@ -45,6 +45,17 @@ async fn a_node_logs_and_uses_its_sizing() {
     assert_eq!(["spill", "rocksdb:low", "rocksdb:high"].map(count), [2, 6, 2]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_warns_if_its_budgets_exceed_its_memory() {
+    for (config, warns) in
+        [("memory-limit = '512 MiB'\ningress.memory-limit = '256 MiB'", true), ("memory-limit = '512 MiB'", false)]
+    {
+        let output = Cluster::start(1, Options::small().with_config(config)).await.output(0);
+        assert!(output.contains("sized the node"), "{output}");
+        assert_eq!(output.contains("lower or remove the options that set budgets"), warns, "{output}");
+    }
+}
+
 /// The options with which RocksDB runs the database in `directory`.
 fn newest_options(directory: &Path) -> String {
     let numbered = fs::read_dir(directory).unwrap().filter_map(|entry| {

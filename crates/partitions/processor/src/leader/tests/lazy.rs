@@ -204,3 +204,25 @@ fn the_deletion_of_a_delivered_message_shares_the_next_record() {
         "#]],
     );
 }
+
+#[test]
+fn a_call_behind_another_one_waits_for_a_record_but_the_retry_of_a_finished_call_does_not() {
+    check(
+        "call a to k1
+         finish a ok
+         call b to k1
+         call c to k1
+         count records
+         call d to k1
+         count records
+         call a to k1",
+        expect![[r#"
+            1 a starts
+            2 client 1 receives 'ok'
+            3 b starts
+            5 records: 4
+            7 records: 0
+            8 client 8 receives 'ok'
+        "#]],
+    );
+}
