@@ -86,10 +86,7 @@ async fn apply_log(
     let mut machine = StateMachine::new(partition, context.partitions);
     loop {
         let (applied, durable) = (replica.store.applied(), replica.store.durable_applied());
-        context.statuses.report(partition, |status| {
-            status.applied = applied;
-            status.durable = durable;
-        });
+        context.statuses.report(partition, |status| (status.applied, status.durable) = (applied, durable));
         views.mark_unchanged();
         if Assignment::of(&context, partition) != assignment {
             return Ok(());
