@@ -158,9 +158,12 @@ pub(crate) enum Command {
     /// Run the tests of a service beside a temporary server
     #[command(after_help = examples::TEST)]
     Test(Test),
-    /// Run a service, and register it in the instance registry while it runs
+    /// Run a service, and register it in the instance registry or connect it to the cluster
     #[command(after_help = examples::RUN)]
     Run(Run),
+    /// List the processes that have connected to the cluster, and their attempts
+    #[command(after_help = examples::RUNNERS)]
+    Runners,
     /// List and register services
     #[command(after_help = examples::SERVICES)]
     Services(Services),

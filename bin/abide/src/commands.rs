@@ -3,7 +3,9 @@
 use crate::cli::{self, Cli, Command};
 use crate::failure::Failure;
 use crate::server::Server;
-use crate::{call, deployments, incidents, init, invocations, limits, schedules, services, sql, state, streams};
+use crate::{
+    call, deployments, incidents, init, invocations, limits, runners, schedules, services, sql, state, streams,
+};
 
 /// Runs a command that ends by itself. Returns the text for stdout.
 pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure> {
@@ -12,6 +14,7 @@ pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure
         Command::Dev(_) | Command::Test(_) | Command::Run(_) | Command::Mcp { .. } => Ok(String::new()),
         Command::Completions { shell } => Ok(completions(*shell)),
         Command::Init(options) => init::run(options, cli.json),
+        Command::Runners => runners::run(server, cli.json).await,
         Command::Services(options) => services::run(server, options, cli.json).await,
         Command::Deployments(options) => deployments::run(server, options, cli).await,
         Command::Call(options) => call::run(server, options, cli.json).await,

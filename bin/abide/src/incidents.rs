@@ -67,7 +67,7 @@ pub(crate) async fn after_rollback(server: &Server, id: &str, successors: &[&str
     // The rollback has succeeded, so a failed count must not fail the command.
     let found = server.get::<Incidents>("/api/v1/incidents").await;
     let found = found.unwrap_or_default();
-    let unfinished = found.incidents.iter().filter(|it| it.kind != Kind::Failed);
+    let unfinished = found.incidents.iter().filter(|it| ![Kind::Failed, Kind::Waiting].contains(&it.kind));
     let there = unfinished.flat_map(|it| &it.deployments).filter(|it| it.id == id);
     let number = there.map(|it| it.count).sum::<u64>() as usize;
     let is_exact = found.complete && found.more == 0;
@@ -108,6 +108,7 @@ fn headline(incident: &Incident) -> String {
         (incident.retrying, "retrying"),
         (incident.paused, "paused"),
         (of_kind(Kind::Stranded), "stranded"),
+        (of_kind(Kind::Waiting), "waiting"),
         (of_kind(Kind::Failed), "failed"),
     ];
     let counts = counts.iter().filter(|(number, _)| 0 < *number);
@@ -140,6 +141,7 @@ fn advice(incident: &Incident) -> &'static str {
         Some(Advice::Release) => "remove the cause, or register a fix or roll back; then run",
         Some(Advice::StartService) => "start the service, then run",
         Some(Advice::Restart) => "remove the cause or register a fix; then, to see the plan and repair them, run",
+        Some(Advice::StartRunner) => "they continue when a runner connects; to list the runners, run",
         Some(Advice::Move) => MOVE_ADVICE,
         Some(Advice::RaiseTimeout) => TIMEOUT_ADVICE,
         _ if incident.kind == Kind::Stranded => {
@@ -162,6 +164,9 @@ fn rescue_command(from: &str, to: &str) -> String {
 fn command(incident: &Incident) -> String {
     if let Some((from, to)) = incident.deployments.first().zip(incident.move_to.as_ref()) {
         return rescue_command(&from.id, to);
+    }
+    if incident.kind == Kind::Waiting {
+        return "abide runners".to_owned();
     }
     let Some(id) = &incident.id else {
         let status = if incident.kind == Kind::Failed { "failed" } else { "unfinished" };

@@ -23,6 +23,7 @@ mod local;
 mod mcp;
 mod progress;
 mod run;
+mod runners;
 mod schedules;
 mod scope;
 mod server;

@@ -1,7 +1,10 @@
-//! `abide run`: runs a service, and registers it in the instance registry while it runs.
+//! `abide run`: runs a service, and registers it in the instance registry or connects it to the cluster.
 //!
-//! Start at [`run`]. [`registration`] registers the instance.
+//! Start at [`run`]. [`registration`] registers the instance, and [`connect`] has the mode `--connect`.
 
+mod connect;
+mod dialer;
+mod ports;
 mod registration;
 
 use std::io;
@@ -9,8 +12,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use rustix::process::Signal;
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::UdpSocket;
 
+use self::ports::{INTERVAL, accepts, detected_port};
 use self::registration::{Registration, keep_registered};
 use crate::cli::{Run, Target};
 use crate::failure::Failure;
@@ -19,15 +23,16 @@ use crate::local::signals::Signals;
 use crate::local::sockets;
 use crate::server::Server;
 
-/// Pause between two looks at the sockets of the service.
-const INTERVAL: Duration = Duration::from_millis(100);
-/// A router can ignore connections to an address.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The default of `--drain-timeout`.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Nodes that have received a change of the registry start no more attempts at the instance.
 const PROPAGATION: Duration = Duration::from_secs(1);
 
 /// Runs until the service exits. Returns its exit code.
 pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Result<u8, Failure> {
+    if let Some(name) = &options.connect {
+        return connect::run(name, options, target).await;
+    }
     let mut signals = Signals::new(&[Signal::INT, Signal::TERM])?;
     let mut command = command(&options.command);
     let start = format!("start {}", command.as_std().get_program().display());
@@ -60,7 +65,7 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
     registration.remove(server).await;
     tokio::select! {
         status = child.wait() => return exit_code(status),
-        () = drain(registration.port, options.drain_timeout) => {}
+        () = drain(registration.port, options.drain_timeout.unwrap_or(DRAIN_TIMEOUT)) => {}
         _ = signals.next() => {}
     }
     send(&child, received);
@@ -139,32 +144,6 @@ async fn until_listening(ip: IpAddr, port: u16, is_chosen: bool) -> Result<(), F
         });
     }
     Ok(())
-}
-
-async fn accepts(ip: IpAddr, port: u16) -> bool {
-    let connecting = TcpStream::connect((ip, port));
-    let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
-    matches!(connected, Ok(Ok(_)))
-}
-
-/// The port on which a process or one of its descendants listens.
-async fn detected_port(process: u32) -> Result<u16, Failure> {
-    loop {
-        let ports = sockets::listening_ports(process).map_err(|_| Failure::Usage {
-            message: "cannot detect the port of the service on this system".to_owned(),
-            hint: "set `--port`".to_owned(),
-        })?;
-        match ports.as_slice() {
-            [] => tokio::time::sleep(INTERVAL).await,
-            [port] => return Ok(*port),
-            ports => {
-                return Err(Failure::Usage {
-                    message: format!("the service listens on several ports: {ports:?}"),
-                    hint: "set `--port`".to_owned(),
-                });
-            }
-        }
-    }
 }
 
 /// Waits until no node is connected to the service.

@@ -16,6 +16,8 @@ const HINT: &str = "abide-hint";
 pub(crate) enum Failure {
     #[error("invalid address '{address}': {detail}")]
     Address { address: String, detail: String },
+    #[error("cannot create a connect key: {reason}")]
+    ConnectKey { reason: &'static str, hint: &'static str },
     #[error("cannot connect to a node: {}", .tried.join("; "))]
     Unreachable { tried: Vec<String> },
     #[error("the node at {address} has not joined a cluster: {detail}")]
@@ -114,6 +116,7 @@ impl Failure {
             }
             Self::NoDocument { .. } => "run `abidectl metadata get` to list all keys",
             Self::AlreadyProvisioned { .. } => "run `abidectl status` to see it",
+            Self::ConnectKey { hint, .. } => hint,
             Self::Operation { hint, .. } => hint,
             Self::NotJson { .. } => "quote the JSON for the shell, or use `-` to read it from stdin",
             Self::Patch { key, .. } => {
@@ -150,6 +153,7 @@ impl Failure {
             | Self::NoChange { .. }
             | Self::Operation { misused: true, .. } => 2,
             Self::Unreachable { .. }
+            | Self::ConnectKey { .. }
             | Self::NotJoined { .. }
             | Self::NotReady { .. }
             | Self::Refused { .. }

@@ -34,9 +34,18 @@ pub(super) const RUN: &str = "\
 When this program receives SIGTERM, it deregisters the service, waits until its requests are complete, and passes the signal
 on. Register the deployment once: `abide services register registry://payments`.
 
+With `--connect`, the service needs no open port. This program connects with the key in RESTATE_CONNECT_KEY, and passes
+attempts to the service. Register that deployment once too: `abide services register connect://render-v1`.
+
 Examples:
   abide run -- node app.js
-  abide run --service payments --port 9080 -- python -m hypercorn app:app";
+  abide run --service payments --port 9080 -- python -m hypercorn app:app
+  abide run --connect render-v1 --slots 2 -- java -jar render.jar";
+
+pub(super) const RUNNERS: &str = "\
+Examples:
+  abide runners
+  abide runners --json";
 
 pub(super) const SERVICES: &str = "\
 Examples:

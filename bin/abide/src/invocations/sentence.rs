@@ -58,9 +58,10 @@ fn clause(link: &Link, now: Timestamp) -> String {
             0 => format!("is next in the queue of the key '{key}'"),
             ahead => format!("waits behind {} of the key '{key}'", count(ahead, "other invocation")),
         },
-        "limit" => match &link.rule {
-            Some(pattern) => format!("waits for the limits of '{}'", inline(pattern)),
-            None => blocked(link.blocked_by.as_deref()).to_owned(),
+        "limit" => match (&link.rule, &link.runners) {
+            (Some(pattern), _) => format!("waits for the limits of '{}'", inline(pattern)),
+            (None, Some(runners)) => crate::runners::waits_for(runners, now),
+            (None, None) => blocked(link.blocked_by.as_deref()).to_owned(),
         },
         "call" => "waits for the result of ".to_owned(),
         "sleep" => format!("sleeps and continues {when}"),
@@ -95,6 +96,7 @@ fn blocked(reason: Option<&str>) -> &'static str {
         Some("queue-paused") => "waits because the queue of its scope is paused",
         Some("service") => "waits because its service has not yet begun to answer earlier attempts",
         Some("capacity") => "waits because its node is at its capacity",
+        Some("runner") => "waits for a runner",
         Some("commit") => "is about to start",
         _ => "waits for a free slot",
     }
@@ -133,6 +135,10 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         Some(Advice::Restart) => format!(
             "remove the cause or register a fix, then run `abide invocations restart {} --repair` to continue its tree of calls from the failed steps",
             link.id
+        ),
+        Some(Advice::StartRunner) => format!(
+            "start a runner with `abide run --connect {} -- COMMAND`; `abide runners` lists them",
+            link.runners.as_ref()?.name
         ),
         Some(Advice::Wake) => format!("{} to continue it now", run("wake")),
         Some(Advice::CompleteAwakeable) => {

@@ -65,6 +65,16 @@ impl Process {
         exit_code(self.child.wait().await)
     }
 
+    /// The ID of the process; 0 after it has exited.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id().unwrap_or_default()
+    }
+
+    /// Whether [`Self::exited`] has returned.
+    pub(crate) fn has_exited(&self) -> bool {
+        self.child.id().is_none()
+    }
+
     /// The ports on which the command listens, if the system tells them and `wanted` is not among them.
     pub(crate) fn ports_other_than(&self, wanted: u16) -> Option<String> {
         let ports = sockets::listening_ports(self.child.id()?).ok()?;

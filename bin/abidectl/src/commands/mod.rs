@@ -9,6 +9,7 @@ mod backup_schedule;
 mod compact;
 mod completions;
 mod config;
+mod connect_key;
 mod dump;
 mod health;
 mod log_filter;

@@ -1,10 +1,12 @@
 //! `abidectl access token`: changes the tokens in the metadata.
 
 use abide_access::Tokens;
+use abide_dial_in::ConnectKey;
 use abide_rpc::proto::operations::PutDocument;
 use jiff::Timestamp;
 use serde_json::json;
 
+use super::connect_key;
 use crate::cli::Token;
 use crate::client::Node;
 use crate::failure::Failure;
@@ -19,13 +21,22 @@ pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<Stri
     let (version, value) = stored.map_or((0, Vec::new()), |it| (it.version, it.value.to_vec()));
     let mut tokens = Tokens::from_json(&value)
         .map_err(|error| Failure::NotJson { what: "document 'access'", detail: error.to_string() })?;
+    let mut created = None;
     let text = match command {
         Token::List => return Ok(list(&tokens, json)),
-        Token::Create { name, grants, days } => {
+        Token::Create { name, grants, days, connect_key } => {
+            let key = if *connect_key { Some(connect_key::prepare(node, grants).await?) } else { None };
             let now = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default();
             let expires = days.map(|days| now + u64::from(days) * DAY_MS);
             let secret = tokens.create(name, grants.iter().cloned(), now, expires)?;
-            if json { json_lines([json!({ "name": name, "token": secret })]) } else { format!("{secret}\n") }
+            match key {
+                Some(key) => {
+                    let key = created.insert(ConnectKey { token: secret, ..key });
+                    connect_key::show(name, key, json)
+                }
+                None if json => json_lines([json!({ "name": name, "token": secret })]),
+                None => format!("{secret}\n"),
+            }
         }
         Token::Revoke { name } => {
             tokens.revoke(name)?;
@@ -40,6 +51,9 @@ pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<Stri
         dry_run: false,
     };
     node.reply(node.operations().put(request).await)?;
+    if let Some(key) = created.filter(|_| !json) {
+        connect_key::explain(&key);
+    }
     Ok(text)
 }
 

@@ -19,7 +19,7 @@ pub struct Incidents {
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Incident {
-    /// For the parameter `incident` of a search. Null for stranded invocations, and for the further causes of a handler
+    /// For the parameter `incident` of a search. Null for stranded and waiting invocations, and for the further causes of a handler
     /// that has too many.
     #[schema(required = true)]
     pub id: Option<String>,
@@ -79,8 +79,9 @@ pub struct Action {
 
 names! {
     /// Stuck invocations retry or are paused. Failed ones have completed, and were not cancelled, killed or restarted.
-    /// Stranded ones are not stuck yet, but continue on a deployment that was rolled back.
-    Kind { Stuck = "stuck", Stranded = "stranded", Failed = "failed" }
+    /// Stranded ones are not stuck yet, but continue on a deployment that was rolled back. Waiting ones need
+    /// a runner, and none is connected.
+    Kind { Stuck = "stuck", Stranded = "stranded", Failed = "failed", Waiting = "waiting" }
 
     /// `release` means that the code or the cause has to be fixed first. `start-service` means that the deployment is
     /// unreachable. `raise-timeout` means that the abort timeout ends the attempts.
@@ -92,5 +93,6 @@ names! {
         Restart = "restart",
         Move = "move",
         RaiseTimeout = "raise-timeout",
+        StartRunner = "start-runner",
     }
 }

@@ -16,6 +16,7 @@ pub mod invocations;
 mod names;
 pub mod plans;
 pub mod replays;
+pub mod runners;
 pub mod schedules;
 pub mod services;
 pub mod state;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::names::names;
+use crate::runners::Awaited;
 use crate::time::Time;
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -38,12 +39,15 @@ pub struct Link {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ahead: Option<usize>,
     /// Why its next attempt does not start: `cluster-paused`, `queue-paused`, `rule`, `back-off`, `retry-budget`,
-    /// `service`, `capacity`, `slots` or `commit`.
+    /// `service`, `capacity`, `slots`, `commit` or `runner`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<String>,
     /// The pattern of the rule that holds it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
+    /// The runners for which it waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runners: Option<Awaited>,
     /// Of the promise or step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -108,5 +112,6 @@ names! {
         ChangeRule = "change-rule",
         RaiseTimeout = "raise-timeout",
         Restart = "restart",
+        StartRunner = "start-runner",
     }
 }

@@ -79,7 +79,7 @@ fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Su
         | ("api", [Some("v1"), Some("invocations"), None | Some("summary")]) => Subject::Each,
         ("api", [Some("v1"), Some("invocations"), Some(id)]) => Subject::Invocation(id),
         ("services" | "deployments" | "invocations" | "schedules", _)
-        | ("api", [Some("v1"), Some("watch" | "traffic" | "incidents" | "plans" | "stream-messages"), _])
+        | ("api", [Some("v1"), Some("watch" | "traffic" | "incidents" | "runners" | "plans" | "stream-messages"), _])
             if action == Action::View =>
         {
             Subject::Each

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_dial_in::Report;
 use abide_invoker::{DiscoverError, DiscoverRequest, DiscoveredEndpoint, Invoker, SerdesError, SerdesRequest};
 use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
 use abide_partition_client::api::{
@@ -62,6 +63,8 @@ pub(crate) trait Engine: Send + Sync {
     async fn discover(&self, request: DiscoverRequest) -> Result<DiscoveredEndpoint, DiscoverError>;
     async fn serdes(&self, request: SerdesRequest<'_>) -> Result<Bytes, SerdesError>;
     async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict;
+    /// Asks all nodes for their runners.
+    async fn runners(&self) -> Report;
     /// For searches, journals and figures.
     fn partitions(&self) -> &Partitions;
     /// A document of the metadata plane and its version. An absent document is empty and has version 0.
@@ -140,6 +143,13 @@ impl Engine for ClusterEngine {
 
     async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
         self.invoker.replay(deployment, recording).await
+    }
+
+    async fn runners(&self) -> Report {
+        match self.invoker.runners() {
+            Some(router) => router.report(None).await,
+            None => Report::default(),
+        }
     }
 
     fn partitions(&self) -> &Partitions {

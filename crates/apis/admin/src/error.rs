@@ -134,6 +134,8 @@ pub(crate) enum AdminError {
     StreamsUnsupported,
     #[error("cannot change the state of a scope: upgrade all nodes, then run `abidectl upgrade finalize`")]
     ScopedObjectsUnsupported,
+    #[error("cannot register runners: upgrade all nodes, then run `abidectl upgrade finalize`")]
+    RunnersUnsupported,
     #[error("the admin API has no such path; to call a handler, use the ingress at {0}")]
     UnknownRoute(String),
     #[error("the stream '{0}' does not exist")]
@@ -346,6 +348,7 @@ impl AdminError {
             | Self::StateLimitsUnsupported
             | Self::StreamsUnsupported
             | Self::ScopedObjectsUnsupported
+            | Self::RunnersUnsupported
             | Self::Schedule(ScheduleError::Unsupported) => StatusCode::NOT_IMPLEMENTED,
         }
     }

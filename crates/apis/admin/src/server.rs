@@ -31,7 +31,7 @@ use crate::error::AdminError;
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
     batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
-    object_state, openapi, payloads, placement, plans, query, repairs, replays, schedules, search, services,
+    object_state, openapi, payloads, placement, plans, query, repairs, replays, runners, schedules, search, services,
     subscriptions, summary, system, traffic, web_ui, why,
 };
 use crate::{authorize, browser, request};
@@ -179,6 +179,7 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(batches::router())
         .merge(why::router())
         .merge(incidents::router())
+        .merge(runners::router())
         .merge(repairs::router())
         .merge(services::router())
         .merge(object_state::router())

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use abide_audit::{AuditLog, Kind};
 use http::request::Parts;
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 use metrics::Counter;
 use parking_lot::RwLock;
 
@@ -30,8 +30,8 @@ pub enum Mode {
     Required,
 }
 
-/// Completes when the tokens are current.
-pub type Refreshed<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+/// Completes with `true` when the tokens are current, or with `false` if this node cannot find out.
+pub type Refreshed<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
 
 /// Makes sure that this node knows all tokens.
 pub trait RefreshTokens: Send + Sync {
@@ -119,6 +119,34 @@ impl AccessControl {
             },
             request: Some(Requested { client, method: request.method.clone(), uri: request.uri.clone() }),
         }
+    }
+
+    /// Checks and records the handshake of a runner, which needs a token in any mode.
+    ///
+    /// # Errors
+    /// The runner must be rejected.
+    pub async fn admit_runner(
+        &self,
+        headers: &HeaderMap,
+        client: Option<SocketAddr>,
+        name: &str,
+    ) -> Result<Sender, Denied> {
+        // A runner gives up for good when its token is invalid, so this node must be sure of that.
+        let is_unknown =
+            credentials_in(headers).is_some_and(|it| is_token(&it) && !self.known.read().contains_key(&hash(&it)));
+        let identity = match &self.refresh {
+            Some(refresh) if is_unknown && !refresh.refresh().await => Identity::Unknown(Denied::Unchecked),
+            _ => self.identify_at(headers, now()).await,
+        };
+        let uri = format!("/{name}").parse().unwrap_or_default();
+        let sender = Sender { identity, request: Some(Requested { client, method: Method::CONNECT, uri }) };
+        if let Err(denied) = sender.may_serve(name) {
+            self.refused.increment(1);
+            self.audit.record(Kind::Refusal, sender.event(format!("refused: {denied}")));
+            return Err(denied);
+        }
+        self.record_change(&sender, StatusCode::OK);
+        Ok(sender)
     }
 
     async fn identify_at(&self, headers: &HeaderMap, now: u64) -> Identity {
@@ -233,7 +261,7 @@ mod tests {
             }
         }
         let expected = "caller: Call\nviewer: View\ndeveloper: View Deploy\noperator: View Operate\n\
-            admin: Call View Deploy Operate\n";
+            admin: Call View Deploy Operate\nrunner: \n";
         assert_eq!(table, expected);
     }
 
@@ -277,7 +305,10 @@ mod tests {
     impl RefreshTokens for Newest {
         fn refresh(&self) -> Refreshed<'_> {
             let access = self.access.get().and_then(Weak::upgrade).unwrap();
-            Box::pin(async move { access.set_tokens(&self.tokens) })
+            Box::pin(async move {
+                access.set_tokens(&self.tokens);
+                true
+            })
         }
     }
 
@@ -295,6 +326,22 @@ mod tests {
         };
         assert_eq!(decide(&secret).await, Ok(()));
         assert_eq!(decide("abide_unknown").await, Err(Denied::InvalidToken));
+    }
+
+    #[tokio::test]
+    async fn a_runner_is_rejected_for_good_only_if_the_node_knows_all_tokens() {
+        struct Reachable(bool);
+        impl RefreshTokens for Reachable {
+            fn refresh(&self) -> Refreshed<'_> {
+                Box::pin(std::future::ready(self.0))
+            }
+        }
+        for (is_reachable, denied) in [(true, Denied::InvalidToken), (false, Denied::Unchecked)] {
+            let access = AccessControl::new(Mode::Off).with_refresh(Arc::new(Reachable(is_reachable)));
+            let admitted = access.admit_runner(&headers("Bearer abide_unknown"), None, "render").await;
+            assert_eq!(admitted.unwrap_err(), denied);
+            assert_eq!(denied.is_temporary(), !is_reachable);
+        }
     }
 
     #[tokio::test]

@@ -11,6 +11,9 @@ pub enum Denied {
     /// The token was revoked, has expired or never existed.
     #[error("the token is not valid")]
     InvalidToken,
+    /// This node does not know the token, and cannot find out whether it is new.
+    #[error("cannot check the token: the metadata servers do not answer")]
+    Unchecked,
     /// The token of an identity provider is not valid.
     #[error(transparent)]
     InvalidJwt(#[from] InvalidJwt),
@@ -22,4 +25,11 @@ pub enum Denied {
         /// The smallest grant that would be sufficient.
         grant: String,
     },
+}
+
+impl Denied {
+    /// Whether the same token may be accepted later.
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::Unchecked | Self::InvalidJwt(InvalidJwt::NoKeys | InvalidJwt::TooEarly))
+    }
 }

@@ -3,10 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
+use abide_input::address::runner_name;
+
 use crate::role::{Action, Role};
 use crate::target::Target;
 
 /// A role, for the whole cluster or for a part of it: `<role> [on <service>[/<handler>]] [in <scope>]`.
+///
+/// The role `runner` has the name of runners in place of a service, or a prefix of names: `runner on render-*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     role: Role,
@@ -22,6 +26,13 @@ impl Grant {
         let covers = match target {
             Target::Cluster => !self.is_limited(),
             Target::Anything => true,
+            // A service can have the same name as runners, so the limited grants of other roles do not count.
+            Target::Runners(name) => match &self.service {
+                Some(pattern) if self.role == Role::Runner => {
+                    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+                }
+                _ => !self.is_limited(),
+            },
             Target::Handler(handler) => {
                 let is = |limit: &Option<String>, name: Option<&str>| limit.is_none() || limit.as_deref() == name;
                 is(&self.service, Some(handler.service))
@@ -35,6 +46,11 @@ impl Grant {
     /// Whether it covers only a part of the cluster.
     pub const fn is_limited(&self) -> bool {
         self.service.is_some() || self.scope.is_some()
+    }
+
+    /// Whether it allows anything with services, which the role `runner` does not.
+    pub(crate) fn is_for_services(&self) -> bool {
+        self.role != Role::Runner
     }
 
     /// The service that it is limited to.
@@ -73,7 +89,7 @@ impl fmt::Display for Grant {
 /// A text that is not a grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid grant '{0}': use '<role> [on <service>[/<handler>]] [in <scope>]' with the role caller, viewer, developer, operator or admin"
+    "invalid grant '{0}': use '<role> [on <service>[/<handler>]] [in <scope>]' with the role caller, viewer, developer, operator or admin, or 'runner [on <name or prefix*>]'"
 )]
 pub struct InvalidGrant(pub String);
 
@@ -104,7 +120,10 @@ fn parse(text: &str) -> Option<Grant> {
     if words.next_if_eq(&"in").is_some() {
         grant.scope = Some(words.next()?.to_owned());
     }
-    words.next().is_none().then_some(grant)
+    let is_name = |pattern: &str| pattern == "*" || runner_name(pattern.strip_suffix('*').unwrap_or(pattern)).is_ok();
+    let fits_role = grant.role != Role::Runner
+        || grant.service.as_deref().is_none_or(is_name) && grant.handler.is_none() && grant.scope.is_none();
+    (words.next().is_none() && fits_role).then_some(grant)
 }
 
 #[cfg(test)]
@@ -142,6 +161,25 @@ mod tests {
     }
 
     #[test]
+    fn only_a_grant_for_its_name_lets_a_runner_connect() {
+        for (grant, covered) in [
+            ("runner", "render render-v1 pay"),
+            ("runner on render-*", "render-v1"),
+            ("runner on render", "render"),
+            ("admin", "render render-v1 pay"),
+            ("admin on render", ""),
+            ("admin in render", ""),
+            ("developer", ""),
+        ] {
+            let parsed: Grant = grant.parse().unwrap();
+            let allowed = ["render", "render-v1", "pay"]
+                .into_iter()
+                .filter(|it| parsed.allows(Action::Serve, &Target::Runners(it)));
+            assert_eq!(Vec::from_iter(allowed).join(" "), covered, "{grant}");
+        }
+    }
+
+    #[test]
     fn invalid_grants_are_rejected() {
         for text in [
             "",
@@ -153,6 +191,9 @@ mod tests {
             "caller in",
             "caller in s on A",
             "caller A",
+            "runner on a*b",
+            "runner on a/x",
+            "runner in s",
         ] {
             assert_eq!(text.parse::<Grant>(), Err(InvalidGrant(text.to_owned())));
         }

@@ -119,11 +119,19 @@ impl Sender {
         match &self.identity {
             Identity::Trusted(_) => true,
             Identity::Token(owner) => {
-                let mut services = owner.grants.iter().map(Grant::service);
+                let mut services = owner.grants.iter().filter(|it| it.is_for_services()).map(Grant::service);
                 services.any(|named| named.is_none_or(|named| named == service))
             }
             Identity::Unknown(_) => false,
         }
+    }
+
+    /// Checks that the sender may still serve a name as a runner, in any mode.
+    ///
+    /// # Errors
+    /// Its token was revoked, has expired or lacks the grant.
+    pub fn may_serve(&self, name: &str) -> Result<(), Denied> {
+        self.identity.allows(Action::Serve, &Target::Runners(name))
     }
 
     /// Whether the sender may do something with an invocation, in any mode. `scope` is the one that its leader has

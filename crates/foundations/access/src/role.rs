@@ -14,6 +14,8 @@ pub enum Action {
     Deploy,
     /// Change invocations, state and limits.
     Operate,
+    /// Connect as a runner, and receive the attempts of a deployment.
+    Serve,
 }
 
 impl Action {
@@ -24,6 +26,7 @@ impl Action {
             Self::View => Role::Viewer,
             Self::Deploy => Role::Developer,
             Self::Operate => Role::Operator,
+            Self::Serve => Role::Runner,
         }
     }
 }
@@ -41,11 +44,13 @@ pub enum Role {
     Operator,
     /// Everything.
     Admin,
+    /// Connect as a runner.
+    Runner,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Self; 5] = [Self::Caller, Self::Viewer, Self::Developer, Self::Operator, Self::Admin];
+    pub const ALL: [Self; 6] = [Self::Caller, Self::Viewer, Self::Developer, Self::Operator, Self::Admin, Self::Runner];
 
     /// Whether the role allows an action.
     pub const fn allows(self, action: Action) -> bool {
@@ -55,6 +60,7 @@ impl Role {
             Self::Developer => matches!(action, Action::View | Action::Deploy),
             Self::Operator => matches!(action, Action::View | Action::Operate),
             Self::Admin => true,
+            Self::Runner => matches!(action, Action::Serve),
         }
     }
 
@@ -66,6 +72,7 @@ impl Role {
             Self::Developer => "developer",
             Self::Operator => "operator",
             Self::Admin => "admin",
+            Self::Runner => "runner",
         }
     }
 }
@@ -78,7 +85,7 @@ impl fmt::Display for Role {
 
 /// A name that is not a role.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid role '{0}': use caller, viewer, developer, operator or admin")]
+#[error("invalid role '{0}': use caller, viewer, developer, operator, admin or runner")]
 pub struct UnknownRole(pub String);
 
 impl FromStr for Role {

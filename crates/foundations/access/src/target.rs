@@ -11,6 +11,8 @@ pub enum Target<'a> {
     Anything,
     /// A service, one of its handlers, or an invocation.
     Handler(Handler<'a>),
+    /// The runners with this name.
+    Runners(&'a str),
 }
 
 /// A service or one of its handlers.
@@ -27,8 +29,10 @@ pub struct Handler<'a> {
 impl fmt::Display for Target<'_> {
     /// The part of a grant that names the target.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::Handler(target) = self else {
-            return Ok(());
+        let target = match self {
+            Self::Cluster | Self::Anything => return Ok(()),
+            Self::Runners(name) => return write!(formatter, " on {name}"),
+            Self::Handler(target) => target,
         };
         write!(formatter, " on {}", target.service)?;
         if let Some(handler) = target.handler {

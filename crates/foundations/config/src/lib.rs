@@ -35,8 +35,8 @@ pub use cgroup::available_memory;
 pub use invocations::{OnMaxAttempts, RetryPolicy};
 pub use kubernetes::KubernetesConfig;
 pub use listening::{
-    AdminConfig, IngestionConfig, IngressConfig, KafkaClusterConfig, ListenMode, MetricsConfig, QueryEngineConfig,
-    RateLimitConfig,
+    AdminConfig, DialInConfig, IngestionConfig, IngressConfig, KafkaClusterConfig, ListenMode, MetricsConfig,
+    QueryEngineConfig, RateLimitConfig,
 };
 pub use load::host_name;
 pub use machine::Machine;

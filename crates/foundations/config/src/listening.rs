@@ -1,4 +1,4 @@
-//! The ports for clients and operators: ingress and admin API.
+//! The ports for clients, operators and runners.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -273,5 +273,25 @@ impl Default for QueryEngineConfig {
             timeout: Duration::from_secs(60),
             concurrent_queries_limit: NonZeroU32::new(32).expect("not zero"),
         }
+    }
+}
+
+/// The port for *runners*, which are processes of services that connect to the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct DialInConfig {
+    /// IP address to bind to. Any other than a loopback address needs a `tls.mode`. [default: `bind-ip` of the node]
+    #[serde(with = "ip_option", skip_serializing_if = "Option::is_none")]
+    pub bind_ip: Option<IpAddr>,
+    /// Port to bind to. 0 selects a free port. [default: unset, the node accepts no runners]
+    pub bind_port: Option<u16>,
+    /// The `host:port` at which runners reach this port, or a TCP load balancer before it. Connect keys contain it.
+    /// [default: derived from the address of the node]
+    pub advertised_address: Option<String>,
+}
+
+impl DialInConfig {
+    pub(crate) fn is_unset(&self) -> bool {
+        *self == Self::default()
     }
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use crate::cgroup::available_memory;
 use crate::machine::Machine;
 use crate::root::Config;
-use crate::sizing::{Budgets, FileShares, Sizing, cache_shards_max, open_files};
+use crate::sizing::{Budgets, FileShares, Sizing, cache_shards_max, open_files, tunnels_max};
 use crate::text::ByteCount;
 use crate::validate::DATABASE_FILES_MIN;
 
@@ -55,6 +55,7 @@ impl Config {
                 store: or(storage.rocksdb_max_open_files, default.files.store).min(files_max(4)),
                 log: or(log.rocksdb_max_open_files, default.files.log).min(files_max(8)),
                 clients: or(self.ingress.max_connections, default.files.clients),
+                tunnels: self.dial_in.bind_port.map_or(0, |_| tunnels_max(default.machine)),
                 ..default.files
             },
         }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::invocations::RetryPolicy;
 use crate::kubernetes::KubernetesConfig;
-use crate::listening::{AdminConfig, IngressConfig, ListenMode, MetricsConfig};
+use crate::listening::{AdminConfig, DialInConfig, IngressConfig, ListenMode, MetricsConfig};
 use crate::metadata::{MetadataClientConfig, MetadataServerConfig};
 use crate::networking::NetworkingConfig;
 use crate::storage::LogServerConfig;
@@ -156,6 +156,9 @@ pub struct Config {
     pub ingress: IngressConfig,
     /// The admin API.
     pub admin: AdminConfig,
+    /// The port for services that connect to the cluster.
+    #[serde(skip_serializing_if = "DialInConfig::is_unset")]
+    pub dial_in: DialInConfig,
     /// Metrics for Prometheus.
     #[serde(skip_serializing_if = "MetricsConfig::is_unset")]
     pub metrics: MetricsConfig,
@@ -217,6 +220,7 @@ impl Default for Config {
             access: AccessConfig::default(),
             ingress: IngressConfig::default(),
             admin: AdminConfig::default(),
+            dial_in: DialInConfig::default(),
             metrics: MetricsConfig::default(),
             metadata_client: MetadataClientConfig::default(),
             metadata_server: MetadataServerConfig::default(),
@@ -242,6 +246,11 @@ impl Config {
     pub fn ingress_bind(&self) -> SocketAddr {
         let ip = self.ingress.bind_ip.unwrap_or(self.bind_ip);
         self.ingress.bind_address.unwrap_or_else(|| SocketAddr::new(ip, self.ingress.bind_port))
+    }
+
+    /// The address that the port for runners binds to. `None` if the node accepts none.
+    pub fn dial_in_bind(&self) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.dial_in.bind_ip.unwrap_or(self.bind_ip), self.dial_in.bind_port?))
     }
 
     /// The address that the admin API binds to.

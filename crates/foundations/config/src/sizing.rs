@@ -25,6 +25,9 @@ const MEMORY_PER_INVOCATION: ByteCount = ByteCount::kib(128);
 const INVOCATIONS_PER_CORE: usize = 3000;
 /// The available memory for each connection of a client.
 const MEMORY_PER_CLIENT: ByteCount = ByteCount::kib(64);
+/// The available memory for each tunnel of a runner, and the most tunnels of a node.
+const MEMORY_PER_TUNNEL: ByteCount = ByteCount::kib(256);
+const TUNNELS_MAX: usize = 2000;
 /// For journals, metadata, snapshots, Kafka, the metrics port and other nodes, in addition to a share of the limit.
 const RESERVED_FILES_MIN: usize = 96;
 
@@ -87,6 +90,8 @@ pub struct FileShares {
     pub node_port: usize,
     /// For connections to the admin API.
     pub admin: usize,
+    /// For the tunnels of runners. 0 if the node accepts none.
+    pub tunnels: usize,
     /// For everything that has no share.
     pub reserved: usize,
     /// The connections of clients, if [`Sizing::ingress_files`] allows as many.
@@ -125,7 +130,7 @@ impl Sizing {
     /// The descriptors that the other shares leave to the ingress.
     pub fn ingress_files(&self) -> usize {
         let it = self.files;
-        let others = it.store + it.log + it.services + it.node_port + it.admin + it.reserved;
+        let others = it.store + it.log + it.services + it.node_port + it.admin + it.tunnels + it.reserved;
         open_files(self.machine).saturating_sub(others).max(24)
     }
 }
@@ -185,10 +190,16 @@ impl FileShares {
             services: (files / 5).clamp(16, 65_536),
             node_port: (files / 16).clamp(32, 4096),
             admin: (files / 24).clamp(24, 4096),
+            tunnels: 0,
             reserved: RESERVED_FILES_MIN + files / 32,
             clients: count_within(machine.memory, MEMORY_PER_CLIENT).min(65_536),
         }
     }
+}
+
+/// The most tunnels of a node that accepts runners.
+pub(crate) fn tunnels_max(machine: Machine) -> usize {
+    (open_files(machine) / 8).min(count_within(machine.memory, MEMORY_PER_TUNNEL)).min(TUNNELS_MAX)
 }
 
 /// The most shards that this much memory for databases can fill. A power of two.

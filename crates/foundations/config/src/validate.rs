@@ -97,9 +97,13 @@ impl Config {
             ("admin.bind-port", admin, "bind-port", node),
             ("admin.bind-port", admin, "ingress.bind-port", ingress),
         ];
-        if let Some(metrics) = self.metrics.bind_address {
-            let others = [("bind-port", node), ("ingress.bind-port", ingress), ("admin.bind-port", admin)];
-            pairs.extend(others.map(|(key, other)| ("metrics.bind-address", metrics, key, other)));
+        let mut others = vec![("bind-port", node), ("ingress.bind-port", ingress), ("admin.bind-port", admin)];
+        for (key, optional) in
+            [("metrics.bind-address", self.metrics.bind_address), ("dial-in.bind-port", self.dial_in_bind())]
+        {
+            let Some(address) = optional else { continue };
+            pairs.extend(others.iter().map(|(other_key, other)| (key, address, *other_key, *other)));
+            others.push((key, address));
         }
         for (key, address, other_key, other) in pairs {
             let same_ip = address.ip() == other.ip() || address.ip().is_unspecified() || other.ip().is_unspecified();
@@ -110,7 +114,24 @@ impl Config {
                 format!("`{other_key}` uses the same port"),
             )?;
         }
-        Ok(())
+        self.validate_dial_in()
+    }
+
+    fn validate_dial_in(&self) -> Result<(), InvalidValue> {
+        if let Some(text) = &self.dial_in.advertised_address {
+            const KEY: &str = "dial-in.advertised-address";
+            check(self.dial_in.bind_port.is_some(), KEY, text, "also set `dial-in.bind-port`")?;
+            let url = address::url(text).ok();
+            let is_valid =
+                url.is_some_and(|url| url.port().is_some() && url.path_and_query().is_none_or(|it| it == "/"));
+            check(is_valid, KEY, text, "use the format host:port, such as tunnel.example.com:443")?;
+        }
+        let Some(ip) = self.dial_in_bind().map(|address| address.ip()) else {
+            return Ok(());
+        };
+        let advice =
+            "runners send their tokens to this port, so set `tls.mode`, or use a loopback address such as 127.0.0.1";
+        check(ip.is_loopback() || self.tls.mode != TlsMode::Off, "dial-in.bind-ip", ip, advice)
     }
 
     fn validate_invocations(&self) -> Result<(), InvalidValue> {

@@ -43,9 +43,31 @@ pub fn is_same(one: &str, other: &str) -> bool {
     if let (Ok(one), Ok(other)) = (url(one), url(other)) {
         return one == other;
     }
+    if let (Some(Ok(one)), Some(Ok(other))) = (runners_at(one), runners_at(other)) {
+        return one == other;
+    }
     // Other schemes are compared as texts, because the name in `registry://name` is case-sensitive.
     let normal = |text: &str| text.trim().parse::<Uri>().map_or_else(|_| text.to_owned(), |uri| uri.to_string());
     normal(one) == normal(other)
+}
+
+/// Checks the name under which the runners of a deployment connect.
+pub fn runner_name(text: &str) -> Result<String, AddressError> {
+    let is_valid =
+        (1..=128).contains(&text.len()) && text.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+    let advice = || AddressError("use up to 128 letters, digits, '-', '_' and '.' for the name of runners".to_owned());
+    is_valid.then(|| text.to_owned()).ok_or_else(advice)
+}
+
+/// The name in an address such as `connect://render-v1`. `None` if the address has another scheme.
+///
+/// The clients of the SDKs print `connect://render-v1:9080/http/in-process/9080/`, which means the same.
+pub fn runners_at(text: &str) -> Option<Result<String, AddressError>> {
+    let (_, rest) =
+        text::unquoted(text).split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("connect"))?;
+    let rest = rest.trim_end_matches('/');
+    let rest = rest.strip_suffix("/http/in-process/9080").unwrap_or(rest);
+    Some(runner_name(rest.strip_suffix(":9080").unwrap_or(rest)))
 }
 
 /// Parses the address of a node port, and returns it as `host:port`.
@@ -85,6 +107,20 @@ pub fn store(text: &str) -> Result<String, AddressError> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn runners_have_one_name_in_each_spelling_of_their_address() {
+        for text in ["connect://a.B-1", " 'CONNECT://a.B-1/' ", "connect://a.B-1:9080/http/in-process/9080/"] {
+            assert_eq!(runners_at(text), Some(Ok("a.B-1".to_owned())), "{text}");
+            assert!(is_same(text, "connect://a.B-1/") && !is_same(text, "connect://a.b-1/"), "{text}");
+        }
+        for text in
+            ["connect://", "connect://a/path", "connect://a:80", "connect://a b", "connect://ä", "connect://u@a"]
+        {
+            assert!(matches!(runners_at(text), Some(Err(_))), "{text}");
+        }
+        assert_eq!(runners_at("http://connect"), None);
+    }
 
     #[test]
     fn a_folder_is_a_store() {

@@ -9,6 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Demand(Arc<AtomicBool>);
 
 impl Demand {
+    /// The current value.
+    pub fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Changes the value of all clones.
     pub fn set(&self, is_needed: bool) {
         self.0.store(is_needed, Ordering::Relaxed);
@@ -27,6 +32,6 @@ pub struct LimitedPlace {
 impl LimitedPlace {
     /// Whether an invocation waits at one of the limits.
     pub fn is_needed(&self) -> bool {
-        self.demands.iter().any(|demand| demand.0.load(Ordering::Relaxed))
+        self.demands.iter().any(Demand::is_set)
     }
 }

@@ -32,5 +32,5 @@ pub use handler::{Handler, Reply, Service};
 pub use options::{FabricOptions, Identity, MayBe, Peer};
 pub use outbox::{CallError, SendError};
 pub use replica_state::{ReplicaRole, ReplicaState};
-pub use sniff::{Rewound, Sniffed, sniff};
+pub use sniff::{Rewound, Sniffed, sniff, tunnels_preface};
 pub use status::PeerState;

@@ -10,11 +10,21 @@ use tokio::time::timeout;
 
 use crate::frame::PREFACE;
 
+/// Begins a connection for the tunnels of a node. The fingerprint of the cluster follows.
+const TUNNELS_PREFACE: &[u8; PREFACE.len()] = b"ABIDETN1";
+
+/// The first bytes of a connection over which a node uses the tunnels of another one.
+pub fn tunnels_preface(fingerprint: u64) -> Vec<u8> {
+    [*TUNNELS_PREFACE, fingerprint.to_be_bytes()].concat()
+}
+
 /// The protocol of a connection.
 #[derive(Debug)]
 pub enum Sniffed<S> {
     /// A connection of another node. The preface is consumed. Pass it to [`crate::Fabric::accept`].
     Fabric(S),
+    /// A connection for the tunnels of this node, from a node of the cluster with this fingerprint.
+    Tunnels(S, u64),
     /// Any other protocol, presumably HTTP. The stream still yields all bytes.
     Http(Rewound<S>),
 }
@@ -27,7 +37,7 @@ pub async fn sniff<S: AsyncRead + Unpin>(mut stream: S, deadline: Duration) -> i
     let mut start = [0; PREFACE.len()];
     let mut length = 0;
     let telling = async {
-        while length < PREFACE.len() && start[..length] == PREFACE[..length] {
+        while length < PREFACE.len() && [PREFACE, TUNNELS_PREFACE].iter().any(|it| it.starts_with(&start[..length])) {
             let count = stream.read(&mut start[length..]).await?;
             if count == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
@@ -39,6 +49,10 @@ pub async fn sniff<S: AsyncRead + Unpin>(mut stream: S, deadline: Duration) -> i
     timeout(deadline, telling).await??;
     if start == *PREFACE {
         return Ok(Sniffed::Fabric(stream));
+    }
+    if start == *TUNNELS_PREFACE {
+        let fingerprint = timeout(deadline, stream.read_u64()).await??;
+        return Ok(Sniffed::Tunnels(stream, fingerprint));
     }
     Ok(Sniffed::Http(Rewound { stream, start, read: 0, length }))
 }

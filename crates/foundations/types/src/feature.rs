@@ -137,6 +137,8 @@ features! {
     /// No node loads a snapshot that the cluster has not recorded, as older programs do. Leaders record their snapshots
     /// without waiting for the feature, which only keeps those programs from returning.
     RecordedSnapshots = Announced("recorded-snapshots"),
+    /// Runners can connect to nodes, and deployments can have the scheme `connect`.
+    DialIn = Announced("dial-in"),
 }
 
 impl Feature {

@@ -23,11 +23,13 @@ pub enum Blocked {
     Slots,
     /// The invocation waits only for a commit that is in progress.
     Commit,
+    /// The deployment's processes dial in, and none of them is connected or has a free slot.
+    Runner,
 }
 
 impl Blocked {
     /// All variants, in their order.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::ClusterPaused,
         Self::QueuePaused,
         Self::Rule,
@@ -37,6 +39,7 @@ impl Blocked {
         Self::Capacity,
         Self::Slots,
         Self::Commit,
+        Self::Runner,
     ];
 
     /// The name of the reason in the admin API, in SQL, in metrics and between nodes.
@@ -51,6 +54,7 @@ impl Blocked {
             Self::Capacity => "capacity",
             Self::Slots => "slots",
             Self::Commit => "commit",
+            Self::Runner => "runner",
         }
     }
 }

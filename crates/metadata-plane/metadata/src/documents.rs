@@ -30,8 +30,8 @@ pub mod keys {
     pub const LIMITS: &str = "limits";
     /// The tokens of clients and operators.
     pub const ACCESS: &str = "access";
-    /// The key that encrypts secret headers in journals. It is never shown, and backups contain it only in encrypted
-    /// form.
+    /// The key that encrypts secret headers in journals, and from which the signing key for runners is derived. It is
+    /// never shown, and backups contain it only in encrypted form.
     pub const HEADER_KEY: &str = "header-key";
     /// The schedule of backups, and the result of the last backup.
     pub const BACKUPS: &str = "backups";

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use abide_input::address::runners_at;
 use abide_service_protocol::replay::can_replay;
 use abide_types::{DeploymentId, HandlerKind, InvocationTarget, ServiceKind, Timestamp};
 
@@ -243,6 +244,8 @@ pub struct Schema {
     candidates: BTreeMap<String, DeploymentId>,
     offered: BTreeMap<DeploymentId, BTreeMap<String, Arc<ServiceView>>>,
     latest: BTreeMap<String, Arc<ServiceView>>,
+    /// The name of the runners of each deployment with the scheme `connect`.
+    runners: BTreeMap<DeploymentId, String>,
 }
 
 impl Schema {
@@ -278,7 +281,8 @@ impl Schema {
                 offered.entry(deployment.id).or_default().insert(service.name.clone(), view);
             }
         }
-        Self { deployments, kafka, traffic: Arc::new(traffic), defaults, candidates, offered, latest }
+        let runners = deployments.values().filter_map(|it| Some((it.id, runners_at(&it.uri)?.ok()?))).collect();
+        Self { deployments, kafka, traffic: Arc::new(traffic), defaults, candidates, offered, latest, runners }
     }
 
     /// Returns this schema with other deployments and traffic. Every change of a current deployment goes through here.
@@ -391,6 +395,22 @@ impl Schema {
     pub fn candidate_of(&self, service: &str) -> Option<(DeploymentId, &Ramp)> {
         let candidate = *self.candidates.get(service)?;
         Some((candidate, self.ramp(candidate)?))
+    }
+
+    /// The deployments whose processes dial in, each with the name of those runners.
+    pub fn runners(&self) -> &BTreeMap<DeploymentId, String> {
+        &self.runners
+    }
+
+    /// The handlers that the runners of each name must have, as `service/handler`.
+    pub fn handlers_of_runners(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+        for (id, name) in &self.runners {
+            let services = self.deployments[id].services.values();
+            let handlers = services.flat_map(|it| it.handlers.keys().map(|handler| format!("{}/{handler}", it.name)));
+            all.entry(name.clone()).or_default().extend(handlers);
+        }
+        all
     }
 
     /// The ramp of a candidate.

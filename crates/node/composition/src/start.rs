@@ -22,7 +22,7 @@ use abide_node_operations::kubernetes::{StatefulSet, departed};
 use abide_node_status::exposure;
 use abide_node_status::log_filter::LogFilter;
 use abide_node_status::metrics::{leader_changes, recorder};
-use abide_node_status::ports::BoundPort;
+use abide_node_status::ports::{BoundPort, ReservedPort};
 use abide_node_status::problem_log;
 use abide_node_status::state::{Member, NodeState, Phase};
 use abide_processor::SnapshotRepository;
@@ -111,7 +111,8 @@ pub(crate) async fn start(
     // The ingress computes when delayed calls are due.
     abide_clock::agreement::compared().await;
     let servers = ClientServers { running: &running, member, engine: &engine };
-    servers.start(access, listeners.ingress.listen()?, listeners.admin);
+    let dial_in = listeners.dial_in.map(ReservedPort::listen).transpose()?;
+    servers.start(access, listeners.ingress.listen()?, listeners.admin, dial_in);
     state.enter(Phase::Alive);
     let (node, took) = (member.incarnation(), state.started.elapsed());
     tracing::info!(%node, name = state.config.node_name, ?took, "node started");

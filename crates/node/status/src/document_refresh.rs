@@ -28,29 +28,31 @@ impl DocumentRefresh {
         Self { metadata, key, used, last_read: Mutex::new(None) }
     }
 
-    /// Waits until this node uses all changes that were complete before the call, or until [`REFRESH_TIMEOUT`].
-    pub async fn refresh(&self) {
-        // After a timeout, the request gets its answer from the version that this node has.
-        let _ = timeout(REFRESH_TIMEOUT, self.read_after(Instant::now())).await;
+    /// Waits until this node uses all changes that were complete before the call, or until [`REFRESH_TIMEOUT`]. Returns
+    /// whether it does.
+    pub async fn refresh(&self) -> bool {
+        timeout(REFRESH_TIMEOUT, self.read_after(Instant::now())).await.unwrap_or(false)
     }
 
     /// Requests that arrive during a read wait for the next one, which serves all of them.
-    async fn read_after(&self, arrival: Instant) {
+    async fn read_after(&self, arrival: Instant) -> bool {
         let mut last_read = self.last_read.lock().await;
         if let Some(last) = *last_read {
             if arrival <= last {
-                return;
+                return true;
             }
             sleep_until(last + REFRESH_INTERVAL).await;
         }
         let start = Instant::now();
         let Ok(document) = self.metadata.read(self.key).await else {
-            return;
+            return false;
         };
         let version = document.map_or(0, |document| document.version);
         let mut used = self.used.clone();
-        if used.wait_for(|used| version <= *used).await.is_ok() {
+        let is_current = used.wait_for(|used| version <= *used).await.is_ok();
+        if is_current {
             *last_read = Some(start);
         }
+        is_current
     }
 }

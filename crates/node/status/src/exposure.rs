@@ -10,7 +10,7 @@ pub fn open_addresses(config: &Config, ports: &[BoundPort]) -> Vec<String> {
     let is_open = |bound: &&BoundPort| match bound.port {
         Port::Node => config.tls.mode != TlsMode::Required,
         Port::Admin => !config.admin.require_client_certificate && config.access.mode != AccessMode::Required,
-        Port::Ingress | Port::Metrics => false,
+        Port::Ingress | Port::Metrics | Port::DialIn => false,
     };
     let open = ports.iter().filter(is_open);
     let reachable = open.filter(|bound| !bound.address.ip().is_loopback());

@@ -16,6 +16,8 @@ use crate::state::{Member, NodeState};
 pub fn describe(state: &NodeState) -> NodeStatus {
     let member = state.member.get();
     let incarnation = member.map(Member::incarnation);
+    let dial_in = state.ports.iter().find(|bound| bound.port == crate::ports::Port::DialIn);
+    let runners = member.and_then(|member| member.invoker.get()?.runners());
     NodeStatus {
         node: incarnation.map_or(0, |incarnation| incarnation.node.0),
         generation: incarnation.map_or(0, |incarnation| incarnation.generation.0),
@@ -38,6 +40,8 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         credentials: crate::credentials::of_node(state),
         duplicate: incarnation.and_then(|it| state.duplicates.of(it.node)),
         files: Some(file_status(state)),
+        dial_in_address: dial_in.map(|bound| bound.advertised.clone()).unwrap_or_default(),
+        dial_in_key: runners.and_then(|it| it.holder().public_key()).unwrap_or_default().to_owned(),
     }
 }
 

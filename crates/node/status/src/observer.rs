@@ -84,6 +84,7 @@ impl NodeStatus for AdminObserver {
     }
 
     fn refresh_schema(&self) -> Refreshed<'_> {
-        Box::pin(self.schema.refresh())
+        // After a timeout, the request gets its answer from the version that this node has.
+        Box::pin(async { _ = self.schema.refresh().await })
     }
 }

@@ -16,6 +16,8 @@ pub enum Port {
     Admin,
     /// For metrics only, if a separate port is configured.
     Metrics,
+    /// For runners, if it is configured.
+    DialIn,
 }
 
 impl Port {
@@ -26,6 +28,7 @@ impl Port {
             Self::Ingress => "http-ingress-server",
             Self::Admin => "admin-api-server",
             Self::Metrics => "metrics-server",
+            Self::DialIn => "dial-in-server",
         }
     }
 
@@ -36,6 +39,7 @@ impl Port {
             Self::Ingress => "`bind-address`, or `bind-ip` and `bind-port`, under [ingress]",
             Self::Admin => "`bind-address`, or `bind-ip` and `bind-port`, under [admin]",
             Self::Metrics => "`bind-address` under [metrics]",
+            Self::DialIn => "`bind-ip` and `bind-port` under [dial-in]",
         }
     }
 
@@ -45,6 +49,7 @@ impl Port {
             Self::Ingress => "ingress port",
             Self::Admin => "admin port",
             Self::Metrics => "metrics port",
+            Self::DialIn => "port for runners",
         }
     }
 }

@@ -169,9 +169,12 @@ async fn cause_of_status(client: &PartitionClient, stored: &Stored) -> Result<Ca
         {
             Cause::Ready
         }
-        // A retry that is due but has to wait for an operator.
+        // A retry that is due but has to wait for an operator or a runner.
         Status::BackingOff
-            if matches!(attempt.blocked, Some(Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule)) =>
+            if matches!(
+                attempt.blocked,
+                Some(Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule | Blocked::Runner)
+            ) =>
         {
             Cause::Limit(attempt.waits_for_rule.clone())
         }

@@ -77,6 +77,8 @@ pub struct Attempt {
     /// A guard with which the scheduler counts this attempt as unanswered. The attempt drops it when the endpoint
     /// begins its response, or cannot be expected to do so soon.
     pub unanswered: Option<Guard>,
+    /// The slot of a runner, which an attempt needs if the processes of its deployment dial in.
+    pub runner: Option<abide_dial_in::Slot>,
 }
 
 /// The value of a journal entry that is not kept in memory, but read piece by piece while it is sent.

@@ -107,6 +107,11 @@ impl Invoker {
         Ok(Cow::Owned(registry.at(&instance)))
     }
 
+    /// The access to the services that dial in.
+    pub fn runners(&self) -> Option<&abide_dial_in::Router> {
+        self.shared.options.runners.as_deref()
+    }
+
     /// Returns a free slot, if there is one. Every attempt needs one. Acquire it before reading the
     /// invocation's state, to limit memory.
     pub fn try_slot(&self) -> Option<OwnedSemaphorePermit> {

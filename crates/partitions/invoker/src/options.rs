@@ -10,6 +10,7 @@ use abide_telemetry::Tracer;
 
 use crate::auth::id_tokens::IdTokens;
 use crate::auth::identity::Identity;
+use crate::connection::error::ConnectError;
 use crate::connection::proxy::Proxy;
 use crate::failure::AttemptError;
 use crate::lambda::Lambda;
@@ -58,6 +59,8 @@ pub struct InvokerOptions {
     pub discovery_timeout: Duration,
     /// Maximum size of the response to a discovery.
     pub discovery_bytes_max: usize,
+    /// The access to the services that dial in. Without it, deployments with the scheme `connect` cannot run.
+    pub runners: Option<Arc<abide_dial_in::Router>>,
     /// Headers of every discovery and invocation, such as the name of the cluster.
     pub headers: Vec<(String, String)>,
     /// Signs every discovery and invocation.
@@ -77,6 +80,12 @@ pub struct InvokerOptions {
 }
 
 impl InvokerOptions {
+    /// The right to send a request that executes no step to a runner of `name`.
+    pub(crate) async fn control_slot(&self, name: &str) -> Result<abide_dial_in::Slot, ConnectError> {
+        let router = self.runners.as_ref().ok_or(ConnectError::Aborted)?;
+        router.control(name).await.map_err(ConnectError::NoRunner)
+    }
+
     /// The part of `memory_bytes_max` that is for messages of endpoints. It is one half, or more if a single attempt
     /// could otherwise not reach its own limit.
     pub(crate) fn message_memory_bytes(&self) -> usize {
@@ -120,6 +129,7 @@ impl Default for InvokerOptions {
             drain_timeout: Duration::from_secs(5),
             discovery_timeout: Duration::from_secs(10),
             discovery_bytes_max: 32 * 1024 * 1024,
+            runners: None,
             headers: Vec::new(),
             identity: None,
             proxy: None,

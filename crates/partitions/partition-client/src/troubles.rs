@@ -10,6 +10,9 @@ use abide_state_machine::{CAUSE_CHARS_MAX, cause_of};
 pub use abide_state_machine::{Trouble, TroubleKind};
 use abide_types::{DeploymentId, PartitionKey, Timestamp};
 
+/// Stands in place of a documented code for the invocations that wait for a runner, and so have no failure.
+const WAITS_FOR_RUNNER: &str = "runner";
+
 /// What the invocations of an incident have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Signature {
@@ -70,6 +73,18 @@ pub struct TroubleCounts {
 }
 
 impl Part {
+    /// The part for invocations that wait for a runner. They are an incident only while no runner is connected.
+    pub fn waiting_for_runner(service: &str, handler: &str, deployment: DeploymentId) -> Self {
+        let signature = Signature {
+            has_failed: false,
+            service: service.to_owned(),
+            handler: handler.to_owned(),
+            cause: Some(deployment.to_string()),
+            documented_code: WAITS_FOR_RUNNER.to_owned(),
+        };
+        Self { signature, kind: TroubleKind::Retrying, deployment: Some(deployment) }
+    }
+
     /// The part in which an invocation is counted.
     pub fn of(trouble: &Trouble) -> Self {
         let failure = trouble.failure.as_ref();
@@ -110,6 +125,11 @@ impl TroubleSum {
 }
 
 impl Signature {
+    /// Whether this is the signature of [`Part::waiting_for_runner`].
+    pub fn waits_for_runner(&self) -> bool {
+        self.documented_code == WAITS_FOR_RUNNER
+    }
+
     /// The id of the incident. `None` if `cause` is `None`, because no search could find these invocations.
     pub fn id(&self) -> Option<IncidentId> {
         let Self { has_failed, service, handler, cause, documented_code } = self;

@@ -79,10 +79,10 @@ impl Scheduler {
         if entry.has_run && !lane.description.retries {
             return OLDER_WINDOWS * self.memory_capacity(lane) <= in_memory;
         }
-        // A new invocation normally follows the older ones to the disk. In a lane without levels, it may overtake those
+        // A new invocation normally follows the older ones to the disk. In a lane without levels or runners, it may overtake those
         // that are still on their way there. Otherwise a steady stream of invocations would pass through the disk
         // forever.
-        let follows = 0 < lane.on_disk() || 0 < lane.deferring && !lane.levels.is_empty();
+        let follows = 0 < lane.on_disk() || 0 < lane.deferring && (!lane.levels.is_empty() || lane.runners.is_some());
         follows || self.memory_capacity(lane) <= in_memory
     }
 

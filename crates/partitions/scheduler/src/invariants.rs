@@ -66,6 +66,7 @@ impl Scheduler {
                     && (self.gates.contains_key(&(lane.handler, *gate))
                         || in_turn().any(|it| it.handler == lane.handler && it.meets(*gate)))
             }
+            LaneState::AtRunners(turn, subject) => self.runners.is_parked(subject, *turn),
             LaneState::AtLevel(turn, level, _) => {
                 has(&self.rules.levels[level].blocked, *turn)
                     && (!self.rules.has_room(level, self.ranks.now) || in_turn().any(|it| it.levels.contains(level)))

@@ -18,6 +18,9 @@ use bytes::Bytes;
 use crate::fair_queue::{Party, QueuedLane, identify};
 use crate::handlers::{Gate, HandlerId};
 
+/// The prefix of the subjects that stand for runners. No rule has such a subject.
+pub const RUNNERS: &str = "runners:";
+
 /// The sort key in the head of a lane; the lowest starts first. The second number distinguishes invocations that were
 /// accepted in the same record.
 pub(crate) type Age = (u64, u64);
@@ -33,6 +36,8 @@ pub(crate) enum LaneState {
     AtGate(QueuedLane, Gate),
     /// The lane has been waiting at this level of the rules since this time.
     AtLevel(QueuedLane, String, Instant),
+    /// The lane waits for a slot of the runners with this subject.
+    AtRunners(QueuedLane, String),
 }
 
 /// Whether clients wait for the invocations of a lane. A lane with clients never moves invocations to the disk, because
@@ -92,6 +97,8 @@ pub(crate) struct Lane {
     /// The names of the levels that count the lane's attempts: first the subjects of its description, then
     /// [`levels_of`] its scope.
     pub(crate) levels: Vec<String>,
+    /// The subject of the runners whose slots the lane's attempts need. It has no level.
+    pub(crate) runners: Option<String>,
     /// The invocations in memory that can start, the oldest first.
     pub(crate) head: BTreeMap<Age, InvocationId>,
     /// Whether the next start has already passed [`Gate::Sends`]. That gate is checked before the rules, so that a
@@ -141,10 +148,12 @@ impl Lane {
         };
         // A retry meets the rules in its next lane.
         let concurrency_scope = concurrency_scope.filter(|_| !description.retries);
-        let subjects = description.subjects.iter().cloned();
+        let (mut runners, subjects): (Vec<_>, Vec<_>) =
+            description.subjects.iter().cloned().partition(|subject| subject.starts_with(RUNNERS));
         Self {
+            runners: runners.pop(),
             queue: concurrency_scope.as_ref().map(|it| it.queue(&description.service)),
-            levels: subjects.chain(concurrency_scope.iter().flat_map(levels_of)).collect(),
+            levels: subjects.into_iter().chain(concurrency_scope.iter().flat_map(levels_of)).collect(),
             description,
             stored,
             clients,

@@ -85,7 +85,7 @@ impl Scheduler {
         left_thirds.next().is_none_or(|(thirds, _)| thirds / 3.0 < self.free_reserve)
     }
 
-    /// Checks the pause, the gates and the rules for a lane whose turn it is. If one of them stops the lane, makes the
+    /// Checks the pause, the gates, the rules and the runners for a lane whose turn it is. If one of them stops the lane, makes the
     /// lane wait there and returns its new state. `None` if the lane can start an attempt.
     fn obstacle(&mut self, turn: QueuedLane) -> Option<LaneState> {
         let (lane, now) = (&self.lanes[turn.lane], self.ranks.now);
@@ -109,7 +109,11 @@ impl Scheduler {
         }
         let gates = [Gate::Retries, Gate::Service].into_iter();
         let mut gates = gates.filter(|gate| lane.meets(*gate));
-        let gate = gates.find(|gate| handler.opens_at(*gate, now).is_some())?;
+        let Some(gate) = gates.find(|gate| handler.opens_at(*gate, now).is_some()) else {
+            // Last, so that only an invocation that could start takes the slot of a runner.
+            let subject = lane.runners.as_ref().filter(|subject| self.runners.block(subject, turn))?;
+            return Some(LaneState::AtRunners(turn, subject.clone()));
+        };
         if gate == Gate::Retries {
             probe::reached(Probe::RetriesLimited);
         }
@@ -137,6 +141,9 @@ impl Scheduler {
             self.handlers[lane.handler].take_retry(&self.limits, now)
         } else {
             self.rules.enter(&lane.levels, now)
+        }
+        if let Some(subject) = &lane.runners {
+            self.runners.close(subject);
         }
         let served = self.ranks.number();
         self.lanes.change(turn.lane, |lane| (lane.served, lane.has_pass) = (served, false));

@@ -21,6 +21,7 @@ use crate::handlers::{Gate, HandlerId, Handlers};
 use crate::lane::{Clients, Lane, LaneState, Lanes, lane_id};
 use crate::limits::Limits;
 use crate::rules::Rules;
+use crate::runner_gates::RunnerGates;
 use crate::shared::NodeLoad;
 
 /// Once a partition has this many lanes, further scopes get no lane of their own for retries. They share that of their
@@ -44,6 +45,7 @@ pub struct Scheduler {
     /// For each closed gate at which lanes wait, the time at which to check it again.
     pub(crate) gates: BTreeMap<(HandlerId, Gate), Instant>,
     pub(crate) rules: Rules,
+    pub(crate) runners: RunnerGates,
     pub(crate) window: CongestionWindow,
     pub(crate) callers: Callers,
     /// The number of running attempts.
@@ -75,6 +77,7 @@ impl Scheduler {
             handlers: Handlers::new(limits, partitions.into(), node.clone(), now),
             gates: BTreeMap::new(),
             rules: Rules::new(now),
+            runners: RunnerGates::default(),
             window: CongestionWindow::new(limits.recent_min.div_ceil(partitions.into()), now),
             callers: Callers::new(limits.calls_min),
             running: 0,
@@ -124,8 +127,8 @@ impl Scheduler {
         let (entry, found) = (&self.entries[id], &self.lanes[lane]);
         let entry_state =
             if self.overflows(entry, found) { EntryState::Deferring(None) } else { entry.ready(entry.age) };
-        if self.rules.restricts(found.queue, &found.levels) {
-            // A wait for a rule or a pause is not a sign of overload, so the call no longer counts toward refusals.
+        if found.runners.is_some() || self.rules.restricts(found.queue, &found.levels) {
+            // A wait for a runner, a rule or a pause is not a sign of overload, so the call no longer counts toward refusals.
             self.callers.leave(id);
         }
         self.move_to_lane(id, Some((lane, entry_state)));
@@ -396,6 +399,7 @@ impl Scheduler {
                 self.handlers[lane.handler].parked[*gate as usize].remove(*turn);
             }
             (LaneState::AtLevel(turn, level, _), true) => self.rules.unblock(level, *turn),
+            (LaneState::AtRunners(turn, subject), true) => self.runners.unblock(subject, *turn),
         }
         if lane.lane_state != LaneState::Aside {
             self.leave_turn(id, LaneState::Aside);

@@ -73,6 +73,7 @@ impl Scheduler {
             _ if self.is_paused => Blocked::ClusterPaused,
             _ if self.is_queue_paused(lane) => Blocked::QueuePaused,
             LaneState::AtLevel(..) => Blocked::Rule,
+            LaneState::AtRunners(..) => Blocked::Runner,
             LaneState::AtGate(_, Gate::Retries) => Blocked::RetryBudget,
             LaneState::AtGate(_, Gate::Service) => Blocked::Service,
             LaneState::AtGate(_, Gate::Sends) => Blocked::Capacity,

@@ -11,7 +11,7 @@ use abide_schema::{
     Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema, register_standby,
     update_deployment,
 };
-use abide_types::{DeploymentId, Timestamp};
+use abide_types::{DeploymentId, Feature, Timestamp};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
@@ -83,7 +83,11 @@ impl Address {
     /// The text by which the endpoint is registered, and the role.
     fn check(self) -> Result<(String, Option<String>), AdminError> {
         match self {
-            Self::Http(uri) => Ok((absolute(uri)?.to_string(), None)),
+            Self::Http(uri) => match abide_input::address::runners_at(&uri.text) {
+                Some(Ok(name)) => Ok((format!("connect://{name}/"), None)),
+                Some(Err(error)) => Err(AdminError::Field { field: "uri", reason: error.to_string() }),
+                None => Ok((absolute(uri)?.to_string(), None)),
+            },
             Self::Function { arn, role } => match arn.parse::<FunctionArn>() {
                 Ok(arn) => Ok((arn.to_string(), role)),
                 Err(error) => Err(AdminError::Field { field: "arn", reason: error.to_string() }),
@@ -264,6 +268,15 @@ async fn discover(
     request: DiscoverRequest,
     metadata: BTreeMap<String, String>,
 ) -> Result<Discovered, AdminError> {
+    if abide_input::address::runners_at(&request.uri).is_some() {
+        if !context.engine.has(Feature::DialIn) {
+            return Err(AdminError::RunnersUnsupported);
+        }
+        if request.id_token.is_some() {
+            let reason = "runners are not called with Google ID tokens".to_owned();
+            return Err(AdminError::Field { field: "auth", reason });
+        }
+    }
     let endpoint = context.engine.discover(request.clone()).await?;
     Ok(Discovered {
         uri: request.uri,

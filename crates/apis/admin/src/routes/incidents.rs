@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use abide_access::{Handler, Visible};
 use abide_admin_types::incidents::{Action, Advice, Incident, IncidentDeployment, Incidents, Kind};
+use abide_dial_in::Report;
 use abide_inspection::incidents::Incident as Group;
 use abide_partition_client::troubles::{Signature, TroubleKind, TroubleSum};
 use abide_schema::Schema;
@@ -18,6 +19,7 @@ use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
 use super::bodies::time_of;
+use super::runners;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -73,8 +75,13 @@ async fn incidents(
         services.into_iter().all(|it| !is_wanted(it) || visible.covers_service(it))
     });
     let has_all_causes = found.keys().all(|it| it.cause.is_some());
+    let (waiting, found): (Vec<_>, Vec<_>) = found.into_iter().partition(|(it, _)| it.waits_for_runner());
     let mut all: Vec<_> =
         found.into_iter().map(|(signature, incident)| body(&schema, &visible, signature, incident)).collect();
+    if !waiting.is_empty() {
+        let report = context.engine.runners().await;
+        all.extend(waiting.into_iter().filter_map(|it| waiting_body(&schema, &visible, &report, it)));
+    }
     for ((service, handler, id), trouble_sum) in stranded.iter().flat_map(|it| it.iter()) {
         if is_listed(service, handler) {
             all.push(stranded_body(&schema, &visible, [service, handler], *id, trouble_sum));
@@ -112,6 +119,35 @@ fn stranded_body(
         move_to: move_to.map(|it| it.to_string()),
         ..Incident::default()
     }
+}
+
+/// The invocations of a handler that wait for the runners of one deployment. `None` if those are only busy.
+fn waiting_body(
+    schema: &Schema,
+    visible: &Visible,
+    report: &Report,
+    (signature, group): (Signature, Group),
+) -> Option<Incident> {
+    let name = schema.runners().get(group.deployments.keys().next()?)?;
+    let awaited = runners::awaited(report, name);
+    // Before the last runner left, the invocations only waited for a slot.
+    let not_before_it_left = |at| time_of(at).max(awaited.left_at.unwrap_or_default());
+    let (since, latest) = (not_before_it_left(group.trouble_sum.since), not_before_it_left(group.trouble_sum.latest));
+    (awaited.ready == 0).then(|| Incident {
+        kind: Kind::Waiting,
+        cause: Some(match awaited.problem {
+            Some(problem) => format!("cannot use the runner of {name}: {problem}"),
+            None => format!("no runner of {name} is connected"),
+        }),
+        count: group.trouble_sum.count,
+        since,
+        latest,
+        deployments: releases(schema, visible, [&signature.service, &signature.handler], &group.deployments),
+        advice: Some(Advice::StartRunner),
+        service: signature.service,
+        handler: signature.handler,
+        ..Incident::default()
+    })
 }
 
 fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Group) -> Incident {
@@ -187,6 +223,7 @@ fn advice(schema: &Schema, signature: &Signature, releases: &[IncidentDeployment
 
 fn action(advice: &Advice) -> Option<Action> {
     let (operation, deployment) = match advice {
+        Advice::StartRunner => return None,
         Advice::Resume | Advice::StartService | Advice::Other(_) => ("resume", "keep"),
         Advice::ResumeOnLatest | Advice::Release | Advice::RaiseTimeout => ("resume", "latest"),
         Advice::Restart => ("repair", "latest"),

@@ -27,6 +27,7 @@ pub(crate) mod plans;
 pub(crate) mod query;
 pub(crate) mod repairs;
 pub(crate) mod replays;
+pub(crate) mod runners;
 mod schedule_bodies;
 pub(crate) mod schedules;
 pub(crate) mod search;

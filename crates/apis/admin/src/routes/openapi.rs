@@ -15,8 +15,8 @@ use utoipa::OpenApi;
 use super::table::RouteTable;
 use super::{
     batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
-    object_state, payloads, placement, plans, query, repairs, replays, schedules, search, services, subscriptions,
-    summary, system, traffic, why,
+    object_state, payloads, placement, plans, query, repairs, replays, runners, schedules, search, services,
+    subscriptions, summary, system, traffic, why,
 };
 use crate::openapi::responses;
 
@@ -85,6 +85,7 @@ pub(crate) fn document() -> Value {
         batches::Api::openapi,
         why::Api::openapi,
         incidents::Api::openapi,
+        runners::Api::openapi,
         repairs::Api::openapi,
         services::Api::openapi,
         object_state::Api::openapi,

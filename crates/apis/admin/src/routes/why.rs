@@ -5,6 +5,7 @@ use std::sync::Arc;
 use abide_admin_types::waiting::{Action, Advice, Chain, Link};
 use abide_inspection::explain::{Cause, ChainEnd, explain};
 use abide_inspection::inspect::Inspected;
+use abide_partition_client::Blocked;
 use abide_partition_client::api::{InvocationInfo, InvocationStatus};
 use abide_partition_client::troubles::{Trouble, TroubleKind};
 use abide_schema::Schema;
@@ -16,6 +17,7 @@ use utoipa::OpenApi;
 
 use super::bodies::time_of;
 use super::invocations::parse_id;
+use super::runners;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -51,15 +53,26 @@ async fn why(
     }
     let (last, cause) = chain.links.last().ok_or(AdminError::InvocationNotFound(id))?;
     let schema = context.schema();
-    let (end, advice) = match chain.end {
+    let (end, mut advice) = match chain.end {
         ChainEnd::Cause => ("cause", advice(&schema, last, cause)),
         // Its compensation is part of the deadlock.
         ChainEnd::Deadlock if last.is_cancelled() => ("deadlock", Some(Advice::Kill)),
         ChainEnd::Deadlock => ("deadlock", Some(Advice::Cancel)),
         ChainEnd::Cut => ("cut", None),
     };
-    let links = chain.links.iter().map(|(it, cause)| link(&schema, it, cause));
-    Ok(Json(Chain { links: links.collect(), end: end.to_owned(), complete: Some(chain.is_complete), advice }))
+    let mut links: Vec<_> = chain.links.iter().map(|(it, cause)| link(&schema, it, cause)).collect();
+    if let Some((name, link)) = awaited_runners(&schema, last, cause).zip(links.last_mut()) {
+        link.runners = Some(runners::awaited(&context.engine.runners().await, name));
+        advice = Some(Advice::StartRunner);
+    }
+    Ok(Json(Chain { links, end: end.to_owned(), complete: Some(chain.is_complete), advice }))
+}
+
+/// The name of the runners for which an invocation waits.
+fn awaited_runners<'a>(schema: &'a Schema, inspected: &Inspected, cause: &Cause) -> Option<&'a String> {
+    let (info, blocked) = (&inspected.stored.info, inspected.stored.attempt.blocked);
+    let deployment = info.deployment.or_else(|| schema.deployment_for(&info.id, &info.target))?;
+    schema.runners().get(&deployment).filter(|_| matches!(cause, Cause::Limit(_)) && blocked == Some(Blocked::Runner))
 }
 
 fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {

@@ -83,6 +83,10 @@ struct FakeEngine {
 
 #[async_trait]
 impl Engine for FakeEngine {
+    async fn runners(&self) -> abide_dial_in::Report {
+        abide_dial_in::Report::default()
+    }
+
     async fn discover(&self, request: DiscoverRequest) -> Result<DiscoveredEndpoint, DiscoverError> {
         if request.uri.contains("unreachable") {
             let reason = "connection refused".to_owned();

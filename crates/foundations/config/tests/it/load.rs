@@ -376,6 +376,15 @@ fn values_out_of_range_are_rejected() {
             "invalid value 8080 for `admin.bind-port`: `ingress.bind-port` uses the same port",
         ),
         (
+            "[dial-in]\nbind-port = 9070",
+            "invalid value 9070 for `dial-in.bind-port`: `admin.bind-port` uses the same port",
+        ),
+        (
+            "[dial-in]\nbind-ip = '0.0.0.0'\nbind-port = 9060",
+            "invalid value 0.0.0.0 for `dial-in.bind-ip`: runners send their tokens to this port, so set `tls.mode`, \
+             or use a loopback address such as 127.0.0.1",
+        ),
+        (
             "[networking]\nfailure-timeout = '200ms'",
             "invalid value 200ms for `networking.failure-timeout`: use 300ms or more",
         ),

@@ -12,4 +12,5 @@ pub(crate) mod instances;
 pub(crate) mod membership;
 pub(crate) mod peers;
 pub(crate) mod replica_reports;
+pub(crate) mod runners;
 pub(crate) mod schema_watch;

@@ -40,6 +40,8 @@ pub(crate) struct Listeners {
     pub(crate) admin: ClientListeners,
     /// `None` unless a separate port for metrics is configured.
     pub(crate) metrics: Option<TcpListener>,
+    /// `None` unless a port for runners is configured. Like that of the ingress, it opens when the node serves.
+    pub(crate) dial_in: Option<ReservedPort>,
 }
 
 /// The listeners of the ingress or of the admin API. Both are `None` if the node lacks the role.
@@ -114,6 +116,7 @@ impl Listeners {
             admin: clients(Role::Admin, config.admin_listen_mode(), Port::Admin, config.admin_bind(), "admin.sock")?
                 .listen()?,
             metrics: config.metrics.bind_address.map(|address| ports::bind(Port::Metrics, address)).transpose()?,
+            dial_in: config.dial_in_bind().map(|address| ports::reserve(Port::DialIn, address)).transpose()?,
         })
     }
 
@@ -122,17 +125,25 @@ impl Listeners {
         let host = advertised_host(config, &self.node);
         let advertised_node = config.advertised_host_port();
         let local = |listener: Option<&TcpListener>| listener?.local_addr().ok();
+        // The configuration decides whether runners need TLS, so a scheme in their address does not count.
+        let for_runners =
+            config.dial_in.advertised_address.as_deref().and_then(|it| abide_input::address::url(it).ok());
+        let for_runners =
+            for_runners.and_then(|url| Some(format!("{}://{}", scheme(config, Port::DialIn), url.authority()?)));
         let listed = [
             (Port::Node, local(Some(&self.node)), &advertised_node),
             (Port::Ingress, self.ingress.port.as_ref().map(ReservedPort::address), &config.ingress.advertised_address),
             (Port::Admin, local(self.admin.port.as_ref()), &config.admin.advertised_address),
             (Port::Metrics, local(self.metrics.as_ref()), &None),
+            (Port::DialIn, self.dial_in.as_ref().map(ReservedPort::address), &for_runners),
         ];
         let bound = listed.into_iter().filter_map(|(port, address, advertised)| {
             let address = address?;
             let advertised = match advertised {
                 Some(url) if url.contains("://") => url.clone(),
                 Some(bare) => format!("http://{bare}"),
+                // This port is often bound to loopback while the others are not.
+                None if port == Port::DialIn && config.tls.mode == TlsMode::Off => format!("http://{address}"),
                 None => format!("{}://{host}:{}", scheme(config, port), address.port()),
             };
             Some(BoundPort { port, address, advertised })
@@ -146,6 +157,7 @@ fn scheme(config: &Config, port: Port) -> &'static str {
     let is_tls = config.tls.mode == TlsMode::Required;
     match port {
         Port::Ingress | Port::Admin if is_tls => "https",
+        Port::DialIn if config.tls.mode != TlsMode::Off => "https",
         _ => "http",
     }
 }

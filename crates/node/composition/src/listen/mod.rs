@@ -1,5 +1,6 @@
 //! Ports and Unix sockets. Start at [`listeners::Listeners::bind`].
 
+pub(crate) mod dial_in_port;
 pub(crate) mod listeners;
 pub(crate) mod metrics_port;
 pub(crate) mod node_port;

@@ -81,7 +81,11 @@ impl NodePort {
                     self.peer(stream, slot).await;
                     Ok(())
                 }
-                Sniffed::Fabric(_) => Err("the client has no certificate of a node".into()),
+                Sniffed::Tunnels(stream, fingerprint) if is_open || role == Some(Role::Node) => {
+                    self.tunnels(stream, fingerprint, slot).await;
+                    Ok(())
+                }
+                Sniffed::Fabric(_) | Sniffed::Tunnels(..) => Err("the client has no certificate of a node".into()),
                 Sniffed::Http(stream) if is_open || role.is_some() => http.serve(stream, slot, &self.router).await,
                 Sniffed::Http(stream) => http.serve(stream, slot, &self.open_router).await,
             }
@@ -89,6 +93,16 @@ impl NodePort {
         if let Err(error) = served.await {
             let from = slot.client().address;
             tracing::debug!(?from, error, "connection on the node port failed");
+        }
+    }
+
+    /// Lets another node of this cluster use the tunnels of this one.
+    async fn tunnels(&self, stream: Stream<Connection<TcpStream>>, fingerprint: u64, slot: &Slot) {
+        let member = self.state.as_ref().and_then(|state| state.member.get());
+        let member = member.filter(|member| member.joined.fingerprint == fingerprint);
+        if let Some(router) = member.and_then(|member| member.invoker.get()?.runners()) {
+            slot.mark_as_peer();
+            Arc::clone(router.holder()).serve_peer(Box::new(stream)).await;
         }
     }
 

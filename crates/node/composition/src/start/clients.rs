@@ -1,4 +1,4 @@
-//! Starts the servers for clients and operators: HTTP ingress, Kafka ingress and admin API.
+//! Starts the servers for clients, operators and runners: HTTP ingress, Kafka ingress, admin API and dial-in.
 
 use std::sync::Arc;
 
@@ -15,15 +15,20 @@ use abide_node_status::ports::Port;
 use abide_node_status::state::Member;
 use abide_query::{QueryEngine, Sources};
 use abide_types::Role;
+use tokio::net::TcpListener;
 
 use super::member::Engine;
 use super::running::Running;
 use crate::background::{access, membership};
+use crate::listen::dial_in_port::DialInPort;
 use crate::listen::listeners::ClientListeners;
 use crate::options;
 use crate::query::cluster_source::ClusterSource;
 use crate::query::engine::SqlService;
 use crate::query::limits::ClusterLimits;
+
+/// The share of `shutdown-timeout` that the attempts of runners get. The hand-over of leaders may take half of it.
+const TUNNEL_DRAIN_SHARE: f64 = 0.25;
 
 /// The servers run until [`Running::clients`] is cancelled.
 pub(super) struct ClientServers<'a> {
@@ -41,7 +46,13 @@ struct ClientLimits {
 }
 
 impl ClientServers<'_> {
-    pub(super) fn start(&self, access: AccessControl, ingress: ClientListeners, admin: ClientListeners) {
+    pub(super) fn start(
+        &self,
+        access: AccessControl,
+        ingress: ClientListeners,
+        admin: ClientListeners,
+        dial_in: Option<TcpListener>,
+    ) {
         // The node port answers SQL queries too, with or without an admin API.
         let sql = self.member.sql.get_or_init(|| self.sql());
         // Both servers share it, because it asks all nodes.
@@ -58,6 +69,15 @@ impl ClientServers<'_> {
             access,
             secret_headers: self.engine.secret_headers.clone(),
         };
+        if let Some((listener, router)) = dial_in.zip(self.engine.invoker.runners()) {
+            let port = DialInPort {
+                holder: Arc::clone(router.holder()),
+                access: Arc::clone(&limits.access),
+                tls: self.running.state.tls.clone(),
+                drain_timeout: self.running.state.config.shutdown_timeout.mul_f64(TUNNEL_DRAIN_SHARE),
+            };
+            self.spawn("dial-in port", port.serve(listener, self.running.clients.clone()));
+        }
         if !ingress.is_empty() {
             self.start_ingress(ingress, Arc::clone(&observer), limits.clone());
         }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use abide_controller::{Controller, ControllerParts};
+use abide_dial_in::{Holder, Router};
 use abide_encryption::{HeaderCipher, SecretHeaders};
 use abide_invoker::{Invoker, InvokerOptions};
 use abide_log::{LocalLog, LogClient, LogTransport};
@@ -10,9 +11,10 @@ use abide_log_server::LogService;
 use abide_metadata::{Joined, Metadata};
 use abide_node_operations::services::peer::PeerService;
 use abide_node_status::document_refresh::DocumentRefresh;
+use abide_node_status::machine::sizing;
 use abide_node_status::state::Member;
 use abide_processor::{Dependencies, PartitionManager, ProcessorOptions, RunAttempts, SnapshotRepository};
-use abide_rpc::{Fabric, Identity, Service};
+use abide_rpc::{Fabric, Identity, Service, Tcp};
 use abide_schema::Schema;
 use abide_supervisor::guard;
 use futures::FutureExt as _;
@@ -21,7 +23,7 @@ use tokio::sync::watch;
 use super::databases::Databases;
 use super::running::Running;
 use crate::background::instances::RegisteredInstances;
-use crate::background::{disk, figures, header_key, schema_watch};
+use crate::background::{disk, figures, header_key, runners, schema_watch};
 use crate::options;
 
 /// The parts that the ingress and the admin API use.
@@ -67,8 +69,12 @@ impl<'a> MemberParts<'a> {
         let cipher = Arc::new(HeaderCipher::default());
         let names = &self.running.state.config.ingress.secret_headers;
         let secret_headers = SecretHeaders::new(names, Arc::clone(&cipher));
-        let invoker =
-            InvokerOptions { tracer: self.running.tracer.clone(), secret_headers: secret_headers.clone(), ..invoker };
+        let invoker = InvokerOptions {
+            tracer: self.running.tracer.clone(),
+            secret_headers: secret_headers.clone(),
+            runners: Some(self.start_router(&schema)),
+            ..invoker
+        };
         let invoker = Arc::new(Invoker::new(invoker, schema.clone()));
         member.invoker.get_or_init(|| Arc::clone(&invoker));
         let partitions = self.partition_count().await;
@@ -92,6 +98,16 @@ impl<'a> MemberParts<'a> {
             schema_refresh: Arc::new(schema_refresh),
             secret_headers,
         }
+    }
+
+    /// Starts the access to the runners of the cluster. Each node has one, also without a port for them.
+    fn start_router(&self, schema: &watch::Receiver<Arc<Schema>>) -> Arc<Router> {
+        let (state, node) = (&self.running.state, self.joined.node);
+        let holder = Holder::new(node, sizing(&state.config).files.tunnels);
+        let router = Router::new(holder, Arc::new(Tcp { tls: state.tls.clone() }), self.joined.fingerprint);
+        let follow = runners::follow(Arc::clone(&router), node, self.metadata.clone(), schema.clone());
+        tokio::spawn(guard("runners", self.running.background.clone().run_until_cancelled_owned(follow).map(drop)));
+        router
     }
 
     /// Starts the tasks for the figures of handlers and for ramps.

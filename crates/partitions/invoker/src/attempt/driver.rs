@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use abide_clock::{Instant, Sleep, now, time_of_day};
 use abide_memory::Reservation;
-use abide_pacing::LimitedPlace;
+use abide_pacing::{Demand, LimitedPlace};
 use abide_service_protocol::codes::ABORT_MESSAGE;
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
 use http::{Response, StatusCode};
@@ -147,8 +147,8 @@ impl<'a> Driver<'a> {
         let idle_limit = shared.idle_limits.get(plan.deployment, now()).filter(|_| plan.can_replay);
         let durations = Durations { inactivity: plan.inactivity_timeout, abort: plan.abort_timeout, idle_limit };
         let mut timeouts = Timeouts::new(durations, now());
-        if remote.address.function.is_some() {
-            // A Lambda function answers only when its handler has ended.
+        if remote.address.function.is_some() || remote.address.runners.is_some() {
+            // A Lambda function answers only when its handler has ended, and the holder of a tunnel has its own pings.
             timeouts.never_suspect();
         }
         Self {
@@ -191,11 +191,22 @@ impl<'a> Driver<'a> {
         let now = now();
         let deadline = self.timeouts.deadline(self.activity(), now);
         // Nothing wakes the attempt when its place is needed.
-        if self.spare_place().is_some() { deadline.min(now + QUIET_AFTER) } else { deadline }
+        if self.can_yield() { deadline.min(now + QUIET_AFTER) } else { deadline }
     }
 
     fn spare_place(&self) -> Option<&LimitedPlace> {
         self.session.spare_place().filter(|_| self.plan.preemptable && self.phase == Phase::Open)
+    }
+
+    /// The flag that asks for the slot of a runner, while the handler only waits and could do without it.
+    fn spare_runner(&self) -> Option<&Demand> {
+        self.exchange
+            .demand()
+            .filter(|_| self.plan.preemptable && self.phase == Phase::Open && self.session.is_waiting())
+    }
+
+    fn can_yield(&self) -> bool {
+        self.spare_place().is_some() || self.spare_runner().is_some()
     }
 
     fn activity(&self) -> Activity {
@@ -210,13 +221,15 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether the handler waits while another invocation needs its place, or sleeps beyond its inactivity timeout on a
+    /// Whether the handler waits while another invocation needs its place or its runner, or sleeps beyond its inactivity timeout on a
     /// crowded node.
     fn suspends_early(&self) -> bool {
         let now = || abide_types::Timestamp::from_system(time_of_day());
         let is_long = |until: abide_types::Timestamp| self.plan.inactivity_timeout < until.since(now());
         let sleeps = || self.session.sleeps_until().is_some_and(is_long) && self.shared.slots.is_crowded();
-        self.spare_place().is_some_and(LimitedPlace::is_needed) || self.plan.preemptable && sleeps()
+        self.spare_place().is_some_and(LimitedPlace::is_needed)
+            || self.spare_runner().is_some_and(Demand::is_set)
+            || self.plan.preemptable && sleeps()
     }
 
     /// Makes as much progress as possible without waiting. Drains every source, so that frames that
@@ -249,7 +262,7 @@ impl<'a> Driver<'a> {
                     break;
                 }
             }
-            let may_suspend = || self.spare_place().is_some() || self.suspends_early();
+            let may_suspend = || self.can_yield() || self.suspends_early();
             if phase != self.phase || self.long_running.is_some() && may_suspend() {
                 sleep.as_mut().reset(self.deadline());
                 self.replay_memory = None;
@@ -353,16 +366,18 @@ impl<'a> Driver<'a> {
         let (ty, deployment) = (self.plan.request_type(), self.plan.deployment);
         self.timeouts.never_suspect();
         (self.outage_waiter, self.unanswered) = (None, None);
+        // A missing runner is an incident of its service, and says nothing about this node.
+        let has_outages = self.remote.address.runners.is_none();
         let response = response.map_err(|error| {
             metrics.unanswered(ty);
-            let cause = Cause::of_error(&error, now());
+            let cause = Cause::of_error(&error, now()).filter(|_| has_outages);
             self.outage_waiter = cause.map(|cause| outages.failed(deployment, cause));
             self.broken(&error)
         })?;
         self.has_head = true;
         let status = response.status();
         metrics.answered(ty, status);
-        if head::is_unavailable(status) {
+        if head::is_unavailable(status) && has_outages {
             self.outage_waiter = Some(outages.failed(deployment, Cause::status(status)))
         } else {
             outages.reached(deployment)

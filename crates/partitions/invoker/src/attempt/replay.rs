@@ -74,6 +74,7 @@ fn attempt_of(schema: &Schema, deployment: DeploymentId, recording: &Recording) 
         state_machine: u32::MAX,
         trace: None,
         unanswered: None,
+        runner: None,
     })
 }
 

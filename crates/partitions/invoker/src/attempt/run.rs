@@ -147,6 +147,15 @@ async fn start_exchange(
             recorder.runs_at(id, remote.uri(), plan.version.number());
         }
         let request = request(shared, &remote, &plan, attempt);
+        if remote.address.runners.is_some() {
+            // The leader has chosen the slot for the deployment that the schema had then.
+            let slot = attempt.runner.take().filter(|slot| remote.address.runners.as_deref() == Some(slot.name()));
+            let slot = slot.ok_or_else(|| ExchangeError::Refused("the deployment has changed".to_owned()));
+            return match slot.and_then(|slot| Exchange::at_runner(slot, request)) {
+                Ok(exchange) => Ok(Started { exchange, plan, remote }),
+                Err(error) => Err(((&error).into(), Some(plan.deployment))),
+            };
+        }
         let error = match Exchange::start(&remote, plan.http_version, request).await {
             Ok(exchange) => {
                 return Ok(Started { exchange, plan, remote });

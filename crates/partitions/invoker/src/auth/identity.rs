@@ -160,7 +160,7 @@ impl Key {
         }
         let signer = SigningKey::ed25519(der.secret_pkcs8_der())
             .map_err(|error| IdentityError::Key { path: path.to_owned(), reason: error.to_string() })?;
-        let public_key = format!("publickeyv1_{}", base58(signer.public_key()));
+        let public_key = format!("publickeyv1_{}", bs58::encode(signer.public_key()).into_string());
         Ok(Self { signer: signer.with_id(public_key.clone()), public_key, pem })
     }
 
@@ -177,29 +177,6 @@ impl Key {
         let token = self.signer.sign(&claims);
         token.expect("a valid Ed25519 key signs any message")
     }
-}
-
-/// Encodes bytes as base 58 with the Bitcoin alphabet.
-fn base58(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 58] = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz";
-    let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
-    // Digits of the result, least significant first.
-    let mut digits: Vec<u32> = Vec::with_capacity(bytes.len() * 3 / 2);
-    for byte in bytes {
-        let mut carry = u32::from(*byte);
-        for digit in &mut digits {
-            carry += *digit << 8;
-            *digit = carry % 58;
-            carry /= 58;
-        }
-        while carry > 0 {
-            digits.push(carry % 58);
-            carry /= 58;
-        }
-    }
-    let leading = std::iter::repeat_n('1', zeros);
-    let rest = digits.iter().rev().map(|digit| char::from(ALPHABET[*digit as usize]));
-    leading.chain(rest).collect()
 }
 
 #[cfg(test)]
@@ -221,17 +198,6 @@ mod tests {
 
     fn key(number: u8) -> Key {
         Key::parse(Path::new("k"), pem(number).into_bytes()).unwrap()
-    }
-
-    #[test]
-    fn public_keys_have_the_documented_format() {
-        let raw = [
-            0x8b, 0xe6, 0x0e, 0xa8, 0x3d, 0x34, 0xd8, 0x69, 0x2a, 0x0a, 0x30, 0x1a, 0xd1, 0x64, 0x70, 0x1b, 0x6e, 0x6c,
-            0x0e, 0x5c, 0x4d, 0xc1, 0x91, 0x02, 0xea, 0x99, 0x31, 0x2c, 0x6e, 0xb6, 0x69, 0x48,
-        ];
-        assert_eq!(base58(&raw), "AR78m5EtzBSY7rnm7iQbtamvxDnFmMY4Q9N5RfBSkz6T");
-        assert_eq!(base58(&[0, 0, 1]), "112");
-        assert_eq!(base58(&[]), "");
     }
 
     #[test]

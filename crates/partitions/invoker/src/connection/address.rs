@@ -43,6 +43,8 @@ pub(crate) struct Address {
     pub(crate) proxy: Option<Arc<Proxy>>,
     /// Set for an AWS Lambda function, which has no host.
     pub(crate) function: Option<Function>,
+    /// The name of the runners, if the processes dial in. Such an address has no host either.
+    pub(crate) runners: Option<String>,
     /// Identifies the Google ID token that each request needs, if any.
     pub(crate) id_token: Option<TokenKey>,
     /// Counts connections, so that they rotate through the IP addresses of the host. The count starts at a random
@@ -64,6 +66,10 @@ impl Address {
                 function: Some(Function { arn, role: None }),
                 ..Self::new("http://function", additional, headers)?
             });
+        }
+        if let Some(name) = abide_input::address::runners_at(uri) {
+            let name = name.map_err(|_| AddressError::Uri(uri.to_owned()))?;
+            return Ok(Self { runners: Some(name), ..Self::new("http://runners", additional, headers)? });
         }
         let parsed: Uri = uri.parse().map_err(|_| AddressError::Uri(uri.to_owned()))?;
         let parts = parsed.into_parts();
@@ -90,6 +96,7 @@ impl Address {
             headers: map,
             proxy: None,
             function: None,
+            runners: None,
             id_token: None,
             turn: Arc::new(AtomicUsize::new(abide_clock::random::bits() as usize)),
         })

@@ -16,6 +16,8 @@ pub(crate) enum ConnectError {
     Handshake { authority: String, reason: String },
     #[error("{0}")]
     Tls(String),
+    #[error("{0}")]
+    NoRunner(String),
     #[error("connecting was aborted")]
     Aborted,
 }

@@ -278,6 +278,9 @@ impl EndpointRequest<'_> {
         if let Some(function) = &self.address.function {
             return self.call(function).await;
         }
+        if let Some(name) = &self.address.runners {
+            return self.ask_runner(name).await;
+        }
         let versions: &[HttpVersion] =
             if self.use_http_11 { &[HttpVersion::Http11] } else { &[HttpVersion::Http2, HttpVersion::Http11] };
         let connecting = timeout(self.options.connect_timeout, connect(&self.address, versions));
@@ -300,6 +303,36 @@ impl EndpointRequest<'_> {
         let called = self.options.lambda.call(function, &request).await;
         let (head, body) = called.map_err(|error| self.unreachable(&error))?.into_parts();
         Ok(Response { status: head.status, headers: head.headers, body, http_version: HttpVersion::Http11 })
+    }
+
+    async fn ask_runner(&self, name: &str) -> Result<Response, DiscoverError> {
+        let slot = self.options.control_slot(name).await.map_err(|error| NoInstance::Runner(error.to_string()))?;
+        let mut opened = slot.open(self.head()).map_err(|reason| self.unreachable(&reason))?;
+        let exchange = async {
+            opened.request.send_data(self.body.clone(), true)?;
+            self.collect(opened.response).await
+        };
+        let collected = exchange.await.map_err(|error| self.unreachable(&error))?;
+        let (head, body) = collected.ok_or_else(|| self.too_long())?;
+        Ok(Response { status: head.status, headers: head.headers, body, http_version: HttpVersion::Http2 })
+    }
+
+    /// Reads a response. `None` if its body exceeds the limit.
+    async fn collect(
+        &self,
+        response: h2::client::ResponseFuture,
+    ) -> Result<Option<(http::response::Parts, Bytes)>, h2::Error> {
+        let (head, mut body) = response.await?.into_parts();
+        let mut collected = BytesMut::new();
+        while let Some(data) = body.data().await {
+            let data = data?;
+            if collected.len() + data.len() > self.options.discovery_bytes_max {
+                return Ok(None);
+            }
+            collected.extend_from_slice(&data);
+            body.flow_control().release_capacity(data.len())?;
+        }
+        Ok(Some((head, collected.freeze())))
     }
 
     fn head(&self) -> Request<()> {
@@ -330,17 +363,7 @@ impl EndpointRequest<'_> {
             if !self.body.is_empty() {
                 stream.send_data(self.body.clone(), true)?;
             }
-            let (head, mut body) = response.await?.into_parts();
-            let mut collected = BytesMut::new();
-            while let Some(data) = body.data().await {
-                let data = data?;
-                if collected.len() + data.len() > self.options.discovery_bytes_max {
-                    return Ok(None);
-                }
-                collected.extend_from_slice(&data);
-                body.flow_control().release_capacity(data.len())?;
-            }
-            Ok(Some((head, collected.freeze())))
+            self.collect(response).await
         };
         let response = match exchange.await {
             Ok(response) => response,

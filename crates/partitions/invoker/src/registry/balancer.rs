@@ -31,6 +31,9 @@ pub enum NoInstance {
     /// The list of the service's instances did not arrive in time.
     #[error("cannot read the instances of the service '{0}'")]
     Known(String),
+    /// The processes of the deployment dial in, and none can answer, for this reason.
+    #[error("{0}")]
+    Runner(String),
     /// The instances cannot be called with the headers of the deployment.
     #[error(transparent)]
     Address(#[from] AddressError),

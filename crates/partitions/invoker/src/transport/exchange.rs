@@ -6,6 +6,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use abide_dial_in::{Opened, Slot, is_draining};
+use abide_pacing::Demand;
 use abide_schema::HttpVersion;
 use bytes::Bytes;
 use h2::client::ResponseFuture;
@@ -41,17 +43,25 @@ pub(crate) struct Http2 {
     /// Resolves to the head of the response. `None` afterwards, because h2 panics if it is polled again.
     response: Option<ResponseFuture>,
     body: Option<RecvStream>,
-    _lease: Lease,
-    _own_connection: Option<OwnedSemaphorePermit>,
+    carrier: Carrier,
+}
+
+/// What a stream occupies until it is dropped.
+enum Carrier {
+    Pooled { _lease: Lease, _own_connection: Option<OwnedSemaphorePermit> },
+    Tunnel(Slot),
 }
 
 impl Exchange {
-    /// Sends the head of the request.
+    /// Sends the head of the request. A runner gets it without a slot, so attempts use [`Self::at_runner`].
     pub(crate) async fn start(
         remote: &std::sync::Arc<Remote>,
         version: HttpVersion,
         mut request: Request<()>,
     ) -> Result<Self, ExchangeError> {
+        if let Some(name) = &remote.address.runners {
+            return Self::at_runner(remote.options.control_slot(name).await?, request);
+        }
         if let Some(key) = &remote.address.id_token {
             let tokens = remote.id_tokens();
             tokens.authorize(key, request.headers_mut()).await?;
@@ -69,6 +79,22 @@ impl Exchange {
         }
     }
 
+    /// Sends the head of the request to a runner.
+    pub(crate) fn at_runner(slot: Slot, request: Request<()>) -> Result<Self, ExchangeError> {
+        let Opened { response, request, slot } =
+            slot.open(request).map_err(|reason| ExchangeError::Refused(reason.to_owned()))?;
+        let carrier = Carrier::Tunnel(slot);
+        Ok(Self::Http2(Http2 { request, request_ended: false, response: Some(response), body: None, carrier }))
+    }
+
+    /// Whether the runner's slot is needed. `None` unless the exchange is with a runner.
+    pub(crate) fn demand(&self) -> Option<&Demand> {
+        match self {
+            Self::Http2(Http2 { carrier: Carrier::Tunnel(slot), .. }) => Some(slot.demand()),
+            _ => None,
+        }
+    }
+
     /// The head of the response. Pending after it was returned once.
     pub(crate) fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<()>, ExchangeError>> {
         match self {
@@ -78,7 +104,11 @@ impl Exchange {
                 };
                 let response = ready!(Pin::new(response).poll(cx));
                 exchange.response = None;
-                let (parts, body) = response.map_err(before_response)?.into_parts();
+                let response = response.map_err(before_response)?;
+                if matches!(exchange.carrier, Carrier::Tunnel(_)) && is_draining(&response) {
+                    return Poll::Ready(Err(ExchangeError::Refused("the runner is stopping or busy".to_owned())));
+                }
+                let (parts, body) = response.into_parts();
                 exchange.body = Some(body);
                 Poll::Ready(Ok(Response::from_parts(parts, ())))
             }
@@ -136,8 +166,7 @@ impl Http2 {
                         request_ended: false,
                         response: Some(response),
                         body: None,
-                        _lease: lease,
-                        _own_connection: own_connection,
+                        carrier: Carrier::Pooled { _lease: lease, _own_connection: own_connection },
                     });
                 }
                 // The connection has just ended. Nothing was sent, so another one can be used.

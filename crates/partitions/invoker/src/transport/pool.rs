@@ -40,7 +40,7 @@ pub(crate) struct Remote {
     additional_headers: std::collections::BTreeMap<String, String>,
     id_token: Option<IdToken>,
     pub(crate) address: Address,
-    options: Arc<InvokerOptions>,
+    pub(crate) options: Arc<InvokerOptions>,
     metrics: Arc<Metrics>,
     pub(crate) sockets: Arc<Sockets>,
     /// The recent failures, if the address is that of a registered instance.

@@ -61,6 +61,7 @@ fn next_attempt(first: &Attempt, pinned: Option<PinnedDeployment>, journal: &[Ra
         retry_count: 0,
         since_last_entry: Duration::ZERO,
         unanswered: None,
+        runner: None,
         run: abide_types::RunTag::NONE,
         random_seed: 1,
         scope: None,

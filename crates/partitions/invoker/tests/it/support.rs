@@ -339,6 +339,7 @@ impl Leader {
             retry_count: 2,
             since_last_entry: Duration::from_millis(3),
             unanswered: None,
+            runner: None,
             run: abide_types::RunTag::NONE,
             random_seed: 42,
             scope: None,

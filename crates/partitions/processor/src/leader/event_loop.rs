@@ -183,6 +183,9 @@ impl<'a> Leader<'a> {
                 () = poll_fn(|cx| self.parts.slots.poll(cx)) => {
                     self.partition.deadlines.touch(Deadline::Attempts);
                 }
+                () = poll_fn(|cx| self.parts.attempts.runners.poll(cx)) => {
+                    self.partition.deadlines.touch(Deadline::Attempts);
+                }
                 Some(outcome) = self.maintenance.next_outcome() => {
                     self.maintenance.on_outcome(outcome, &mut self.partition, self.log.sequencer_mut());
                 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::agreement::Times;
+use abide_dial_in::Router;
 use abide_figures::Figures;
 use abide_invoker::Invoker;
 use abide_invoker::api::{Attempt, AttemptHandle, Effects};
@@ -57,9 +58,18 @@ pub trait RunAttempts: Send + Sync {
 
     /// Starts an attempt, which reports to `effects` until the returned handle is dropped.
     fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle;
+
+    /// The access to the services that dial in, if this node has one.
+    fn runners(&self) -> Option<&Router> {
+        None
+    }
 }
 
 impl RunAttempts for Invoker {
+    fn runners(&self) -> Option<&Router> {
+        Invoker::runners(self)
+    }
+
     fn try_slot(&self) -> Option<OwnedSemaphorePermit> {
         Invoker::try_slot(self)
     }

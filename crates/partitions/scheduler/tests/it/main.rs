@@ -8,3 +8,4 @@ mod properties;
 mod refusals;
 mod retries;
 mod rules;
+mod runners;

@@ -27,6 +27,7 @@ use bytes::Bytes;
 pub(crate) use self::describe::Retried;
 use super::active::{ActiveInvocation, Phase, Start};
 use super::answers::Answers;
+use super::runners::Runners;
 use crate::leader::rows::{invoked_ids, read_invocation};
 use crate::limits::ProcessorOptions;
 
@@ -49,6 +50,7 @@ pub(crate) struct Attempts {
     pub(super) active: HashMap<InvocationId, ActiveInvocation>,
     pub(crate) scheduler: Scheduler,
     pub(super) answers: Answers,
+    pub(crate) runners: Runners,
     /// An outage waiter for each lane whose invocations moved to the backlog after they could not reach their
     /// deployment. It keeps the deployment's outage in the status while these invocations are only on disk.
     outage_waiters: HashMap<LaneId, OutageWaiter>,
@@ -64,6 +66,7 @@ impl Attempts {
             active: HashMap::default(),
             scheduler: Scheduler::new(options.scheduler, partitions, load, now),
             answers: Answers::default(),
+            runners: Runners::default(),
             outage_waiters: HashMap::default(),
             awaited_changes: Vec::new(),
             next_attempt: 0,

@@ -14,6 +14,7 @@ mod failures;
 pub(super) mod grants;
 pub(super) mod invoked;
 mod lazy;
+pub(crate) mod runners;
 mod sharing;
 pub(super) mod slots;
 pub(super) mod spans;

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use super::eager_state::{self, Preloaded};
 use super::invoked::Attempts;
 use super::slots::Slots;
-use super::{counts, entries, spans};
+use super::{counts, entries, runners, spans};
 use crate::leader::clients::waiters::Waiters;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
@@ -60,6 +60,7 @@ fn start_ready(
     loop {
         let scheduler = &mut attempts.scheduler;
         attempts.answers.report(scheduler);
+        attempts.runners.supply(scheduler, partition.context.invoker.runners(), &partition.context.schema);
         if !scheduler.wants_slot() {
             scheduler.lacks_slots = false;
             slots.leave();
@@ -78,7 +79,10 @@ fn start_ready(
         match scheduler.next(abide_clock::now()) {
             Some(id) => start(partition, attempts, effects, slot, id)?,
             // The slot is a reserved one, and none of the waiting invocations may use it.
-            None if scheduler.wants_slot() => return Ok(()),
+            None if scheduler.wants_slot() => {
+                attempts.runners.supply(scheduler, partition.context.invoker.runners(), &partition.context.schema);
+                return Ok(());
+            }
             None => {}
         }
     }
@@ -103,13 +107,16 @@ fn start(
         return Ok(());
     }
     let pinned = row.pinned.as_ref().and_then(pinned_deployment);
-    let schema = &partition.context.schema;
-    let deployment = pinned.map(|pinned| pinned.deployment).or_else(|| schema.borrow().deployment_for(&id, &target));
+    let (deployment, runners) = destination(partition, &id, &target, pinned.map(|pinned| pinned.deployment));
     let scheduler = &mut attempts.scheduler;
-    if scheduler.has_subjects() && !scheduler.confirm(&id, subjects(scheduler.book(), &target, deployment, &row.client))
-    {
-        return Ok(());
+    if scheduler.has_subjects() || runners.is_some() {
+        let mut subjects = subjects(scheduler.book(), &target, deployment, &row.client);
+        subjects.extend(runners.clone());
+        if !scheduler.confirm(&id, subjects) {
+            return Ok(());
+        }
     }
+    let runner = runners.and_then(|subject| attempts.runners.take(&subject));
     let Some((journal, preloaded)) = read_inputs(partition, &id, &row, &target)? else {
         attempts.back_off(&id, READ_DAMAGED_AFTER, abide_clock::now());
         return Ok(());
@@ -148,6 +155,7 @@ fn start(
         state_machine: partition.version,
         trace,
         unanswered,
+        runner,
     };
     active.usage.journal_bytes = attempt.journal_bytes();
     partition.context.metrics.attempt_started(partition.id);
@@ -157,6 +165,19 @@ fn start(
     active.deployment = deployment;
     attempts.began(&id, number, handle);
     Ok(())
+}
+
+/// The deployment of an attempt that starts now, and the subject of its runners if it has any.
+fn destination(
+    partition: &Partition<'_>,
+    id: &InvocationId,
+    target: &InvocationTarget,
+    pinned: Option<DeploymentId>,
+) -> (Option<DeploymentId>, Option<String>) {
+    let schema = partition.context.schema.borrow();
+    let deployment = pinned.or_else(|| schema.deployment_for(id, target));
+    let service = pinned.is_none().then_some(&*target.service);
+    (deployment, deployment.and_then(|deployment| runners::subject_of(&schema, deployment, service)))
 }
 
 /// Reads the journal and the eager state for an attempt. Returns `None` if their files are damaged.

@@ -6,6 +6,7 @@
 mod lists;
 mod walk;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -13,6 +14,7 @@ use abide_partition_client::Responder;
 use abide_partition_client::api::InvocationStatus;
 use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::{Listed, PartitionSummary, SummaryFilter};
+use abide_partition_client::troubles::TroubleSum;
 use abide_state_machine::proto::Status;
 use abide_state_machine::{Store, StoreError, Trouble, TroubleKind};
 use abide_types::{InvocationId, Timestamp};
@@ -178,6 +180,11 @@ impl StatusIndex {
             let troubles = first_walk.map_or(&self.troubles, |walk| &walk.troubles);
             let mut counts = troubles.report(attempts.retried(time), store, time);
             counts.complete &= first_walk.is_none();
+            let mut waiting = BTreeMap::<_, TroubleSum>::new();
+            for (part, sum) in attempts.waiting_for_runners(time) {
+                waiting.entry(part).and_modify(|known| known.add(&sum)).or_insert(sum);
+            }
+            counts.counts.extend(waiting);
             counts
         });
         let mut summary = PartitionSummary {

@@ -2,14 +2,17 @@
 
 use abide_clock::Instant;
 use abide_figures::{Subject, Usage};
+use abide_partition_client::millis;
 use abide_partition_client::scan::AttemptInfo;
 use abide_partition_client::summary::Listed;
+use abide_partition_client::troubles::{Part, TroubleSum};
 use abide_scheduler::Waiting;
 use abide_state_machine::proto as state;
 use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 
 use super::Attempts;
 use crate::leader::attempts::active::{ActiveInvocation, Phase};
+use crate::leader::attempts::runners::deployment_in;
 use crate::leader::partition::Partition;
 
 /// Where an invocation waits for its first attempt.
@@ -127,6 +130,17 @@ impl Attempts {
                 failure: active.last_failure.as_deref().filter(|_| active.is_stuck(time))?,
                 deployment: active.deployment,
             })
+        })
+    }
+
+    /// Counts the invocations that wait for a runner. A part can occur several times.
+    pub(crate) fn waiting_for_runners(&self, time: Timestamp) -> impl Iterator<Item = (Part, TroubleSum)> {
+        self.scheduler.waiting_for_runners().filter_map(move |waiting| {
+            let first = self.active.get(&waiting.first)?;
+            let (service, handler) = self.scheduler.names(first.handler);
+            let since = Timestamp(time.0.saturating_sub(millis(abide_clock::now() - first.last_entry)));
+            let part = Part::waiting_for_runner(service, handler, deployment_in(waiting.subject)?);
+            Some((part, TroubleSum { count: waiting.count, since, latest: since, message: None }))
         })
     }
 

@@ -1,0 +1,315 @@
+//! The tunnels of one name on this node, and their slots. Start at [`Pool::claim`].
+//!
+//! Claims wait in the order of their arrival, so the leaders of all nodes take turns. While a tunnel has *ample* room,
+//! leaders skip the claim and its round trip, and the pool refuses the attempts that turn out to be too many.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+
+use abide_types::Timestamp;
+use bytes::Bytes;
+use h2::SendStream;
+use h2::client::{ResponseFuture, SendRequest};
+use http::{HeaderValue, Request};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
+
+use super::Handlers;
+use crate::report::{NameReport, TunnelReport, TunnelState};
+use crate::signature::Signer;
+use crate::{http2, wire};
+
+/// The free slots from which a tunnel has ample room.
+const AMPLE: usize = 64;
+
+/// What leaders need to know about the runners of one name at one holder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Presence {
+    /// The hashed IDs of the runners with ample room.
+    pub(crate) ample: Vec<u64>,
+    /// Whether a runner gets attempts, now or when it has a free slot.
+    pub(crate) is_ready: bool,
+    /// Whether running attempts should end if they can: a claim waits for their slots, or their tunnel drains.
+    pub(crate) is_needed: bool,
+    /// When the newest runner that answers control requests has connected.
+    pub(crate) newest: Option<u64>,
+}
+
+/// The tunnels of one name.
+pub(crate) struct Pool {
+    state: Mutex<State>,
+    /// Orders the claims. The first one waits for `freed`.
+    queue: tokio::sync::Mutex<()>,
+    freed: Notify,
+    pub(crate) presence: watch::Sender<Presence>,
+}
+
+#[derive(Default)]
+struct State {
+    tunnels: BTreeMap<u64, Entry>,
+    next_tunnel: u64,
+    claims: usize,
+    /// Counts the granted slots, so that equally busy tunnels take turns.
+    grants: u64,
+    expected: Arc<Handlers>,
+    left_at: Option<u64>,
+}
+
+/// A tunnel.
+pub(super) struct Entry {
+    sender: Sender,
+    /// Its field `state` is derived from the fields below.
+    pub(super) report: TunnelReport,
+    /// The runner's handlers, or why its discovery has failed. `None` before the first discovery.
+    pub(super) handlers: Option<Result<Arc<Handlers>, String>>,
+    pub(super) is_silent: bool,
+    pub(super) is_draining: bool,
+    last_grant: u64,
+    /// Notified when the tunnel drains and has no attempts left.
+    drained: Arc<Notify>,
+}
+
+/// Sends requests to the service behind a tunnel.
+#[derive(Clone)]
+pub(crate) struct Sender {
+    pub(super) requests: SendRequest<Bytes>,
+    pub(super) signer: Arc<Signer>,
+}
+
+impl Sender {
+    /// Signs a request and sends its head. After an error, nothing was sent.
+    pub(crate) fn send(
+        mut self,
+        mut request: Request<()>,
+        is_control: bool,
+    ) -> Result<(ResponseFuture, SendStream<Bytes>), h2::Error> {
+        let uri = std::mem::take(request.uri_mut());
+        *request.uri_mut() = http2::url(&[wire::PREFIX, uri.path()].concat());
+        let headers = request.headers_mut();
+        for internal in [wire::VERB, wire::NAME, wire::CLAIM, wire::CONTROL] {
+            headers.remove(internal);
+        }
+        if is_control {
+            headers.insert(wire::CONTROL, HeaderValue::from_static("true"));
+        }
+        self.signer.sign(uri.path(), headers);
+        self.requests.send_request(request, false)
+    }
+}
+
+/// A slot of a tunnel, which is free again when this is dropped.
+pub(crate) struct Ticket {
+    pool: Arc<Pool>,
+    tunnel: u64,
+}
+
+/// The place of a tunnel in its pool. Dropping it removes the tunnel.
+pub(super) struct Member {
+    pool: Arc<Pool>,
+    tunnel: u64,
+    pub(super) drained: Arc<Notify>,
+}
+
+impl Pool {
+    pub(super) fn new(expected: Arc<Handlers>) -> Self {
+        let (queue, freed, presence) = Default::default();
+        Self { state: Mutex::new(State { expected, ..State::default() }), queue, freed, presence }
+    }
+
+    pub(super) fn add(self: Arc<Self>, sender: Sender, report: TunnelReport) -> Member {
+        let (mut state, drained) = (self.state.lock(), Arc::new(Notify::new()));
+        state.next_tunnel += 1;
+        let tunnel = state.next_tunnel;
+        let entry = Entry {
+            sender,
+            report,
+            handlers: None,
+            is_silent: false,
+            is_draining: false,
+            last_grant: 0,
+            drained: Arc::clone(&drained),
+        };
+        state.tunnels.insert(tunnel, entry);
+        drop(state);
+        Member { pool: self, tunnel, drained }
+    }
+
+    /// Sets the handlers that a runner must have.
+    pub(super) fn expect(&self, expected: Arc<Handlers>) {
+        let mut state = self.state.lock();
+        state.tunnels.values_mut().for_each(|entry| entry.judge(&expected));
+        state.expected = expected;
+        self.publish(&state);
+    }
+
+    /// Waits for a slot.
+    pub(crate) async fn claim(self: Arc<Self>) -> Ticket {
+        struct Counted<'a>(&'a Pool);
+        impl Drop for Counted<'_> {
+            fn drop(&mut self) {
+                let mut state = self.0.state.lock();
+                state.claims -= 1;
+                self.0.publish(&state);
+            }
+        }
+        if let Some(ticket) = self.try_take() {
+            return ticket;
+        }
+        {
+            let mut state = self.state.lock();
+            state.claims += 1;
+            self.publish(&state);
+        }
+        let _counted = Counted(&self);
+        let _first = self.queue.lock().await;
+        loop {
+            let ticket = self.take(&mut self.state.lock());
+            match ticket {
+                Some(ticket) => return ticket,
+                None => self.freed.notified().await,
+            }
+        }
+    }
+
+    /// Takes a slot if the waiting claims leave one.
+    pub(crate) fn try_take(self: &Arc<Self>) -> Option<Ticket> {
+        let mut state = self.state.lock();
+        let is_left = state.claims == 0 || state.claims < state.tunnels.values().map(Entry::free).sum();
+        if is_left { self.take(&mut state) } else { None }
+    }
+
+    fn take(self: &Arc<Self>, state: &mut State) -> Option<Ticket> {
+        let with_room = state.tunnels.iter_mut().filter(|(_, entry)| 0 < entry.free());
+        let (&tunnel, entry) = with_room.min_by_key(|(_, entry)| (entry.report.running, entry.last_grant))?;
+        state.grants += 1;
+        entry.last_grant = state.grants;
+        entry.report.running += 1;
+        if entry.free() < AMPLE {
+            self.publish(state);
+        }
+        Some(Ticket { pool: Arc::clone(self), tunnel })
+    }
+
+    /// The newest runner, for a request that needs no slot. It may lack registered handlers, so that a registration
+    /// can replace them.
+    pub(crate) fn newest(&self) -> Option<Sender> {
+        let state = self.state.lock();
+        state.tunnels.values().rfind(|entry| entry.answers()).map(|entry| entry.sender.clone())
+    }
+
+    pub(super) fn report(&self) -> NameReport {
+        let state = self.state.lock();
+        NameReport {
+            tunnels: state.tunnels.values().map(|entry| entry.report.clone()).collect(),
+            left_at: state.left_at,
+        }
+    }
+
+    /// Tells the first claim and the leaders about a change.
+    fn publish(&self, state: &State) {
+        let tunnels = || state.tunnels.values();
+        let has_room = tunnels().any(|entry| 0 < entry.free());
+        if has_room {
+            self.freed.notify_one();
+        }
+        let is_busy_draining = |entry: &Entry| entry.is_draining && 0 < entry.report.running;
+        let presence = Presence {
+            ample: tunnels().filter(|entry| AMPLE <= entry.free()).map(Entry::runner_hash).collect(),
+            is_ready: tunnels().any(|entry| entry.report.state == TunnelState::Ready),
+            is_needed: 0 < state.claims && !has_room || tunnels().any(is_busy_draining),
+            newest: tunnels().rfind(|entry| entry.answers()).map(|entry| entry.report.connected_at),
+        };
+        self.presence.send_if_modified(|known| std::mem::replace(known, presence) != *known);
+    }
+}
+
+impl Entry {
+    fn free(&self) -> usize {
+        let report = &self.report;
+        if report.state == TunnelState::Ready { report.slots.saturating_sub(report.running) } else { 0 }
+    }
+
+    fn answers(&self) -> bool {
+        matches!(self.handlers, Some(Ok(_))) && !self.is_silent && !self.is_draining
+    }
+
+    fn runner_hash(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.report.runner.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    fn judge(&mut self, expected: &Handlers) {
+        self.report.state = match &self.handlers {
+            _ if self.is_draining => TunnelState::Draining,
+            _ if self.is_silent => TunnelState::Silent,
+            None => TunnelState::Starting,
+            Some(Err(reason)) => TunnelState::Unusable(reason.clone()),
+            Some(Ok(handlers)) => expected.difference(handlers).next().map_or(TunnelState::Ready, |missing| {
+                TunnelState::Unusable(format!("it lacks the registered handler {missing}; give new code a new name"))
+            }),
+        };
+        self.notify_if_drained();
+    }
+
+    fn notify_if_drained(&self) {
+        if self.is_draining && self.report.running == 0 {
+            self.drained.notify_one();
+        }
+    }
+}
+
+impl Ticket {
+    /// `None` if the tunnel gets no more attempts.
+    pub(crate) fn sender(&self) -> Option<Sender> {
+        let state = self.pool.state.lock();
+        let entry = state.tunnels.get(&self.tunnel).filter(|entry| entry.report.state == TunnelState::Ready)?;
+        Some(entry.sender.clone())
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        let mut state = self.pool.state.lock();
+        let Some(entry) = state.tunnels.get_mut(&self.tunnel) else {
+            return;
+        };
+        entry.report.running -= 1;
+        entry.notify_if_drained();
+        if entry.free() <= AMPLE {
+            self.pool.publish(&state);
+        }
+    }
+}
+
+impl Member {
+    pub(super) fn change(&self, change: impl FnOnce(&mut Entry)) {
+        let state = &mut *self.pool.state.lock();
+        let entry = state.tunnels.get_mut(&self.tunnel).expect("a member is in its pool");
+        change(entry);
+        // The runners of a name usually have the same handlers, which then need memory only once.
+        if let Some(Ok(handlers)) = &mut entry.handlers
+            && *handlers == state.expected
+        {
+            *handlers = Arc::clone(&state.expected);
+        }
+        entry.judge(&state.expected);
+        self.pool.publish(state);
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let mut state = self.pool.state.lock();
+        if state
+            .tunnels
+            .remove(&self.tunnel)
+            .is_some_and(|entry| 0 < entry.last_grant || entry.answers() || entry.is_draining)
+        {
+            state.left_at = Some(Timestamp::from_system(abide_clock::time_of_day()).0);
+        }
+        self.pool.publish(&state);
+    }
+}

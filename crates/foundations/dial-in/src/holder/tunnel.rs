@@ -1,0 +1,274 @@
+//! The handshake and the life of one tunnel. Start at [`Holder::accept`].
+
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use abide_access::{AccessControl, Denied};
+use abide_clock::{sleep, timeout};
+use abide_rpc::Stream;
+use abide_service_protocol::manifest;
+use abide_types::Timestamp;
+use bytes::Bytes;
+use h2::{Ping, PingPong};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+
+use super::pool::{Member, Sender};
+use super::{Handlers, Holder, TokenShare};
+use crate::http2::{self, Lines};
+use crate::report::{TunnelReport, TunnelState};
+use crate::wire;
+
+/// How long a peer has to identify itself. Clients wait as long for the decision.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a rejected peer has to read the decision.
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval of pings. A runner that has not answered one after the same time gets no new attempts.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+/// After this time without an answer, the tunnel is closed. Node.js answers no pings while a handler computes.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How soon a tunnel ends after its token.
+const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a discovery may take, and the pause after one has failed.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+const MANIFEST_BYTES_MAX: usize = 32 << 20;
+const RUNNER_CHARS_MAX: usize = 128;
+
+type Connection = h2::client::Connection<Box<dyn Stream>, Bytes>;
+
+/// A tunnel whose runner is admitted. It is in use while [`Self::serve`] runs.
+pub struct Tunnel {
+    holder: Arc<Holder>,
+    connection: Connection,
+    admitted: Admitted,
+}
+
+struct Admitted {
+    name: String,
+    owner: abide_access::Sender,
+    share: Arc<TokenShare>,
+    sender: Sender,
+    report: TunnelReport,
+    /// Whether the runner serves [`wire::LIMITS`].
+    has_limits: bool,
+}
+
+impl Holder {
+    /// Identifies the runner at the other end of a new connection, and tells it the decision.
+    ///
+    /// # Errors
+    /// The reason why the runner was rejected, or why the handshake has failed.
+    pub async fn accept(
+        self: &Arc<Self>,
+        stream: Box<dyn Stream>,
+        address: Option<SocketAddr>,
+        access: &AccessControl,
+    ) -> Result<Tunnel, String> {
+        let shaking = async {
+            let (requests, mut connection) = http2::connect(stream).await.map_err(|error| error.to_string())?;
+            let deciding = async {
+                let (response, mut request) = requests.clone().send_request(http2::get(wire::START), false)?;
+                let response = response.await?;
+                let decision = self.decide(response.headers(), requests, address, access).await;
+                request.send_trailers(trailers(&decision))?;
+                Ok::<_, h2::Error>(decision)
+            };
+            let decision = tokio::select! {
+                biased;
+                decision = deciding => decision.map_err(|error| error.to_string())?,
+                _ = &mut connection => return Err("the peer has closed the connection".to_owned()),
+            };
+            Ok((connection, decision))
+        };
+        let shaken = timeout(HANDSHAKE_TIMEOUT, shaking).await;
+        match shaken.map_err(|_| format!("the peer has not identified itself within {HANDSHAKE_TIMEOUT:?}"))?? {
+            (connection, Ok(admitted)) => Ok(Tunnel { holder: Arc::clone(self), connection, admitted }),
+            (mut connection, Err((_, reason))) => {
+                // The answer to a ping proves that the peer has read what was sent before it.
+                let mut pings = connection.ping_pong().expect("nothing else sends pings");
+                let read = futures::future::select(connection, Box::pin(pings.ping(Ping::opaque())));
+                let _ = timeout(REJECTION_TIMEOUT, read).await;
+                Err(reason)
+            }
+        }
+    }
+
+    /// Admits a runner, or returns the status and the reason for its rejection.
+    async fn decide(
+        &self,
+        headers: &HeaderMap,
+        requests: h2::client::SendRequest<Bytes>,
+        address: Option<SocketAddr>,
+        access: &AccessControl,
+    ) -> Result<Admitted, (&'static str, String)> {
+        let name = abide_input::address::runner_name(wire::text(headers, &wire::NAME));
+        let name = name.map_err(|error| (wire::INVALID_NAME, error.to_string()))?;
+        let owner = access.admit_runner(headers, address, &name).await.map_err(|denied| {
+            (if denied.is_temporary() { wire::TRY_AGAIN } else { wire::UNAUTHORIZED }, denied.to_string())
+        })?;
+        let not_yet = |reason: &str| (wire::TRY_AGAIN, reason.to_owned());
+        let signer =
+            self.signer.get().ok_or_else(|| not_yet("the cluster accepts runners after its upgrade is finalized"))?;
+        if self.draining.is_cancelled() {
+            return Err(not_yet("the node is stopping"));
+        }
+        let token = owner.client().unwrap_or_default().to_owned();
+        let share = self.count_tunnel(&token).map_err(|reason| (wire::TRY_AGAIN, reason))?;
+        let has_limits = headers.contains_key(wire::SLOTS);
+        let runner = wire::text(headers, &wire::RUNNER).chars().take(RUNNER_CHARS_MAX).collect();
+        let report = TunnelReport {
+            runner,
+            node: self.node.0,
+            address: address.map(|address| address.to_string()),
+            token,
+            connected_at: Timestamp::from_system(abide_clock::time_of_day()).0,
+            state: TunnelState::Starting,
+            slots: if has_limits { 0 } else { requests.current_max_send_streams().min(u32::MAX as usize) },
+            running: 0,
+        };
+        Ok(Admitted { name, owner, share, sender: Sender { requests, signer: Arc::clone(signer) }, report, has_limits })
+    }
+}
+
+fn trailers(decision: &Result<Admitted, (&'static str, String)>) -> HeaderMap {
+    let trailers = match decision {
+        Ok(Admitted { name, .. }) => {
+            let url = |trailer| (header::HeaderName::from_static(trailer), format!("connect://{name}"));
+            vec![
+                (wire::STATUS, wire::ACCEPTED.to_owned()),
+                (wire::NAME, name.clone()),
+                url("proxy-url"),
+                url("tunnel-url"),
+            ]
+        }
+        Err((status, reason)) => vec![(wire::STATUS, (*status).to_owned()), (wire::REASON, reason.clone())],
+    };
+    trailers.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?))).collect()
+}
+
+impl Tunnel {
+    /// Offers the tunnel's slots to leaders until it ends.
+    pub async fn serve(self) {
+        let Self { holder, mut connection, admitted } = self;
+        let Admitted { name, owner, share, sender, report, has_limits } = admitted;
+        let runner = report.runner.clone();
+        tracing::info!(name, runner, address = report.address, "runner connected");
+        let member = holder.pool(&name).add(sender.clone(), report);
+        let pings = connection.ping_pong().expect("nothing else sends pings");
+        let mut driving = pin!(drive(&mut connection, &sender, &member));
+        let until_denied = async {
+            loop {
+                sleep(TOKEN_INTERVAL).await;
+                if let Err(denied) = owner.may_serve(&name) {
+                    return denied;
+                }
+            }
+        };
+        let until_drained = async {
+            holder.draining.cancelled().await;
+            member.change(|entry| entry.is_draining = true);
+            let _ = timeout(CHECK_TIMEOUT, http2::fetch(&sender.requests, http2::get(wire::DRAIN))).await;
+            member.drained.notified().await;
+        };
+        let reason = tokio::select! {
+            biased;
+            reason = &mut driving => reason,
+            denied = until_denied => Denied::to_string(&denied),
+            () = until_silent(pings, &member) => format!("it has answered no ping for {SILENCE_MAX:?}"),
+            () = until_drained => "the node is stopping".to_owned(),
+            never = check(&sender, &share, &member) => match never {},
+            never = follow_limits(&sender, &member), if has_limits => match never {},
+        };
+        tracing::info!(name, runner, reason, "runner disconnected");
+    }
+}
+
+/// Runs the connection until it ends, and notices when the runner withdraws it with a GOAWAY.
+async fn drive(connection: &mut Connection, sender: &Sender, member: &Member) -> String {
+    let mut requests = Some(sender.requests.clone());
+    let ended = poll_fn(|cx| {
+        let polled = Pin::new(&mut *connection).poll(cx);
+        if requests.take_if(|requests| matches!(requests.poll_ready(cx), Poll::Ready(Err(_)))).is_some() {
+            member.change(|entry| entry.is_draining = true);
+        }
+        polled
+    });
+    ended.await.map_or_else(|error| error.to_string(), |()| "it has closed the connection".to_owned())
+}
+
+async fn until_silent(mut pings: PingPong, member: &Member) {
+    loop {
+        sleep(PING_INTERVAL).await;
+        let mut pong = pin!(pings.ping(Ping::opaque()));
+        if timeout(PING_INTERVAL, &mut pong).await.is_err() {
+            member.change(|entry| entry.is_silent = true);
+            if timeout(SILENCE_MAX - PING_INTERVAL, pong).await.is_err() {
+                return;
+            }
+            member.change(|entry| entry.is_silent = false);
+        }
+    }
+}
+
+/// Repeats a signed discovery until it succeeds. Without it, a runner with a wrong key would use up the attempts of
+/// invocations.
+async fn check(sender: &Sender, share: &TokenShare, member: &Member) -> Infallible {
+    loop {
+        let permit = share.checks.acquire().await;
+        let discovered = timeout(CHECK_TIMEOUT, discover(sender.clone())).await;
+        drop(permit);
+        let handlers =
+            discovered.unwrap_or_else(|_| Err(format!("it has not answered a discovery within {CHECK_TIMEOUT:?}")));
+        let has_failed = handlers.is_err();
+        member.change(|entry| entry.handlers = Some(handlers.map(Arc::new)));
+        if has_failed { sleep(CHECK_TIMEOUT).await } else { return pending().await }
+    }
+}
+
+async fn discover(sender: Sender) -> Result<Handlers, String> {
+    let broken = |error: h2::Error| format!("its discovery has failed: {error}");
+    let mut request = http2::get("/discover");
+    request.headers_mut().insert(header::ACCEPT, HeaderValue::from_static(manifest::ACCEPT));
+    let (response, mut request) = sender.send(request, true).map_err(broken)?;
+    request.send_data(Bytes::new(), true).map_err(broken)?;
+    let (head, mut body) = response.await.map_err(broken)?.into_parts();
+    match head.status {
+        StatusCode::UNAUTHORIZED => {
+            return Err("it rejects the signature of the cluster; check its signing key and its clock".to_owned());
+        }
+        status if !status.is_success() => return Err(format!("it has answered the discovery with {status}")),
+        _ => {}
+    }
+    let mut collected = Vec::new();
+    while let Some(data) = http2::receive(&mut body).await.map_err(broken)? {
+        collected.extend_from_slice(&data);
+        if MANIFEST_BYTES_MAX < collected.len() {
+            return Err(format!("it has answered the discovery with more than {MANIFEST_BYTES_MAX} bytes"));
+        }
+        let _ = body.flow_control().release_capacity(data.len());
+    }
+    let text = |name| head.headers.get(name)?.to_str().ok();
+    let response =
+        manifest::Response { content_type: text("content-type"), server: text("x-restate-server"), body: &collected };
+    let services = manifest::read(response).map_err(|error| error.to_string())?.services;
+    Ok(services
+        .iter()
+        .flat_map(|it| it.handlers.iter().map(|handler| format!("{}/{}", it.name, handler.name)))
+        .collect())
+}
+
+/// Follows the limit of a runner whose slots can also be in use by attempts from its earlier tunnels.
+async fn follow_limits(sender: &Sender, member: &Member) -> Infallible {
+    if let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::LIMITS)).await {
+        let mut lines = Lines::new(response.into_body(), 32);
+        while let Some(slots) = lines.next::<u32>().await {
+            member.change(|entry| entry.report.slots = slots as usize);
+        }
+    }
+    member.change(|entry| entry.is_draining = true);
+    pending().await
+}

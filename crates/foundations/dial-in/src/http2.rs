@@ -1,0 +1,262 @@
+//! HTTP/2 as all three parties use it: settings, pings, and the copying of streams. Start at [`relay`].
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::Poll;
+use std::time::Duration;
+
+use abide_clock::{sleep, timeout};
+use bytes::{Bytes, BytesMut};
+use futures::FutureExt as _;
+use h2::client::{ResponseFuture, SendRequest};
+use h2::server::SendResponse;
+use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
+use http::{Request, Response, StatusCode, Uri};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The most bytes of one stream that wait in a party for the next one.
+const STREAM_WINDOW: u32 = 256 << 10;
+/// Connections have the largest window, so that the streams of a slow runner cannot block the others.
+const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
+const HEADERS_BYTES_MAX: u32 = 64 << 10;
+/// How long a request may stay open after its response has ended. Servers close a connection on which many streams are
+/// reset, so a relay waits for the regular end.
+const REQUEST_END_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The settings of both roles, whose builders share no trait.
+macro_rules! configured {
+    ($builder:expr) => {{
+        let mut builder = $builder;
+        builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+        builder.max_send_buffer_size(STREAM_WINDOW as usize).max_header_list_size(HEADERS_BYTES_MAX);
+        // Resets are routine here: they withdraw claims and abort attempts.
+        builder.max_pending_accept_reset_streams(usize::MAX).max_local_error_reset_streams(None);
+        if abide_clock::simulated::is_active() {
+            // The library measures this time with the real clock, which must not influence a simulation.
+            builder.reset_stream_duration(Duration::from_secs(86_400));
+        }
+        builder
+    }};
+}
+
+pub(crate) fn server() -> h2::server::Builder {
+    configured!(h2::server::Builder::new())
+}
+
+/// Starts a client, and waits for the settings of the server, which include its limit on streams.
+pub(crate) async fn connect<S>(stream: S) -> Result<(SendRequest<Bytes>, h2::client::Connection<S>), h2::Error>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut builder = configured!(h2::client::Builder::new());
+    let (sender, mut connection) = builder.enable_push(false).initial_max_send_streams(0).handshake(stream).await?;
+    poll_fn(|cx| match Pin::new(&mut connection).poll(cx) {
+        Poll::Ready(ended) => Poll::Ready(ended.and(Err(h2::Error::from(Reason::REFUSED_STREAM)))),
+        Poll::Pending if 0 < sender.current_max_send_streams() => Poll::Ready(Ok(())),
+        Poll::Pending => Poll::Pending,
+    })
+    .await?;
+    Ok((sender, connection))
+}
+
+/// Sends a ping after each `interval`, and returns when one is not answered within `patience`.
+pub(crate) async fn until_silent(pings: Option<PingPong>, interval: Duration, patience: Duration) {
+    let mut pings = pings.expect("nothing else sends pings");
+    loop {
+        sleep(interval).await;
+        if !matches!(timeout(patience, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
+            return;
+        }
+    }
+}
+
+/// A URL with this path. No party reads the host.
+pub(crate) fn url(path: &str) -> Uri {
+    Uri::try_from(format!("http://localhost{path}")).unwrap_or_default()
+}
+
+pub(crate) fn get(path: &str) -> Request<()> {
+    let mut request = Request::new(());
+    *request.uri_mut() = url(path);
+    request
+}
+
+/// Sends a request without a body, and waits for the head of its response.
+pub(crate) async fn fetch(
+    sender: &SendRequest<Bytes>,
+    request: Request<()>,
+) -> Result<Response<RecvStream>, h2::Error> {
+    let (response, _) = sender.clone().send_request(request, true)?;
+    response.await
+}
+
+/// Responds without a body. The client may have left, which needs no handling.
+pub(crate) fn reply(respond: &mut SendResponse<Bytes>, status: StatusCode) {
+    let mut response = Response::new(());
+    *response.status_mut() = status;
+    let _ = respond.send_response(response, true);
+}
+
+/// Reads a body line by line.
+pub(crate) struct Lines {
+    body: RecvStream,
+    buffer: BytesMut,
+    line_bytes_max: usize,
+}
+
+impl Lines {
+    pub(crate) fn new(body: RecvStream, line_bytes_max: usize) -> Self {
+        Self { body, buffer: BytesMut::new(), line_bytes_max }
+    }
+
+    /// The next line. `None` at the end of the body, after an error, or if the line is too long.
+    pub(crate) async fn next<T: serde::de::DeserializeOwned>(&mut self) -> Option<T> {
+        loop {
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                return serde_json::from_slice(&self.buffer.split_to(end + 1)).ok();
+            }
+            let data = self.body.data().await?.ok().filter(|_| self.buffer.len() <= self.line_bytes_max)?;
+            self.body.flow_control().release_capacity(data.len()).ok()?;
+            self.buffer.extend_from_slice(&data);
+        }
+    }
+}
+
+/// Sends a value as one line of JSON.
+pub(crate) async fn send_line(to: &mut SendStream<Bytes>, value: &impl serde::Serialize) -> Result<(), h2::Error> {
+    let mut line = serde_json::to_vec(value).map_err(|_| Reason::INTERNAL_ERROR)?;
+    line.push(b'\n');
+    send(to, line.into(), false).await
+}
+
+/// Sends data as fast as the receiver takes it. The data of two calls never shares a frame, as the Python SDK requires.
+pub(crate) async fn send(to: &mut SendStream<Bytes>, mut data: Bytes, is_last: bool) -> Result<(), h2::Error> {
+    loop {
+        to.reserve_capacity(data.len());
+        while to.capacity() == 0 && !data.is_empty() {
+            poll_fn(|cx| to.poll_capacity(cx)).await.ok_or(Reason::STREAM_CLOSED)??;
+        }
+        let piece = data.split_to(to.capacity().min(data.len()));
+        to.send_data(piece, is_last && data.is_empty())?;
+        if data.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
+/// Waits until the receiver resets a stream, or the connection ends.
+pub(crate) async fn until_reset(stream: &mut SendStream<Bytes>) {
+    let _ = poll_fn(|cx| stream.poll_reset(cx)).await;
+}
+
+/// The next data of a body; `None` at its end. The caller has to release the data's share of the window.
+pub(crate) async fn receive(from: &mut RecvStream) -> Result<Option<Bytes>, h2::Error> {
+    match from.data().await.transpose() {
+        // A server that has completed its response may reset the request with NO_ERROR.
+        Err(error) if error.is_reset() && error.reason() == Some(Reason::NO_ERROR) => Ok(None),
+        received => received,
+    }
+}
+
+/// The end of a copy that has failed.
+enum Broken {
+    Source,
+    Sink,
+}
+
+/// Copies a body. The source gets its window back only when the sink has taken the data.
+async fn copy(from: &mut RecvStream, to: &mut SendStream<Bytes>) -> Result<(), Broken> {
+    loop {
+        let data = tokio::select! {
+            biased;
+            data = receive(from) => data.map_err(|_| Broken::Source)?,
+            () = until_reset(to) => return Err(Broken::Sink),
+        };
+        let is_last = data.is_none() || from.is_end_stream();
+        let data = data.unwrap_or_default();
+        let length = data.len();
+        send(to, data, is_last).await.map_err(|_| Broken::Sink)?;
+        if is_last {
+            return Ok(());
+        }
+        let _ = from.flow_control().release_capacity(length);
+    }
+}
+
+/// The request that a relay has sent on, and its response. Dropping it resets the stream.
+pub(crate) struct Forwarded {
+    request: SendStream<Bytes>,
+    head: Option<ResponseFuture>,
+    body: Option<RecvStream>,
+}
+
+impl Forwarded {
+    pub(crate) fn new((head, request): (ResponseFuture, SendStream<Bytes>)) -> Self {
+        Self { request, head: Some(head), body: None }
+    }
+
+    /// Ends the request, so that the handler suspends after its step, and discards the rest of the response.
+    pub(crate) async fn wind_down(mut self) {
+        let _ = self.request.send_data(Bytes::new(), true);
+        if let Some(head) = self.head {
+            self.body = head.await.ok().map(Response::into_body);
+        }
+        while let Some(body) = &mut self.body
+            && let Ok(Some(data)) = receive(body).await
+        {
+            let _ = body.flow_control().release_capacity(data.len());
+        }
+    }
+}
+
+/// Copies a request to the next party, and its response back. Calls `on_end` as soon as the next party has ended or
+/// broken its response. If the client leaves first, it returns without that call.
+pub(crate) async fn relay(
+    mut body: RecvStream,
+    mut respond: SendResponse<Bytes>,
+    next: &mut Forwarded,
+    on_end: impl FnOnce(),
+) {
+    let Forwarded { request, head, body: response } = next;
+    let mut forth = pin!(copy(&mut body, request).fuse());
+    let mut is_sent = false;
+    let back = async {
+        let Some(waiting) = head.as_mut() else { return Ok(()) };
+        let received = tokio::select! {
+            biased;
+            received = waiting => received,
+            _ = poll_fn(|cx| respond.poll_reset(cx)) => return Err(Broken::Sink),
+        };
+        *head = None;
+        let (parts, body) = received
+            .map_err(|error| {
+                // The next party has not processed such a request (RFC 9113, section 8.7), so it can be sent again.
+                let is_refused =
+                    error.is_remote() && (error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM));
+                respond.send_reset(if is_refused { Reason::REFUSED_STREAM } else { Reason::INTERNAL_ERROR });
+                Broken::Source
+            })?
+            .into_parts();
+        let body = response.insert(body);
+        let mut to = respond.send_response(Response::from_parts(parts, ()), false).map_err(|_| Broken::Sink)?;
+        copy(body, &mut to).await.inspect_err(|_| to.send_reset(Reason::INTERNAL_ERROR))
+    };
+    let mut back = pin!(back);
+    let returned = loop {
+        tokio::select! {
+            biased;
+            returned = &mut back => break returned,
+            // A server may stop reading before its response ends.
+            sent = &mut forth => match sent {
+                Err(Broken::Source) => return,
+                Ok(()) | Err(Broken::Sink) => is_sent = true,
+            },
+        }
+    };
+    if !matches!(returned, Err(Broken::Sink)) {
+        on_end();
+    }
+    if returned.is_ok() && !is_sent {
+        let _ = timeout(REQUEST_END_TIMEOUT, forth).await;
+    }
+}

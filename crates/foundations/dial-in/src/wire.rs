@@ -1,0 +1,63 @@
+//! The paths and headers of tunnels, and of the requests between nodes.
+//!
+//! On a tunnel, the roles of TCP and HTTP/2 are reversed: the runner connects, and the holder sends the requests. Names
+//! with `abide` are extensions, which the clients of the SDKs ignore.
+
+use http::{HeaderMap, HeaderName, Response, StatusCode};
+
+/// The first request. Its response has the runner's token and name, and its trailers have the holder's decision.
+pub(crate) const START: &str = "/_/start-tunnel";
+/// Asks the runner to open another tunnel. Running attempts continue on this one.
+pub(crate) const DRAIN: &str = "/_/drain-tunnel";
+/// The response has a line for each change of the number of attempts that this tunnel may carry.
+pub(crate) const LIMITS: &str = "/_/abide-limits";
+/// Precedes the path of each request for the service. Signatures do not cover it.
+pub(crate) const PREFIX: &str = "/http/in-process/9080";
+
+pub(crate) const ENVIRONMENT: HeaderName = HeaderName::from_static("environment-id");
+pub(crate) const NAME: HeaderName = HeaderName::from_static("tunnel-name");
+pub(crate) const RUNNER: HeaderName = HeaderName::from_static("tunnel-worker-id");
+pub(crate) const STATUS: HeaderName = HeaderName::from_static("tunnel-status");
+/// Explains a status other than [`ACCEPTED`].
+pub(crate) const REASON: HeaderName = HeaderName::from_static("abide-reason");
+/// The slots of a runner that serves [`LIMITS`].
+pub(crate) const SLOTS: HeaderName = HeaderName::from_static("abide-slots");
+/// Marks a request that executes no step and needs no slot, such as a discovery.
+pub(crate) const CONTROL: HeaderName = HeaderName::from_static("abide-control");
+/// Marks a 503 of a runner that has not started the handler.
+pub(crate) const DRAINING: HeaderName = HeaderName::from_static("x-restate-tunnel-draining");
+
+pub(crate) const ACCEPTED: &str = "ok";
+/// Clients give up for good after these two.
+pub(crate) const UNAUTHORIZED: &str = "unauthorized";
+pub(crate) const INVALID_NAME: &str = "bad-tunnel-name";
+/// The only status after which all clients try again, so it stands for each temporary obstacle.
+pub(crate) const TRY_AGAIN: &str = "too-many-tunnels";
+
+/// What a node wants from a holder: one of [`verbs`]. The header [`NAME`] says for which runners.
+pub(crate) const VERB: HeaderName = HeaderName::from_static("abide-verb");
+/// The stream of the claim whose slot an attempt uses.
+pub(crate) const CLAIM: HeaderName = HeaderName::from_static("abide-claim");
+
+pub(crate) mod verbs {
+    /// Forward the request to a runner with a free slot.
+    pub(crate) const ATTEMPT: &str = "attempt";
+    /// Forward the request to the newest runner.
+    pub(crate) const CONTROL: &str = "control";
+    /// Respond when a slot is free, and keep it for this node until it is used or the stream ends.
+    pub(crate) const CLAIM: &str = "claim";
+    /// Respond with a line of JSON for each change of the runners' presence.
+    pub(crate) const FOLLOW: &str = "follow";
+    /// Respond with a report on the runners of the name, or of all names.
+    pub(crate) const REPORT: &str = "report";
+}
+
+/// Whether a runner has refused a request without starting its handler, so that it can be sent to another one.
+pub fn is_draining<T>(response: &Response<T>) -> bool {
+    response.status() == StatusCode::SERVICE_UNAVAILABLE && response.headers().contains_key(DRAINING)
+}
+
+/// The value of a header. Empty if it is missing or is not visible ASCII.
+pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}

@@ -1,0 +1,39 @@
+//! Tells the router of runners what the metadata says: the other nodes, the registered names and the signing key.
+
+use std::sync::Arc;
+
+use abide_dial_in::{Router, Signer};
+use abide_metadata::{Metadata, View, keys};
+use abide_rpc::Peer;
+use abide_schema::Schema;
+use abide_types::{Feature, NodeId};
+use tokio::sync::watch;
+
+/// Runs until the node stops.
+pub(crate) async fn follow(
+    router: Arc<Router>,
+    own: NodeId,
+    metadata: Metadata,
+    mut schema: watch::Receiver<Arc<Schema>>,
+) {
+    let mut views = metadata.watch();
+    views.mark_changed();
+    schema.mark_changed();
+    loop {
+        tokio::select! {
+            Ok(()) = schema.changed() => router.set_registered(schema.borrow_and_update().handlers_of_runners()),
+            Ok(()) = views.changed() => apply(&router, own, &views.borrow_and_update()),
+            else => return,
+        }
+    }
+}
+
+/// Older nodes cannot serve this router, so it has neither peers nor a key until all have the feature.
+fn apply(router: &Router, own: NodeId, view: &View) {
+    let Some(secret) = view.raw(keys::HEADER_KEY).filter(|_| view.has(Feature::DialIn)) else {
+        return;
+    };
+    router.holder().enable(|| Signer::derived_from(&secret.value));
+    let others = view.nodes.members().filter(|(node, _)| *node != own);
+    router.set_peers(others.map(|(node, it)| (node, Peer { address: it.address.clone(), generation: it.generation })));
+}
