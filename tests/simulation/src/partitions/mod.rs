@@ -5,7 +5,7 @@
 //! the handlers, `workload` are the clients, and [`operators`] run commands. Handlers and clients note what they see in
 //! the `ledger` and in `visits`. `replicas` examines the stores, and `durability` the disks and the `repository`. Start
 //! at [`scenario::run`]. [`scale`] runs the same nodes in a large cluster, and [`promises`] tests what status and
-//! commands say. [`commits`] measures calls on slow links and disks.
+//! commands say. [`commits`] measures calls on slow links and disks, and [`runners`] has services that dial in.
 
 pub mod commits;
 mod durability;
@@ -20,6 +20,7 @@ pub mod promises;
 pub mod punctuality;
 mod replicas;
 mod repository;
+pub mod runners;
 pub mod scale;
 pub mod scenario;
 mod services;

@@ -98,6 +98,7 @@ impl Parts {
             visits: surroundings.visits.clone(),
             random: Arc::new(Random::new(settings.seed, "endpoint")),
             broken_attempts: settings.broken_attempts,
+            load: None,
         };
         let address = format!("{}:{}", ADDRESS.0, ADDRESS.1);
         let accepted = surroundings.streams.listen(cluster.outside(), address);

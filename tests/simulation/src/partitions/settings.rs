@@ -46,6 +46,8 @@ pub struct Settings {
     pub has_operators: bool,
     /// Whether the run measures latencies; see [`super::commits`].
     pub(super) is_timed: bool,
+    /// Whether the nodes accept runners, which serve `Render`; see [`super::runners`].
+    pub(super) has_runners: bool,
     /// The number of nodes that create the cluster, if the scenario adds the others.
     pub(super) founders: Option<usize>,
     /// The `region.zone` of each node, or none.
@@ -81,6 +83,7 @@ impl Settings {
             has_snapshots,
             has_operators: old_version.is_none() && random.chance(0.27),
             is_timed: false,
+            has_runners: false,
             founders: None,
             locations: Vec::new(),
             processor: with_copies(processor(&random), &Random::new(seed, "copies")),
@@ -169,6 +172,7 @@ impl Settings {
             has_snapshots: false,
             has_operators: false,
             is_timed: false,
+            has_runners: false,
             founders: Some(3),
             locations,
             processor: ProcessorOptions::default(),

@@ -7,6 +7,7 @@ mod control_plane;
 mod log;
 mod partitions;
 mod promises;
+mod runners;
 mod scale;
 mod seeds;
 

@@ -151,6 +151,10 @@ struct Watched {
 }
 
 impl RunAttempts for Watched {
+    fn runners(&self) -> Option<&abide_dial_in::Router> {
+        self.invoker.runners()
+    }
+
     fn try_slot(&self) -> Option<OwnedSemaphorePermit> {
         self.invoker.try_slot()
     }

@@ -17,11 +17,13 @@ use abide_rpc::Service;
 use abide_schema::Schema;
 use abide_types::error_chain;
 use futures::StreamExt as _;
+use futures::future::OptionFuture;
 use futures::stream::{self, BoxStream};
 use tokio::sync::{Notify, watch};
 
 use super::machine::Machine;
 use super::reports;
+use super::tunnels::Tunnels;
 use crate::control::node::JoinedProcess;
 use crate::control::transport::WeakTransport;
 use crate::disk::OnCrash;
@@ -88,7 +90,8 @@ impl Composition {
         let member = self.node.start_member(Some((&log_server, &stores)));
         self.serve_log(member, &log_server);
         let schema = watch::Sender::new(surroundings.schema_in(&member.metadata.view()));
-        let partitions = self.start_partitions(member, stores, schema.subscribe(), fail);
+        let tunnels = surroundings.settings.has_runners.then(|| Tunnels::new(host, member, surroundings));
+        let partitions = self.start_partitions(member, stores, schema.subscribe(), tunnels.as_ref(), fail);
         member.processors.get_or_init(|| partitions.clone());
         self.machine.running.lock().partitions = Some(partitions.clone());
         state.enter(Phase::Alive);
@@ -98,6 +101,7 @@ impl Composition {
             stop.notified().await;
             state.enter(Phase::Stopping);
             reports::leave(member).await;
+            OptionFuture::from(tunnels.as_ref().map(Tunnels::drain)).await;
             // The process ends in any case.
             let _ = timeout(STOP_TIMEOUT, partitions.stop()).await;
         };
@@ -109,6 +113,7 @@ impl Composition {
                 reports::support(member, version),
                 reports::replicas(state, member, &self.machine),
                 surroundings.ingress.serve(host, partitions.router()),
+                OptionFuture::from(tunnels.as_ref().map(|it| it.serve(host, member, surroundings))),
             )
         };
         tokio::select! {
@@ -151,12 +156,16 @@ impl Composition {
         member: &Member,
         stores: Arc<PartitionStores>,
         schema: watch::Receiver<Arc<Schema>>,
+        tunnels: Option<&Tunnels>,
         fail: OnCrash,
     ) -> Arc<PartitionManager> {
         let surroundings = &self.machine.surroundings;
         let (settings, log_server) = (&surroundings.settings, member.log_server.clone());
-        let options =
-            InvokerOptions { dialer: Some(surroundings.streams.dialer(self.machine.host)), ..settings.invoker.clone() };
+        let options = InvokerOptions {
+            dialer: Some(surroundings.streams.dialer(self.machine.host)),
+            runners: tunnels.map(|it| Arc::clone(&it.0)),
+            ..settings.invoker.clone()
+        };
         let invoker = Invoker::new(options, schema.clone());
         let dependencies = Dependencies {
             node: member.incarnation(),

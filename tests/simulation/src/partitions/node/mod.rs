@@ -8,3 +8,4 @@ pub(super) mod ingress;
 mod machine;
 mod member;
 mod reports;
+pub(super) mod tunnels;

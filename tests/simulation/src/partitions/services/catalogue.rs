@@ -23,6 +23,10 @@ pub(crate) const FIRST: DeploymentId = DeploymentId(1);
 pub(crate) const BROKEN: &str = "/broken/";
 /// The name under which instances of the endpoint register. `Limited` is called through it.
 pub(crate) const REGISTERED_AS: &str = "limited";
+/// The name of the runners of `Render`.
+pub(crate) const RUNNERS: &str = "render";
+/// The content type of a manifest.
+pub(crate) const MANIFEST_TYPE: &str = "application/vnd.restate.endpointmanifest.v4+json";
 /// How long results of `Receipt` and the state of `Session` are retained.
 pub(crate) const RETENTION: Duration = Duration::from_millis(1500);
 /// The delay after the first failed attempt of `Flaky` and `Doomed`. It doubles twice.
@@ -81,6 +85,9 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
             {"name": "Hot", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "swap", "ty": "EXCLUSIVE"}]},
         ]);
         schema = with_deployment(&schema, settings, format!("http://{}:{}/timed/", ADDRESS.0, ADDRESS.1), timed);
+    }
+    if settings.has_runners {
+        schema = with_deployment(&schema, settings, format!("connect://{RUNNERS}/"), of_runners());
     }
     let changes = ServiceChanges { state_retention: Some(Some(RETENTION)), ..ServiceChanges::default() };
     let schema = update_service(&schema, "Session", &changes).expect("it is a virtual object");
@@ -169,6 +176,16 @@ fn services() -> Value {
     ])
 }
 
+fn of_runners() -> Value {
+    json!([{"name": "Render", "ty": "SERVICE", "handlers": [{"name": "run"}]}])
+}
+
+/// The answer of a runner to a discovery.
+pub(crate) fn manifest_of_runners() -> String {
+    json!({"protocolMode": "BIDI_STREAM", "minProtocolVersion": 5, "maxProtocolVersion": 7, "services": of_runners()})
+        .to_string()
+}
+
 fn with_deployment(schema: &Schema, settings: &Settings, uri: String, services: Value) -> Schema {
     let registered = register(schema, discovered(settings, uri, services), &options(schema));
     registered.expect("the services are new").0
@@ -183,7 +200,7 @@ fn discovered(settings: &Settings, uri: String, services: Value) -> Discovered {
         "services": services,
     });
     let manifest = manifest::read(Response {
-        content_type: Some("application/vnd.restate.endpointmanifest.v4+json"),
+        content_type: Some(MANIFEST_TYPE),
         server: None,
         body: manifest.to_string().as_bytes(),
     });

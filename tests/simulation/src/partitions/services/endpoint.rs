@@ -10,9 +10,10 @@ use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{Request, Response, StatusCode};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::catalogue::{BROKEN, always_fails};
+use super::catalogue::{BROKEN, MANIFEST_TYPE, always_fails, manifest_of_runners};
 use super::context::{Context, Stop};
 use super::handlers;
 use crate::control::streams::End;
@@ -31,6 +32,17 @@ pub(crate) struct Endpoint {
     pub(crate) random: Arc<Random>,
     /// The share of attempts that fail.
     pub(crate) broken_attempts: f64,
+    /// Counts the attempts, if this is the program of a runner.
+    pub(crate) load: Option<Arc<Mutex<Load>>>,
+}
+
+/// The attempts of one program.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Load {
+    running: u32,
+    /// The most that have run at once.
+    pub(crate) most: u32,
+    pub(crate) begun: u32,
 }
 
 impl Endpoint {
@@ -57,6 +69,9 @@ impl Endpoint {
 
     async fn serve_attempt(self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
         let random = &self.random;
+        if let Some(load) = &self.load {
+            return self.serve_for_runner(request, respond, load).await;
+        }
         if request.uri().path().contains(BROKEN) {
             return;
         }
@@ -76,6 +91,27 @@ impl Endpoint {
             // Dropping the stream resets it.
             Some(_) => drop(timeout(random.millis(0..30), self.run(request, respond)).await),
         }
+    }
+
+    async fn serve_for_runner(
+        &self,
+        request: Request<RecvStream>,
+        mut respond: SendResponse<Bytes>,
+        load: &Mutex<Load>,
+    ) {
+        if request.uri().path() == "/discover" {
+            let head = Response::builder().header("content-type", MANIFEST_TYPE).body(()).expect("it is constant");
+            // The node may have died.
+            let _ =
+                respond.send_response(head, false).and_then(|mut it| it.send_data(manifest_of_runners().into(), true));
+            return;
+        }
+        {
+            let mut load = load.lock();
+            *load = Load { running: load.running + 1, most: load.most.max(load.running + 1), begun: load.begun + 1 };
+        }
+        self.run(request, respond).await;
+        load.lock().running -= 1;
     }
 
     async fn run(&self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {

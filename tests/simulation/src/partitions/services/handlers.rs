@@ -46,6 +46,7 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Scoped/run" => run_scoped(context, token).await,
         "Echo/run" => Ok(encode(token)),
         "Steps/run" => run_three_steps(context, token).await,
+        "Render/run" => render(context, token).await,
         "Climber/run" => climb(context, token).await,
         "Limited/run" | "Nested/run" => context.run(token, 0).await.map(|()| encode(token)),
         // A client leaves the note when the handler may succeed.
@@ -107,6 +108,12 @@ async fn run_three_steps(context: &mut Context, token: Token) -> Result<Bytes, S
         context.run((3 * token + step) | SIDE_EFFECT, 0).await?;
     }
     Ok(encode(token))
+}
+
+/// Takes long enough for a fault to meet it.
+async fn render(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    context.work(Duration::from_millis(100)).await?;
+    run_three_steps(context, token).await
 }
 
 /// Fails in its first step until one attempt is left. That attempt completes the step, and fails some time later. A

@@ -7,6 +7,7 @@ pub(super) mod appends;
 pub(super) mod clients;
 pub(super) mod failovers;
 mod jobs;
+pub(super) mod renders;
 mod repairs;
 mod streams;
 pub(super) mod timed;
