@@ -34,9 +34,24 @@ function blockedText(reason: WaitingLink["blocked_by"]): string {
     return texts[reason ?? ""] ?? t.concurrency;
 }
 
+/** A sentence to append to one about missing runners. Empty if no node has seen a runner leave. */
+export function lastLeft(leftAt: string | null | undefined): string {
+    const at = parseTime(leftAt);
+    // The clock of the browser can be behind.
+    return at === null
+        ? ""
+        : messages.value.runners.lastLeft(formatRelative(Math.min(at, now.value - 1000), now.value));
+}
+
+function runnersText({ name, ready, left_at, problem }: NonNullable<WaitingLink["runners"]>): string {
+    const t = messages.value.runners;
+    if (ready > 0) return t.waitsForSlot(name, ready);
+    return problem ? t.waitsForUsable(name, problem) : t.waits(name) + lastLeft(left_at);
+}
+
 const timeUntil = (at: WaitingLink["until"]) => formatRelative(Math.max(parseTime(at) ?? 0, now.value), now.value);
 
-function textOf(link: WaitingLink): string {
+export function textOf(link: WaitingLink): string {
     const { why, repair } = messages.value;
     const cause = causeText(link);
     if (link.next) return cause;
@@ -56,7 +71,8 @@ function causeText(link: WaitingLink): string {
         case "queue":
             return link.ahead ? t.queue(link.ahead) : t.queueFree(key);
         case "limit":
-            return link.rule ? t.rule(link.rule) : blockedText(link.blocked_by);
+            if (link.rule) return t.rule(link.rule);
+            return link.runners ? runnersText(link.runners) : blockedText(link.blocked_by);
         case "call":
             return link.timeout_at ? t.calleeOrTimeout(timeUntil(link.timeout_at)) : t.callee;
         case "sleep":

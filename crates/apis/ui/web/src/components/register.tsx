@@ -1,7 +1,8 @@
 /** Registers a deployment: shows what would change before anything is stored. */
 import { useState } from "preact/hooks";
-import { type Registration, addressOf, isFunction, register, useDeployments } from "../data/deployments";
+import { type Registration, addressOf, canUseHttp1, register, useDeployments } from "../data/deployments";
 import { registeredName } from "../data/instances";
+import { runnerName } from "../data/runners";
 import { type Service, useServices } from "../data/services";
 import { getTraffic, hasAllTraffic, hasTraffic, shareOf, useTraffic } from "../data/traffic";
 import { messages } from "../i18n";
@@ -115,12 +116,12 @@ export function RegisterForm({ address = "http://localhost:9080", onRegistered }
                 <Button type="submit" look="primary" busy={busy}>
                     {found ? t.overview.register : t.overview.discover}
                 </Button>
-                {!isFunction(uri) && (
+                {canUseHttp1(uri) && (
                     <Checkbox label={t.registration.http1} checked={http1} onChange={change(setHttp1)} />
                 )}
                 <Checkbox label={t.traffic.standby} checked={standby} onChange={change(setStandby)} />
             </form>
-            <RegistryHint uri={uri} />
+            <AddressHint uri={uri} />
             {error && <Note tone="red">{describeError(error)}</Note>}
             {found && <Preview found={found} standby={standby} />}
             <p class="muted">{t.overview.orCommand}</p>
@@ -131,11 +132,13 @@ export function RegisterForm({ address = "http://localhost:9080", onRegistered }
     );
 }
 
-/** Says what an address such as `registry://payments` means. */
-function RegistryHint({ uri }: { uri: string }) {
-    const t = messages.value.instances;
+/** Says what an address such as `registry://payments` or `connect://render-v1` means. */
+function AddressHint({ uri }: { uri: string }) {
+    const { instances: t, runners } = messages.value;
+    const connected = runnerName(uri);
+    if (connected !== null) return <p class="muted">{runners.allOf(connected)}</p>;
     const name = registeredName(uri);
-    if (name === null) return <p class="muted">{t.hint}</p>;
+    if (name === null) return <p class="muted">{`${t.hint} ${runners.hint}`}</p>;
     return (
         <p class="muted">
             {t.allOf(name)}{" "}

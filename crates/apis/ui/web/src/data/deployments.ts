@@ -4,11 +4,15 @@ import { getJson, nullOn, route, rows, send } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { invalidate, useResource } from "../lib/resource";
 import type { Status } from "./invocations";
+import { runnerName } from "./runners";
 
 export type Deployment = api.DeploymentResponse & { uri: string };
 
 /** Whether an address is that of an AWS Lambda function. */
 export const isFunction = (address: string) => address.startsWith("arn:");
+
+/** Functions have no version of HTTP, and tunnels always use HTTP/2. */
+export const canUseHttp1 = (address: string) => !isFunction(address) && runnerName(address) === null;
 
 /** An address as the server expects it. */
 export const addressOf = (address: string) => (isFunction(address) ? { arn: address } : { uri: address });
@@ -56,7 +60,7 @@ export async function register(uri: string, { dryRun, force, http1, standby }: R
             dry_run: dryRun,
             ...(force && { force, keep_private: true }),
             ...(standby && { standby }),
-            ...(http1 && !isFunction(uri) && { use_http_11: true }),
+            ...(http1 && canUseHttp1(uri) && { use_http_11: true }),
         },
         timeout: 30_000,
     });

@@ -4,6 +4,7 @@ import { enInstances } from "./instances";
 import { enPlans } from "./plans";
 import { enStreams } from "./streams";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
+import { enRunners } from "./runners";
 import { enSchedules } from "./schedules";
 
 const plural = (count: number, one: string, many = `${one}s`) =>
@@ -259,6 +260,7 @@ export const en = {
     },
     schedules: enSchedules,
     instances: enInstances,
+    runners: enRunners,
     streams: enStreams,
     incidents: enIncidents,
     plans: enPlans,
@@ -759,6 +761,7 @@ export const en = {
             "queue-paused": "waits because the queue of its scope is paused.",
             service: "waits because its service has not yet begun to answer earlier attempts.",
             capacity: "waits because its node is at its capacity.",
+            runner: "waits for a runner.",
         },
         rule: (pattern: string) => `waits for the limits of ${pattern}.`,
         callee: "waits for the result of ",

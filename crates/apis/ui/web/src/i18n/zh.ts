@@ -6,6 +6,7 @@ import { zhPlans } from "./plans";
 import { zhStreams } from "./streams";
 import { zhProblems } from "./problems";
 import { zhFigures, zhJobs, zhRepair, zhTraffic } from "./releases";
+import { zhRunners } from "./runners";
 import { zhSchedules } from "./schedules";
 
 const number = (count: number) => count.toLocaleString("zh-CN");
@@ -256,6 +257,7 @@ export const zh: Messages = {
     },
     schedules: zhSchedules,
     instances: zhInstances,
+    runners: zhRunners,
     streams: zhStreams,
     incidents: zhIncidents,
     plans: zhPlans,
@@ -737,6 +739,7 @@ export const zh: Messages = {
             "queue-paused": "正在等待，因为其作用域的队列已暂停。",
             service: "正在等待，因为其服务迟迟未开始处理已收到的尝试。",
             capacity: "正在等待，因为其节点已满负荷。",
+            runner: "正在等待运行器。",
         },
         rule: (pattern) => `正在等待 ${pattern} 的限制。`,
         callee: "正在等待以下调用的结果：",

@@ -9,6 +9,7 @@ import { Percent, RampButton, Ramps, TrafficButton } from "../../components/traf
 import { Unknown } from "../../components/unknown";
 import { type Deployment, remove, useDeployment, useRemaining } from "../../data/deployments";
 import { registeredName } from "../../data/instances";
+import { runnerName } from "../../data/runners";
 import { type Service, useServices } from "../../data/services";
 import {
     type Share,
@@ -28,6 +29,7 @@ import { InstancesCard } from "../instances/instances-card";
 import { UseBadge, useOf } from "../deployments/status";
 import { CheckCard } from "./check";
 import { RemainingCard } from "./remaining";
+import { RunnersCard } from "./runners";
 
 export function DeploymentPage({ id }: { id: string }) {
     const deployment = useDeployment(id);
@@ -48,6 +50,7 @@ function Details({ deployment }: { deployment: Deployment }) {
     const { data: services } = useServices();
     const remaining = useRemaining();
     const name = registeredName(deployment.uri);
+    const runners = runnerName(deployment.uri);
     const { data: traffic } = useTraffic();
     const share = shareOf(traffic, deployment.id);
     // Invocations may have started since an earlier count.
@@ -84,6 +87,7 @@ function Details({ deployment }: { deployment: Deployment }) {
             ))}
             <Facts deployment={deployment} />
             {name !== null && <InstancesCard name={name} />}
+            {runners !== null && <RunnersCard name={runners} />}
             <RemainingCard
                 deployment={deployment.id}
                 remaining={remaining}

@@ -1,7 +1,8 @@
 /** Why an invocation waits: one sentence for each link of the chain, and what to do about the last one. */
-import { Button, CopyButton } from "../../components/basics";
+import { Button, Command, CopyButton } from "../../components/basics";
 import { describeError } from "../../components/loaded";
 import { Reason } from "../../components/reason";
+import { startCommand } from "../../data/runners";
 import type { Advice, Chain, Link as WaitingLink } from "../../data/waiting";
 import { messages } from "../../i18n";
 import type { Resource } from "../../lib/resource";
@@ -66,6 +67,7 @@ function Advised({ advice, link, isOwn }: { advice: Advice; link: WaitingLink; i
         <div class="row wrap advice">
             <span>{t.advice[advice]}</span>
             {action && !isShown && <RepairButton link={link} action={action} />}
+            {advice === "start-runner" && link.runners && <Command text={startCommand(link.runners.name)} />}
             {advice === "change-rule" && (
                 <Link class="button small" to={["limits"]}>
                     {t.openLimits}

@@ -1,4 +1,4 @@
-/** Stuck, stranded and failed invocations by handler and cause, each group with the action that repairs it. */
+/** Stuck, stranded, waiting and failed invocations by handler and cause, with the actions that repair them. */
 import { useState } from "preact/hooks";
 import { Badge, Button, CopyButton, Time } from "../../components/basics";
 import { type Ask, useBulkChange } from "../../components/bulk-change";
@@ -10,7 +10,7 @@ import { type Incident, type Incidents, useIncidents } from "../../data/incident
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { parseTime } from "../../lib/format";
-import { Link } from "../../lib/router";
+import { Link, type Query } from "../../lib/router";
 
 /** They fit on one screen with the state of the cluster. */
 const shownAtFirst = 6;
@@ -68,26 +68,32 @@ const nameOf = ({ service, handler }: Incident) => `${service}/${handler}`;
 const keyOf = (incident: Incident) =>
     incident.id ?? `${incident.kind} ${nameOf(incident)} ${incident.deployments[0]?.id}`;
 
+/** The filters that list the invocations of an incident. */
+export function queryOf({ id, kind, service, deployments }: Incident): Query {
+    if (kind === "stranded") return { service, deployment: deployments[0]?.id };
+    // Before its first attempt, an invocation has no deployment by which a search could find it.
+    if (kind === "waiting") return { service, status: "active" };
+    return { service, incident: id, status: kind === "stuck" ? "attention" : "failed" };
+}
+
 function Group({ incident }: { incident: Incident }) {
     const t = messages.value.incidents;
-    const { id, kind, service, cause, count, retrying, paused, deployments, advice } = incident;
+    const { id, kind, cause, count, retrying, paused, deployments, advice } = incident;
     const isStranded = kind === "stranded";
     const text = isStranded ? t.rolledBack : (cause ?? (id === null ? t.furtherCauses : t.pausedByHand));
     const from = deployments[0]?.id;
-    const query = isStranded
-        ? { service, deployment: from }
-        : { service, incident: id, status: kind === "stuck" ? "attention" : "failed" };
     const command = incident.move_to && `abide deployments move ${from} --to ${incident.move_to} --interrupt`;
     return (
         <li class="incident">
             <div>
                 <div class="row wrap">
-                    <Link class="link" to={["invocations"]} query={query}>
+                    <Link class="link" to={["invocations"]} query={queryOf(incident)}>
                         <strong>{nameOf(incident)}</strong>
                     </Link>
                     {paused > 0 && <Badge tone="amber">{t.paused(paused)}</Badge>}
                     {retrying > 0 && <Badge tone="amber">{t.retrying(retrying)}</Badge>}
                     {isStranded && <Badge tone="amber">{t.stranded(count)}</Badge>}
+                    {kind === "waiting" && <Badge tone="amber">{t.waiting(count)}</Badge>}
                     {kind === "failed" && <Badge tone="red">{t.failed(count)}</Badge>}
                     <span class="muted">
                         {t.since} <Time at={parseTime(incident.since)} />
