@@ -91,6 +91,29 @@ async fn all_ports_are_remembered() {
 }
 
 #[tokio::test]
+async fn a_runner_connects_and_its_key_outlives_a_restart() {
+    let key = "until RESTATE_CONNECT_KEY=$(abidectl access token create gpu --grant 'runner on *' --connect-key); \
+        do sleep 0.2; done";
+    // The runner ends with the command, whatever its result is.
+    let call = format!(
+        "{TOOL} run --connect greeter -- abide-example --listen 127.0.0.1:$ABIDE_SERVICES_PORT & \
+        trap 'kill $!; wait' EXIT; \
+        for _ in {{1..100}}; do {TOOL} runners | grep ready && break; sleep 0.2; done; \
+        {TOOL} services register connect://greeter && {TOOL} call Greeter/greet '\"Ada\"'"
+    );
+    for start in ["./cluster.sh start", "./cluster.sh start --secure"] {
+        run(&[(start, 0, ""), (key, 0, ""), ("./cluster.sh restart", 0, ""), (&call, 0, "\"Hello Ada!\"")]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_taken_port_for_runners_does_not_prevent_a_start() {
+    let start = "port=$((61000 + ABIDE_NODE_BASE_PORT % 4500)); abide-example --listen 127.0.0.1:$port & \
+        trap 'kill $!' EXIT; until (: <>/dev/tcp/127.0.0.1/$port); do sleep 0.1; done; ./cluster.sh start 1";
+    run(&[(start, 0, "warning: another program uses port ...\nnode1 ... serving ...")]).await;
+}
+
+#[tokio::test]
 async fn a_wiped_first_node_forms_no_second_cluster() {
     let provisions = "grep auto-provision .cluster/config/node1.toml";
     run(&[
