@@ -1,6 +1,7 @@
-# Scales the deployment of a service from its backlog in Abide, also from and to zero. docs/scheduling.md explains it.
+# Scales the runners of deployment.yaml from their backlog in Abide, also from and to zero. docs/scheduling.md explains it.
 #
-# Replace `orders` with your Kubernetes deployment, and `Orders` with its services, such as `Orders|Cart`.
+# Replace `orders` with your Kubernetes deployment, and `Orders` with its services, such as `Orders|Cart`. If Prometheus
+# scrapes several clusters of Abide, add the label `cluster_name` to each metric.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:
@@ -17,7 +18,10 @@ spec:
     - type: prometheus
       metadata:
         serverAddress: http://prometheus.monitoring.svc:9090
-        # The invocations that one pod should have.
-        threshold: "100"
+        # The invocations for each pod. It equals `--slots`; a higher value accepts a queue.
+        threshold: "4"
+        # An empty result is an error instead of 0. Without a `fallback`, KEDA then keeps the number of pods.
+        ignoreNullValues: "false"
         # Quick invocations can begin and end between two scrapes, so the second part keeps one pod while any complete.
-        query: sum(abide_service_backlog{service=~"Orders"}) or clamp_max(ceil(sum(rate(abide_handler_completions_total{service=~"Orders"}[2m]))), 1) or vector(0)
+        # Without a backlog, the result is empty unless Prometheus sees the leaders of all partitions.
+        query: sum(abide_service_backlog{service=~"Orders"}) > 0 or ((clamp_max(ceil(sum(rate(abide_handler_completions_total{service=~"Orders"}[2m]))), 1) or vector(0)) and sum(restate_num_active_partition_leaders) >= max(restate_num_partitions))

@@ -78,13 +78,27 @@ ingress:
   # Secret with the certificate. [default: no TLS]
   tlsSecretName: ""
 
+# A port for runners, which are processes of services that connect to the cluster; see docs/dial-in.md. Requires `tls`.
+dialIn:
+  enabled: false
+  # The host:port at which runners reach the service below. Connect keys contain it. The types LoadBalancer and NodePort
+  # require it. [default: the name and port of the service]
+  advertisedAddress: ""
+  # A load balancer must pass TCP on, and must not end TLS.
+  service:
+    type: ClusterIP
+    port: 9060
+    # For the type NodePort. [default: Kubernetes chooses one]
+    nodePort: 0
+    annotations: {}
+
 # With a single node, the budget prevents its machine from being drained.
 podDisruptionBudget:
   enabled: true
   maxUnavailable: 1
 
-# Allows access to the ingress from anywhere, and to the admin API and the node port from pods in the
-# same namespace and from `monitoringFrom`.
+# Allows access to the ingress and the port for runners from anywhere, and to the admin API and the node port
+# from pods in the same namespace and from `monitoringFrom`.
 networkPolicy:
   enabled: true
   # List of NetworkPolicyPeer.

@@ -4,6 +4,9 @@
 {{- range $key, $value := $defaults }}
 {{- if not (hasKey $.Values $key) }}{{ $_ := set $.Values $key $value }}{{ end }}
 {{- end }}
+{{- /* With `--set dialIn.enabled=true`, the section exists but is incomplete. */}}
+{{- $dialIn := dict "enabled" false "advertisedAddress" "" "service" (dict "type" "ClusterIP" "port" 9060) }}
+{{- $_ := set .Values "dialIn" (merge (.Values.dialIn | default dict) $dialIn) }}
 {{- end }}
 
 {{- define "abide.name" -}}
@@ -90,6 +93,20 @@ node.{{ .Values.cluster.name | lower }}.abide
 {{/* Not empty if clients must use TLS. */}}
 {{- define "abide.requiresTls" -}}
 {{- if and (include "abide.tlsSecret" .) (eq .Values.tls.mode "required") }}true{{ end }}
+{{- end }}
+
+{{- define "abide.dialInService" -}}
+{{- include "abide.fullname" . }}-dial-in
+{{- end }}
+
+{{/* The host:port in connect keys. */}}
+{{- define "abide.dialInAddress" -}}
+{{- $inside := printf "%s.%s.svc:%d" (include "abide.dialInService" .) .Release.Namespace (int .Values.dialIn.service.port) }}
+{{- .Values.dialIn.advertisedAddress | default $inside }}
+{{- end }}
+
+{{- define "abide.dialInHost" -}}
+{{- regexReplaceAll ":[0-9]+$" (include "abide.dialInAddress" .) "" | trimAll "[]" | lower }}
 {{- end }}
 
 {{- define "abide.certificateMount" -}}

@@ -30,4 +30,17 @@ spec:
     {{- range $i := until (int .Values.replicaCount) }}
     - {{ $service }}-{{ $i }}.{{ include "abide.headless" $ }}
     {{- end }}
+  {{- if .Values.dialIn.enabled }}
+  {{- $host := include "abide.dialInHost" . }}
+  {{- if regexMatch "^[0-9.]+$|:" $host }}
+  ipAddresses:
+    - {{ $host | quote }}
+  {{- else }}
+    - {{ $host | quote }}
+    {{- if not (hasPrefix "tunnel." $host) }}
+    # The Python SDK expects the name of its SRV record.
+    - tunnel.{{ $host }}
+    {{- end }}
+  {{- end }}
+  {{- end }}
 {{- end }}

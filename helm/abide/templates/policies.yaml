@@ -74,6 +74,9 @@ spec:
   ingress:
     - ports:
         - port: ingress
+        {{- if .Values.dialIn.enabled }}
+        - port: dial-in
+        {{- end }}
     - from:
         - podSelector: {}
       ports:

@@ -121,6 +121,13 @@ spec:
               value: {{ include "abide.fullname" . }}
             - name: ABIDE_KUBERNETES__DRAIN_TIMEOUT
               value: {{ int .Values.drainTimeoutSeconds }}s
+            {{- if .Values.dialIn.enabled }}
+            - name: ABIDE_DIAL_IN__BIND_PORT
+              value: "9060"
+            # Without the scheme, the server would read an IPv6 address in brackets as a list.
+            - name: ABIDE_DIAL_IN__ADVERTISED_ADDRESS
+              value: {{ printf "https://%s" (include "abide.dialInAddress" .) | quote }}
+            {{- end }}
             {{- /* Without a limit, a node would size itself for the whole machine. */}}
             {{- $resources := .Values.resources | default dict }}
             {{- $settings := printf "%s %s" (toYaml .Values.env) (.Values.config | default "" | upper | replace "-" "_") }}
@@ -154,6 +161,10 @@ spec:
               containerPort: 9070
             - name: node
               containerPort: 5122
+            {{- if .Values.dialIn.enabled }}
+            - name: dial-in
+              containerPort: 9060
+            {{- end }}
           # The node port responds before the node has joined the cluster.
           startupProbe:
             httpGet:

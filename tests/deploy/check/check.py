@@ -151,7 +151,8 @@ def kubernetes(objects, server):
             configuration(item["data"]["abide.toml"], server)
 
 
-def configuration(text, server):
+def configuration(text, server, variables=None):
+    """Returns the options as the server understands them."""
     try:
         tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -159,11 +160,20 @@ def configuration(text, server):
     with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
         file.write(text)
         file.flush()
-        run([server, "--config-file", file.name, "--dump-config"], env={})
+        return tomllib.loads(run([server, "--config-file", file.name, "--dump-config"], env=variables or {}))
 
 
 def documents(text):
     return [item for item in yaml.safe_load_all(text) if item]
+
+
+def keda(server):
+    """Checks the deployment of the recipe, and that KEDA starts one pod for as many invocations as a pod has slots."""
+    deployment, scaled = (yaml.safe_load((ROOT / f"deploy/keda/{name}.yaml").read_text()) for name in ("deployment", "scaled-object"))
+    kubernetes([deployment], server)
+    command = deployment["spec"]["template"]["spec"]["containers"][0]["command"]
+    if command[command.index("--slots") + 1] != scaled["spec"]["triggers"][0]["metadata"]["threshold"]:
+        raise Invalid("the threshold differs from --slots")
 
 
 def plain_manifests():
@@ -203,6 +213,30 @@ def value_set(path, server):
     for kind, present in expected.items():
         if (kind in kinds) != present:
             raise Invalid(f"{path.name}: {kind} is {'missing' if present else 'unexpected'}; the chart contains {sorted(kinds)}")
+
+
+def dial_in(server):
+    """Checks that the server, the network policy and the certificate agree with the port for runners."""
+    inside = "abide-dial-in.test.svc"
+    for address, kind, names in [
+        ("", "dnsNames", {inside, f"tunnel.{inside}"}),
+        ("tunnel.example.org:443", "dnsNames", {"tunnel.example.org"}),
+        ("192.0.2.1:9060", "ipAddresses", {"192.0.2.1"}),
+        ("[2001:db8::1]:9060", "ipAddresses", {"2001:db8::1"}),
+    ]:
+        values = {"tls": {"certManager": {"issuer": "authority"}}, "dialIn": {"enabled": True, "advertisedAddress": address}}
+        objects = {item["kind"]: item for item in rendered(values)}
+        if not names <= set(objects["Certificate"]["spec"].get(kind, [])):
+            raise Invalid(f"the {kind} of the certificate lack {sorted(names)}")
+        if not any("from" not in rule and {"port": "dial-in"} in rule["ports"] for rule in objects["NetworkPolicy"]["spec"]["ingress"]):
+            raise Invalid("the network policy blocks runners")
+        node = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]
+        variables = {entry["name"]: entry["value"] for entry in node["env"] if entry["name"].startswith("ABIDE_DIAL_IN")}
+        port = next(port["containerPort"] for port in node["ports"] if port["name"] == "dial-in")
+        expected = {"bind-port": port, "advertised-address": "https://" + (address or f"{inside}:9060")}
+        found = configuration(objects["ConfigMap"]["data"]["abide.toml"], server, variables).get("dial-in")
+        if found != expected:
+            raise Invalid(f"the server reads {found} instead of {expected}")
 
 
 def lint():
@@ -262,9 +296,11 @@ def main():
     check("deploy/systemd/abide.service", unit, ROOT / "deploy/systemd/abide.service")
     check("deploy/config/abide.toml", configuration, (ROOT / "deploy/config/abide.toml").read_text(), server)
     check("k8s", lambda: kubernetes(plain_manifests(), server))
+    check("deploy/keda", keda, server)
     check("helm/abide, lint", lint)
     for path in sorted((HERE / "values").glob("*.yaml")):
         check(f"helm/abide, {path.stem}", value_set, path, server)
+    check("helm/abide, the port for runners", dial_in, server)
     check("k8s and helm/abide are equal", equals_the_chart, server)
     for path in sorted((HERE / "broken").iterdir()):
         check(f"rejects {path.name}", rejects, path, server)

@@ -33,7 +33,7 @@ def check(objects):
             ports = _ports_of(_selected(where, spec["selector"], pods))
             for port in spec["ports"]:
                 _known(where, "targetPort", port["targetPort"], ports)
-                if spec.get("type", "ClusterIP") != "ClusterIP" and port["targetPort"] != "ingress":
+                if spec.get("type", "ClusterIP") != "ClusterIP" and port["targetPort"] not in ("ingress", "dial-in"):
                     raise Invalid(f"{where}: publishes the port {port['targetPort']}, which can change the cluster")
         elif item["kind"] == "PodDisruptionBudget":
             _selected(where, spec["selector"]["matchLabels"], pods)

@@ -35,17 +35,18 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
     let recipe = RECIPE.lines().find_map(|line| line.trim().strip_prefix("query: "));
     let recipe = recipe.unwrap().replace("Orders", "Job");
     // KEDA needs exactly one value.
-    let shows = async |query: &str, expected: usize| {
+    let returns = async |query: &str, expected: Option<usize>| {
         let url = format!("http://{address}/api/v1/query");
         let url = reqwest::Url::parse_with_params(&url, [("query", query)]).unwrap();
-        eventually(&format!("{query} is {expected}"), async || {
+        eventually(&format!("{query} is {expected:?}"), async || {
             let answer = Api::default().json(Method::GET, url.as_str(), &Value::Null).await;
             let result = &answer.map_err(|error| error.to_string())?.json()["data"]["result"];
-            let is_right = result[0]["value"][1] == json!(expected.to_string());
-            require(is_right && result[1].is_null(), result)
+            let is_right = result[0]["value"][1] == json!(expected.map(|it| it.to_string()));
+            require(is_right && result.is_array() && result[1].is_null(), result)
         })
         .await;
     };
+    let shows = async |query: &str, expected: usize| returns(query, Some(expected)).await;
     shows(&recipe, 0).await;
 
     // Neither a paused tenant, a delay nor another service needs an instance.
@@ -72,4 +73,8 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
     drop(world.services);
     shows(r#"sum(abide_service_backlog{service="Job",state="retrying"})"#, 500).await;
     shows(&recipe, 500).await;
+
+    // Prometheus has lost its targets. With 0, KEDA would remove all pods.
+    (0..3).for_each(|node| world.cluster.kill(node));
+    returns(&recipe, None).await;
 }

@@ -1,0 +1,45 @@
+# Runners of a service, which scaled-object.yaml scales. They need no Service. docs/scheduling.md explains it.
+#
+# The image needs the program `abide`, which is /usr/local/bin/abide in the image of Abide. Create the Secret first:
+#
+#   abidectl access token create orders --grant 'runner on orders-*' --connect-key >connect-key
+#   kubectl create secret generic orders-runner --from-file connect-key --from-file ca.pem
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: orders
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: orders
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: orders
+    spec:
+      # Kubernetes also removes busy pods. After SIGTERM, a runner takes no further attempts and exits when its own have
+      # ended. Allow more than the longest attempt, or its current step runs again on another pod.
+      terminationGracePeriodSeconds: 3600
+      containers:
+        - name: orders
+          image: registry.example/orders:v1
+          command: [abide, run, --connect, orders-v1, --slots, "4", --port, "9080", --, node, orders.js]
+          env:
+            - name: RESTATE_CONNECT_KEY
+              valueFrom:
+                secretKeyRef:
+                  name: orders-runner
+                  key: connect-key
+            - name: ABIDE_CACERT
+              value: /etc/abide/ca.pem
+          volumeMounts:
+            - name: authority
+              mountPath: /etc/abide
+              readOnly: true
+      volumes:
+        - name: authority
+          secret:
+            secretName: orders-runner
+            items:
+              - key: ca.pem
+                path: ca.pem

@@ -1,0 +1,3 @@
+# error: dialIn.service.type LoadBalancer requires dialIn.advertisedAddress
+tls: {secretName: abide-tls}
+dialIn: {enabled: true, service: {type: LoadBalancer}}

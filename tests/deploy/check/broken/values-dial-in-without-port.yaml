@@ -1,0 +1,3 @@
+# error: advertisedAddress
+tls: {secretName: abide-tls}
+dialIn: {enabled: true, advertisedAddress: tunnel.example.org}

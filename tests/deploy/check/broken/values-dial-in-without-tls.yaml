@@ -1,0 +1,2 @@
+# error: dialIn.enabled requires tls.certManager.issuer or tls.secretName
+dialIn: {enabled: true}
