@@ -15,17 +15,19 @@ DBOS_PACKAGE = ("@dbos-inc/dbos-sdk", "5.3.0")
 class Programs:
     """Abide's programs, built for release."""
 
-    def __init__(self, needs_server: bool):
-        target = Path(os.environ.get("ABIDE_BENCH_TARGET") or build(needs_server)).resolve()
+    def __init__(self, needs_server: bool, needs_cli: bool):
+        target = Path(os.environ.get("ABIDE_BENCH_TARGET") or build(needs_server, needs_cli)).resolve()
         self.load = target / "abide-load"
         self.stream_load = target / "abide-stream-load"
         self.endpoint = target / "abide-bench-endpoint"
         self.abide = target / "abide-server"
         self.ctl = target / "abidectl"
+        self.cli = target / "abide"
 
 
-def build(needs_server: bool) -> Path:
+def build(needs_server: bool, needs_cli: bool) -> Path:
     binaries = ["abide-load", "abide-stream-load", "abide-bench-endpoint"] + (["abide-server", "abidectl"] if needs_server else [])
+    binaries += ["abide"] if needs_cli else []
     flags = " ".join(f"--bin {binary}" for binary in binaries)
     script = f"scripts/bootstrap && source scripts/env.sh && cargo build --workspace --release --locked {flags} && echo $abide_target"
     done = subprocess.run(["bash", "-c", script], cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True)

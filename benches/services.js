@@ -74,5 +74,19 @@ const chat = restate.object({
   },
 });
 
-const handler = restate.createEndpointHandler({ services: [bench, workflow, counter, value, chat] });
-createServer(handler).listen(Number(process.env.PORT), "127.0.0.1");
+const services = [bench, workflow, counter, value, chat];
+
+/** Connects `count` runners with the options of `connectTunnel`. */
+async function connect({ count, ...options }) {
+  const { connectTunnel } = await import("@restatedev/restate-sdk-tunnel");
+  // One at a time, because a node limits its unfinished handshakes.
+  for (let index = 0; index < count; index++) {
+    await connectTunnel({ ...options, services, tunnelWorkerId: `runner-${index}`, gracefulShutdown: false }).ready;
+  }
+}
+
+if (process.env.RUNNERS) {
+  await connect(JSON.parse(process.env.RUNNERS));
+} else {
+  createServer(restate.createEndpointHandler({ services })).listen(Number(process.env.PORT), "127.0.0.1");
+}
