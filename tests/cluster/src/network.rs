@@ -79,7 +79,7 @@ impl Network {
     }
 
     /// A command in a node's namespace.
-    pub(crate) fn command(&self, node: usize, program: &Path) -> Command {
+    pub fn command(&self, node: usize, program: &Path) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(self.nodes[node].option()).arg(program);
         command
@@ -100,6 +100,11 @@ impl Network {
     pub fn block_port(&self, from: usize, to: usize, port: u16) {
         let source = self.address(from);
         self.drop_input(to, &format!("ip saddr {source} tcp dport {port}"));
+    }
+
+    /// Drops all requests for a TCP connection that reach a node from outside, also those of the test.
+    pub fn block_connections(&self, to: usize) {
+        self.drop_input(to, "iifname eth0 tcp flags & (syn|ack) == syn");
     }
 
     fn drop_input(&self, node: usize, packets: &str) {

@@ -40,6 +40,7 @@ mod registration;
 mod registry;
 mod releases;
 mod reload;
+mod runners;
 mod scaling;
 mod schedules;
 mod scheduling;

@@ -1,0 +1,64 @@
+//! A runner gets no more attempts than it has slots, and no slot stays free while work waits.
+
+use super::*;
+
+/// Waits until the nodes together count this many jobs as ready.
+async fn expect_backlog(cluster: &Cluster, expected: usize) {
+    eventually(&format!("{expected} jobs are ready"), async || {
+        let mut ready = 0;
+        for node in 0..cluster.len() {
+            let metrics = cluster.api().get(&format!("http://{}/metrics", cluster.node_address(node))).await.text();
+            let series = metrics.lines().filter(|line| line.starts_with("abide_service_backlog{"));
+            let series = series.filter(|line| line.contains(r#"service="Render""#) && line.contains(r#""ready""#));
+            ready += series.map(|line| line.rsplit(' ').next().unwrap().parse::<usize>().unwrap()).sum::<usize>();
+        }
+        require(ready == expected, ready)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_runner_grows_to_ten_which_share_the_rest() {
+    const SLOTS: usize = 2;
+    let farm = Farm::start(3, ONE_ATTEMPT).await;
+    let mut runners = vec![farm.runner("v1", SLOTS)];
+    farm.register(1).await;
+    let hold = farm.hold();
+    let jobs = farm.send(1000, &json!({ "until": hold.0, "ms": 100 })).await;
+    until_started(&runners[0], SLOTS).await;
+    expect_backlog(&farm.cluster, jobs.len() - SLOTS).await;
+    farm.expect_reason(&jobs[999], "waits for a free slot of render-v1, whose only runner is busy").await;
+
+    runners.extend((1..10).map(|_| farm.runner("v1", SLOTS)));
+    for runner in &runners {
+        until_started(runner, SLOTS).await;
+    }
+    expect_backlog(&farm.cluster, jobs.len() - 10 * SLOTS).await;
+    hold.release();
+    for runner in &mut runners[..3] {
+        until_started(runner, 5 * SLOTS).await;
+        stop(runner).await;
+    }
+    farm.expect_results(&jobs, "v1").await;
+    assert_each_ran_once(&jobs, &runners);
+    let shares = Vec::from_iter(runners.iter().map(|runner| (steps(runner).len(), peak(runner))));
+    assert!(shares.iter().all(|&(count, peak)| 5 * SLOTS <= count && peak == SLOTS), "{shares:?}");
+    expect_backlog(&farm.cluster, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_jobs_run_at_once_on_three_runners_with_one_slot() {
+    let farm = Farm::start(3, ONE_ATTEMPT).await;
+    let runners = [(); 3].map(|()| farm.runner("v1", 1));
+    farm.register(3).await;
+    for round in 1..=10 {
+        let hold = farm.hold();
+        let jobs = farm.send(3, &hold.input()).await;
+        for runner in &runners {
+            until_started(runner, round).await;
+        }
+        hold.release();
+        farm.expect_results(&jobs, "v1").await;
+        assert_each_ran_once(&jobs, &runners);
+    }
+}
