@@ -25,7 +25,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs until the service exits, or the cluster rejects the runner. Returns the exit code of the service.
 pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8, Failure> {
-    let (key, cluster) = (key()?, NodeDialer::new(target.cacert.as_deref())?);
+    let (key, cluster) = (key(name)?, NodeDialer::new(target.cacert.as_deref())?);
     let mut signals = Signals::new(&ENDING)?;
     // In a group of its own, Ctrl-C does not stop the service before its attempts have ended.
     let mut service =
@@ -47,9 +47,7 @@ pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8
         let reason = runner.run(reporter(name)).await;
         Err::<Signal, _>(Failure::Negative {
             message: format!("the cluster rejects this runner: {reason}"),
-            hint: Some(format!(
-                "create a key with `abidectl access token create TOKEN-NAME --grant 'runner on {name}' --connect-key`"
-            )),
+            hint: Some(key_advice(name)),
         })
     };
     let ended = tokio::select! {
@@ -76,11 +74,13 @@ pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8
     service.exited().await
 }
 
-fn key() -> Result<ConnectKey, Failure> {
-    let unusable = |message: String| Failure::Usage {
-        message,
-        hint: format!("set {KEY_VARIABLE} to the key that `abidectl access token create --connect-key` prints"),
-    };
+fn key_advice(name: &str) -> String {
+    let command = "`abidectl access token create TOKEN-NAME --grant 'runner on NAME' --connect-key`";
+    format!("set {KEY_VARIABLE} to the key that {} prints", command.replace("on NAME", &format!("on {name}")))
+}
+
+fn key(name: &str) -> Result<ConnectKey, Failure> {
+    let unusable = |message: String| Failure::Usage { message, hint: key_advice(name) };
     let text = std::env::var(KEY_VARIABLE).ok().filter(|text| !text.trim().is_empty());
     let text = text.ok_or_else(|| unusable("the connect key is missing".to_owned()))?;
     text.parse::<ConnectKey>().map_err(|error| unusable(error.to_string()))

@@ -380,7 +380,7 @@ fn values_out_of_range_are_rejected() {
             "invalid value 9070 for `dial-in.bind-port`: `admin.bind-port` uses the same port",
         ),
         (
-            "[dial-in]\nbind-ip = '0.0.0.0'\nbind-port = 9060",
+            "[dial-in]\nbind-port = 9060\nbind-ip = '0.0.0.0'",
             "invalid value 0.0.0.0 for `dial-in.bind-ip`: runners send their tokens to this port, so set `tls.mode`, \
              or use a loopback address such as 127.0.0.1",
         ),
