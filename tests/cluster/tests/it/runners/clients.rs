@@ -56,6 +56,15 @@ impl Remote {
         farm.spawn("python", &mut command)
     }
 
+    /// `scripts/test runners` builds the program.
+    fn rust(&self, farm: &Farm) -> Process {
+        let program = service("rust/target/debug/render");
+        require_installed(&program);
+        let mut command = self.command(&program);
+        command.env("TOKEN", farm.token.to_string()).env("SSL_CERT_FILE", authority(farm));
+        farm.spawn("rust", &mut command)
+    }
+
     /// Checks the names of all DNS queries so far.
     #[track_caller]
     fn assert_asked_only_for(&self, name: &str) {
@@ -130,6 +139,11 @@ async fn the_typescript_client_serves_through_haproxy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_python_client_serves_through_haproxy() {
     serves_through_haproxy(Remote::python).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rust_client_serves_through_haproxy() {
+    serves_through_haproxy(Remote::rust).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
