@@ -2,16 +2,18 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use abide_clock::{sleep, timeout};
+use abide_clock::{Instant, now, sleep, timeout};
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
+use futures::future::OptionFuture;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::server::SendResponse;
 use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use http::{Request, Response, StatusCode, Uri};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The most bytes of one stream that wait in a party for the next one.
@@ -59,6 +61,11 @@ where
     Ok((sender, connection))
 }
 
+/// Whether a connection takes no further requests.
+pub(crate) fn has_ended(requests: &SendRequest<Bytes>) -> bool {
+    matches!(requests.clone().poll_ready(&mut Context::from_waker(Waker::noop())), Poll::Ready(Err(_)))
+}
+
 /// Sends a ping after each `interval`, and returns when one is not answered within `patience`.
 pub(crate) async fn until_silent(pings: Option<PingPong>, interval: Duration, patience: Duration) {
     let mut pings = pings.expect("nothing else sends pings");
@@ -66,6 +73,29 @@ pub(crate) async fn until_silent(pings: Option<PingPong>, interval: Duration, pa
         sleep(interval).await;
         if !matches!(timeout(patience, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
             return;
+        }
+    }
+}
+
+/// Sends a ping after each `interval`, and reports when its answer is overdue by as long, and when it then arrives.
+/// Returns only when an answer has been overdue for `patience`.
+pub(crate) async fn watch_silence(
+    pings: Option<PingPong>,
+    interval: Duration,
+    patience: Option<Duration>,
+    set_silent: impl Fn(bool),
+) {
+    let mut pings = pings.expect("nothing else sends pings");
+    loop {
+        sleep(interval).await;
+        let mut pong = pin!(pings.ping(Ping::opaque()));
+        if timeout(interval, &mut pong).await.is_err() {
+            set_silent(true);
+            tokio::select! {
+                biased;
+                _ = pong => set_silent(false),
+                Some(()) = OptionFuture::from(patience.map(sleep)) => return,
+            }
         }
     }
 }
@@ -165,13 +195,16 @@ enum Broken {
 }
 
 /// Copies a body. The source gets its window back only when the sink has taken the data.
-async fn copy(from: &mut RecvStream, to: &mut SendStream<Bytes>) -> Result<(), Broken> {
+async fn copy(from: &mut RecvStream, to: &mut SendStream<Bytes>, active_at: &Mutex<Instant>) -> Result<(), Broken> {
     loop {
         let data = tokio::select! {
             biased;
             data = receive(from) => data.map_err(|_| Broken::Source)?,
             () = until_reset(to) => return Err(Broken::Sink),
         };
+        if data.as_ref().is_some_and(|data| !data.is_empty()) {
+            *active_at.lock() = now();
+        }
         let is_last = data.is_none() || from.is_end_stream();
         let data = data.unwrap_or_default();
         let length = data.len();
@@ -188,15 +221,23 @@ pub(crate) struct Forwarded {
     request: SendStream<Bytes>,
     head: Option<ResponseFuture>,
     body: Option<RecvStream>,
+    /// When data has last passed in either direction.
+    active_at: Mutex<Instant>,
 }
 
 impl Forwarded {
     pub(crate) fn new((head, request): (ResponseFuture, SendStream<Bytes>)) -> Self {
-        Self { request, head: Some(head), body: None }
+        Self { request, head: Some(head), body: None, active_at: Mutex::new(now()) }
     }
 
-    /// Ends the request, so that the handler suspends after its step, and discards the rest of the response.
-    pub(crate) async fn wind_down(mut self) {
+    /// Ends the request, so that the handler suspends after its step, and discards the rest of the response. Resets the
+    /// stream when the step has lasted for `step_max`.
+    pub(crate) async fn wind_down(self, step_max: Duration) {
+        let lasted = now() - *self.active_at.lock();
+        let _ = timeout(step_max.saturating_sub(lasted), self.discard()).await;
+    }
+
+    async fn discard(mut self) {
         let _ = self.request.send_data(Bytes::new(), true);
         if let Some(head) = self.head {
             self.body = head.await.ok().map(Response::into_body);
@@ -217,8 +258,9 @@ pub(crate) async fn relay(
     next: &mut Forwarded,
     on_end: impl FnOnce(),
 ) {
-    let Forwarded { request, head, body: response } = next;
-    let mut forth = pin!(copy(&mut body, request).fuse());
+    let Forwarded { request, head, body: response, active_at } = next;
+    let active_at = &*active_at;
+    let mut forth = pin!(copy(&mut body, request, active_at).fuse());
     let mut is_sent = false;
     let back = async {
         let Some(waiting) = head.as_mut() else { return Ok(()) };
@@ -239,7 +281,7 @@ pub(crate) async fn relay(
             .into_parts();
         let body = response.insert(body);
         let mut to = respond.send_response(Response::from_parts(parts, ()), false).map_err(|_| Broken::Sink)?;
-        copy(body, &mut to).await.inspect_err(|_| to.send_reset(Reason::INTERNAL_ERROR))
+        copy(body, &mut to, active_at).await.inspect_err(|_| to.send_reset(Reason::INTERNAL_ERROR))
     };
     let mut back = pin!(back);
     let returned = loop {

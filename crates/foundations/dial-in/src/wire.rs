@@ -3,13 +3,14 @@
 //! On a tunnel, the roles of TCP and HTTP/2 are reversed: the runner connects, and the holder sends the requests. Names
 //! with `abide` are extensions, which the clients of the SDKs ignore.
 
-use http::{HeaderMap, HeaderName, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use serde::{Deserialize, Serialize};
 
 /// The first request. Its response has the runner's token and name, and its trailers have the holder's decision.
 pub(crate) const START: &str = "/_/start-tunnel";
 /// Asks the runner to open another tunnel. Running attempts continue on this one.
 pub(crate) const DRAIN: &str = "/_/drain-tunnel";
-/// The response has a line for each change of the number of attempts that this tunnel may carry.
+/// The response has a line for each change of the tunnel's [`Limits`].
 pub(crate) const LIMITS: &str = "/_/abide-limits";
 /// Precedes the path of each request for the service. Signatures do not cover it.
 pub(crate) const PREFIX: &str = "/http/in-process/9080";
@@ -24,8 +25,10 @@ pub(crate) const REASON: HeaderName = HeaderName::from_static("abide-reason");
 pub(crate) const SLOTS: HeaderName = HeaderName::from_static("abide-slots");
 /// Marks a request that executes no step and needs no slot, such as a discovery.
 pub(crate) const CONTROL: HeaderName = HeaderName::from_static("abide-control");
+/// The milliseconds for which the handler of an attempt may be silent before its leader aborts it.
+pub const STEP_MAX: HeaderName = HeaderName::from_static("abide-step-max");
 /// Marks a 503 of a runner that has not started the handler.
-pub(crate) const DRAINING: HeaderName = HeaderName::from_static("x-restate-tunnel-draining");
+const DRAINING: HeaderName = HeaderName::from_static("x-restate-tunnel-draining");
 
 pub(crate) const ACCEPTED: &str = "ok";
 /// Clients give up for good after these two.
@@ -38,6 +41,8 @@ pub(crate) const TRY_AGAIN: &str = "too-many-tunnels";
 pub(crate) const VERB: HeaderName = HeaderName::from_static("abide-verb");
 /// The stream of the claim whose slot an attempt uses.
 pub(crate) const CLAIM: HeaderName = HeaderName::from_static("abide-claim");
+/// How many microseconds the invocation of a claim has waited, with the head start of its priority.
+pub(crate) const WAITED: HeaderName = HeaderName::from_static("abide-waited");
 
 pub(crate) mod verbs {
     /// Forward the request to a runner with a free slot.
@@ -50,6 +55,31 @@ pub(crate) mod verbs {
     pub(crate) const FOLLOW: &str = "follow";
     /// Respond with a report on the runners of the name, or of all names.
     pub(crate) const REPORT: &str = "report";
+}
+
+/// What only the runner knows about the attempts that its program can take.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Limits {
+    /// The attempts that this tunnel may carry.
+    pub(crate) slots: u32,
+    pub(crate) program: Health,
+}
+
+/// The state of the program behind a runner.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Health {
+    /// Whether the answer to a ping is overdue.
+    pub(crate) is_silent: bool,
+    /// Counts the failures to connect. After each, the tunnel gets no attempts until a discovery succeeds.
+    pub(crate) failures: u64,
+}
+
+/// Tells the cluster that the handler has not started.
+pub(crate) fn refusal<T>(body: T) -> Response<T> {
+    let mut response = Response::new(body);
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    response.headers_mut().insert(DRAINING, HeaderValue::from_static("true"));
+    response
 }
 
 /// Whether a runner has refused a request without starting its handler, so that it can be sent to another one.

@@ -340,9 +340,9 @@ pub enum Retry {
     /// The handler has not run, or other invocations had used up the memory for its message. Retry after the intervals
     /// of the policy, without counting the attempt.
     NotStarted,
-    /// Only the stream has failed: it was refused or closed as idle, or its request was too large because of the state.
-    /// Retry at once, without counting or recording the attempt. If that happens many times in a row, the leader
-    /// records the failure and delays the retries.
+    /// Only the stream has failed: it was refused, closed as idle or lost with the holder of its tunnel, or its request
+    /// was too large because of the state. Retry at once, without counting or recording the attempt. If that happens many
+    /// times in a row, the leader records the failure and delays the retries.
     Resend,
     /// Pause until an operator resumes the invocation.
     Pause,

@@ -4,8 +4,10 @@
 //! have lanes of their own. The gate of a subject is closed unless the leader has a slot for it, and each start closes
 //! it again. Start at [`Scheduler::wanted_runners`].
 
+use abide_clock::Instant;
 use abide_types::InvocationId;
 
+use crate::leader_queue::Claim;
 use crate::scheduler::Scheduler;
 
 /// The invocations of one lane that wait for a runner.
@@ -23,6 +25,11 @@ impl Scheduler {
     /// The subjects for which lanes wait, because the leader has no slot.
     pub fn wanted_runners(&self) -> impl Iterator<Item = &str> {
         self.runners.parked.keys().map(String::as_str)
+    }
+
+    /// Describes the party whose turn it is at the runners of a subject. `None` if no lane waits for them.
+    pub fn runners_claim(&self, subject: &str, now: Instant) -> Option<Claim> {
+        Some(self.runners.parked.get(subject)?.claim(now))
     }
 
     /// Notes that the leader has a slot for one start, and releases the lane whose turn it is.

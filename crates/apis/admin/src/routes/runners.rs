@@ -70,11 +70,15 @@ fn runner(tunnel: TunnelReport) -> Runner {
 pub(super) fn awaited(report: &Report, name: &str) -> Awaited {
     let found = report.names.get(name);
     let tunnels = || found.into_iter().flat_map(|it| &it.tunnels);
-    let ready: BTreeSet<_> = tunnels().filter(|it| it.state == TunnelState::Ready).map(|it| &it.runner).collect();
+    // A program that computes can be too busy for pings, which does not matter while it has no free slot.
+    let is_silent = |it: &TunnelReport| it.state == TunnelState::Silent;
+    let is_ready = |it: &&TunnelReport| it.state == TunnelState::Ready || is_silent(it) && it.slots <= it.running;
+    let ready: BTreeSet<_> = tunnels().filter(is_ready).map(|it| &it.runner).collect();
+    let silence = || tunnels().any(is_silent).then(|| "it answers no pings".to_owned());
     Awaited {
         name: name.to_owned(),
         ready: ready.len(),
         left_at: found.and_then(|it| it.left_at).map(|at| time_of(Timestamp(at))),
-        problem: tunnels().find_map(|it| runner(it.clone()).problem),
+        problem: tunnels().find_map(|it| runner(it.clone()).problem).or_else(silence),
     }
 }

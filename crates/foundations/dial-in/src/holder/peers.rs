@@ -61,7 +61,10 @@ impl Holder {
                 forward(ticket.as_ref().and_then(Ticket::sender), request, respond, false).await;
             }
             verbs::CONTROL => forward(self.pool(name).newest(), request, respond, true).await,
-            verbs::CLAIM => claim(self.pool(name), respond, &granted).await,
+            verbs::CLAIM => {
+                let waited = Duration::from_micros(wire::text(headers, &wire::WAITED).parse().unwrap_or_default());
+                claim(self.pool(name), waited, respond, &granted).await;
+            }
             verbs::FOLLOW => drop(follow(&self.pool(name), respond).await),
             verbs::REPORT => {
                 if let Ok(mut body) = respond.send_response(Response::new(()), false) {
@@ -82,11 +85,11 @@ async fn forward(to: Option<Sender>, request: Request<RecvStream>, mut respond: 
     }
 }
 
-async fn claim(pool: Arc<Pool>, mut respond: SendResponse<Bytes>, granted: &Granted) {
+async fn claim(pool: Arc<Pool>, waited: Duration, mut respond: SendResponse<Bytes>, granted: &Granted) {
     let ticket = tokio::select! {
         biased;
         _ = poll_fn(|cx| respond.poll_reset(cx)) => return,
-        ticket = pool.claim() => ticket,
+        ticket = pool.claim(waited) => ticket,
     };
     let claim = respond.stream_id().as_u32();
     granted.lock().insert(claim, ticket);

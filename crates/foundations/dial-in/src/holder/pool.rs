@@ -1,12 +1,14 @@
 //! The tunnels of one name on this node, and their slots. Start at [`Pool::claim`].
 //!
-//! Claims wait in the order of their arrival, so the leaders of all nodes take turns. While a tunnel has *ample* room,
-//! leaders skip the claim and its round trip, and the pool refuses the attempts that turn out to be too many.
+//! The claim that has waited longest gets the next slot, so the leaders of all nodes take turns. While a tunnel has
+//! *ample* room, leaders skip the claim and its round trip, and the pool refuses the attempts that turn out to be too many.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
+use std::time::Duration;
 
+use abide_clock::Instant;
 use abide_types::Timestamp;
 use bytes::Bytes;
 use h2::SendStream;
@@ -40,9 +42,7 @@ pub(crate) struct Presence {
 /// The tunnels of one name.
 pub(crate) struct Pool {
     state: Mutex<State>,
-    /// Orders the claims. The first one waits for `freed`.
-    queue: tokio::sync::Mutex<()>,
-    freed: Notify,
+    created: Instant,
     pub(crate) presence: watch::Sender<Presence>,
 }
 
@@ -50,12 +50,17 @@ pub(crate) struct Pool {
 struct State {
     tunnels: BTreeMap<u64, Entry>,
     next_tunnel: u64,
-    claims: usize,
+    /// The first claim is notified when a slot is free.
+    claims: BTreeMap<Rank, Arc<Notify>>,
+    next_claim: u64,
     /// Counts the granted slots, so that equally busy tunnels take turns.
     grants: u64,
     expected: Arc<Handlers>,
     left_at: Option<u64>,
 }
+
+/// When the wait of a claim began, in microseconds after the creation of the pool, and the number of the claim.
+type Rank = (i128, u64);
 
 /// A tunnel.
 pub(super) struct Entry {
@@ -65,10 +70,13 @@ pub(super) struct Entry {
     /// The runner's handlers, or why its discovery has failed. `None` before the first discovery.
     pub(super) handlers: Option<Result<Arc<Handlers>, String>>,
     pub(super) is_silent: bool,
+    pub(super) is_program_silent: bool,
     pub(super) is_draining: bool,
     last_grant: u64,
     /// Notified when the tunnel drains and has no attempts left.
     drained: Arc<Notify>,
+    /// Notified when the runner is found unusable.
+    unusable: Arc<Notify>,
 }
 
 /// Sends requests to the service behind a tunnel.
@@ -110,16 +118,17 @@ pub(super) struct Member {
     pool: Arc<Pool>,
     tunnel: u64,
     pub(super) drained: Arc<Notify>,
+    pub(super) unusable: Arc<Notify>,
 }
 
 impl Pool {
     pub(super) fn new(expected: Arc<Handlers>) -> Self {
-        let (queue, freed, presence) = Default::default();
-        Self { state: Mutex::new(State { expected, ..State::default() }), queue, freed, presence }
+        let state = Mutex::new(State { expected, ..State::default() });
+        Self { state, created: abide_clock::now(), presence: watch::Sender::default() }
     }
 
     pub(super) fn add(self: Arc<Self>, sender: Sender, report: TunnelReport) -> Member {
-        let (mut state, drained) = (self.state.lock(), Arc::new(Notify::new()));
+        let (mut state, drained, unusable) = (self.state.lock(), Arc::default(), Arc::default());
         state.next_tunnel += 1;
         let tunnel = state.next_tunnel;
         let entry = Entry {
@@ -127,13 +136,15 @@ impl Pool {
             report,
             handlers: None,
             is_silent: false,
+            is_program_silent: false,
             is_draining: false,
             last_grant: 0,
             drained: Arc::clone(&drained),
+            unusable: Arc::clone(&unusable),
         };
         state.tunnels.insert(tunnel, entry);
         drop(state);
-        Member { pool: self, tunnel, drained }
+        Member { pool: self, tunnel, drained, unusable }
     }
 
     /// Sets the handlers that a runner must have.
@@ -144,31 +155,36 @@ impl Pool {
         self.publish(&state);
     }
 
-    /// Waits for a slot.
-    pub(crate) async fn claim(self: Arc<Self>) -> Ticket {
-        struct Counted<'a>(&'a Pool);
-        impl Drop for Counted<'_> {
+    /// Waits for a slot for an invocation that has already `waited`, which includes the head start of its priority.
+    pub(crate) async fn claim(self: Arc<Self>, waited: Duration) -> Ticket {
+        struct Queued<'a>(&'a Pool, Rank);
+        impl Drop for Queued<'_> {
             fn drop(&mut self) {
                 let mut state = self.0.state.lock();
-                state.claims -= 1;
+                state.claims.remove(&self.1);
                 self.0.publish(&state);
             }
         }
         if let Some(ticket) = self.try_take() {
             return ticket;
         }
-        {
+        let since = (abide_clock::now() - self.created).as_micros().cast_signed() - waited.as_micros().cast_signed();
+        let turn = Arc::new(Notify::new());
+        let queued = {
             let mut state = self.state.lock();
-            state.claims += 1;
+            state.next_claim += 1;
+            let rank = (since, state.next_claim);
+            state.claims.insert(rank, Arc::clone(&turn));
             self.publish(&state);
-        }
-        let _counted = Counted(&self);
-        let _first = self.queue.lock().await;
+            Queued(&self, rank)
+        };
         loop {
-            let ticket = self.take(&mut self.state.lock());
-            match ticket {
-                Some(ticket) => return ticket,
-                None => self.freed.notified().await,
+            turn.notified().await;
+            let mut state = self.state.lock();
+            if state.claims.keys().next() == Some(&queued.1)
+                && let Some(ticket) = self.take(&mut state)
+            {
+                return ticket;
             }
         }
     }
@@ -176,7 +192,7 @@ impl Pool {
     /// Takes a slot if the waiting claims leave one.
     pub(crate) fn try_take(self: &Arc<Self>) -> Option<Ticket> {
         let mut state = self.state.lock();
-        let is_left = state.claims == 0 || state.claims < state.tunnels.values().map(Entry::free).sum();
+        let is_left = state.claims.is_empty() || state.claims.len() < state.tunnels.values().map(Entry::free).sum();
         if is_left { self.take(&mut state) } else { None }
     }
 
@@ -211,14 +227,14 @@ impl Pool {
     fn publish(&self, state: &State) {
         let tunnels = || state.tunnels.values();
         let has_room = tunnels().any(|entry| 0 < entry.free());
-        if has_room {
-            self.freed.notify_one();
+        if let Some(first) = state.claims.values().next().filter(|_| has_room) {
+            first.notify_one();
         }
         let is_busy_draining = |entry: &Entry| entry.is_draining && 0 < entry.report.running;
         let presence = Presence {
             ample: tunnels().filter(|entry| AMPLE <= entry.free()).map(Entry::runner_hash).collect(),
             is_ready: tunnels().any(|entry| entry.report.state == TunnelState::Ready),
-            is_needed: 0 < state.claims && !has_room || tunnels().any(is_busy_draining),
+            is_needed: !state.claims.is_empty() && !has_room || tunnels().any(is_busy_draining),
             newest: tunnels().rfind(|entry| entry.answers()).map(|entry| entry.report.connected_at),
         };
         self.presence.send_if_modified(|known| std::mem::replace(known, presence) != *known);
@@ -232,7 +248,11 @@ impl Entry {
     }
 
     fn answers(&self) -> bool {
-        matches!(self.handlers, Some(Ok(_))) && !self.is_silent && !self.is_draining
+        matches!(self.handlers, Some(Ok(_))) && !self.is_silent && !self.is_program_silent && !self.is_draining
+    }
+
+    fn is_unusable(&self) -> bool {
+        matches!(self.report.state, TunnelState::Unusable(_))
     }
 
     fn runner_hash(&self) -> u64 {
@@ -244,13 +264,16 @@ impl Entry {
     fn judge(&mut self, expected: &Handlers) {
         self.report.state = match &self.handlers {
             _ if self.is_draining => TunnelState::Draining,
-            _ if self.is_silent => TunnelState::Silent,
+            _ if self.is_silent || self.is_program_silent => TunnelState::Silent,
             None => TunnelState::Starting,
             Some(Err(reason)) => TunnelState::Unusable(reason.clone()),
             Some(Ok(handlers)) => expected.difference(handlers).next().map_or(TunnelState::Ready, |missing| {
                 TunnelState::Unusable(format!("it lacks the registered handler {missing}; give new code a new name"))
             }),
         };
+        if self.is_unusable() {
+            self.unusable.notify_one();
+        }
         self.notify_if_drained();
     }
 
@@ -285,6 +308,10 @@ impl Drop for Ticket {
 }
 
 impl Member {
+    pub(super) fn is_unusable(&self) -> bool {
+        self.pool.state.lock().tunnels[&self.tunnel].is_unusable()
+    }
+
     pub(super) fn change(&self, change: impl FnOnce(&mut Entry)) {
         let state = &mut *self.pool.state.lock();
         let entry = state.tunnels.get_mut(&self.tunnel).expect("a member is in its pool");

@@ -14,7 +14,7 @@ use abide_rpc::Stream;
 use abide_service_protocol::manifest;
 use abide_types::Timestamp;
 use bytes::Bytes;
-use h2::{Ping, PingPong};
+use h2::Ping;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use super::pool::{Member, Sender};
@@ -37,6 +37,8 @@ const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const MANIFEST_BYTES_MAX: usize = 32 << 20;
 const RUNNER_CHARS_MAX: usize = 128;
+const LIMITS_BYTES_MAX: usize = 1024;
+const NO_PROGRAM: &str = "its program accepts no connections";
 
 type Connection = h2::client::Connection<Box<dyn Stream>, Bytes>;
 
@@ -158,7 +160,9 @@ impl Tunnel {
         let runner = report.runner.clone();
         tracing::info!(name, runner, address = report.address, "runner connected");
         let member = holder.pool(&name).add(sender.clone(), report);
-        let pings = connection.ping_pong().expect("nothing else sends pings");
+        let set_silent = |is_silent| member.change(|entry| entry.is_silent = is_silent);
+        let patience = Some(SILENCE_MAX - PING_INTERVAL);
+        let until_silent = http2::watch_silence(connection.ping_pong(), PING_INTERVAL, patience, set_silent);
         let mut driving = pin!(drive(&mut connection, &sender, &member));
         let until_denied = async {
             loop {
@@ -178,7 +182,7 @@ impl Tunnel {
             biased;
             reason = &mut driving => reason,
             denied = until_denied => Denied::to_string(&denied),
-            () = until_silent(pings, &member) => format!("it has answered no ping for {SILENCE_MAX:?}"),
+            () = until_silent => format!("it has answered no ping for {SILENCE_MAX:?}"),
             () = until_drained => "the node is stopping".to_owned(),
             never = check(&sender, &share, &member) => match never {},
             never = follow_limits(&sender, &member), if has_limits => match never {},
@@ -200,32 +204,23 @@ async fn drive(connection: &mut Connection, sender: &Sender, member: &Member) ->
     ended.await.map_or_else(|error| error.to_string(), |()| "it has closed the connection".to_owned())
 }
 
-async fn until_silent(mut pings: PingPong, member: &Member) {
-    loop {
-        sleep(PING_INTERVAL).await;
-        let mut pong = pin!(pings.ping(Ping::opaque()));
-        if timeout(PING_INTERVAL, &mut pong).await.is_err() {
-            member.change(|entry| entry.is_silent = true);
-            if timeout(SILENCE_MAX - PING_INTERVAL, pong).await.is_err() {
-                return;
-            }
-            member.change(|entry| entry.is_silent = false);
-        }
-    }
-}
-
-/// Repeats a signed discovery until it succeeds. Without it, a runner with a wrong key would use up the attempts of
-/// invocations.
+/// Repeats a signed discovery whenever the runner is unusable. Without it, a runner with a wrong key would use up the
+/// attempts of invocations.
 async fn check(sender: &Sender, share: &TokenShare, member: &Member) -> Infallible {
     loop {
         let permit = share.checks.acquire().await;
+        let pause = sleep(CHECK_TIMEOUT);
         let discovered = timeout(CHECK_TIMEOUT, discover(sender.clone())).await;
         drop(permit);
         let handlers =
             discovered.unwrap_or_else(|_| Err(format!("it has not answered a discovery within {CHECK_TIMEOUT:?}")));
-        let has_failed = handlers.is_err();
         member.change(|entry| entry.handlers = Some(handlers.map(Arc::new)));
-        if has_failed { sleep(CHECK_TIMEOUT).await } else { return pending().await }
+        if member.is_unusable() {
+            pause.await;
+        }
+        while !member.is_unusable() {
+            member.unusable.notified().await;
+        }
     }
 }
 
@@ -235,7 +230,11 @@ async fn discover(sender: Sender) -> Result<Handlers, String> {
     request.headers_mut().insert(header::ACCEPT, HeaderValue::from_static(manifest::ACCEPT));
     let (response, mut request) = sender.send(request, true).map_err(broken)?;
     request.send_data(Bytes::new(), true).map_err(broken)?;
-    let (head, mut body) = response.await.map_err(broken)?.into_parts();
+    let response = response.await.map_err(broken)?;
+    if wire::is_draining(&response) {
+        return Err(NO_PROGRAM.to_owned());
+    }
+    let (head, mut body) = response.into_parts();
     match head.status {
         StatusCode::UNAUTHORIZED => {
             return Err("it rejects the signature of the cluster; check its signing key and its clock".to_owned());
@@ -261,12 +260,18 @@ async fn discover(sender: Sender) -> Result<Handlers, String> {
         .collect())
 }
 
-/// Follows the limit of a runner whose slots can also be in use by attempts from its earlier tunnels.
+/// Follows what `abide run` knows: the slots that its earlier tunnels still use, and the state of its program.
 async fn follow_limits(sender: &Sender, member: &Member) -> Infallible {
     if let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::LIMITS)).await {
-        let mut lines = Lines::new(response.into_body(), 32);
-        while let Some(slots) = lines.next::<u32>().await {
-            member.change(|entry| entry.report.slots = slots as usize);
+        let (mut lines, mut failures) = (Lines::new(response.into_body(), LIMITS_BYTES_MAX), None);
+        while let Some(wire::Limits { slots, program }) = lines.next().await {
+            let has_failed = failures.replace(program.failures).is_some_and(|known| known != program.failures);
+            member.change(|entry| {
+                (entry.report.slots, entry.is_program_silent) = (slots as usize, program.is_silent);
+                if has_failed {
+                    entry.handlers = Some(Err(NO_PROGRAM.to_owned()));
+                }
+            });
         }
     }
     member.change(|entry| entry.is_draining = true);

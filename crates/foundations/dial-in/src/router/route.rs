@@ -19,7 +19,7 @@ use super::peer::{LINE_BYTES_MAX, Peer, Peers, request};
 use super::slot::{Promise, Slot, Way};
 use crate::holder::pool::{Pool, Presence};
 use crate::http2::{self, Lines};
-use crate::wire::verbs;
+use crate::wire::{self, verbs};
 
 /// The pauses before an unreachable node is asked again.
 const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
@@ -68,15 +68,17 @@ impl Route {
     }
 
     /// Waits for a slot, however long no runner is connected. It claims one at each holder, takes the first, and
-    /// withdraws the other claims.
-    pub async fn reserve(&self) -> Slot {
+    /// withdraws the other claims. Holders prefer the invocation that has `waited` longest.
+    pub async fn reserve(&self, waited: Duration) -> Slot {
+        let began = abide_clock::now();
         let (mut view, mut asked, mut claims) = (self.view.clone(), Vec::new(), FuturesUnordered::new());
         loop {
             for (holder, (way, presence)) in &view.borrow_and_update().holders {
                 if presence.is_ready && !asked.contains(holder) {
                     let holder = *holder;
                     asked.push(holder);
-                    claims.push(claim(way.clone(), &self.name).map(move |granted| granted.ok_or(holder)));
+                    let waited = waited + (abide_clock::now() - began);
+                    claims.push(claim(way.clone(), &self.name, waited).map(move |granted| granted.ok_or(holder)));
                 }
             }
             tokio::select! {
@@ -116,10 +118,12 @@ impl Route {
     }
 }
 
-async fn claim(way: Way, name: &HeaderValue) -> Option<(Way, Promise)> {
+async fn claim(way: Way, name: &HeaderValue, waited: Duration) -> Option<(Way, Promise)> {
+    let mut asking = request(verbs::CLAIM, name);
+    asking.headers_mut().insert(wire::WAITED, HeaderValue::from(waited.as_micros() as u64));
     let promise = match &way {
-        Way::Here(pool) => Promise::Ticket(Arc::clone(pool).claim().await),
-        Way::There(requests) => match http2::fetch(requests, request(verbs::CLAIM, name)).await {
+        Way::Here(pool) => Promise::Ticket(Arc::clone(pool).claim(waited).await),
+        Way::There(requests) => match http2::fetch(requests, asking).await {
             Ok(granted) if granted.status().is_success() => Promise::Claim(granted.into_body()),
             _ => return sleep(CLAIM_AGAIN_AFTER).map(|()| None).await,
         },

@@ -10,6 +10,7 @@ use http::{HeaderValue, Request};
 
 use super::peer::addressed;
 use crate::holder::pool::{Pool, Ticket};
+use crate::http2;
 use crate::wire::{self, verbs};
 
 /// The way to the runners of one name at one holder.
@@ -58,6 +59,11 @@ impl Slot {
     /// Tells an attempt whether it should suspend if its handler only waits.
     pub fn demand(&self) -> &Demand {
         &self.demand
+    }
+
+    /// Whether the connection to the holder has ended. A stream that breaks with it says nothing about the runner.
+    pub fn has_lost_holder(&self) -> bool {
+        matches!(&self.way, Way::There(requests) if http2::has_ended(requests))
     }
 
     /// Sends the head of a request, whose path is relative to the service.

@@ -12,24 +12,33 @@ use abide_rpc::{Dialer, Stream};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use http::{HeaderValue, Request, Response, Uri, Version, header};
+use http_body_util::{Either, Empty};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
 use crate::http2;
+use crate::wire::{self, Health};
 
 /// How long a program may take to accept a connection, and to answer the start of HTTP/2.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval of pings. A program that has not answered one after the same time gets no new attempts.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
 const ADAPTER_BUFFER_BYTES: usize = 64 << 10;
 
 /// The program, which listens on a port of this machine.
 pub(super) struct Program {
-    dialer: Arc<dyn Dialer>,
-    address: String,
+    port: Arc<Port>,
     path: String,
     connections: Mutex<Vec<Connection>>,
+}
+
+struct Port {
+    dialer: Arc<dyn Dialer>,
+    address: String,
+    health: watch::Sender<Health>,
 }
 
 struct Connection {
@@ -41,63 +50,91 @@ struct Connection {
 
 impl Program {
     pub(super) fn new(dialer: Arc<dyn Dialer>, address: String, path: String) -> Self {
-        Self { dialer, address, path, connections: Mutex::default() }
+        let port = Arc::new(Port { dialer, address, health: watch::Sender::default() });
+        Self { port, path, connections: Mutex::default() }
     }
 
     /// The URL of a path below the program's handlers.
     pub(super) fn url(&self, path: &str) -> Uri {
-        Uri::try_from(format!("http://{}{}{path}", self.address, self.path)).unwrap_or_default()
+        Uri::try_from(format!("http://{}{}{path}", self.port.address, self.path)).unwrap_or_default()
     }
 
-    /// A connection with room for another stream. The stream counts until the second value is dropped.
-    pub(super) async fn connection(&self) -> io::Result<(SendRequest<Bytes>, Arc<()>)> {
+    pub(super) fn health(&self) -> watch::Receiver<Health> {
+        self.port.health.subscribe()
+    }
+
+    /// A connection with room for another stream. The stream counts until the second value is dropped. `None` if the
+    /// program accepts no connection.
+    pub(super) async fn connection(&self) -> Option<(SendRequest<Bytes>, Arc<()>)> {
+        let failures = self.port.health.borrow().failures;
         let mut connections = self.connections.lock().await;
-        connections.retain_mut(|Connection { requests, task, .. }| {
-            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-            !task.is_finished() && matches!(requests.poll_ready(&mut context), std::task::Poll::Ready(Ok(())))
-        });
+        connections.retain(|it| !it.task.is_finished() && !http2::has_ended(&it.requests));
         // Above the program's limit on streams, a request would wait for the end of another one.
         let has_room = |it: &&Connection| Arc::strong_count(&it.streams) <= it.requests.current_max_send_streams();
         if let Some(Connection { requests, streams, .. }) = connections.iter().find(has_room) {
-            return Ok((requests.clone(), Arc::clone(streams)));
+            return Some((requests.clone(), Arc::clone(streams)));
         }
-        let stream = timeout(CONNECT_TIMEOUT, self.dialer.dial(&self.address)).await.map_err(io::Error::other)??;
-        let (requests, connection) =
-            match timeout(CONNECT_TIMEOUT, http2::connect(stream)).await.map_err(io::Error::other)? {
-                Ok(connected) => connected,
-                // HTTP/1.1 begins with `HTTP`, which reads as the length of an oversized frame.
-                Err(error) if error.reason() == Some(h2::Reason::FRAME_SIZE_ERROR) => {
-                    http2::connect(self.adapter()).await.map_err(io::Error::other)?
-                }
-                Err(error) => return Err(io::Error::other(error)),
-            };
-        let streams = Arc::new(());
-        let task = tokio::spawn(async { drop(connection.await) });
-        connections.push(Connection { requests: requests.clone(), streams: Arc::clone(&streams), task });
-        Ok((requests, streams))
+        // The requests that have waited for a failed connection would otherwise time out one after another.
+        if failures != self.port.health.borrow().failures {
+            return None;
+        }
+        let connected = timeout(CONNECT_TIMEOUT, self.connect()).await.ok().flatten();
+        let Connection { requests, streams, .. } = connections.push_mut(connected.or_else(|| self.port.fail())?);
+        Some((requests.clone(), Arc::clone(streams)))
+    }
+
+    async fn connect(&self) -> Option<Connection> {
+        let stream = self.port.dialer.dial(&self.port.address).await.ok()?;
+        let (requests, mut connection) = match http2::connect(stream).await {
+            // HTTP/1.1 begins with `HTTP`, which reads as the length of an oversized frame.
+            Err(error) if error.reason() == Some(h2::Reason::FRAME_SIZE_ERROR) => http2::connect(self.adapter()).await,
+            connected => connected,
+        }
+        .ok()?;
+        let port = Arc::clone(&self.port);
+        let task = tokio::spawn(async move {
+            let set_silent = |is_silent| port.health.send_modify(|health| health.is_silent = is_silent);
+            let pinging = http2::watch_silence(connection.ping_pong(), PING_INTERVAL, None, set_silent);
+            tokio::select! {
+                biased;
+                _ = connection => set_silent(false),
+                () = pinging => {}
+            }
+        });
+        Some(Connection { requests, streams: Arc::default(), task })
     }
 
     /// A connection to a server of HTTP/2 that sends each request to the program over HTTP/1.1.
     fn adapter(&self) -> Box<dyn Stream> {
         let (near, far) = tokio::io::duplex(ADAPTER_BUFFER_BYTES);
-        let (dialer, address) = (Arc::clone(&self.dialer), self.address.clone());
-        let service = service_fn(move |request| over_http1(Arc::clone(&dialer), address.clone(), request));
+        let port = Arc::clone(&self.port);
+        let service = service_fn(move |request| Arc::clone(&port).over_http1(request));
         let mut server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         tokio::spawn(server.max_concurrent_streams(None).serve_connection(TokioIo::new(far), service));
         Box::new(near)
     }
 }
 
-async fn over_http1(
-    dialer: Arc<dyn Dialer>,
-    address: String,
-    mut request: Request<Incoming>,
-) -> io::Result<Response<Incoming>> {
-    let stream = TokioIo::new(dialer.dial(&address).await?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.map_err(io::Error::other)?;
-    tokio::spawn(connection);
-    *request.uri_mut() = request.uri().path().parse().map_err(io::Error::other)?;
-    *request.version_mut() = Version::HTTP_11;
-    request.headers_mut().insert(header::HOST, HeaderValue::try_from(address).map_err(io::Error::other)?);
-    sender.send_request(request).await.map_err(io::Error::other)
+impl Port {
+    /// Reports a failure to connect.
+    fn fail<T>(&self) -> Option<T> {
+        self.health.send_modify(|health| health.failures += 1);
+        None
+    }
+
+    async fn over_http1(
+        self: Arc<Self>,
+        mut request: Request<Incoming>,
+    ) -> io::Result<Response<Either<Incoming, Empty<Bytes>>>> {
+        let Some(stream) = self.dialer.dial(&self.address).await.ok().or_else(|| self.fail()) else {
+            return Ok(wire::refusal(Either::Right(Empty::new())));
+        };
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+        tokio::spawn(connection);
+        *request.uri_mut() = request.uri().path().parse().map_err(io::Error::other)?;
+        *request.version_mut() = Version::HTTP_11;
+        request.headers_mut().insert(header::HOST, HeaderValue::try_from(&self.address).map_err(io::Error::other)?);
+        Ok(sender.send_request(request).await.map_err(io::Error::other)?.map(Either::Left))
+    }
 }

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{random, timeout};
+use abide_clock::random;
 use abide_rpc::Stream;
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
-use http::{HeaderValue, Request, Response, StatusCode, header};
+use http::{Method, Request, Response, StatusCode, header};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -26,9 +27,6 @@ const PINGS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs
 pub const SLOTS_MAX: u32 = 4000;
 /// The streams of a tunnel that carry no attempt.
 const CONTROL_STREAMS: u32 = 96;
-/// How long an aborted attempt keeps its slot while the program finishes its step. Several SDKs cannot interrupt a step,
-/// so only the end of the response shows that the slot is free. A handler that hangs must not keep it for ever.
-const ORPHAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the tunnels of a runner share.
 pub(super) struct Service {
@@ -102,8 +100,7 @@ impl Session {
 
 impl Tunnel {
     async fn drive(self: Arc<Self>, stream: Box<dyn Stream>) -> String {
-        // A holder takes the limit on streams for the slots, unless the runner reports its own.
-        let streams = SLOTS_MAX + if self.service.slots.is_some() { CONTROL_STREAMS } else { 0 };
+        let streams = SLOTS_MAX + CONTROL_STREAMS;
         let mut connection = match http2::server().max_concurrent_streams(streams).handshake(stream).await {
             Ok(connection) => connection,
             Err(error) => return format!("the other end does not accept runners: {error}"),
@@ -146,32 +143,33 @@ impl Tunnel {
 
     async fn identify(&self, mut body: RecvStream, mut respond: SendResponse<Bytes>) -> Option<()> {
         let Service { key, name, id, slots, .. } = &*self.service;
-        let mut response = Response::builder()
+        let response = Response::builder()
             .header(header::AUTHORIZATION, format!("Bearer {}", key.token))
             .header(wire::ENVIRONMENT, &key.environment)
             .header(wire::NAME, name)
-            .header(wire::RUNNER, id);
-        if let Some(slots) = slots {
-            response = response.header(wire::SLOTS, slots.count);
-        }
+            .header(wire::RUNNER, id)
+            .header(wire::SLOTS, slots.as_ref().map_or(SLOTS_MAX, |slots| slots.count));
         let _open = respond.send_response(response.body(()).ok()?, true).ok()?;
         self.decision.try_send(body.trailers().await.ok()??).ok()
     }
 
     async fn send_limits(&self, mut respond: SendResponse<Bytes>) -> Option<()> {
-        let slots = self.service.slots.as_ref()?;
-        let (mut body, mut known) = (respond.send_response(Response::new(()), false).ok()?, None);
+        let (slots, mut health) = (self.service.slots.as_ref(), self.service.program.health());
+        let mut body = respond.send_response(Response::new(()), false).ok()?;
         loop {
-            let limit = tokio::select! {
+            let limit = slots.map_or(SLOTS_MAX, |slots| slots.limit(self.id));
+            let limits = wire::Limits { slots: limit, program: *health.borrow_and_update() };
+            http2::send_line(&mut body, &limits).await.ok()?;
+            tokio::select! {
                 biased;
                 () = http2::until_reset(&mut body) => return None,
-                limit = slots.next_limit(self.id, known) => limit,
-            };
-            http2::send_line(&mut body, known.insert(limit)).await.ok()?;
+                Some(()) = OptionFuture::from(slots.map(|slots| slots.until_limit_differs(self.id, limit))) => {}
+                _ = health.changed() => {}
+            }
         }
     }
 
-    async fn forward(&self, path: &str, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
+    async fn forward(&self, path: &str, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
         let Service { slots, program, stopping, .. } = &*self.service;
         let (mut head, body) = request.into_parts();
         let needs_slot = head.headers.remove(wire::CONTROL).is_none();
@@ -180,28 +178,24 @@ impl Tunnel {
             _ if stopping.is_cancelled() => return refuse(respond),
             slot => slot.flatten(),
         };
+        let step_max = Duration::from_millis(wire::text(&head.headers, &wire::STEP_MAX).parse().unwrap_or_default());
         head.uri = program.url(path);
-        let is_empty = body.is_end_stream();
-        let sent = program.connection().await.ok().and_then(|(mut requests, stream)| {
+        // Hypercorn closes its connection if the end of a request arrives after the response.
+        let is_empty = body.is_end_stream() || head.method == Method::GET;
+        let sent = program.connection().await.and_then(|(mut requests, stream)| {
             Some((requests.send_request(Request::from_parts(head, ()), is_empty).ok()?, stream))
         });
-        let Some((sent, _stream)) = sent else {
-            // The handler has not run. The attempt is repeated without counting, and later and later.
-            return respond.send_reset(h2::Reason::REFUSED_STREAM);
-        };
+        let Some((sent, _stream)) = sent else { return refuse(respond) };
         let mut forwarded = Forwarded::new(sent);
         http2::relay(body, respond, &mut forwarded, || slot = None).await;
         if let Some(slot) = &mut slot {
+            // Several SDKs cannot interrupt a step, so only the end of the response shows that the slot is free.
             slot.orphan();
-            let _ = timeout(ORPHAN_TIMEOUT, forwarded.wind_down()).await;
+            forwarded.wind_down(step_max).await;
         }
     }
 }
 
-/// Tells the cluster that the handler has not started.
 fn refuse(mut respond: SendResponse<Bytes>) {
-    let mut response = Response::new(());
-    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    response.headers_mut().insert(wire::DRAINING, HeaderValue::from_static("true"));
-    let _ = respond.send_response(response, true);
+    let _ = respond.send_response(wire::refusal(()), true);
 }

@@ -39,16 +39,18 @@ impl Slots {
         is_taken.then(|| Used { slots: self, owner: Some(tunnel) })
     }
 
-    /// Waits until the limit of a tunnel differs from `known`, and returns it.
-    pub(super) async fn next_limit(&self, tunnel: u64, known: Option<u32>) -> u32 {
-        let mut limit = 0;
-        let has_changed = |used: &BTreeMap<Owner, u32>| {
-            limit = self.count - used.iter().filter(|(owner, _)| **owner != Some(tunnel)).map(|it| it.1).sum::<u32>();
-            Some(limit) != known
-        };
+    /// The attempts that a tunnel may carry.
+    pub(super) fn limit(&self, tunnel: u64) -> u32 {
+        self.limit_with(&self.used.borrow(), tunnel)
+    }
+
+    pub(super) async fn until_limit_differs(&self, tunnel: u64, known: u32) {
         // This value has the sender, so waiting cannot fail.
-        let _ = self.used.subscribe().wait_for(has_changed).await;
-        limit
+        let _ = self.used.subscribe().wait_for(|used| self.limit_with(used, tunnel) != known).await;
+    }
+
+    fn limit_with(&self, used: &BTreeMap<Owner, u32>, tunnel: u64) -> u32 {
+        self.count - used.iter().filter(|(owner, _)| **owner != Some(tunnel)).map(|it| it.1).sum::<u32>()
     }
 }
 

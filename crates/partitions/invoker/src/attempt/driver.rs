@@ -657,6 +657,8 @@ impl<'a> Driver<'a> {
             health.on_error(error, now());
         }
         match error {
+            // Like a change of the leader, this is a failure of the cluster, which must not use up attempts.
+            _ if self.exchange.has_lost_holder() => AttemptError::from(error).resending(),
             ExchangeError::Broken(_) => self.cut(error.into()),
             _ => error.into(),
         }

@@ -146,8 +146,10 @@ async fn start_exchange(
             let id = plan.deployment.to_string();
             recorder.runs_at(id, remote.uri(), plan.version.number());
         }
-        let request = request(shared, &remote, &plan, attempt);
+        let mut request = request(shared, &remote, &plan, attempt);
         if remote.address.runners.is_some() {
+            let step_max = (plan.inactivity_timeout + plan.abort_timeout).as_millis() as u64;
+            request.headers_mut().insert(abide_dial_in::STEP_MAX, step_max.into());
             // The leader has chosen the slot for the deployment that the schema had then.
             let slot = attempt.runner.take().filter(|slot| remote.address.runners.as_deref() == Some(slot.name()));
             let slot = slot.ok_or_else(|| ExchangeError::Refused("the deployment has changed".to_owned()));

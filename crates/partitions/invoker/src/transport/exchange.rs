@@ -95,6 +95,11 @@ impl Exchange {
         }
     }
 
+    /// Whether the exchange is with a runner, and the node that holds its tunnel has stopped or is unreachable.
+    pub(crate) fn has_lost_holder(&self) -> bool {
+        matches!(self, Self::Http2(Http2 { carrier: Carrier::Tunnel(slot), .. }) if slot.has_lost_holder())
+    }
+
     /// The head of the response. Pending after it was returned once.
     pub(crate) fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<()>, ExchangeError>> {
         match self {

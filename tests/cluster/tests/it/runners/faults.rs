@@ -27,7 +27,7 @@ async fn no_call_is_lost_when_a_runner_or_its_program_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_is_lost_when_the_holder_is_killed() {
-    let mut farm = Farm::start(3, "").await;
+    let mut farm = Farm::start(3, ONE_ATTEMPT).await;
     let runner = farm.runner("v1", SLOTS);
     farm.register(1).await;
     let hold = farm.hold();
@@ -67,4 +67,35 @@ async fn no_call_is_lost_during_a_rolling_restart() {
         assert_eq!(peak(runner), SLOTS);
     }
     farm.cluster.assert_running();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn steps_that_outlast_the_stop_of_their_holder_use_no_attempt_and_keep_their_slots() {
+    let mut farm = Farm::start(3, &format!("shutdown-timeout = \"12s\"\n{ONE_ATTEMPT}")).await;
+    let runner = farm.runner("v1", SLOTS);
+    farm.register(1).await;
+    let holder = (0..3).find(|node| farm.cluster.output(*node).contains("runner connected")).unwrap();
+    farm.node = (holder + 1) % 3;
+    farm.abide = Abide::at(&farm.cluster, farm.node);
+    let hold = farm.hold();
+    let jobs = farm.send(3 * SLOTS, &hold.input()).await;
+    until_started(&runner, SLOTS).await;
+
+    farm.cluster.terminate(holder).await;
+    assert!(farm.cluster.output(holder).contains("aborting the attempts of runners"));
+    assert_eq!(farm.tunnels("ready", 1).await[0]["slots"], 0);
+    hold.release();
+    farm.expect_results(&jobs, "v1").await;
+    assert_eq!(peak(&runner), SLOTS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_that_hangs_loses_its_slot_after_the_abort_timeout() {
+    let timeouts = "worker.invoker = { inactivity-timeout = \"1s\", abort-timeout = \"1s\" }";
+    let farm = Farm::start(1, &format!("{timeouts}\n{ONE_ATTEMPT}")).await;
+    let runner = farm.runner("v1", 1);
+    farm.register(1).await;
+    farm.send(1, &farm.hold().input()).await;
+    until_started(&runner, 1).await;
+    farm.expect_results(&farm.send(1, &json!({})).await, "v1").await;
 }

@@ -4,6 +4,7 @@ mod access;
 mod clients;
 mod deployments;
 mod faults;
+mod programs;
 mod slots;
 
 use std::cell::Cell;

@@ -62,3 +62,24 @@ async fn three_jobs_run_at_once_on_three_runners_with_one_slot() {
         assert_each_ran_once(&jobs, &runners);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scope_with_a_priority_gets_the_slots_first_whichever_nodes_lead() {
+    let farm = Farm::start(3, ONE_ATTEMPT).await;
+    farm.abide.prints("limits set vip --priority 600");
+    let runner = farm.runner("v1", 1);
+    farm.register(1).await;
+    let hold = farm.hold();
+    let mut jobs = farm.send(20, &hold.input()).await;
+    until_started(&runner, 1).await;
+    let names = Vec::from_iter((0..8).map(|number| format!("vip{number}")));
+    for name in &names {
+        let input = json!({ "name": name, "ms": 200 });
+        let sent = farm.cluster.call(0, "restate/scope/vip/send/Render/job", &input).await.expect_success();
+        jobs.push(Job { name: name.clone(), id: text(&sent["invocationId"]).to_owned() });
+    }
+    expect_backlog(&farm.cluster, jobs.len() - 1).await;
+    hold.release();
+    farm.expect_results(&jobs, "v1").await;
+    assert_eq!(Vec::from_iter(steps(&runner).into_iter().skip(1).take(names.len()).map(|(name, _)| name)), names);
+}

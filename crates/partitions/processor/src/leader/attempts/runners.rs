@@ -12,7 +12,7 @@ use std::time::Duration;
 use abide_clock::{Sleep, sleep};
 use abide_dial_in::{Route, Router, Slot};
 use abide_log::BoxFuture;
-use abide_scheduler::{RUNNERS, Scheduler};
+use abide_scheduler::{Claim, RUNNERS, Scheduler};
 use abide_schema::Schema;
 use abide_types::DeploymentId;
 use futures::FutureExt as _;
@@ -53,8 +53,9 @@ pub(crate) struct Runners {
 }
 
 enum State {
-    /// The future resolves to `None` if the subject has to be resolved again.
-    Claimed(BoxFuture<'static, Option<Slot>>),
+    /// The future resolves to `None` if the subject has to be resolved again. The duration is the head start of the lane
+    /// for which the slot was claimed.
+    Claimed(BoxFuture<'static, Option<Slot>>, Duration),
     Granted(Slot, std::pin::Pin<Box<Sleep>>),
     /// The slot was not used in time, so its gate has to close.
     Returned,
@@ -69,7 +70,10 @@ impl Runners {
         schema: &watch::Receiver<Arc<Schema>>,
     ) {
         self.subjects.retain(|subject, state| match state {
-            State::Claimed(_) => scheduler.wanted_runners().any(|wanted| wanted == subject),
+            // A lane with another priority needs another place in the queues of the holders.
+            State::Claimed(_, head_start) => {
+                scheduler.runners_claim(subject, abide_clock::now()).is_some_and(|it| it.head_start == *head_start)
+            }
             State::Granted(..) => true,
             State::Returned => {
                 scheduler.close_runners(subject);
@@ -87,7 +91,12 @@ impl Runners {
                     continue;
                 };
                 let route = router.route(&name);
-                let claimed = || State::Claimed(Box::pin(claim(Arc::clone(&route), schema, subject.clone(), name)));
+                let claimed = || {
+                    let Claim { head_start, waited, .. } =
+                        scheduler.runners_claim(&subject, abide_clock::now()).unwrap_or_default();
+                    let claiming = claim(Arc::clone(&route), waited, schema, subject.clone(), name);
+                    State::Claimed(Box::pin(claiming), head_start)
+                };
                 let state = route.try_reserve().map_or_else(claimed, granted);
                 self.subjects.insert(subject.clone(), state);
             }
@@ -101,7 +110,7 @@ impl Runners {
     pub(super) fn take(&mut self, subject: &str) -> Option<Slot> {
         match self.subjects.remove(subject)? {
             State::Granted(slot, _) => Some(slot),
-            State::Claimed(_) | State::Returned => None,
+            State::Claimed(..) | State::Returned => None,
         }
     }
 
@@ -110,7 +119,7 @@ impl Runners {
         let mut polled = Poll::Pending;
         for state in self.subjects.values_mut() {
             let next = match state {
-                State::Claimed(claim) => claim.poll_unpin(cx).map(|slot| slot.map_or(State::Returned, granted)),
+                State::Claimed(claim, _) => claim.poll_unpin(cx).map(|slot| slot.map_or(State::Returned, granted)),
                 State::Granted(_, kept) => kept.poll_unpin(cx).map(|()| State::Returned),
                 State::Returned => Poll::Pending,
             };
@@ -129,6 +138,7 @@ fn granted(slot: Slot) -> State {
 /// Waits for a slot, or until `subject` no longer stands for the runners `name`.
 async fn claim(
     route: Arc<Route>,
+    waited: Duration,
     mut schema: watch::Receiver<Arc<Schema>>,
     subject: String,
     name: String,
@@ -136,7 +146,7 @@ async fn claim(
     let is_outdated = |schema: &Arc<Schema>| resolve(schema, &subject) != Some(&name);
     tokio::select! {
         biased;
-        slot = route.reserve() => Some(slot),
+        slot = route.reserve(waited) => Some(slot),
         true = async { schema.wait_for(is_outdated).await.is_ok() } => None,
     }
 }
