@@ -20,6 +20,8 @@ use crate::local::signals::{ENDING, Signals};
 
 /// The environment variable with the connect key. The Python SDK reads the same one.
 const KEY_VARIABLE: &str = "RESTATE_CONNECT_KEY";
+/// How long the service may start before the user learns what this program waits for.
+const REMIND_AFTER: Duration = Duration::from_secs(10);
 /// How long the service has to exit after its signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -33,7 +35,15 @@ pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8
     let mut runner = None;
     let process = service.id();
     let serving = async {
-        let address = listening(options.port, process).await?;
+        let mut listening = std::pin::pin!(listening(options.port, process));
+        let address = match tokio::time::timeout(REMIND_AFTER, &mut listening).await {
+            Ok(address) => address?,
+            Err(_) => {
+                let port = options.port.map_or("a port".to_owned(), |port| format!("port {port}"));
+                note!("waiting for the service to listen on {port} of localhost");
+                listening.await?
+            }
+        };
         let runner = runner.insert(Runner::new(RunnerOptions {
             key,
             name: name.to_owned(),

@@ -26,6 +26,9 @@ const CHECKS_MAX: usize = 4;
 /// The handlers of a deployment or a runner, each as `service/handler`.
 pub type Handlers = BTreeSet<String>;
 
+/// The headers that a deployment adds to its requests.
+pub type Headers = BTreeMap<String, String>;
+
 /// Accepts tunnels, and grants their slots to the leaders of all nodes.
 pub struct Holder {
     node: NodeId,
@@ -41,6 +44,7 @@ struct State {
     pools: BTreeMap<String, Arc<Pool>>,
     /// The handlers of each registered name.
     registered: BTreeMap<String, Arc<Handlers>>,
+    headers: BTreeMap<String, Headers>,
     /// The tunnels of each token share one value, so its references count them.
     tokens: BTreeMap<String, Weak<TokenShare>>,
 }
@@ -73,12 +77,17 @@ impl Holder {
     }
 
     /// Replaces the registered names. A runner that lacks one of the handlers of its name gets no attempts.
-    pub(crate) fn set_registered(&self, registered: BTreeMap<String, Handlers>) {
+    pub(crate) fn set_registered(&self, registered: BTreeMap<String, Handlers>, headers: BTreeMap<String, Headers>) {
         let mut state = self.state.lock();
+        state.headers = headers;
         state.registered = registered.into_iter().map(|(name, handlers)| (name, Arc::new(handlers))).collect();
         for (name, pool) in &state.pools {
             pool.expect(state.registered.get(name).cloned().unwrap_or_default());
         }
+    }
+
+    fn headers_of(&self, name: &str) -> Headers {
+        self.state.lock().headers.get(name).cloned().unwrap_or_default()
     }
 
     pub(crate) fn is_registered(&self, name: &str) -> bool {

@@ -221,13 +221,14 @@ pub(crate) struct Forwarded {
     request: SendStream<Bytes>,
     head: Option<ResponseFuture>,
     body: Option<RecvStream>,
+    pub(crate) status: Option<StatusCode>,
     /// When data has last passed in either direction.
     active_at: Mutex<Instant>,
 }
 
 impl Forwarded {
     pub(crate) fn new((head, request): (ResponseFuture, SendStream<Bytes>)) -> Self {
-        Self { request, head: Some(head), body: None, active_at: Mutex::new(now()) }
+        Self { request, head: Some(head), body: None, status: None, active_at: Mutex::new(now()) }
     }
 
     /// Ends the request, so that the handler suspends after its step, and discards the rest of the response. Resets the
@@ -258,7 +259,7 @@ pub(crate) async fn relay(
     next: &mut Forwarded,
     on_end: impl FnOnce(),
 ) {
-    let Forwarded { request, head, body: response, active_at } = next;
+    let Forwarded { request, head, body: response, status, active_at } = next;
     let active_at = &*active_at;
     let mut forth = pin!(copy(&mut body, request, active_at).fuse());
     let mut is_sent = false;
@@ -279,6 +280,7 @@ pub(crate) async fn relay(
                 Broken::Source
             })?
             .into_parts();
+        *status = Some(parts.status);
         let body = response.insert(body);
         let mut to = respond.send_response(Response::from_parts(parts, ()), false).map_err(|_| Broken::Sink)?;
         copy(body, &mut to, active_at).await.inspect_err(|_| to.send_reset(Reason::INTERNAL_ERROR))

@@ -18,7 +18,7 @@ mod runner;
 mod signature;
 mod wire;
 
-pub use holder::{Handlers, Holder, Tunnel};
+pub use holder::{Handlers, Headers, Holder, Tunnel};
 pub use key::{ConnectKey, InvalidKey};
 pub use report::{NameReport, Report, TunnelReport, TunnelState};
 pub use router::{Opened, Route, Router, Slot};

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use self::peer::{Peer, Peers};
 pub use self::route::Route;
 pub use self::slot::{Opened, Slot};
-use crate::holder::{Handlers, Holder};
+use crate::holder::{Handlers, Headers, Holder};
 use crate::report::{Report, TunnelState};
 
 /// How long a report waits for a node, and a control request for a runner that is just connecting.
@@ -66,9 +66,9 @@ impl Router {
         });
     }
 
-    /// Replaces the registered names, each with the handlers of its deployment.
-    pub fn set_registered(&self, registered: BTreeMap<String, Handlers>) {
-        self.holder.set_registered(registered);
+    /// Replaces the registered names, each with the handlers and the additional headers of its deployment.
+    pub fn set_registered(&self, registered: BTreeMap<String, Handlers>, headers: BTreeMap<String, Headers>) {
+        self.holder.set_registered(registered, headers);
         self.forget_unused();
     }
 

@@ -70,7 +70,7 @@ pub(crate) struct Limits {
 pub(crate) struct Health {
     /// Whether the answer to a ping is overdue.
     pub(crate) is_silent: bool,
-    /// Counts the failures to connect. After each, the tunnel gets no attempts until a discovery succeeds.
+    /// Counts the failures to connect, and the handlers that were not found. After each, the tunnel gets no attempts until a discovery succeeds.
     pub(crate) failures: u64,
 }
 

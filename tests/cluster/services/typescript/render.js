@@ -44,7 +44,9 @@ if (transport === "tunnel") {
   const handle = restate.createEndpointHandler({ services });
   const mounted = (request, response) =>
     request.url.startsWith("/api/restate/") ? handle(request, response) : response.writeHead(404).end();
-  const server = transport === "http1" ? http.createServer(mounted) : http2.createServer(handle);
+  const guarded = (request, response) =>
+    request.headers["x-api-key"] === process.env.API_KEY ? handle(request, response) : response.writeHead(401).end();
+  const server = transport === "http1" ? http.createServer(mounted) : http2.createServer(guarded);
   server.listen(Number(process.env.PORT), "127.0.0.1", () => console.log(`process ${process.pid}`));
   // `abide run` starts this program in a group of its own, which a test does not kill.
   const parent = process.ppid;

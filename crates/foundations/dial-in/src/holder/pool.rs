@@ -35,8 +35,8 @@ pub(crate) struct Presence {
     pub(crate) is_ready: bool,
     /// Whether running attempts should end if they can: a claim waits for their slots, or their tunnel drains.
     pub(crate) is_needed: bool,
-    /// When the newest runner that answers control requests has connected.
-    pub(crate) newest: Option<u64>,
+    /// The best runner for control requests: whether its discovery has succeeded, and when it has connected.
+    pub(crate) newest: Option<(bool, u64)>,
 }
 
 /// The tunnels of one name.
@@ -68,7 +68,7 @@ pub(super) struct Entry {
     /// Its field `state` is derived from the fields below.
     pub(super) report: TunnelReport,
     /// The runner's handlers, or why its discovery has failed. `None` before the first discovery.
-    pub(super) handlers: Option<Result<Arc<Handlers>, String>>,
+    pub(super) handlers: Option<Result<Arc<Handlers>, Undiscovered>>,
     pub(super) is_silent: bool,
     pub(super) is_program_silent: bool,
     pub(super) is_draining: bool,
@@ -77,6 +77,19 @@ pub(super) struct Entry {
     drained: Arc<Notify>,
     /// Notified when the runner is found unusable.
     unusable: Arc<Notify>,
+}
+
+/// Why a discovery has failed.
+pub(super) struct Undiscovered {
+    pub(super) reason: String,
+    /// Whether the service has denied access. It may need the headers of a registration that is yet to come.
+    pub(super) is_denied: bool,
+}
+
+impl From<String> for Undiscovered {
+    fn from(reason: String) -> Self {
+        Self { reason, is_denied: false }
+    }
 }
 
 /// Sends requests to the service behind a tunnel.
@@ -212,7 +225,8 @@ impl Pool {
     /// can replace them.
     pub(crate) fn newest(&self) -> Option<Sender> {
         let state = self.state.lock();
-        state.tunnels.values().rfind(|entry| entry.answers()).map(|entry| entry.sender.clone())
+        let answering = state.tunnels.values().filter(|entry| entry.fitness().is_some());
+        answering.max_by_key(|entry| entry.fitness()).map(|entry| entry.sender.clone())
     }
 
     pub(super) fn report(&self) -> NameReport {
@@ -235,7 +249,7 @@ impl Pool {
             ample: tunnels().filter(|entry| AMPLE <= entry.free()).map(Entry::runner_hash).collect(),
             is_ready: tunnels().any(|entry| entry.report.state == TunnelState::Ready),
             is_needed: !state.claims.is_empty() && !has_room || tunnels().any(is_busy_draining),
-            newest: tunnels().rfind(|entry| entry.answers()).map(|entry| entry.report.connected_at),
+            newest: tunnels().filter_map(Entry::fitness).max(),
         };
         self.presence.send_if_modified(|known| std::mem::replace(known, presence) != *known);
     }
@@ -247,8 +261,11 @@ impl Entry {
         if report.state == TunnelState::Ready { report.slots.saturating_sub(report.running) } else { 0 }
     }
 
-    fn answers(&self) -> bool {
-        matches!(self.handlers, Some(Ok(_))) && !self.is_silent && !self.is_program_silent && !self.is_draining
+    /// The rank for [`Presence::newest`]. `None` if the runner gets no control requests.
+    fn fitness(&self) -> Option<(bool, u64)> {
+        let handlers = self.handlers.as_ref().filter(|it| it.as_ref().err().is_none_or(|failure| failure.is_denied))?;
+        let is_reachable = !self.is_silent && !self.is_program_silent && !self.is_draining;
+        is_reachable.then_some((handlers.is_ok(), self.report.connected_at))
     }
 
     fn is_unusable(&self) -> bool {
@@ -266,7 +283,7 @@ impl Entry {
             _ if self.is_draining => TunnelState::Draining,
             _ if self.is_silent || self.is_program_silent => TunnelState::Silent,
             None => TunnelState::Starting,
-            Some(Err(reason)) => TunnelState::Unusable(reason.clone()),
+            Some(Err(failure)) => TunnelState::Unusable(failure.reason.clone()),
             Some(Ok(handlers)) => expected.difference(handlers).next().map_or(TunnelState::Ready, |missing| {
                 TunnelState::Unusable(format!("it lacks the registered handler {missing}; give new code a new name"))
             }),
@@ -333,7 +350,7 @@ impl Drop for Member {
         if state
             .tunnels
             .remove(&self.tunnel)
-            .is_some_and(|entry| 0 < entry.last_grant || entry.answers() || entry.is_draining)
+            .is_some_and(|entry| 0 < entry.last_grant || matches!(entry.handlers, Some(Ok(_))) || entry.is_draining)
         {
             state.left_at = Some(Timestamp::from_system(abide_clock::time_of_day()).0);
         }

@@ -15,10 +15,10 @@ use abide_service_protocol::manifest;
 use abide_types::Timestamp;
 use bytes::Bytes;
 use h2::Ping;
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 
-use super::pool::{Member, Sender};
-use super::{Handlers, Holder, TokenShare};
+use super::pool::{Member, Sender, Undiscovered};
+use super::{Handlers, Headers, Holder, TokenShare};
 use crate::http2::{self, Lines};
 use crate::report::{TunnelReport, TunnelState};
 use crate::wire;
@@ -139,7 +139,7 @@ impl Holder {
 fn trailers(decision: &Result<Admitted, (&'static str, String)>) -> HeaderMap {
     let trailers = match decision {
         Ok(Admitted { name, .. }) => {
-            let url = |trailer| (header::HeaderName::from_static(trailer), format!("connect://{name}"));
+            let url = |trailer| (HeaderName::from_static(trailer), format!("connect://{name}"));
             vec![
                 (wire::STATUS, wire::ACCEPTED.to_owned()),
                 (wire::NAME, name.clone()),
@@ -184,7 +184,7 @@ impl Tunnel {
             denied = until_denied => Denied::to_string(&denied),
             () = until_silent => format!("it has answered no ping for {SILENCE_MAX:?}"),
             () = until_drained => "the node is stopping".to_owned(),
-            never = check(&sender, &share, &member) => match never {},
+            never = check(&sender, &share, &member, || holder.headers_of(&name)) => match never {},
             never = follow_limits(&sender, &member), if has_limits => match never {},
         };
         tracing::info!(name, runner, reason, "runner disconnected");
@@ -206,14 +206,14 @@ async fn drive(connection: &mut Connection, sender: &Sender, member: &Member) ->
 
 /// Repeats a signed discovery whenever the runner is unusable. Without it, a runner with a wrong key would use up the
 /// attempts of invocations.
-async fn check(sender: &Sender, share: &TokenShare, member: &Member) -> Infallible {
+async fn check(sender: &Sender, share: &TokenShare, member: &Member, headers: impl Fn() -> Headers) -> Infallible {
     loop {
         let permit = share.checks.acquire().await;
         let pause = sleep(CHECK_TIMEOUT);
-        let discovered = timeout(CHECK_TIMEOUT, discover(sender.clone())).await;
+        let discovered = timeout(CHECK_TIMEOUT, discover(sender.clone(), headers())).await;
         drop(permit);
-        let handlers =
-            discovered.unwrap_or_else(|_| Err(format!("it has not answered a discovery within {CHECK_TIMEOUT:?}")));
+        let handlers = discovered
+            .unwrap_or_else(|_| Err(format!("it has not answered a discovery within {CHECK_TIMEOUT:?}").into()));
         member.change(|entry| entry.handlers = Some(handlers.map(Arc::new)));
         if member.is_unusable() {
             pause.await;
@@ -224,29 +224,38 @@ async fn check(sender: &Sender, share: &TokenShare, member: &Member) -> Infallib
     }
 }
 
-async fn discover(sender: Sender) -> Result<Handlers, String> {
+async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscovered> {
     let broken = |error: h2::Error| format!("its discovery has failed: {error}");
     let mut request = http2::get("/discover");
+    let parsed =
+        |(name, value): (String, String)| Some((HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?));
+    request.headers_mut().extend(headers.into_iter().filter_map(parsed));
     request.headers_mut().insert(header::ACCEPT, HeaderValue::from_static(manifest::ACCEPT));
     let (response, mut request) = sender.send(request, true).map_err(broken)?;
     request.send_data(Bytes::new(), true).map_err(broken)?;
     let response = response.await.map_err(broken)?;
     if wire::is_draining(&response) {
-        return Err(NO_PROGRAM.to_owned());
+        return Err(NO_PROGRAM.to_owned().into());
     }
     let (head, mut body) = response.into_parts();
-    match head.status {
-        StatusCode::UNAUTHORIZED => {
-            return Err("it rejects the signature of the cluster; check its signing key and its clock".to_owned());
-        }
-        status if !status.is_success() => return Err(format!("it has answered the discovery with {status}")),
-        _ => {}
+    let status = head.status;
+    if !status.is_success() {
+        let reason = match status {
+            StatusCode::UNAUTHORIZED => {
+                "it rejects the signature of the cluster; check its signing key and its clock".to_owned()
+            }
+            _ => format!("it has answered the discovery with {status}"),
+        };
+        return Err(Undiscovered {
+            reason,
+            is_denied: matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
+        });
     }
     let mut collected = Vec::new();
     while let Some(data) = http2::receive(&mut body).await.map_err(broken)? {
         collected.extend_from_slice(&data);
         if MANIFEST_BYTES_MAX < collected.len() {
-            return Err(format!("it has answered the discovery with more than {MANIFEST_BYTES_MAX} bytes"));
+            return Err(format!("it has answered the discovery with more than {MANIFEST_BYTES_MAX} bytes").into());
         }
         let _ = body.flow_control().release_capacity(data.len());
     }
@@ -269,7 +278,7 @@ async fn follow_limits(sender: &Sender, member: &Member) -> Infallible {
             member.change(|entry| {
                 (entry.report.slots, entry.is_program_silent) = (slots as usize, program.is_silent);
                 if has_failed {
-                    entry.handlers = Some(Err(NO_PROGRAM.to_owned()));
+                    entry.handlers = Some(Err(NO_PROGRAM.to_owned().into()));
                 }
             });
         }

@@ -26,6 +26,8 @@ use crate::wire::{self, Health};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval of pings. A program that has not answered one after the same time gets no new attempts.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
+/// The requests of one connection. Hypercorn closes a connection at the thousandth, and cuts the attempts that still run.
+const REQUESTS_MAX: u32 = 500;
 const ADAPTER_BUFFER_BYTES: usize = 64 << 10;
 
 /// The program, which listens on a port of this machine.
@@ -45,6 +47,7 @@ struct Connection {
     requests: SendRequest<Bytes>,
     /// Each open stream holds a clone.
     streams: Arc<()>,
+    used: u32,
     task: JoinHandle<()>,
 }
 
@@ -68,19 +71,24 @@ impl Program {
     pub(super) async fn connection(&self) -> Option<(SendRequest<Bytes>, Arc<()>)> {
         let failures = self.port.health.borrow().failures;
         let mut connections = self.connections.lock().await;
-        connections.retain(|it| !it.task.is_finished() && !http2::has_ended(&it.requests));
+        // A connection that is dropped here closes after its last stream.
+        connections.retain(|it| it.used < REQUESTS_MAX && !it.task.is_finished() && !http2::has_ended(&it.requests));
         // Above the program's limit on streams, a request would wait for the end of another one.
-        let has_room = |it: &&Connection| Arc::strong_count(&it.streams) <= it.requests.current_max_send_streams();
-        if let Some(Connection { requests, streams, .. }) = connections.iter().find(has_room) {
-            return Some((requests.clone(), Arc::clone(streams)));
+        let has_room = |it: &&mut Connection| Arc::strong_count(&it.streams) <= it.requests.current_max_send_streams();
+        if let Some(connection) = connections.iter_mut().find(has_room) {
+            return Some(connection.stream());
         }
         // The requests that have waited for a failed connection would otherwise time out one after another.
         if failures != self.port.health.borrow().failures {
             return None;
         }
         let connected = timeout(CONNECT_TIMEOUT, self.connect()).await.ok().flatten();
-        let Connection { requests, streams, .. } = connections.push_mut(connected.or_else(|| self.port.fail())?);
-        Some((requests.clone(), Arc::clone(streams)))
+        Some(connections.push_mut(connected.or_else(|| self.port.fail())?).stream())
+    }
+
+    /// Makes the holders repeat their discovery before they send further attempts.
+    pub(super) fn doubt(&self) {
+        self.port.fail::<()>();
     }
 
     async fn connect(&self) -> Option<Connection> {
@@ -101,7 +109,7 @@ impl Program {
                 () = pinging => {}
             }
         });
-        Some(Connection { requests, streams: Arc::default(), task })
+        Some(Connection { requests, streams: Arc::default(), used: 0, task })
     }
 
     /// A connection to a server of HTTP/2 that sends each request to the program over HTTP/1.1.
@@ -112,6 +120,13 @@ impl Program {
         let mut server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         tokio::spawn(server.max_concurrent_streams(None).serve_connection(TokioIo::new(far), service));
         Box::new(near)
+    }
+}
+
+impl Connection {
+    fn stream(&mut self) -> (SendRequest<Bytes>, Arc<()>) {
+        self.used += 1;
+        (self.requests.clone(), Arc::clone(&self.streams))
     }
 }
 

@@ -188,6 +188,10 @@ impl Tunnel {
         let Some((sent, _stream)) = sent else { return refuse(respond) };
         let mut forwarded = Forwarded::new(sent);
         http2::relay(body, respond, &mut forwarded, || slot = None).await;
+        if needs_slot && forwarded.status == Some(StatusCode::NOT_FOUND) {
+            // The program may have reloaded other code.
+            program.doubt();
+        }
         if let Some(slot) = &mut slot {
             // Several SDKs cannot interrupt a step, so only the end of the response shows that the slot is free.
             slot.orphan();

@@ -21,11 +21,19 @@ pub(crate) async fn follow(
     schema.mark_changed();
     loop {
         tokio::select! {
-            Ok(()) = schema.changed() => router.set_registered(schema.borrow_and_update().handlers_of_runners()),
+            Ok(()) = schema.changed() => register(&router, &schema.borrow_and_update()),
             Ok(()) = views.changed() => apply(&router, own, &views.borrow_and_update()),
             else => return,
         }
     }
+}
+
+fn register(router: &Router, schema: &Schema) {
+    let headers = schema
+        .runners()
+        .iter()
+        .filter_map(|(id, name)| Some((name.clone(), schema.deployment(*id)?.additional_headers.clone())));
+    router.set_registered(schema.handlers_of_runners(), headers.collect());
 }
 
 /// Older nodes cannot serve this router, so it has neither peers nor a key until all have the feature.

@@ -80,3 +80,13 @@ async fn a_program_with_only_http_1_is_served_at_its_path() {
     assert_eq!(peak(&runner), 1);
     assert_each_ran_once(&jobs, &[runner]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_can_require_the_additional_headers_of_its_deployment() {
+    let farm = Farm::start(3, ONE_ATTEMPT).await;
+    let _runner = farm.spawn("runner", farm.run_command("render-v1 --slots 1", "http2 v1").env("API_KEY", "secret"));
+    farm.tunnels("unusable", 1).await;
+    let registration = json!({ "uri": "connect://render-v1", "additional_headers": { "x-api-key": "secret" } });
+    farm.cluster.ask(0, http::Method::POST, "/deployments", &registration).await.expect_success();
+    farm.expect_results(&farm.send(5, &json!({})).await, "v1").await;
+}

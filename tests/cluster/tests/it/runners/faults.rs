@@ -82,7 +82,6 @@ async fn steps_that_outlast_the_stop_of_their_holder_use_no_attempt_and_keep_the
     until_started(&runner, SLOTS).await;
 
     farm.cluster.terminate(holder).await;
-    assert!(farm.cluster.output(holder).contains("aborting the attempts of runners"));
     assert_eq!(farm.tunnels("ready", 1).await[0]["slots"], 0);
     hold.release();
     farm.expect_results(&jobs, "v1").await;

@@ -47,8 +47,14 @@ async fn reloads(transport: &'static str) {
     farm.expect_results(&jobs, "v1").await;
     stop(&mut other).await;
 
-    let _program = reloading.program(&farm, "v1").await;
+    program = reloading.program(&farm, "v1").await;
     farm.expect_results(&farm.send(10, &json!({})).await, "v1").await;
+
+    program.kill();
+    let _program = reloading.program(&farm, "incomplete").await;
+    farm.cluster.send(0, "Render/echo", &json!("missing")).await;
+    until("the holder notices", async || farm.abide.run("runners").stderr.contains("lacks the registered handler"))
+        .await;
     stop(&mut reloading.runner).await;
 }
 
@@ -85,4 +91,24 @@ async fn a_frozen_program_gets_no_new_attempts_and_keeps_the_running_one() {
     farm.tunnels("ready", 2).await;
     assert_eq!(steps(&program).len(), 1);
     stop(&mut reloading.runner).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_step_outlasts_the_thousand_requests_that_hypercorn_allows_a_connection() {
+    let farm = Farm::start(1, ONE_ATTEMPT).await;
+    let (python, port) = (service("../../conformance/services/python/.venv/bin/python"), free_port().to_string());
+    let mut command = Command::new(beside_the_test("abide"));
+    command.args(["run", "--connect", "render-v1", "--slots", "4", "--port", &port, "--"]).arg(python);
+    command.args(["-B", "-m", "hypercorn", "render:app", "--bind", &format!("127.0.0.1:{port}")]);
+    command.current_dir(service("python")).env("RESTATE_CONNECT_KEY", text(&farm.token["connect_key"]));
+    let mut runner = farm.spawn("runner", &mut command);
+    farm.register(1).await;
+    let hold = farm.hold();
+    let long = farm.send(1, &hold.input()).await;
+    until_started(&runner, 1).await;
+    farm.expect_results(&farm.send(1100, &json!({})).await, "v1").await;
+    hold.release();
+    farm.expect_results(&long, "v1").await;
+    stop(&mut runner).await;
+    assert_each_ran_once(&long, &[runner]);
 }

@@ -38,7 +38,7 @@ impl Tunnels {
         let holder = Holder::new(member.joined.node, 100);
         holder.enable(|| Signer::derived_from(SECRET));
         let router = Router::new(holder, surroundings.streams.dialer(host), member.joined.fingerprint);
-        router.set_registered(surroundings.schema.handlers_of_runners());
+        router.set_registered(surroundings.schema.handlers_of_runners(), Default::default());
         Self(router)
     }
 

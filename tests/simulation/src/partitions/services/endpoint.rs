@@ -36,7 +36,7 @@ pub(crate) struct Endpoint {
     pub(crate) load: Option<Arc<Mutex<Load>>>,
 }
 
-/// The attempts of one program.
+/// The handlers that one program executes.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Load {
     running: u32,
@@ -69,8 +69,8 @@ impl Endpoint {
 
     async fn serve_attempt(self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
         let random = &self.random;
-        if let Some(load) = &self.load {
-            return self.serve_for_runner(request, respond, load).await;
+        if self.load.is_some() {
+            return self.serve_for_runner(request, respond).await;
         }
         if request.uri().path().contains(BROKEN) {
             return;
@@ -93,12 +93,7 @@ impl Endpoint {
         }
     }
 
-    async fn serve_for_runner(
-        &self,
-        request: Request<RecvStream>,
-        mut respond: SendResponse<Bytes>,
-        load: &Mutex<Load>,
-    ) {
+    async fn serve_for_runner(&self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
         if request.uri().path() == "/discover" {
             let head = Response::builder().header("content-type", MANIFEST_TYPE).body(()).expect("it is constant");
             // The node may have died.
@@ -106,12 +101,7 @@ impl Endpoint {
                 respond.send_response(head, false).and_then(|mut it| it.send_data(manifest_of_runners().into(), true));
             return;
         }
-        {
-            let mut load = load.lock();
-            *load = Load { running: load.running + 1, most: load.most.max(load.running + 1), begun: load.begun + 1 };
-        }
         self.run(request, respond).await;
-        load.lock().running -= 1;
     }
 
     async fn run(&self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
@@ -119,7 +109,12 @@ impl Endpoint {
         let context = Context::open(request, respond, self.ledger.clone(), self.random.clone());
         if let Some(mut context) = context.await {
             let handler = path.split_once("/invoke/").unwrap_or_default().1;
+            if let Some(mut load) = self.load.as_ref().map(|it| it.lock()) {
+                *load =
+                    Load { running: load.running + 1, most: load.most.max(load.running + 1), begun: load.begun + 1 };
+            }
             let result = handlers::run(handler, &mut context).await;
+            self.load.iter().for_each(|load| load.lock().running -= 1);
             match (failing, &result) {
                 (Some(id), Err(Stop::Retry)) => self.count(id, true),
                 // An invocation that was suspended has the full number of attempts again.
