@@ -1,6 +1,7 @@
 import { enByKey } from "./by-key";
 import { enIncidents } from "./incidents";
 import { enInstances } from "./instances";
+import { enKafka } from "./kafka";
 import { enPlans } from "./plans";
 import { enStreams } from "./streams";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
@@ -224,40 +225,7 @@ export const en = {
         deleted: (pattern: string) => `Deleted rule ${pattern}`,
         of: (some: string, all: string) => `${some} of ${all}`,
     },
-    kafka: {
-        title: "Kafka",
-        text: "Subscriptions call a handler for each record of a topic.",
-        none: "No Kafka clusters yet",
-        noneText: "Add a Kafka cluster, then subscribe a handler to one of its topics.",
-        clusters: "Kafka clusters",
-        cluster: "Kafka cluster",
-        subscriptions: "Subscriptions",
-        noSubscriptions: "No subscriptions yet",
-        noSubscriptionsText: "Subscribe a handler to a topic to call it for each record.",
-        addCluster: "Add cluster",
-        addSubscription: "Add subscription",
-        topic: "Topic",
-        handler: "Handler",
-        noHandlers: "Register a service first.",
-        name: "Name",
-        servers: "Bootstrap servers",
-        created: "Created",
-        options: "Options",
-        optionsHint: "Options of the Kafka client, one name=value on each line.",
-        invalidOptions: "Invalid options: write one name=value on each line.",
-        create: "Create",
-        clusterCreated: (name: string) => `Added Kafka cluster ${name}`,
-        subscriptionCreated: (topic: string, handler: string) => `${handler} receives the records of ${topic}`,
-        change: "Change",
-        delete: "Delete",
-        deleteTitle: (name: string) => `Delete ${name}?`,
-        deleteClusterText: "Abide forgets the address and the credentials. The Kafka cluster itself stays unchanged.",
-        deleteSubscriptionText:
-            "New records no longer call the handler. Invocations that were started already continue.",
-        deleted: (name: string) => `Deleted ${name}`,
-        inUse: "Delete its subscriptions first.",
-        configured: "This cluster is defined in the configuration file.",
-    },
+    kafka: enKafka,
     schedules: enSchedules,
     instances: enInstances,
     runners: enRunners,

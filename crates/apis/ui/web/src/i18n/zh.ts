@@ -2,6 +2,7 @@ import type { Messages } from "./en";
 import { zhByKey } from "./by-key";
 import { zhIncidents } from "./incidents";
 import { zhInstances } from "./instances";
+import { zhKafka } from "./kafka";
 import { zhPlans } from "./plans";
 import { zhStreams } from "./streams";
 import { zhProblems } from "./problems";
@@ -222,39 +223,7 @@ export const zh: Messages = {
         deleted: (pattern) => `已删除规则 ${pattern}`,
         of: (some, all) => `${some}/${all}`,
     },
-    kafka: {
-        title: "Kafka 订阅",
-        text: "订阅会为主题中的每条记录调用一个处理器。",
-        none: "还没有 Kafka 集群",
-        noneText: "先添加一个 Kafka 集群，再让处理器订阅其中的主题。",
-        clusters: "Kafka 集群",
-        cluster: "Kafka 集群",
-        subscriptions: "订阅",
-        noSubscriptions: "还没有订阅",
-        noSubscriptionsText: "让处理器订阅一个主题，每条记录都会调用它。",
-        addCluster: "添加集群",
-        addSubscription: "添加订阅",
-        topic: "主题",
-        handler: "处理器",
-        noHandlers: "请先注册服务。",
-        name: "名称",
-        servers: "引导服务器",
-        created: "创建时间",
-        options: "选项",
-        optionsHint: "Kafka 客户端选项，每行一个 name=value。",
-        invalidOptions: "选项无效：每行写一个 name=value。",
-        create: "创建",
-        clusterCreated: (name) => `已添加 Kafka 集群 ${name}`,
-        subscriptionCreated: (topic, handler) => `${handler} 开始接收 ${topic} 的记录`,
-        change: "更改",
-        delete: "删除",
-        deleteTitle: (name) => `删除 ${name}？`,
-        deleteClusterText: "Abide 会删除其地址和凭据，Kafka 集群本身不受影响。",
-        deleteSubscriptionText: "新记录不再调用该处理器，已开始的调用会继续运行。",
-        deleted: (name) => `已删除 ${name}`,
-        inUse: "请先删除它的订阅。",
-        configured: "该集群在配置文件中定义。",
-    },
+    kafka: zhKafka,
     schedules: zhSchedules,
     instances: zhInstances,
     runners: zhRunners,
