@@ -29,8 +29,7 @@ wipe and clean show what is lost. In a terminal, they ask for confirmation unles
 
 To start fewer nodes than before, first drain and remove the others with `abidectl nodes`.
 
-Each node accepts runners at port 61000 + (node port modulo 4500): 61090 for node port 9090.
-If that port is taken, the node uses a free one until its next start.
+Each node accepts runners at port 61000 + (node port modulo 4500), or else at a free one.
 
 Configuration, logs, pids and data are in .cluster beside this script.
 
@@ -58,8 +57,6 @@ ingress_base_port=${ABIDE_INGRESS_BASE_PORT:-8080}
 node_base_port=${ABIDE_NODE_BASE_PORT:-9090}
 # The number of nodes before this `start`.
 was_nodes=0
-# The nodes that `move_dial_in_port` has started again.
-moved_nodes=''
 
 if [[ -t 1 && -z ${NO_COLOR:-} ]]; then
     bold=$'\e[1m' green=$'\e[32m' red=$'\e[31m' plain=$'\e[0m'
@@ -133,8 +130,6 @@ ingress_port() { echo $((ingress_base_port + $1 - 1)); }
 admin_port() { echo $((admin_base_port + $1 - 1)); }
 node_port() { echo $((node_base_port + $1 - 1)); }
 advertised_port() { echo $((${ABIDE_RELAY_BASE_PORT:-$node_base_port} + $1 - 1)); }
-# Far from the ports that a second cluster would choose, and above those that Linux takes for outgoing connections.
-dial_in_port() { echo $((61000 + $(node_port "$1") % 4500)); }
 web_ui() { echo "$(scheme)://127.0.0.1:$(admin_port "$1")/ui/"; }
 
 # `start --secure` creates the certificates. Later starts use them.
@@ -210,7 +205,6 @@ hint: move the data to the remaining nodes first:
 shrink() {
     local i members member deadline=$((SECONDS + start_seconds_max))
     until members=$(abidectl nodes list --json 2>/dev/null); do
-        for ((i = 1; i <= nodes; i++)); do pid_of "node$i" >/dev/null || move_dial_in_port "$i" || true; done
         require_process 1
         ((SECONDS < deadline)) || refuse_shrinking "the remaining nodes have no majority"
         sleep 0.2
@@ -411,19 +405,13 @@ admin_token() {
 }
 
 launch_node() {
+    # Far from the ports that a second cluster would choose, and above those that Linux takes for outgoing connections.
+    local port=$((61000 + $(node_port "$1") % 4500))
+    ! port_is_taken "$port" || { say "warning: another program uses port $port, so node$1 accepts runners at another one until its next start"; port=0; }
     write_config "$1"
     # Not in the file, because earlier versions would reject the options there.
-    ABIDE_NODES_PER_MACHINE=${ABIDE_NODES_PER_MACHINE:-$nodes} ABIDE_DIAL_IN__BIND_PORT=${2:-$(dial_in_port "$1")} \
+    ABIDE_NODES_PER_MACHINE=${ABIDE_NODES_PER_MACHINE:-$nodes} ABIDE_DIAL_IN__BIND_PORT=$port \
         launch "node$1" "$binaries/abide-server" --config-file "$state/config/node$1.toml"
-}
-
-# Starts a node again with any free port for runners, if it has exited because its own is taken. A check before the
-# start would miss a port that a starting node or an outgoing connection holds.
-move_dial_in_port() {
-    [[ $moved_nodes != *" $1 "* && $(tail -n 5 "$state/logs/node$1.log") == *"cannot bind the port for runners"* ]] || return 1
-    moved_nodes+=" $1 "
-    say "warning: another program uses port $(dial_in_port "$1"), so node$1 accepts runners at another one until its next start"
-    launch_node "$1" 0
 }
 
 # A node that was removed exits as long as it has its data. This keeps the data elsewhere, and starts a new node.
@@ -480,7 +468,7 @@ wait_until_serving() {
     local i deadline=$((SECONDS + start_seconds_max))
     for ((i = 1; i <= nodes; i++)); do
         until is_serving "$i"; do
-            pid_of "node$i" >/dev/null || replace_if_removed "$i" || move_dial_in_port "$i" || require_process "$i"
+            pid_of "node$i" >/dev/null || replace_if_removed "$i" || require_process "$i"
             ((SECONDS < deadline)) || die "node$i does not accept requests after $start_seconds_max s; see $state/logs/node$i.log"
             sleep 0.05
         done
