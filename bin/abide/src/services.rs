@@ -143,7 +143,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     let runners = abide_input::address::runners_at(&options.url).and_then(Result::ok);
     let response = response.map_err(|failure| failure.advise(500, match (options.url.strip_prefix("registry://"), runners) {
             (Some(name), _) => format!("check that an instance runs, for example with `abide run --service {name} -- node app.js`"),
-            (_, Some(name)) => format!("start a runner first, for example with `abide run --connect {name} -- node app.js`"),
+            (_, Some(name)) => format!("check `abide runners`, or start a runner with `abide run --connect {name} -- node app.js`"),
             (None, None) => "check that the service runs and that the server can reach this URL; in a container, `localhost` is the container itself".to_owned(),
         }))?;
     let is_known = response.status() == StatusCode::OK && !options.force;

@@ -44,6 +44,7 @@ pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8
                 listening.await?
             }
         };
+        note!("passing attempts to {address}");
         let runner = runner.insert(Runner::new(RunnerOptions {
             key,
             name: name.to_owned(),
@@ -85,7 +86,7 @@ pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8
 }
 
 fn key_advice(name: &str) -> String {
-    let command = "`abidectl access token create TOKEN-NAME --grant 'runner on NAME' --connect-key`";
+    let command = r#"`abidectl access token create TOKEN-NAME --grant "runner on NAME" --connect-key`"#;
     format!("set {KEY_VARIABLE} to the key that {} prints", command.replace("on NAME", &format!("on {name}")))
 }
 

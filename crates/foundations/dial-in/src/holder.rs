@@ -7,7 +7,7 @@ pub(crate) mod peers;
 pub(crate) mod pool;
 mod tunnel;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
 use abide_types::NodeId;
@@ -16,18 +16,13 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::pool::Pool;
+pub use self::pool::{Handlers, Headers};
 pub use self::tunnel::Tunnel;
 use crate::report::NameReport;
 use crate::signature::Signer;
 
 /// The discoveries that the runners of one token answer at once. Each can take megabytes.
 const CHECKS_MAX: usize = 4;
-
-/// The handlers of a deployment or a runner, each as `service/handler`.
-pub type Handlers = BTreeSet<String>;
-
-/// The headers that a deployment adds to its requests.
-pub type Headers = BTreeMap<String, String>;
 
 /// Accepts tunnels, and grants their slots to the leaders of all nodes.
 pub struct Holder {

@@ -16,6 +16,8 @@ use http::{Request, Response, StatusCode, Uri};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::wire;
+
 /// The most bytes of one stream that wait in a party for the next one.
 const STREAM_WINDOW: u32 = 256 << 10;
 /// Connections have the largest window, so that the streams of a slow runner cannot block the others.
@@ -273,10 +275,11 @@ pub(crate) async fn relay(
         *head = None;
         let (parts, body) = received
             .map_err(|error| {
-                // The next party has not processed such a request (RFC 9113, section 8.7), so it can be sent again.
-                let is_refused =
-                    error.is_remote() && (error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM));
-                respond.send_reset(if is_refused { Reason::REFUSED_STREAM } else { Reason::INTERNAL_ERROR });
+                respond.send_reset(if wire::is_refused(&error) {
+                    Reason::REFUSED_STREAM
+                } else {
+                    Reason::INTERNAL_ERROR
+                });
                 Broken::Source
             })?
             .into_parts();

@@ -3,6 +3,7 @@
 //! On a tunnel, the roles of TCP and HTTP/2 are reversed: the runner connects, and the holder sends the requests. Names
 //! with `abide` are extensions, which the clients of the SDKs ignore.
 
+use h2::Reason;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use serde::{Deserialize, Serialize};
 
@@ -85,6 +86,14 @@ pub(crate) fn refusal<T>(body: T) -> Response<T> {
 /// Whether a runner has refused a request without starting its handler, so that it can be sent to another one.
 pub fn is_draining<T>(response: &Response<T>) -> bool {
     response.status() == StatusCode::SERVICE_UNAVAILABLE && response.headers().contains_key(DRAINING)
+}
+
+/// Whether a stream was ended before its request was processed (RFC 9113, section 8.7), so that it can be sent again.
+///
+/// Node.js counts a stream toward its limit for a moment after its end, and refuses the next one as excessive load.
+pub fn is_refused(error: &h2::Error) -> bool {
+    let is_refusal = matches!(error.reason(), Some(Reason::REFUSED_STREAM | Reason::ENHANCE_YOUR_CALM));
+    error.is_remote() && (error.is_go_away() || is_refusal)
 }
 
 /// The value of a header. Empty if it is missing or is not visible ASCII.

@@ -35,6 +35,7 @@ if (transport === "tunnel") {
   await connectTunnel({
     services,
     tunnelName: `render-${version}`,
+    maxConcurrentStreams: Number(process.env.STREAMS ?? 4096),
     tunnelServers: token.tunnel_servers,
     environmentId: token.environment_id,
     authToken: token.token,

@@ -3,7 +3,7 @@
 //! The claim that has waited longest gets the next slot, so the leaders of all nodes take turns. While a tunnel has
 //! *ample* room, leaders skip the claim and its round trip, and the pool refuses the attempts that turn out to be too many.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,18 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
-use super::Handlers;
 use crate::report::{NameReport, TunnelReport, TunnelState};
 use crate::signature::Signer;
 use crate::{http2, wire};
 
 /// The free slots from which a tunnel has ample room.
 const AMPLE: usize = 64;
+
+/// The handlers of a deployment or a runner, each as `service/handler`.
+pub type Handlers = BTreeSet<String>;
+
+/// The headers that a deployment adds to its requests.
+pub type Headers = BTreeMap<String, String>;
 
 /// What leaders need to know about the runners of one name at one holder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

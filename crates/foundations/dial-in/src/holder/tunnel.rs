@@ -35,6 +35,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a discovery may take, and the pause after one has failed.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 const MANIFEST_BYTES_MAX: usize = 32 << 20;
 const RUNNER_CHARS_MAX: usize = 128;
 const LIMITS_BYTES_MAX: usize = 1024;
@@ -231,9 +232,14 @@ async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscov
         |(name, value): (String, String)| Some((HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?));
     request.headers_mut().extend(headers.into_iter().filter_map(parsed));
     request.headers_mut().insert(header::ACCEPT, HeaderValue::from_static(manifest::ACCEPT));
-    let (response, mut request) = sender.send(request, true).map_err(broken)?;
-    request.send_data(Bytes::new(), true).map_err(broken)?;
-    let response = response.await.map_err(broken)?;
+    let response = loop {
+        let (response, mut body) = sender.clone().send(request.clone(), true).map_err(broken)?;
+        body.send_data(Bytes::new(), true).map_err(broken)?;
+        match response.await {
+            Err(error) if wire::is_refused(&error) => sleep(REFUSED_PAUSE).await,
+            response => break response.map_err(broken)?,
+        }
+    };
     if wire::is_draining(&response) {
         return Err(NO_PROGRAM.to_owned().into());
     }
@@ -243,6 +249,9 @@ async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscov
         let reason = match status {
             StatusCode::UNAUTHORIZED => {
                 "it rejects the signature of the cluster; check its signing key and its clock".to_owned()
+            }
+            StatusCode::NOT_FOUND => {
+                format!("it has answered the discovery with {status}; check `--port` and `--path` of `abide run`")
             }
             _ => format!("it has answered the discovery with {status}"),
         };

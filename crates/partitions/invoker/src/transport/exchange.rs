@@ -6,7 +6,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use abide_dial_in::{Opened, Slot, is_draining};
+use abide_dial_in::{Opened, Slot, is_draining, is_refused};
 use abide_pacing::Demand;
 use abide_schema::HttpVersion;
 use bytes::Bytes;
@@ -109,11 +109,12 @@ impl Exchange {
                 };
                 let response = ready!(Pin::new(response).poll(cx));
                 exchange.response = None;
-                let response = response.map_err(before_response)?;
-                if matches!(exchange.carrier, Carrier::Tunnel(_)) && is_draining(&response) {
+                if matches!(exchange.carrier, Carrier::Tunnel(_))
+                    && response.as_ref().map_or_else(is_refused, is_draining)
+                {
                     return Poll::Ready(Err(ExchangeError::Refused("the runner is stopping or busy".to_owned())));
                 }
-                let (parts, body) = response.into_parts();
+                let (parts, body) = response.map_err(before_response)?.into_parts();
                 exchange.body = Some(body);
                 Poll::Ready(Ok(Response::from_parts(parts, ())))
             }

@@ -83,3 +83,19 @@ async fn a_scope_with_a_priority_gets_the_slots_first_whichever_nodes_lead() {
     farm.expect_results(&jobs, "v1").await;
     assert_eq!(Vec::from_iter(steps(&runner).into_iter().skip(1).take(names.len()).map(|(name, _)| name)), names);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_typescript_client_with_one_stream_loses_no_attempt() {
+    let mut farm = Farm::start(3, ONE_ATTEMPT).await;
+    let mut token = farm.token.clone();
+    token["tunnel_servers"].as_array_mut().unwrap().truncate(1);
+    let mut command = Command::new(node());
+    command.arg(service("typescript/render.js")).args(["tunnel", "v1"]).env("TOKEN", token.to_string());
+    let runner = farm.spawn("client", command.env("STREAMS", "1"));
+    farm.register(1).await;
+    for node in 0..3 {
+        farm.node = node;
+        farm.expect_results(&farm.send(50, &json!({})).await, "v1").await;
+    }
+    assert_eq!((steps(&runner).len(), peak(&runner)), (150, 1));
+}
