@@ -287,7 +287,10 @@ impl World {
         let words: Vec<&str> = step.split_whitespace().collect();
         match words[..] {
             ["call", name] => self.invoke(name, &greeter(), Mode::Call, Duration::ZERO),
-            ["call", name, "to", key] => self.invoke(name, &clock(key), Mode::Call, Duration::ZERO),
+            ["call", name, "to", key] => {
+                let exclusive = InvocationTarget { handler_kind: abide_types::HandlerKind::Exclusive, ..clock(key) };
+                self.invoke(name, &exclusive, Mode::Call, Duration::ZERO);
+            }
             ["send", name] => self.invoke(name, &greeter(), Mode::Send, Duration::ZERO),
             ["send", name, "to", key] => self.invoke(name, &clock(key), Mode::Send, Duration::ZERO),
             ["send", name, "in", delay] => self.invoke(name, &greeter(), Mode::Send, seconds(delay)),
