@@ -72,6 +72,8 @@ impl Operator {
             ("cancel", _) | ("", "signal" | "promise") if is_at_rest => self.cancel(id).await,
             // A kill would end the compensations of its callees. The other member of the deadlock can be cancelled.
             ("cancel" | "kill" | "", _) => return,
+            // The invocation has failed for good since it was listed as unfinished.
+            ("restart", "completed") => return,
             _ => panic!("unexpected advice: {why}"),
         };
         if !is_done {
