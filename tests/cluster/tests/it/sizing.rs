@@ -47,10 +47,12 @@ async fn a_node_logs_and_uses_its_sizing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_warns_if_its_budgets_exceed_its_memory() {
-    for (config, warns) in
-        [("memory-limit = '512 MiB'\ningress.memory-limit = '256 MiB'", true), ("memory-limit = '512 MiB'", false)]
-    {
-        let output = Cluster::start(1, Options::small().with_config(config)).await.output(0);
+    let larger = ("ABIDE_INGRESS__MEMORY_LIMIT".to_owned(), "256 MiB".to_owned());
+    for (environment, warns) in [(vec![larger], true), (Vec::new(), false)] {
+        let mut cluster = Cluster::prepare(1, Options::small().with_config("memory-limit = '512 MiB'"));
+        cluster.set_environment(0, environment);
+        cluster.start_nodes().await;
+        let output = cluster.output(0);
         assert!(output.contains("sized the node"), "{output}");
         assert_eq!(output.contains("lower or remove the options that set budgets"), warns, "{output}");
     }
