@@ -1,6 +1,7 @@
 //! Checks that each reference has all pieces of its value, and that each piece has the right count or is garbage.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -11,25 +12,31 @@ use crate::keys::{self, Table};
 use crate::messages::outbox::value_of_message;
 use crate::proto::{Promise, SharedValue, outcome::Outcome};
 use crate::state::mutations::Waiting;
-use crate::values::pieces::{Use, children};
+use crate::values::pieces::{PieceId, Use, children};
+
+/// A piece without the bytes of its value, which together can exceed the memory of a node.
+struct Outline {
+    size: u64,
+    children: Vec<PieceId>,
+}
 
 impl Check<'_> {
     pub(super) fn values(&mut self) -> Result<(), CheckError> {
-        let pieces = self.rows(Table::Piece)?;
+        let pieces = self.outlines()?;
         let mut references = BTreeMap::<Bytes, u64>::new();
         for value in self.shared_values()? {
             let size = size_of(&pieces, &value.root);
             ensure!(size == Some(value.size), "the pieces of {value:?} have the size {size:?}");
             *references.entry(value.root).or_default() += 1;
         }
-        for child in pieces.iter().flat_map(|(key, it)| children(&key[1..], it)) {
+        for child in pieces.values().flat_map(|it| &it.children) {
             *references.entry(Bytes::copy_from_slice(child)).or_default() += 1;
         }
         let mut garbage = BTreeSet::new();
-        for id in pieces.keys().map(|key| key.slice(1..)) {
-            match (Use::read(self.store, &id)?, references.remove(&id)) {
+        for id in pieces.keys() {
+            match (Use::read(self.store, id)?, references.remove(id)) {
                 (Some(Use::References(counted)), Some(count)) if counted == count => {}
-                (Some(Use::GarbageSince(since)), None) => _ = garbage.insert(keys::garbage(since, &id)),
+                (Some(Use::GarbageSince(since)), None) => _ = garbage.insert(keys::garbage(since, id)),
                 (stored, count) => ensure!(false, "the piece {id:x?} has {count:?} references, and stores {stored:?}"),
             }
         }
@@ -38,6 +45,18 @@ impl Check<'_> {
         let found: BTreeSet<_> = self.rows(Table::Garbage)?.into_keys().collect();
         ensure!(found == garbage, "the garbage is {found:x?} instead of {garbage:x?}");
         Ok(())
+    }
+
+    /// The outline of each piece, by its id.
+    fn outlines(&mut self) -> Result<BTreeMap<Bytes, Outline>, CheckError> {
+        let mut outlines = BTreeMap::new();
+        self.store.scan(&keys::table_start(Table::Piece), &keys::table_end(Table::Piece), &mut |key, content| {
+            let outline = Outline { size: content.len() as u64, children: children(&key[1..], content).to_vec() };
+            outlines.insert(Bytes::copy_from_slice(&key[1..]), outline);
+            ControlFlow::Continue(())
+        })?;
+        self.read += outlines.len();
+        Ok(outlines)
     }
 
     /// The references of states, promises, messages, inboxes, results and journals.
@@ -76,10 +95,10 @@ impl Check<'_> {
 }
 
 /// Returns the size of the value below the piece `id`, or `None` if a piece is missing.
-fn size_of(pieces: &BTreeMap<Bytes, Bytes>, id: &[u8]) -> Option<u64> {
-    let content = pieces.get(&keys::piece(Table::Piece, id))?;
-    match children(id, content) {
-        [] => Some(content.len() as u64),
+fn size_of(pieces: &BTreeMap<Bytes, Outline>, id: &[u8]) -> Option<u64> {
+    let piece = pieces.get(id)?;
+    match piece.children.as_slice() {
+        [] => Some(piece.size),
         children => children.iter().map(|child| size_of(pieces, child)).sum(),
     }
 }
