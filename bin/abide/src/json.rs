@@ -34,7 +34,7 @@ pub(crate) fn with_short_times(mut json: Value, pointers: &[&str]) -> Value {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use abide_admin_types::traffic::RampTally;
+    use abide_admin_types::traffic::RampTotals;
     use serde_json::json;
 
     use super::*;
@@ -42,7 +42,7 @@ mod tests {
     #[test]
     fn a_response_of_another_version_is_printed_as_it_is() {
         let sent = json!({"attempted": 3, "failing": 1, "of_a_later_version": true});
-        let WithJson::<RampTally> { json, body } = serde_json::from_value(sent.clone()).unwrap();
+        let WithJson::<RampTotals> { json, body } = serde_json::from_value(sent.clone()).unwrap();
         assert_eq!((json, body.attempted, body.succeeded), (sent, 3, None));
     }
 

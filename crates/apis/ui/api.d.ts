@@ -500,8 +500,8 @@ export type QueryResponse = {
     rows: Array<Record<string, unknown>>;
 };
 export type Ramp = {
-    candidate: RampTally;
-    current: RampTally;
+    candidate: RampTotals;
+    current: RampTotals;
     every: string;
     handlers: Array<RampHandler>;
     held: string | null;
@@ -511,11 +511,11 @@ export type Ramp = {
     steps: Array<number>;
 };
 export type RampHandler = {
-    candidate: RampTally;
-    current: RampTally;
+    candidate: RampTotals;
+    current: RampTotals;
     name: string;
 };
-export type RampTally = {
+export type RampTotals = {
     attempted: number;
     failed: number;
     failing: number;

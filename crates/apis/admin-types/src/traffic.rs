@@ -48,8 +48,8 @@ pub struct RampStatus {
     /// When the next stage is due; null in the last one.
     #[schema(value_type = Option<String>, required = true, format = DateTime)]
     pub next_at: Option<Time>,
-    pub candidate: RampTally,
-    pub current: RampTally,
+    pub candidate: RampTotals,
+    pub current: RampTotals,
     /// The same for each handler that was called.
     #[serde(default)]
     #[schema(required = true)]
@@ -67,13 +67,13 @@ pub struct RampStatus {
 pub struct RampHandler {
     /// `Service/handler`.
     pub name: String,
-    pub candidate: RampTally,
-    pub current: RampTally,
+    pub candidate: RampTotals,
+    pub current: RampTotals,
 }
 
 /// Invocations since the ramp began.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct RampTally {
+pub struct RampTotals {
     pub attempted: u64,
     /// Those that failed at least once.
     pub failing: u64,

@@ -21,12 +21,12 @@ pub(crate) enum Permission<'a> {
     /// Everyone. Load balancers and tools check the node before they have credentials.
     Open,
     /// Those who may do this.
-    For(Action, Subject<'a>),
+    For(Action, Resource<'a>),
 }
 
 /// What a route reads or changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Subject<'a> {
+pub(crate) enum Resource<'a> {
     /// A service or one of its handlers. All other things belong to [`Target::Cluster`].
     Known(Target<'a>),
     /// The state of this service. The scope is in the query or the body, so the route checks limited grants: see
@@ -62,29 +62,29 @@ pub(crate) fn permission_for<'a>(method: &Method, path: &'a str) -> Option<Permi
 }
 
 /// What the path `first/rest` refers to.
-fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Subject<'a> {
-    let service = |service, handler| Subject::Known(Target::Handler(Handler { service, handler, scope: None }));
+fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Resource<'a> {
+    let service = |service, handler| Resource::Known(Target::Handler(Handler { service, handler, scope: None }));
     match (first, rest) {
         // Static documents.
-        ("" | "ui" | "openapi", _) => Subject::Known(Target::Anything),
+        ("" | "ui" | "openapi", _) => Resource::Known(Target::Anything),
         ("services", [Some(name), Some("handlers"), handler]) => service(name, handler),
         ("services", [Some(name), Some("state"), _])
-        | ("api", [Some("v1"), Some("state" | "state-entries"), Some(name)]) => Subject::State(name),
+        | ("api", [Some("v1"), Some("state" | "state-entries"), Some(name)]) => Resource::State(name),
         ("services", [Some(name), ..])
         | ("internal", [Some("services"), Some(name), _])
         | ("api", [Some("v1"), Some("services"), Some(name)]) => service(name, None),
-        ("invocations", [Some(id), ..]) => Subject::Invocation(id),
+        ("invocations", [Some(id), ..]) => Resource::Invocation(id),
         ("query", _)
         | ("internal", [Some("invocations_batch_operations"), ..])
-        | ("api", [Some("v1"), Some("invocations"), None | Some("summary")]) => Subject::Each,
-        ("api", [Some("v1"), Some("invocations"), Some(id)]) => Subject::Invocation(id),
+        | ("api", [Some("v1"), Some("invocations"), None | Some("summary")]) => Resource::Each,
+        ("api", [Some("v1"), Some("invocations"), Some(id)]) => Resource::Invocation(id),
         ("services" | "deployments" | "invocations" | "schedules", _)
         | ("api", [Some("v1"), Some("watch" | "traffic" | "incidents" | "runners" | "plans" | "stream-messages"), _])
             if action == Action::View =>
         {
-            Subject::Each
+            Resource::Each
         }
-        _ => Subject::Known(Target::Cluster),
+        _ => Resource::Known(Target::Cluster),
     }
 }
 
@@ -109,7 +109,7 @@ pub(crate) async fn authorize(State(context): State<Arc<Context>>, request: Requ
     let (action, subject) = match permission_for(&parts.method, parts.uri.path()) {
         Some(Permission::Open) => return next.run(Request::from_parts(parts, body)).await,
         Some(Permission::For(action, subject)) => (action, subject),
-        None => (Action::View, Subject::Known(Target::Cluster)),
+        None => (Action::View, Resource::Known(Target::Cluster)),
     };
     let access = &context.access;
     let is_change = action != Action::View;
@@ -122,14 +122,14 @@ pub(crate) async fn authorize(State(context): State<Arc<Context>>, request: Requ
     let trusted_as = client.and_then(ClientInfo::trusted_as);
     let sender = access.identify(&parts, address, trusted_as).await;
     let allowed = match subject {
-        Subject::Known(target) => access.allow(&sender, action, &target),
-        Subject::State(service) if sender.is_limited(action) && sender.has_grant_for(service) => Ok(()),
-        Subject::State(service) => access.allow(&sender, action, &state_of(service, None)),
-        Subject::Invocation(id) => {
+        Resource::Known(target) => access.allow(&sender, action, &target),
+        Resource::State(service) if sender.is_limited(action) && sender.has_grant_for(service) => Ok(()),
+        Resource::State(service) => access.allow(&sender, action, &state_of(service, None)),
+        Resource::Invocation(id) => {
             let id = id.parse().ok();
             allow_invocation(&context, &sender, action, id).await
         }
-        Subject::Each => access.allow(&sender, action, &Target::Anything),
+        Resource::Each => access.allow(&sender, action, &Target::Anything),
     };
     if let Err(denied) = allowed {
         return rejection(denied);
@@ -158,7 +158,7 @@ pub(crate) const fn state_of<'a>(service: &'a str, scope: Option<&'a str>) -> Ta
     Target::Handler(Handler { service, handler: None, scope })
 }
 
-/// Validates the name of an object, and checks that a grant covers it. Each route of [`Subject::State`] begins here.
+/// Validates the name of an object, and checks that a grant covers it. Each route of [`Resource::State`] begins here.
 pub(crate) fn allow_object(
     context: &Context,
     sender: &Sender,

@@ -66,9 +66,9 @@ pub(crate) struct Admission {
     streams: Room,
 }
 
-/// The place of a request, until it is dropped.
+/// A request's share of the connections and streams, until it is dropped.
 #[derive(Default)]
-pub(crate) struct Place {
+pub(crate) struct Permit {
     _share: Share,
     _stream: Option<OwnedSemaphorePermit>,
 }
@@ -84,21 +84,21 @@ impl Admission {
     }
 
     /// `None` if one of the parties of the request holds too much.
-    pub(crate) fn enter(&self, request: &Parts, kind: Kind, parties: impl Fn(Kind) -> Parties) -> Option<Place> {
+    pub(crate) fn enter(&self, request: &Parts, kind: Kind, parties: impl Fn(Kind) -> Parties) -> Option<Permit> {
         let take_connection = || self.connections.enter(1, self.limit.free(), || parties(kind));
         if request.version < Version::HTTP_2 {
-            return Some(Place { _share: take_connection()?, _stream: None });
+            return Some(Permit { _share: take_connection()?, _stream: None });
         }
         let connection = request.extensions.get::<UnchargedConnection>();
         if connection.is_some_and(|it| !it.charge(take_connection)) {
             return None;
         }
         if kind == Kind::Brief {
-            return Some(Place::default());
+            return Some(Permit::default());
         }
         let stream = Arc::clone(&self.free_streams).try_acquire_owned().ok()?;
         let free = self.free_streams.available_permits();
-        Some(Place { _share: self.streams.enter(1, free, || parties(kind))?, _stream: Some(stream) })
+        Some(Permit { _share: self.streams.enter(1, free, || parties(kind))?, _stream: Some(stream) })
     }
 
     /// Counts the connection of a request whose parties have to be looked up first. All of these are one party, so that

@@ -25,7 +25,7 @@ use metrics::Gauge;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 pub(crate) use self::streams::Port;
-use crate::admission::{Admission, Kind, Place, parties_of, parties_of_id};
+use crate::admission::{Admission, Kind, Permit, parties_of, parties_of_id};
 use crate::error::{Attempted, IngressError};
 use crate::grants::Grants;
 use crate::ingress_rates::IngressRates;
@@ -249,14 +249,14 @@ impl IngressService {
         executed
     }
 
-    /// Finds a place for a request that creates no invocation, or does not wait for it.
-    fn place(&self, parts: &Parts, kind: Kind, parties: impl Fn(Kind) -> Parties) -> Result<Place, IngressError> {
-        let place = self.admission.enter(parts, kind, parties);
-        place.ok_or(IngressError::TooManyConnections)
+    /// Returns the permit for a request that creates no invocation, or does not wait for it.
+    fn permit(&self, parts: &Parts, kind: Kind, parties: impl Fn(Kind) -> Parties) -> Result<Permit, IngressError> {
+        let permit = self.admission.enter(parts, kind, parties);
+        permit.ok_or(IngressError::TooManyConnections)
     }
 
-    /// Finds a place for an attachment. Its id does not show its handler, so that is looked up if it matters.
-    async fn place_to_attach(&self, parts: &Parts, id: InvocationId) -> Result<Place, IngressError> {
+    /// Returns the permit for an attachment. Its id does not show its handler, so that is looked up if it matters.
+    async fn permit_to_attach(&self, parts: &Parts, id: InvocationId) -> Result<Permit, IngressError> {
         let mut found = None;
         if self.admission.is_counting() {
             let _share = self.admission.enter_lookup(parts).ok_or(IngressError::TooManyConnections)?;
@@ -264,24 +264,24 @@ impl IngressService {
         }
         let schema = self.schema();
         let handler = found.and_then(|it| schema.resolve_retained(&it.target.service, &it.target.handler).ok());
-        self.place(parts, Kind::Attach, |kind| parties_of_id(id, handler, kind))
+        self.permit(parts, Kind::Attach, |kind| parties_of_id(id, handler, kind))
     }
 
-    /// Finds a place for a call or send.
-    async fn place_for(&self, parts: &Parts, callee: &Callee<'_>) -> Result<Place, IngressError> {
+    /// Returns the permit for a call or send.
+    async fn permit_for(&self, parts: &Parts, callee: &Callee<'_>) -> Result<Permit, IngressError> {
         let parties = |kind| parties_of(callee, kind);
         if callee.mode == Mode::Send {
-            return self.place(parts, Kind::Brief, parties);
+            return self.permit(parts, Kind::Brief, parties);
         }
-        if let Some(place) = self.admission.enter(parts, Kind::Call, parties) {
-            return Ok(place);
+        if let Some(permit) = self.admission.enter(parts, Kind::Call, parties) {
+            return Ok(permit);
         }
         // The client of an accepted call must not hear that it was refused.
         if let Some(id) = callee.chosen_id(self.partitions.service_keys()) {
-            let place = self.place(parts, Kind::Attach, parties)?;
+            let permit = self.permit(parts, Kind::Attach, parties)?;
             let found = Box::pin(self.partitions.get(id)).await;
             if found.map_err(routing(Attempted::Invoke))?.is_some() {
-                return Ok(place);
+                return Ok(permit);
             }
         }
         Err(self.refuse(Refusal::Room))
@@ -312,7 +312,7 @@ impl IngressService {
                 grants.allow(&Target::Handler(callee.target()))?;
                 *series = self.metrics.of(&callee.handler.service, callee.mode);
                 let mode = callee.mode;
-                let _place = self.place_for(parts, &callee).await?;
+                let _permit = self.permit_for(parts, &callee).await?;
                 let (body, memory) = self.read(body, || parties_of(&callee, Kind::Brief)).await?;
                 let passed = self.overloads.enter(&callee);
                 let passed = passed.map_err(|refusal| self.refuse(refusal))?;
@@ -348,7 +348,7 @@ impl IngressService {
                     Some(id) => parties_of_id(id.invocation, None, kind),
                     None => Parties::only(kind),
                 };
-                let _place = self.place(parts, Kind::Brief, parties)?;
+                let _permit = self.permit(parts, Kind::Brief, parties)?;
                 let (body, _memory) = self.read(body, || parties(Kind::Brief)).await?;
                 Box::pin(self.complete(sender, id, resolve, body)).await
             }
@@ -426,7 +426,7 @@ impl IngressService {
 
     /// Reads the body of a request that names no invocation in its head. All of these are one party.
     async fn read_other(&self, parts: &Parts, body: &mut RequestBody) -> Result<(Bytes, BodyMemory), IngressError> {
-        let _place = self.place(parts, Kind::Brief, |_| Parties::only("other"))?;
+        let _permit = self.permit(parts, Kind::Brief, |_| Parties::only("other"))?;
         self.read(body, || Parties::only("other")).await
     }
 
@@ -481,9 +481,9 @@ impl IngressService {
         named: Option<NamedHandler>,
     ) -> Result<HandledRequest, IngressError> {
         let scope = self.allow_selecting(sender, id, named).await?;
-        let _place = match read_mode {
-            ReadMode::Attach => self.place_to_attach(parts, id).await?,
-            _ => self.place(parts, Kind::Brief, |kind| parties_of_id(id, None, kind))?,
+        let _permit = match read_mode {
+            ReadMode::Attach => self.permit_to_attach(parts, id).await?,
+            _ => self.permit(parts, Kind::Brief, |kind| parties_of_id(id, None, kind))?,
         };
         let attached = match read_mode {
             ReadMode::Attach => self.partitions.attach(id).await,

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use abide_partition_client::api::NewInvocation;
-use abide_telemetry::{Span, Stage, Subject, Tracer, new_span_id, new_trace_id};
+use abide_telemetry::{Span, Stage, TracedInvocation, Tracer, new_span_id, new_trace_id};
 use abide_types::TraceContext;
 use http::HeaderMap;
 use http::request::Parts;
@@ -23,7 +23,7 @@ pub(crate) fn accepted(tracer: &Tracer, parts: &Parts, invocation: &mut NewInvoc
         None => TraceContext { trace_id: new_trace_id(), span_id: new_span_id(), sampled: true, state: String::new() },
     };
     if context.sampled {
-        let subject = Subject { id: &invocation.id, target: &invocation.target };
+        let subject = TracedInvocation { id: &invocation.id, target: &invocation.target };
         let span = Span::new(Stage::Ingress, subject, &context, parent, SystemTime::now());
         let span = match parts.extensions.get::<Client>() {
             Some(Client(address)) => span

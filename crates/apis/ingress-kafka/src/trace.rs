@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use abide_partition_client::api::Produced;
 use abide_schema::Subscription;
-use abide_telemetry::{Span, Stage, Subject, Tracer};
+use abide_telemetry::{Span, Stage, TracedInvocation, Tracer};
 use abide_types::TraceContext;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -22,7 +22,7 @@ pub(crate) fn read(
     let remote = produced.trace.as_ref().and_then(|(parent, state)| TraceContext::from_headers(parent, state));
     let context = context(remote.as_ref(), producer, record.offset);
     if context.sampled {
-        let subject = Subject { id: &produced.invocation.id, target: &produced.invocation.target };
+        let subject = TracedInvocation { id: &produced.invocation.id, target: &produced.invocation.target };
         let parent = remote.as_ref().map_or(0, |remote| remote.span_id);
         let span = Span::new(Stage::IngressKafka, subject, &context, parent, SystemTime::now())
             .with("messaging.operation", "process")

@@ -61,8 +61,8 @@ pub struct Exchange<'a> {
     pub ttl_max: Option<Duration>,
     /// Those for whom the memory of a large response counts.
     pub parties: Parties,
-    /// The request's place in the ingress, which it keeps until its response has ended.
-    pub place: HeldMemory,
+    /// The request's permit from the ingress, which it keeps until its response has ended.
+    pub permit: HeldMemory,
     /// Ends the waits of readers when the node drains.
     pub drain: &'a CancellationToken,
 }
@@ -163,7 +163,7 @@ impl Streams {
         let reader = || Reader::new(&self.tails, exchange.id, read.from);
         let page = match read.live {
             Some(Live::Events) => {
-                return pages.respond_with_events(reader(), &read, exchange.place).await;
+                return pages.respond_with_events(reader(), &read, exchange.permit).await;
             }
             Some(Live::LongPoll) => reader().wait_until(pages.ended()).await?,
             None => pages.read(read.from).await?,
@@ -244,7 +244,7 @@ impl Pages {
         self,
         mut reader: Reader,
         read: &Read,
-        place: HeldMemory,
+        permit: HeldMemory,
     ) -> Result<Response, StreamError> {
         let first = found(reader.next().await?)?;
         let mut response = response::complete(StatusCode::OK, Bytes::new());
@@ -266,7 +266,7 @@ impl Pages {
             is_closed: false,
             cursor: response::cursor_after(read.cursor),
             unsent: Arc::new(Semaphore::new(1)),
-            _place: place,
+            _permit: permit,
         };
         let frames = futures::stream::unfold(feed, |mut feed| async move {
             let frame = Frame::data(feed.next().await?);
@@ -286,7 +286,7 @@ struct Feed {
     /// Taken until the connection has sent the last page. The server would otherwise collect several for a reader that
     /// stalls.
     unsent: Arc<Semaphore>,
-    _place: HeldMemory,
+    _permit: HeldMemory,
 }
 
 impl Feed {

@@ -87,7 +87,7 @@ impl Config {
             spelling::correct(table, &mut errors);
             sources = sources.add_source(File::from_str(&table.to_string(), FileFormat::Toml));
         }
-        let origin = Origin { file, variables };
+        let origin = ValueSources { file, variables };
         if let Some((key, problem)) = errors.pop() {
             return Err(origin.error(Some(key), problem));
         }
@@ -148,13 +148,13 @@ fn read_file(path: &Path) -> Result<(&Path, String), ConfigError> {
 }
 
 /// The sources of the values, for error messages.
-struct Origin<'a> {
+struct ValueSources<'a> {
     /// The path and the content of the file.
     file: Option<(&'a Path, String)>,
     variables: Variables,
 }
 
-impl Origin<'_> {
+impl ValueSources<'_> {
     fn locate(&self, error: &SourceError) -> ConfigError {
         let (key, problem) = explain(error);
         self.error(key, problem)

@@ -16,7 +16,7 @@ mod span;
 mod tracer;
 
 pub use endpoint::{Endpoint, EndpointError};
-pub use span::{Span, Stage, Subject, Value};
+pub use span::{Span, Stage, TracedInvocation, Value};
 pub use tracer::{Exporting, TelemetryOptions, Tracer, start};
 
 /// Generates a random id for a span. Never 0.

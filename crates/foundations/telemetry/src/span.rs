@@ -40,7 +40,7 @@ impl Stage {
 
 /// The invocation that a span belongs to.
 #[derive(Debug, Clone, Copy)]
-pub struct Subject<'a> {
+pub struct TracedInvocation<'a> {
     /// Its id.
     pub id: &'a InvocationId,
     /// Its target.
@@ -75,7 +75,13 @@ pub struct Span(pub(crate) Box<SpanData>);
 impl Span {
     /// Creates a span that ends now. `context` identifies it. `parent` is 0 for the root of a
     /// trace.
-    pub fn new(stage: Stage, subject: Subject<'_>, context: &TraceContext, parent: u64, from: SystemTime) -> Self {
+    pub fn new(
+        stage: Stage,
+        subject: TracedInvocation<'_>,
+        context: &TraceContext,
+        parent: u64,
+        from: SystemTime,
+    ) -> Self {
         let target = subject.target;
         let keyed = if target.key.is_some() { "{key}/" } else { "" };
         let name = format!("{} {}/{keyed}{}", stage.name(), target.service, target.handler);

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Waker};
 use abide_clock::now;
 use abide_log::{
     Admission, Answer, AppendOutcome, AppendReply, AppendRequest, FenceReply, FenceRequest, PublishedChain, Record,
-    Refusal, Salvaged, StorageId,
+    RecoveryMark, Refusal, StorageId,
 };
 use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
@@ -337,7 +337,7 @@ impl Writer {
         point
     }
 
-    fn rewind(&mut self, partition: PartitionId, view: &Arc<LogView>, recovery: Salvaged, after: &mut AfterCommit) {
+    fn rewind(&mut self, partition: PartitionId, view: &Arc<LogView>, recovery: RecoveryMark, after: &mut AfterCommit) {
         let at = recovery.at;
         tracing::warn!(%partition, %at, "the log was recovered without this node; lowering its trim point");
         view.lock().replica.rewind(recovery);
@@ -422,7 +422,7 @@ impl Writer {
 
 /// Returns `recovery` if this replica has missed it and must lower its trim point. See
 /// [`abide_log::ReplicaLog::has_missed`].
-fn missed(view: &LogView, recovery: Option<Salvaged>) -> Option<Salvaged> {
+fn missed(view: &LogView, recovery: Option<RecoveryMark>) -> Option<RecoveryMark> {
     recovery.filter(|recovery| view.lock().replica.has_missed(*recovery))
 }
 

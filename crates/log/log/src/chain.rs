@@ -3,8 +3,8 @@
 //! The chain is stored in the metadata plane and changes only by compare-and-set: a takeover adds a
 //! segment ([`LogChain::extended`]), a leader promotes a replica of its own segment to a voter
 //! ([`LogChain::enrolled`]), and trimming removes old segments ([`LogChain::trimmed`]). After the
-//! permanent loss of a quorum, an operator adds a [`Salvage`] order, and the takeover that uses it
-//! records a [`Salvaged`] mark. Start at [`LogChain`].
+//! permanent loss of a quorum, an operator adds a [`RecoveryOrder`], and the takeover that uses it
+//! records a [`RecoveryMark`]. Start at [`LogChain`].
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -71,13 +71,13 @@ impl PublishedChain {
     /// Whether the metadata plane has lost this chain, given that it now contains `chain` at `version`.
     ///
     /// This chain is lost if `chain` ends with a lower epoch, or is an earlier version whose last segment has other
-    /// voters. In the second case, a [`Salvage`] order in `chain` takes precedence, because an operator has decided to
+    /// voters. In the second case, a [`RecoveryOrder`] in `chain` takes precedence, because an operator has decided to
     /// recover the log.
     pub fn is_lost(&self, version: u64, chain: &LogChain) -> bool {
         match chain.epoch().cmp(&self.chain.epoch()) {
             Ordering::Less => true,
             // Only the voters of the last segment can differ.
-            Ordering::Equal => version < self.version && chain.salvage().is_none() && !self.chain.same_end(chain),
+            Ordering::Equal => version < self.version && chain.order().is_none() && !self.chain.same_end(chain),
             Ordering::Greater => false,
         }
     }
@@ -178,7 +178,7 @@ impl Segment {
 ///
 /// The order expires as soon as another segment follows.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Salvage {
+pub struct RecoveryOrder {
     /// The segment that the order applies to.
     pub segment: Epoch,
     /// Voters that the takeover does not wait for, identified by their storage. The same node with
@@ -198,7 +198,7 @@ pub struct Salvage {
 /// A partition store that applied such records without this mark must be rebuilt (see the crate
 /// `processor`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Salvaged {
+pub struct RecoveryMark {
     /// The epoch of the takeover.
     pub epoch: Epoch,
     /// The first LSN whose record may have been replaced.
@@ -212,8 +212,8 @@ pub struct Salvaged {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct LogChain {
     segments: Vec<Segment>,
-    salvage: Option<Salvage>,
-    salvaged: Vec<Salvaged>,
+    order: Option<RecoveryOrder>,
+    recoveries: Vec<RecoveryMark>,
 }
 
 impl LogChain {
@@ -228,23 +228,23 @@ impl LogChain {
     }
 
     /// The operator's order to take the last segment over without its lost replicas; `None` if there is no such order.
-    pub fn salvage(&self) -> Option<&Salvage> {
-        let salvage = self.salvage.as_ref()?;
-        (self.last()?.epoch == salvage.segment).then_some(salvage)
+    pub fn order(&self) -> Option<&RecoveryOrder> {
+        let order = self.order.as_ref()?;
+        (self.last()?.epoch == order.segment).then_some(order)
     }
 
     /// Takeovers that may have lost records, oldest first.
-    pub fn salvaged(&self) -> &[Salvaged] {
-        &self.salvaged
+    pub fn recoveries(&self) -> &[RecoveryMark] {
+        &self.recoveries
     }
 
-    /// Returns a copy of the chain with the operator's order `salvage`; `None` if the order does not refer to the last
+    /// Returns a copy of the chain with the operator's `order`; `None` if the order does not refer to the last
     /// segment.
     #[must_use]
-    pub fn with_salvage(&self, salvage: Salvage) -> Option<Self> {
+    pub fn with_order(&self, order: RecoveryOrder) -> Option<Self> {
         let mut chain = self.clone();
-        (chain.last()?.epoch == salvage.segment).then_some(())?;
-        chain.salvage = Some(salvage);
+        (chain.last()?.epoch == order.segment).then_some(())?;
+        chain.order = Some(order);
         Some(chain)
     }
 
@@ -289,7 +289,7 @@ impl LogChain {
             }
         }
         segments.push(segment);
-        Self { segments, salvage: None, salvaged: self.salvaged.clone() }
+        Self { segments, order: None, recoveries: self.recoveries.clone() }
     }
 
     /// The chain after a takeover without a fence quorum that kept the records below `at`. With
@@ -298,15 +298,15 @@ impl LogChain {
     /// # Panics
     /// As [`Self::extended`].
     #[must_use]
-    pub fn salvaged_with(&self, segment: Segment, at: Lsn, restart: bool) -> Self {
-        let mark = Salvaged { epoch: segment.epoch, at };
+    pub fn recovered_with(&self, segment: Segment, at: Lsn, restart: bool) -> Self {
+        let mark = RecoveryMark { epoch: segment.epoch, at };
         assert!(self.epoch() < segment.epoch, "epochs must increase");
         let mut chain = self.clone();
         if restart {
             chain.segments.clear();
         }
         chain = chain.extended(segment);
-        chain.salvaged.push(mark);
+        chain.recoveries.push(mark);
         chain
     }
 
@@ -332,8 +332,8 @@ impl LogChain {
         let needed = |segment: &&Segment| segment.end.is_none_or(|end| trimmed < end);
         Self {
             segments: self.segments.iter().filter(needed).cloned().collect(),
-            salvage: self.salvage.clone(),
-            salvaged: self.salvaged.clone(),
+            order: self.order.clone(),
+            recoveries: self.recoveries.clone(),
         }
     }
 
@@ -347,8 +347,8 @@ impl LogChain {
     pub fn to_json(&self) -> Vec<u8> {
         let document = ChainDocument {
             segments: self.segments.iter().map(SegmentDocument::from).collect(),
-            salvage: self.salvage.as_ref().map(SalvageDocument::from),
-            salvaged: self.salvaged.iter().map(SalvagedDocument::from).collect(),
+            order: self.order.as_ref().map(RecoveryOrderDocument::from),
+            recoveries: self.recoveries.iter().map(RecoveryMarkDocument::from).collect(),
         };
         serde_json::to_vec(&document).expect("numbers and strings always serialize to JSON")
     }
@@ -377,8 +377,8 @@ impl LogChain {
             }
             _ => Ok(Self {
                 segments,
-                salvage: document.salvage.map(Salvage::try_from).transpose()?,
-                salvaged: document.salvaged.into_iter().map(Salvaged::from).collect(),
+                order: document.order.map(RecoveryOrder::try_from).transpose()?,
+                recoveries: document.recoveries.into_iter().map(RecoveryMark::from).collect(),
             }),
         }
     }
@@ -388,15 +388,15 @@ impl LogChain {
 #[serde(deny_unknown_fields)]
 struct ChainDocument {
     segments: Vec<SegmentDocument>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    salvage: Option<SalvageDocument>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    salvaged: Vec<SalvagedDocument>,
+    #[serde(rename = "salvage", default, skip_serializing_if = "Option::is_none")]
+    order: Option<RecoveryOrderDocument>,
+    #[serde(rename = "salvaged", default, skip_serializing_if = "Vec::is_empty")]
+    recoveries: Vec<RecoveryMarkDocument>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct SalvageDocument {
+struct RecoveryOrderDocument {
     segment: u64,
     lost: Vec<MemberDocument>,
     floor: u64,
@@ -405,7 +405,7 @@ struct SalvageDocument {
 }
 
 #[derive(Serialize, Deserialize)]
-struct SalvagedDocument {
+struct RecoveryMarkDocument {
     epoch: u64,
     at: u64,
 }
@@ -445,23 +445,23 @@ impl MemberDocument {
     }
 }
 
-impl From<&Salvage> for SalvageDocument {
-    fn from(salvage: &Salvage) -> Self {
+impl From<&RecoveryOrder> for RecoveryOrderDocument {
+    fn from(order: &RecoveryOrder) -> Self {
         let lost =
             |(node, storage): &(NodeId, StorageId)| MemberDocument { node: node.0, storage: Some(storage.to_string()) };
         Self {
-            segment: salvage.segment.0,
-            lost: salvage.lost.iter().map(lost).collect(),
-            floor: salvage.floor.0,
-            has_gap: salvage.has_gap,
+            segment: order.segment.0,
+            lost: order.lost.iter().map(lost).collect(),
+            floor: order.floor.0,
+            has_gap: order.has_gap,
         }
     }
 }
 
-impl TryFrom<SalvageDocument> for Salvage {
+impl TryFrom<RecoveryOrderDocument> for RecoveryOrder {
     type Error = ChainError;
 
-    fn try_from(document: SalvageDocument) -> Result<Self, ChainError> {
+    fn try_from(document: RecoveryOrderDocument) -> Result<Self, ChainError> {
         let segment = Epoch(document.segment);
         let lost = |found: MemberDocument| {
             let member = found.member(segment)?;
@@ -479,14 +479,14 @@ impl TryFrom<SalvageDocument> for Salvage {
     }
 }
 
-impl From<&Salvaged> for SalvagedDocument {
-    fn from(mark: &Salvaged) -> Self {
+impl From<&RecoveryMark> for RecoveryMarkDocument {
+    fn from(mark: &RecoveryMark) -> Self {
         Self { epoch: mark.epoch.0, at: mark.at.0 }
     }
 }
 
-impl From<SalvagedDocument> for Salvaged {
-    fn from(document: SalvagedDocument) -> Self {
+impl From<RecoveryMarkDocument> for RecoveryMark {
+    fn from(document: RecoveryMarkDocument) -> Self {
         Self { epoch: Epoch(document.epoch), at: Lsn(document.at) }
     }
 }
@@ -543,9 +543,13 @@ mod tests {
         assert!(!published.is_lost(2, &published.chain));
         assert!(!published.is_lost(3, &before), "this change is later");
         assert!(!published.is_lost(1, &before.extended(segment(4, 10))));
-        let order =
-            Salvage { segment: Epoch(1), lost: vec![(NodeId(1), StorageId(1 << 60))], floor: Lsn(1), has_gap: false };
-        let ordered = before.with_salvage(order).unwrap();
+        let order = RecoveryOrder {
+            segment: Epoch(1),
+            lost: vec![(NodeId(1), StorageId(1 << 60))],
+            floor: Lsn(1),
+            has_gap: false,
+        };
+        let ordered = before.with_order(order).unwrap();
         assert!(!published.is_lost(1, &ordered), "an operator decided");
     }
 
@@ -558,27 +562,28 @@ mod tests {
     }
 
     #[test]
-    fn a_salvage_order_applies_to_one_segment() {
+    fn a_recovery_order_applies_to_one_segment() {
         let chain = LogChain::default().extended(segment(1, 1)).extended(segment(4, 10));
-        let order = |segment| Salvage {
+        let order = |segment| RecoveryOrder {
             segment: Epoch(segment),
             lost: vec![(NodeId(2), StorageId(2 << 60))],
             floor: Lsn(20),
             has_gap: false,
         };
-        assert_eq!(chain.with_salvage(order(1)), None);
-        let ordered = chain.with_salvage(order(4)).unwrap();
+        assert_eq!(chain.with_order(order(1)), None);
+        let ordered = chain.with_order(order(4)).unwrap();
         assert_eq!(LogChain::from_json(&ordered.to_json()).unwrap(), ordered);
-        assert_eq!(ordered.trimmed(Lsn(10)).salvage(), Some(&order(4)));
-        assert_eq!(ordered.extended(segment(5, 12)).salvage(), None);
+        assert!(String::from_utf8_lossy(&ordered.to_json()).contains(r#""salvage":{"segment":4,"#), "the stored name");
+        assert_eq!(ordered.trimmed(Lsn(10)).order(), Some(&order(4)));
+        assert_eq!(ordered.extended(segment(5, 12)).order(), None);
 
-        let begun_anew = ordered.salvaged_with(segment(6, 20), Lsn(20), true);
+        let restarted = ordered.recovered_with(segment(6, 20), Lsn(20), true);
         expect_test::expect![[r#"{"segments":[{"epoch":6,"base":20,"replicas":[{"node":1,"storage":"1000000000000000"},{"node":2,"storage":"2000000000000000"},{"node":3}],"write_quorum":2}],"salvaged":[{"epoch":6,"at":20}]}"#]]
-        .assert_eq(std::str::from_utf8(&begun_anew.to_json()).unwrap());
-        assert_eq!(LogChain::from_json(&begun_anew.to_json()).unwrap(), begun_anew);
-        let later = begun_anew.extended(segment(7, 30)).trimmed(Lsn(30));
-        let mark = Salvaged { epoch: Epoch(6), at: Lsn(20) };
-        assert_eq!(later.salvaged(), [mark], "the mark outlives its segment");
+        .assert_eq(std::str::from_utf8(&restarted.to_json()).unwrap());
+        assert_eq!(LogChain::from_json(&restarted.to_json()).unwrap(), restarted);
+        let later = restarted.extended(segment(7, 30)).trimmed(Lsn(30));
+        let mark = RecoveryMark { epoch: Epoch(6), at: Lsn(20) };
+        assert_eq!(later.recoveries(), [mark], "the mark outlives its segment");
     }
 
     #[test]

@@ -36,7 +36,7 @@ mod sequencer;
 mod takeover;
 mod wire;
 
-pub use chain::{ChainError, LogChain, Member, PublishedChain, Salvage, Salvaged, Segment, StorageId};
+pub use chain::{ChainError, LogChain, Member, PublishedChain, RecoveryMark, RecoveryOrder, Segment, StorageId};
 pub use client::{Answer, BoxFuture, CallError, LocalLog, LogClient, LogTransport, Mailbox, ReplyCallback};
 pub use driver::{
     ChainStore, ChainStoreError, Promotion, TakeOverError, TakeOverRequest, Taken, promote_voters, take_over,

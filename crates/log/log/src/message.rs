@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use abide_types::{Epoch, Lsn, PartitionId};
 
-use crate::chain::{PublishedChain, Salvaged, StorageId};
+use crate::chain::{PublishedChain, RecoveryMark, StorageId};
 use crate::record::Record;
 
 /// Records of one epoch for one replica. An append without records is either a *commit notice*, which only announces
@@ -29,7 +29,7 @@ pub struct AppendRequest {
     /// [`crate::Sequencer::lacks_space`].
     pub reserve: bool,
     /// The last recovery of the log: a takeover without a fence quorum. It may be the takeover that began this segment.
-    pub recovery: Option<Salvaged>,
+    pub recovery: Option<RecoveryMark>,
     /// Contiguous from `first`, all written under `epoch`. Shared between the replicas.
     pub records: Arc<[Record]>,
 }
@@ -44,7 +44,7 @@ impl AppendRequest {
     ///
     /// A recovery by an earlier epoch is in the chain. A recovery by this epoch is known to be there once the segment
     /// has committed a record, because nothing is committed before publication.
-    pub fn published_recovery(&self) -> Option<Salvaged> {
+    pub fn published_recovery(&self) -> Option<RecoveryMark> {
         self.recovery.filter(|recovery| recovery.epoch < self.epoch || self.base < self.committed)
     }
 }
@@ -110,7 +110,7 @@ pub struct FenceRequest {
     /// The epoch of the chain's last segment, which is fenced.
     pub segment: Epoch,
     /// The last recovery (a takeover without a fence quorum) that the chain records.
-    pub recovery: Option<Salvaged>,
+    pub recovery: Option<RecoveryMark>,
 }
 
 /// A log server's reply to a fence.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use abide_types::{Epoch, Lsn};
 
-use crate::chain::Salvaged;
+use crate::chain::RecoveryMark;
 use crate::message::{AppendOutcome, FenceOutcome, Refusal};
 
 /// The state of one log on one log server.
@@ -134,7 +134,7 @@ impl ReplicaLog {
     /// Trimmed records count as stored, so the replica would acknowledge their replacements without storing them. For
     /// example, it has trimmed below LSN 100, and the recovery writes new records from LSN 80 on. [`Self::rewind`] must
     /// therefore precede any other request.
-    pub fn has_missed(&self, recovery: Salvaged) -> bool {
+    pub fn has_missed(&self, recovery: RecoveryMark) -> bool {
         !self.has_reached(recovery.epoch) && recovery.at < self.trimmed
     }
 
@@ -147,7 +147,7 @@ impl ReplicaLog {
 
     /// Lowers the trim point to where a published recovery began. The chain ends the older segments
     /// there, so their deleted records are never read.
-    pub fn rewind(&mut self, recovery: Salvaged) {
+    pub fn rewind(&mut self, recovery: RecoveryMark) {
         assert!(self.has_missed(recovery), "other trim points stand for acknowledged records");
         self.trimmed = recovery.at;
     }

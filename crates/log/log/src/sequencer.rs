@@ -18,7 +18,7 @@ use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use bytes::Bytes;
 
-use crate::chain::{Member, Salvaged, Segment, StorageId};
+use crate::chain::{Member, RecoveryMark, Segment, StorageId};
 use crate::message::{AppendOutcome, AppendReply, AppendRequest, Refusal};
 use crate::quorum::quorum_tail;
 use crate::record::Record;
@@ -74,7 +74,7 @@ pub struct Sequencer {
     published: bool,
     committed: Lsn,
     trimmed: Lsn,
-    recovery: Option<Salvaged>,
+    recovery: Option<RecoveryMark>,
     /// The records in memory, in order: all uncommitted ones, and committed ones that a replica may still need.
     window: VecDeque<Held>,
     /// The LSN of the first record in the window. If the window is empty, the LSN of the next record.
@@ -192,7 +192,7 @@ impl Sequencer {
     /// Sets the last recovery of the log (a takeover without a fence quorum), which each append announces to the
     /// replicas. See [`crate::ReplicaLog::has_missed`].
     #[must_use]
-    pub fn after(self, recovery: Option<Salvaged>) -> Self {
+    pub fn after(self, recovery: Option<RecoveryMark>) -> Self {
         Self { recovery, ..self }
     }
 

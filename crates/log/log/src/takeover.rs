@@ -13,7 +13,7 @@
 //! never read, and the next candidate fences the segment that is in the chain.
 //!
 //! After the permanent loss of a fence quorum, an operator can order a takeover without it
-//! ([`crate::Salvage`]). The takeover then waits for all voters that are not declared lost, and
+//! ([`crate::RecoveryOrder`]). The takeover then waits for all voters that are not declared lost, and
 //! keeps the longest range of records that they hold as if it were committed.
 //!
 //! Each epoch allows one attempt. A second attempt could find another suffix and mix its records
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 
-use crate::chain::{ChainError, LogChain, Member, Salvage, Salvaged, Segment};
+use crate::chain::{ChainError, LogChain, Member, RecoveryMark, RecoveryOrder, Segment};
 use crate::message::{AppendReply, FenceOutcome, FenceReply, FenceRequest};
 use crate::quorum::{fence_quorum, quorum_tail};
 use crate::record::Record;
@@ -251,7 +251,7 @@ impl Takeover {
             partition: self.partition,
             epoch: self.epoch,
             segment: self.chain.epoch(),
-            recovery: self.chain.salvaged().last().copied(),
+            recovery: self.chain.recoveries().last().copied(),
         }
     }
 
@@ -467,20 +467,16 @@ impl Takeover {
             let loss = Loss::Nothing;
             return Some(SuffixRange { base, tail, loss });
         }
-        let salvage = self.chain.salvage()?;
-        let lost = |member: &&Member| is_lost(salvage, member);
+        let order = self.chain.order()?;
+        let lost = |member: &&Member| is_lost(order, member);
         let voters = last.members().iter().filter(|found| found.storage.is_some());
         let mut left = voters.filter(|member| !lost(member));
         if !left.all(|member| answers.contains_key(&member.node)) {
             return None;
         }
         let tail = tail.unwrap_or(last.base());
-        if tail < salvage.floor || salvage.has_gap {
-            return Some(SuffixRange {
-                base: salvage.floor,
-                tail: salvage.floor,
-                loss: Loss::AllBefore(salvage.floor),
-            });
+        if tail < order.floor || order.has_gap {
+            return Some(SuffixRange { base: order.floor, tail: order.floor, loss: Loss::AllBefore(order.floor) });
         }
         Some(SuffixRange { base: committed.unwrap_or(last.base()).min(tail), tail, loss: Loss::From(tail) })
     }
@@ -519,8 +515,8 @@ impl Takeover {
             let records = std::mem::take(&mut suffix.records);
             let segment = self.segment(base, loss, None)?;
             let recovery = match loss {
-                Loss::Nothing => self.chain.salvaged().last().copied(),
-                Loss::From(at) | Loss::AllBefore(at) => Some(Salvaged { epoch: self.epoch, at }),
+                Loss::Nothing => self.chain.recoveries().last().copied(),
+                Loss::From(at) | Loss::AllBefore(at) => Some(RecoveryMark { epoch: self.epoch, at }),
             };
             let sequencer = Sequencer::new(self.partition, &segment, records, self.limits).after(recovery);
             self.phase = Phase::Writing { base, loss, sequencer: Box::new(sequencer) };
@@ -534,8 +530,8 @@ impl Takeover {
     fn segment(&self, base: Lsn, loss: Loss, members: Option<Vec<Member>>) -> Result<Segment, Refused> {
         let known = |node: &NodeId| {
             let known = Member { node: *node, storage: self.chain.known_storage(*node) };
-            match self.chain.salvage() {
-                Some(salvage) if loss != Loss::Nothing && is_lost(salvage, &known) => Member { storage: None, ..known },
+            match self.chain.order() {
+                Some(order) if loss != Loss::Nothing && is_lost(order, &known) => Member { storage: None, ..known },
                 _ => known,
             }
         };
@@ -547,8 +543,8 @@ impl Takeover {
         let segment = self.segment(base, loss, Some(sequencer.members()))?;
         Ok(match loss {
             Loss::Nothing => self.chain.extended(segment),
-            Loss::From(at) => self.chain.salvaged_with(segment, at, false),
-            Loss::AllBefore(at) => self.chain.salvaged_with(segment, at, true),
+            Loss::From(at) => self.chain.recovered_with(segment, at, false),
+            Loss::AllBefore(at) => self.chain.recovered_with(segment, at, true),
         })
     }
 
@@ -570,8 +566,8 @@ fn committed_end(last: &Segment, answers: &BTreeMap<NodeId, Answer>) -> Lsn {
 }
 
 /// Whether an operator has declared this disk lost.
-fn is_lost(salvage: &Salvage, member: &Member) -> bool {
-    let lost = salvage.lost.iter();
+fn is_lost(order: &RecoveryOrder, member: &Member) -> bool {
+    let lost = order.lost.iter();
     lost.copied().any(|(node, storage)| node == member.node && Some(storage) == member.storage)
 }
 

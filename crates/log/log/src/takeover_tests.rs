@@ -54,8 +54,8 @@ fn show_chain(chain: &LogChain) -> String {
             .collect();
         write!(out, " {}[{}..{end}]@{}", segment.epoch(), segment.base(), voters.join(",")).unwrap();
     }
-    for mark in chain.salvaged() {
-        write!(out, " salvaged by {} at {}", mark.epoch, mark.at).unwrap();
+    for mark in chain.recoveries() {
+        write!(out, " recovered by {} at {}", mark.epoch, mark.at).unwrap();
     }
     out
 }
@@ -92,15 +92,15 @@ fn check(script: &str, transcript: Expect) {
                 chain = chain.extended(segment(&words[1..]));
                 continue;
             }
-            // salvage <lost replicas> <floor>
-            "salvage" => {
-                let order = crate::chain::Salvage {
+            // recover <lost replicas> <floor>
+            "recover" => {
+                let order = crate::chain::RecoveryOrder {
                     segment: chain.epoch(),
                     lost: words[1].split(',').map(replica).collect(),
                     floor: lsn(words[2]).unwrap_or_default(),
                     has_gap: false,
                 };
-                chain = chain.with_salvage(order).unwrap();
+                chain = chain.with_order(order).unwrap();
                 continue;
             }
             // take <epoch> <replicas>
@@ -549,13 +549,13 @@ fn a_commit_missing_from_all_replies_waits_for_other_voters() {
 }
 
 #[test]
-fn a_salvage_order_keeps_the_remaining_records() {
+fn a_recovery_order_keeps_the_remaining_records() {
     // Two of three replicas are lost: their disks reply with other storage IDs.
     check(
         "segment 1 1 1,2,3
          take 2 1,2,3
          promised 3 9 6
-         salvage 1,2 -
+         recover 1,2 -
          take 3 1,2,3
          promised 1- - 0
          promised 3 9 6
@@ -571,7 +571,7 @@ fn a_salvage_order_keeps_the_remaining_records() {
             promised 3 9 6 -> read e1 [6..9) from 3,1,2
             records 1 6 3 -> write [6..9)
             stored 3 9 -> write [6..9)
-            stored 1- 9 -> publish on 1: e1[1..6]@1,2,3 e3[6..]@1-,2?,3 salvaged by e3 at 9
+            stored 1- 9 -> publish on 1: e1[1..6]@1,2,3 e3[6..]@1-,2?,3 recovered by e3 at 9
             committed 9
             published -> nothing
         "#]],
@@ -579,10 +579,10 @@ fn a_salvage_order_keeps_the_remaining_records() {
 }
 
 #[test]
-fn a_salvage_order_waits_for_voters_that_are_not_lost() {
+fn a_recovery_order_waits_for_voters_that_are_not_lost() {
     check(
         "segment 1 1 1,2,3,4,5
-         salvage 1,2,3 -
+         recover 1,2,3 -
          take 2 1,2,3,4,5
          promised 4 7 5
          promised 5 9 6",
@@ -598,7 +598,7 @@ fn a_salvage_order_waits_for_voters_that_are_not_lost() {
 fn a_log_shorter_than_a_store_restarts_after_that_store() {
     check(
         "segment 1 1 1,2,3
-         salvage 1,2 15
+         recover 1,2 15
          take 2 1,2,3
          promised 3 9 6
          stored 3 15
@@ -607,29 +607,29 @@ fn a_log_shorter_than_a_store_restarts_after_that_store() {
             take 2 1,2,3 -> fence e1 at 1,2,3
             promised 3 9 6 -> write [15..15)
             stored 3 15 -> write [15..15)
-            stored 2- 15 -> publish on 1: e2[15..]@1?,2-,3 salvaged by e2 at 15
+            stored 2- 15 -> publish on 1: e2[15..]@1?,2-,3 recovered by e2 at 15
         "#]],
     );
     // This also works without any replica.
     check(
         "segment 1 1 1,2,3
-         salvage 1,2,3 15
+         recover 1,2,3 15
          take 2 1,2,3
          stored 1- 15
          stored 2- 15",
         expect![[r#"
             take 2 1,2,3 -> write [15..15)
             stored 1- 15 -> write [15..15)
-            stored 2- 15 -> publish on 1: e2[15..]@1-,2-,3? salvaged by e2 at 15
+            stored 2- 15 -> publish on 1: e2[15..]@1-,2-,3? recovered by e2 at 15
         "#]],
     );
 }
 
 #[test]
-fn a_salvage_order_is_ignored_if_a_quorum_replies() {
+fn a_recovery_order_is_ignored_if_a_quorum_replies() {
     check(
         "segment 1 1 1,2,3
-         salvage 1,2 -
+         recover 1,2 -
          take 2 1,2,3
          promised 1 12 8
          promised 3 9 6
@@ -648,10 +648,10 @@ fn a_salvage_order_is_ignored_if_a_quorum_replies() {
 }
 
 #[test]
-fn only_a_salvage_order_discards_a_lost_commit() {
+fn only_a_recovery_order_discards_a_lost_commit() {
     check(
         "segment 1 1 1,2,3
-         salvage 1,2 -
+         recover 1,2 -
          take 2 1,2,3
          promised 3 5 8",
         expect![[r#"

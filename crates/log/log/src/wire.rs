@@ -10,7 +10,7 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::chain::{LogChain, PublishedChain, Salvaged, StorageId};
+use crate::chain::{LogChain, PublishedChain, RecoveryMark, StorageId};
 use crate::message::{
     AppendOutcome, AppendReply, AppendRequest, FenceOutcome, FenceReply, FenceRequest, ReadOutcome, ReadReply,
     ReadRequest, Refusal, SegmentStatus, TailReply,
@@ -210,12 +210,12 @@ pub(crate) fn encode_fence(request: &FenceRequest) -> Bytes {
     }))
 }
 
-fn recovery_to(recovery: Salvaged) -> pb::Recovery {
+fn recovery_to(recovery: RecoveryMark) -> pb::Recovery {
     pb::Recovery { epoch: recovery.epoch.0, at: recovery.at.0 }
 }
 
-fn recovery(recovery: pb::Recovery) -> Salvaged {
-    Salvaged { epoch: Epoch(recovery.epoch), at: Lsn(recovery.at) }
+fn recovery(recovery: pb::Recovery) -> RecoveryMark {
+    RecoveryMark { epoch: Epoch(recovery.epoch), at: Lsn(recovery.at) }
 }
 
 pub(crate) fn encode_read(request: &ReadRequest, wait_ms: u32) -> Bytes {
@@ -454,7 +454,7 @@ mod tests {
             trimmed: Lsn(0),
             probe: false,
             reserve: true,
-            recovery: Some(Salvaged { epoch: Epoch(2), at: Lsn(1) }),
+            recovery: Some(RecoveryMark { epoch: Epoch(2), at: Lsn(1) }),
             records,
         };
         let replies = [AppendReply {

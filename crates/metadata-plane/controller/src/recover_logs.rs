@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use abide_log::{LogChain, Member as LogMember, Salvage, Segment, fence_quorum};
+use abide_log::{LogChain, Member as LogMember, RecoveryOrder, Segment, fence_quorum};
 use abide_metadata::{CommitError, Metadata, PartitionEntry, PartitionTable, Txn, View, keys};
 use abide_rpc::proto::cluster::{LogStatus, NodeStatus, ReplicaStatus};
 use abide_rpc::proto::recovery::log_voter::State;
@@ -81,7 +81,7 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
         kept: gap.unwrap_or(tail.max(floor)),
         known: tail.max(floor).max(committed.unwrap_or(0)),
         restarts_from_store: tail < floor,
-        ordered: chain.salvage().is_some(),
+        ordered: chain.order().is_some(),
         obstacle: obstacle(view, partition, &stores, statuses).or(catches_up).unwrap_or_default(),
         voters,
         stores,
@@ -233,13 +233,13 @@ pub async fn order(
         .iter()
         .filter(|voter| voter.state() != State::Present)
         .map(|voter| (NodeId(voter.node), abide_log::StorageId(voter.storage)));
-    let salvage = Salvage {
+    let order = RecoveryOrder {
         segment: Epoch(found.epoch),
         lost: lost.collect(),
         floor: Lsn(floor(&found.stores)),
         has_gap: found.kept < found.base,
     };
-    let ordered = chain.with_salvage(salvage).ok_or_else(unknown)?;
+    let ordered = chain.with_order(order).ok_or_else(unknown)?;
     let mut table = PartitionTable::clone(&view.partition_table);
     let entry = table.partitions.get_mut(&partition).ok_or_else(unknown)?;
     let leader = successor(&view, &found.stores, is_alive).ok_or_else(|| RecoverLogError::Obstacle {

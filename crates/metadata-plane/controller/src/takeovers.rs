@@ -21,7 +21,7 @@ pub(crate) struct Leader {
     /// Whether the leader has begun the segment of its epoch, which completes the takeover.
     pub(crate) has_taken_over: bool,
     /// Whether an operator has ordered the leader to continue the log without its lost replicas.
-    pub(crate) salvages: bool,
+    pub(crate) recovers: bool,
 }
 
 /// The takeovers that have not finished, and those that were too slow.
@@ -38,7 +38,7 @@ pub(crate) struct Takeovers {
 #[derive(Debug, Clone, Copy)]
 struct Begun {
     at: Instant,
-    salvages: bool,
+    recovers: bool,
 }
 
 impl Takeovers {
@@ -75,9 +75,9 @@ impl Takeovers {
                 self.overdue.remove(&takeover);
                 continue;
             }
-            let begins = Begun { at: now, salvages: leader.salvages };
+            let begins = Begun { at: now, recovers: leader.recovers };
             let begun = self.begun.entry(takeover).or_insert(begins);
-            if begun.salvages != leader.salvages {
+            if begun.recovers != leader.recovers {
                 // The takeover could not succeed before an operator ordered the recovery, so its timeout starts again.
                 *begun = begins;
             }
@@ -120,8 +120,8 @@ impl LogEpochs {
     pub(crate) fn leaders(&mut self, view: &View) -> BTreeMap<PartitionId, Leader> {
         let table = view.partition_table.partitions.iter();
         let leaders = table.filter_map(|(partition, entry)| {
-            let (epoch, salvages) = self.of(view, *partition);
-            let leader = Leader { node: entry.leader?, has_taken_over: entry.epoch <= epoch, salvages };
+            let (epoch, recovers) = self.of(view, *partition);
+            let leader = Leader { node: entry.leader?, has_taken_over: entry.epoch <= epoch, recovers };
             Some((*partition, leader))
         });
         leaders.collect()
@@ -131,15 +131,15 @@ impl LogEpochs {
         let Some(stored) = view.raw(&keys::log(partition)) else {
             return Default::default();
         };
-        let (version, epoch, salvages) = self.known.entry(partition).or_default();
+        let (version, epoch, recovers) = self.known.entry(partition).or_default();
         if *version != stored.version {
             *version = stored.version;
             // An invalid chain counts as taken over, so that the leader stays and reports the error. Another leader
             // could not read the chain either.
-            (*epoch, *salvages) = LogChain::from_json(&stored.value)
-                .map_or((Epoch(u64::MAX), false), |log| (log.epoch(), log.salvage().is_some()));
+            (*epoch, *recovers) = LogChain::from_json(&stored.value)
+                .map_or((Epoch(u64::MAX), false), |log| (log.epoch(), log.order().is_some()));
         }
-        (*epoch, *salvages)
+        (*epoch, *recovers)
     }
 }
 
@@ -157,7 +157,7 @@ mod tests {
 
     fn led_by(leader: u32, has_taken_over: bool) -> BTreeMap<PartitionId, Leader> {
         let node = node(leader);
-        let leader = Leader { node, has_taken_over, salvages: false };
+        let leader = Leader { node, has_taken_over, recovers: false };
         BTreeMap::from([(PartitionId(0), leader)])
     }
 
@@ -203,7 +203,7 @@ mod tests {
         takeovers.overdue(start, &leaders, TIMEOUT);
         let late = start + TIMEOUT * 2;
         assert_eq!(takeovers.overdue(late, &leaders, TIMEOUT).0.len(), 1);
-        leaders.values_mut().for_each(|leader| leader.salvages = true);
+        leaders.values_mut().for_each(|leader| leader.recovers = true);
         let (overdue, next) = takeovers.overdue(late, &leaders, TIMEOUT);
         assert!(overdue.is_empty());
         assert_eq!(next, Some(late + TIMEOUT));

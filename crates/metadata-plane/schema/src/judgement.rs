@@ -70,22 +70,22 @@ impl Evidence {
             *sum = [*sum, *both].into_iter().sum();
         }
         let named = self.0.iter().map(|(name, stages)| (name.as_str(), stages));
-        let subjects = named.chain([(POOLED, &pooled)]).flat_map(|(name, stages)| {
+        let samples = named.chain([(POOLED, &pooled)]).flat_map(|(name, stages)| {
             let firsts = [Some(0), Some(ramp.step).filter(|it| 0 < *it)].into_iter().flatten();
-            firsts.map(move |first| Subject::new(name, stages, first, ramp))
+            firsts.map(move |first| Sample::new(name, stages, first, ramp))
         });
-        let subjects: Vec<_> = subjects.collect();
+        let samples: Vec<_> = samples.collect();
         let handlers = self.0.len().max(1) as f64;
-        if let Some((subject, defect)) = subjects.iter().find_map(|it| Some((it, it.defect(handlers)?))) {
-            let parts = subjects.iter().filter(|it| it.name != POOLED && it.first == subject.first);
+        if let Some((sample, defect)) = samples.iter().find_map(|it| Some((it, it.defect(handlers)?))) {
+            let parts = samples.iter().filter(|it| it.name != POOLED && it.first == sample.first);
             let worst = parts.max_by(|one, other| one.excess().total_cmp(&other.excess()));
-            return Judgement::Worse(match worst.filter(|_| subject.name == POOLED) {
-                Some(worst) => format!("{}, and {}", worst.state("does worst"), subject.state(defect)),
-                None => subject.state(defect),
+            return Judgement::Worse(match worst.filter(|_| sample.name == POOLED) {
+                Some(worst) => format!("{}, and {}", worst.state("does worst"), sample.state(defect)),
+                None => sample.state(defect),
             });
         }
-        let usual = Subject::new(POOLED, &pooled, 0, ramp).shares(Measure::Errors).current;
-        let doubt = subjects.iter().find_map(|it| {
+        let usual = Sample::new(POOLED, &pooled, 0, ramp).shares(Measure::Errors).current;
+        let doubt = samples.iter().find_map(|it| {
             let finding = it
                 .hidden_results(handlers)
                 .or_else(|| it.missing_success())
@@ -120,7 +120,7 @@ impl Evidence {
 }
 
 /// What one comparison covers: one handler or all handlers together, in the stages from `first` on.
-struct Subject<'a> {
+struct Sample<'a> {
     name: &'a str,
     stages: &'a Stages,
     first: usize,
@@ -128,7 +128,7 @@ struct Subject<'a> {
     sum: Comparison,
 }
 
-impl<'a> Subject<'a> {
+impl<'a> Sample<'a> {
     fn new(name: &'a str, stages: &'a Stages, first: usize, ramp: &'a Ramp) -> Self {
         let sum = stages.range(first..=ramp.step).map(|(_, both)| *both).sum();
         Self { name, stages, first, ramp, sum }
@@ -139,7 +139,7 @@ impl<'a> Subject<'a> {
         format!("{} {finding}{when} ({})", self.name, self.sum)
     }
 
-    /// Whether the current deployment has had no invocation of this subject to judge, in the whole ramp.
+    /// Whether the current deployment has had no invocation of this sample to judge, in the whole ramp.
     fn is_uncompared(&self) -> bool {
         self.stages.values().all(|both| both.current.judged() == 0)
     }

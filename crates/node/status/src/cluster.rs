@@ -3,7 +3,7 @@
 //! [`current`] asks the nodes and looks for problems; `abidectl status` and the admin API show its result.
 
 use abide_metadata::{Upgrade, keys};
-use abide_processor::Origin;
+use abide_processor::RestoreSource;
 use abide_rpc::proto::cluster::{BrokenLink, ClusterStatus, Restored, Tolerance};
 use abide_types::{NodeId, PartitionId, Timestamp};
 
@@ -58,7 +58,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
     let local_leader = state.server.get().and_then(|server| *server.leader().borrow());
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let schedule = Schedule::of(&view).unwrap_or_default();
-    let origin = Origin::of(&view, PartitionId(0));
+    let origin = RestoreSource::of(&view, PartitionId(0));
     let backed_up_at = schedule.last_backup_at().or(origin.as_ref().map(|it| it.snapshot.created_at));
     ClusterStatus {
         node: member.joined.node.0,

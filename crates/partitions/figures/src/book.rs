@@ -31,7 +31,7 @@ const OTHER: &str = "(other)";
 
 /// The handler and the deployment for which something is counted.
 #[derive(Debug, Clone, Copy)]
-pub struct Subject<'a> {
+pub struct SeriesKey<'a> {
     /// The service.
     pub service: &'a str,
     /// The handler.
@@ -83,7 +83,7 @@ struct Book {
 
 impl Figures {
     /// Counts an invocation that has completed after `took`.
-    pub fn completed(&self, subject: Subject<'_>, has_failed: bool, took: Duration, usage: Usage, now: Timestamp) {
+    pub fn completed(&self, subject: SeriesKey<'_>, has_failed: bool, took: Duration, usage: Usage, now: Timestamp) {
         self.count(subject, now, |period| {
             period.add_completion(has_failed, millis(took));
             usage.add_to(period);
@@ -91,7 +91,7 @@ impl Figures {
     }
 
     /// Counts a failed attempt.
-    pub fn attempt_failed(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
+    pub fn attempt_failed(&self, subject: SeriesKey<'_>, usage: Usage, now: Timestamp) {
         self.count(subject, now, |period| {
             period.failed_attempts += 1;
             usage.add_to(period);
@@ -99,13 +99,13 @@ impl Figures {
     }
 
     /// Counts the usage of an invocation that was suspended or paused.
-    pub fn stopped(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
+    pub fn stopped(&self, subject: SeriesKey<'_>, usage: Usage, now: Timestamp) {
         self.count(subject, now, |period| usage.add_to(period));
     }
 
     /// Adds `ramp_counts` to the counts of a ramp, in the stage that was current at `at`. Does nothing if the subject's
     /// deployment is on neither side of a ramp.
-    pub fn count_for_ramp(&self, schema: &Schema, subject: Subject<'_>, at: Timestamp, ramp_counts: RampCounts) {
+    pub fn count_for_ramp(&self, schema: &Schema, subject: SeriesKey<'_>, at: Timestamp, ramp_counts: RampCounts) {
         let Some((candidate, ramp, side)) = subject.deployment.and_then(|it| schema.side_of(it, subject.service))
         else {
             return;
@@ -144,8 +144,11 @@ impl Figures {
             }
         }
         for saved in report.series {
-            let subject =
-                Subject { service: &saved.service, handler: &saved.handler, deployment: saved.deployment.parse().ok() };
+            let subject = SeriesKey {
+                service: &saved.service,
+                handler: &saved.handler,
+                deployment: saved.deployment.parse().ok(),
+            };
             for period in saved.periods.iter().filter(|it| now.0.abs_diff(it.at) <= KEPT_MS) {
                 let periods = &mut book.series_of(subject, now).periods;
                 let sum = periods.entry(period.at).or_default();
@@ -174,7 +177,7 @@ impl Figures {
         }
     }
 
-    fn count(&self, subject: Subject<'_>, now: Timestamp, count: impl FnOnce(&mut Period)) {
+    fn count(&self, subject: SeriesKey<'_>, now: Timestamp, count: impl FnOnce(&mut Period)) {
         let mut recent = self.recent.of_this_thread().lock();
         if !recent.has_room(now) {
             self.book.lock().add(&mut recent);
@@ -196,7 +199,7 @@ impl Book {
     fn add(&mut self, recent: &mut Recent) {
         let (at, periods) = recent.take();
         for ((service, handler, deployment), period) in periods {
-            let subject = Subject { service: &service, handler: &handler, deployment };
+            let subject = SeriesKey { service: &service, handler: &handler, deployment };
             self.series_of(subject, at).count(at, |sum| sum.add(&period));
         }
     }
@@ -216,12 +219,12 @@ impl Book {
         series.collect()
     }
 
-    fn position(&self, subject: Subject<'_>) -> Result<usize, usize> {
+    fn position(&self, subject: SeriesKey<'_>) -> Result<usize, usize> {
         let wanted = (subject.service, subject.handler, subject.deployment);
         self.series.binary_search_by(|((service, handler, id), _)| (&**service, &**handler, *id).cmp(&wanted))
     }
 
-    fn series_of(&mut self, mut subject: Subject<'_>, now: Timestamp) -> &mut Series {
+    fn series_of(&mut self, mut subject: SeriesKey<'_>, now: Timestamp) -> &mut Series {
         let mut position = self.position(subject);
         if position.is_err() && SERIES_MAX <= self.series.len() {
             let times = self.series.iter().map(|(_, series)| series.active_at());
@@ -258,7 +261,7 @@ mod tests {
     const NOW: Timestamp = Timestamp(KEPT_MS);
 
     fn complete(figures: &Figures, deployment: u128, now: Timestamp) {
-        let subject = Subject { service: "S", handler: "h", deployment: Some(DeploymentId(deployment)) };
+        let subject = SeriesKey { service: "S", handler: "h", deployment: Some(DeploymentId(deployment)) };
         let took = Duration::from_millis(3);
         figures.completed(subject, false, took, Usage::default(), now);
     }

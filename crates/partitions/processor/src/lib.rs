@@ -37,4 +37,4 @@ pub use reporting::describe;
 pub use reporting::status::{
     HotSpot, LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth, Throughput,
 };
-pub use snapshots::{ArchiveOptions, Origin, SnapshotRepository};
+pub use snapshots::{ArchiveOptions, RestoreSource, SnapshotRepository};

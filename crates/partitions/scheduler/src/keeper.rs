@@ -91,7 +91,7 @@ pub struct Need {
 
 /// The keeper's counters of one subject, and the leaders that wait for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-struct Subject {
+struct SubjectCounters {
     rate: Option<(Rate, Option<NonZeroU32>)>,
     /// Exists if there is a rate.
     bucket: Option<TokenBucket>,
@@ -127,7 +127,7 @@ pub struct Keeper {
     confirmed: Instant,
     /// Whether a record is on its way whose commit will advance `confirmed`.
     proposed: bool,
-    subjects: BTreeMap<String, Subject>,
+    subjects: BTreeMap<String, SubjectCounters>,
     /// The number of subjects at which the unused ones are next deleted.
     subjects_max: usize,
     leaders: BTreeMap<PartitionId, Known>,
@@ -291,7 +291,7 @@ impl Keeper {
     }
 }
 
-impl Subject {
+impl SubjectCounters {
     fn set_rate(&mut self, limits: &Limits, leases: Leases, begun: Instant, now: Instant) {
         let wanted = limits.rate.map(|rate| (rate, limits.burst));
         if self.rate == wanted {

@@ -175,7 +175,7 @@ impl Durability {
     fn read_chains(&self, partition: PartitionId, log: &mut Log) {
         for chain in self.engines.iter().filter_map(|it| it.chain(partition)) {
             log.bases.extend(chain.segments().iter().map(Segment::base));
-            for mark in chain.salvaged() {
+            for mark in chain.recoveries() {
                 if log.recoveries.insert(mark.epoch, mark.at).is_none() {
                     log.trimmed = log.trimmed.min(mark.at.previous());
                 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use abide_access::Visible;
 use abide_admin_types::traffic::{
-    DeploymentTraffic, RampHandler, RampStatus, RampTally, Release, ServiceTraffic, Traffic, TrafficState,
+    DeploymentTraffic, RampHandler, RampStatus, RampTotals, Release, ServiceTraffic, Traffic, TrafficState,
 };
 use abide_figures::{Collected, Query as FiguresQuery};
 use abide_input::duration;
@@ -252,8 +252,8 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
     let total: Comparison = handlers().map(|(_, both)| both).sum();
     let handlers = handlers().map(|(name, both)| RampHandler {
         name: name.to_owned(),
-        candidate: tally(both.candidate),
-        current: tally(both.current),
+        candidate: totals(both.candidate),
+        current: totals(both.current),
     });
     let missing = (!figures.has_all_leaders).then_some("the counts of a partition are missing");
     RampStatus {
@@ -261,8 +261,8 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
         percent: ramp.percent(),
         every: duration::format(ramp.plan.every),
         next_at: ramp.next_at().map(time_of),
-        candidate: tally(total.candidate),
-        current: tally(total.current),
+        candidate: totals(total.candidate),
+        current: totals(total.current),
         handlers: handlers.collect(),
         min_invocations: ramp.plan.invocations_min,
         held: match evidence.judge(ramp) {
@@ -273,8 +273,8 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
     }
 }
 
-fn tally(counts: RampCounts) -> RampTally {
-    RampTally {
+fn totals(counts: RampCounts) -> RampTotals {
+    RampTotals {
         attempted: counts.attempted,
         failing: counts.failing,
         succeeded: Some(counts.succeeded),

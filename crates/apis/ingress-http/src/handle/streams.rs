@@ -90,7 +90,7 @@ impl IngressService {
             limits => limits.inspect(|_| *series = self.metrics.of_streams(&path.service))?,
         };
         let kind = if request.is_live() { Kind::Follow } else { Kind::Brief };
-        let place = self.place(parts, kind, |kind| parties_of_stream(&path, kind))?;
+        let permit = self.permit(parts, kind, |kind| parties_of_stream(&path, kind))?;
         let parties = parties_of_stream(&path, Kind::Brief);
         let bytes_max = APPEND_BYTES_MAX.min(self.options.request_bytes_max);
         let read = match announced_length(parts) {
@@ -111,7 +111,7 @@ impl IngressService {
             ttl_max: self.options.stream_ttl_max,
             // Apart from those of the writers, so that stalled readers do not delay them.
             parties: parties_of_stream(&path, Kind::Follow),
-            place: HeldMemory::new(place),
+            permit: HeldMemory::new(permit),
             drain: &port.shutdown,
         };
         Ok(self.streams.respond(request, exchange).await?)

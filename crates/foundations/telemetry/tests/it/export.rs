@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use abide_telemetry::{Exporting, Span, Stage, Subject, TelemetryOptions, Tracer, Value, start};
+use abide_telemetry::{Exporting, Span, Stage, TelemetryOptions, TracedInvocation, Tracer, Value, start};
 use abide_types::{HandlerKind, InvocationTarget, ServiceKind, TraceContext};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
@@ -107,7 +107,7 @@ fn span() -> Span {
         handler_kind: HandlerKind::Exclusive,
     };
     let context = TraceContext::from_headers(PARENT, "a=b").unwrap();
-    let subject = Subject { id: &target.invocation_id(None, 1), target: &target };
+    let subject = TracedInvocation { id: &target.invocation_id(None, 1), target: &target };
     Span::new(Stage::Attempt, subject, &context.with_span(7), context.span_id, SystemTime::now())
 }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::channel;
 
-use abide_log::{AppendReply, AppendRequest, FenceRequest, LocalLog as _, ReadOutcome, ReadRequest, Record, Salvaged};
+use abide_log::{
+    AppendReply, AppendRequest, FenceRequest, LocalLog as _, ReadOutcome, ReadRequest, Record, RecoveryMark,
+};
 use abide_log_server::{LogServer, LogServerOptions};
 use abide_types::{Epoch, Lsn, PartitionId};
 use expect_test::expect;
@@ -65,7 +67,7 @@ fn fence(server: &LogServer, epoch: u64, segment: u64) -> String {
     fence_after(None, server, epoch, segment)
 }
 
-fn fence_after(recovery: Option<Salvaged>, server: &LogServer, epoch: u64, segment: u64) -> String {
+fn fence_after(recovery: Option<RecoveryMark>, server: &LogServer, epoch: u64, segment: u64) -> String {
     let (reply, answer) = channel();
     let fence = FenceRequest { partition: LOG, epoch: Epoch(epoch), segment: Epoch(segment), recovery };
     server.fence(fence, Box::new(move |outcome| reply.send(outcome).unwrap()));
@@ -95,7 +97,7 @@ fn read(server: &LogServer, epoch: u64, from: u64, end: Option<u64>) -> String {
     }
 }
 
-const RECOVERY: Option<Salvaged> = Some(Salvaged { epoch: Epoch(3), at: Lsn(4) });
+const RECOVERY: Option<RecoveryMark> = Some(RecoveryMark { epoch: Epoch(3), at: Lsn(4) });
 
 /// A server that has trimmed records which [`RECOVERY`] replaces.
 fn absent_server(directory: &Path) -> Arc<LogServer> {

@@ -9,7 +9,7 @@ use abide_node_status::backup_schedule::{Event, Schedule, Settings};
 use abide_node_status::state::NodeState;
 use abide_partition_client::PartitionClient;
 use abide_processor::backup::{self, Order, Progress};
-use abide_processor::{Origin, SnapshotRepository};
+use abide_processor::{RestoreSource, SnapshotRepository};
 use abide_rpc::proto::partition::TakeSnapshot;
 use abide_rpc::proto::snapshots::snapshots_server::Snapshots;
 use abide_rpc::proto::snapshots::{
@@ -294,7 +294,7 @@ impl SnapshotsService {
         };
         let view = member.metadata.view();
         manifest.snapshots.iter().any(|found| {
-            let origin = Origin::of(&view, PartitionId(found.partition));
+            let origin = RestoreSource::of(&view, PartitionId(found.partition));
             origin.is_some_and(|origin| origin.snapshot.id == found.snapshot.id)
         })
     }

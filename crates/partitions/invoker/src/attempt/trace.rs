@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use abide_service_protocol::{MessageType, Notification, NotificationId, RawEntry};
-use abide_telemetry::{Span, Stage, Subject, Tracer, Value};
+use abide_telemetry::{Span, Stage, TracedInvocation, Tracer, Value};
 
 use crate::api::{Attempt, Effect};
 
@@ -22,7 +22,7 @@ impl Recorder {
             return None;
         }
         let trace = attempt.trace.as_deref()?;
-        let subject = Subject { id: &attempt.invocation, target: &attempt.target };
+        let subject = TracedInvocation { id: &attempt.invocation, target: &attempt.target };
         trace.context.sampled.then(|| Self {
             tracer: tracer.clone(),
             span: Some(Span::new(Stage::Attempt, subject, &trace.context, trace.parent, SystemTime::now())),

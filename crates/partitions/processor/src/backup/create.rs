@@ -24,7 +24,7 @@ use abide_types::{PartitionId, Timestamp};
 use futures::future::join_all;
 use tokio::sync::mpsc;
 
-use crate::snapshots::{Origin, cluster_id};
+use crate::snapshots::{RestoreSource, cluster_id};
 
 /// The time that a leader has to answer a request, such as one to pause or to cut its snapshot.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -202,7 +202,7 @@ async fn one_attempt(
 
 /// The backup from which this cluster was restored, if its id is known.
 fn restored_from(view: &View) -> Option<RestoredFrom> {
-    let Origin { backup, cluster, .. } = Origin::of(view, PartitionId(0))?;
+    let RestoreSource { backup, cluster, .. } = RestoreSource::of(view, PartitionId(0))?;
     (!backup.is_empty()).then_some(RestoredFrom { backup, cluster })
 }
 

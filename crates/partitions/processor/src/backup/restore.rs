@@ -9,7 +9,7 @@ use abide_types::{PartitionId, error_chain};
 use bytes::Bytes;
 
 use super::create::BackupError;
-use crate::snapshots::Origin;
+use crate::snapshots::RestoreSource;
 
 /// The settings and the initial documents of a cluster that is restored from the backup at `url`.
 ///
@@ -49,7 +49,7 @@ pub fn plan_restore(
     }
     for found in manifest.snapshots {
         let key = keys::origin(PartitionId(found.partition));
-        let origin = Origin {
+        let origin = RestoreSource {
             url: url.to_owned(),
             backup: manifest.id.clone(),
             cluster: manifest.cluster.clone(),

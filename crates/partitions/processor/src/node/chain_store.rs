@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use abide_log::{BoxFuture, ChainStore, ChainStoreError, LogChain, Salvaged};
+use abide_log::{BoxFuture, ChainStore, ChainStoreError, LogChain, RecoveryMark};
 use abide_metadata::{CommitError, Metadata, Txn, Versioned, View, keys};
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
@@ -246,7 +246,7 @@ impl ChainStore for GrantedChains {
 /// Checks whether a state contains records that a recovery of the log has discarded. The state has applied the records
 /// up to `applied`, and knows the recoveries up to the epoch `history`. Returns the first later recovery that discarded
 /// one of these records, or `None` if the state is valid.
-pub(crate) fn superseded(chain: &LogChain, history: Epoch, applied: Lsn) -> Option<&Salvaged> {
-    let mut later = chain.salvaged().iter().filter(|mark| history < mark.epoch);
+pub(crate) fn superseded(chain: &LogChain, history: Epoch, applied: Lsn) -> Option<&RecoveryMark> {
+    let mut later = chain.recoveries().iter().filter(|mark| history < mark.epoch);
     later.find(|mark| mark.at <= applied)
 }

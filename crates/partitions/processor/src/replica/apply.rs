@@ -75,7 +75,7 @@ pub(super) async fn apply(
 /// applied. Otherwise records the last recovery in the store, and returns `true` if the store did not know it yet.
 pub(super) fn check_history(store: &mut PartitionStore, chain: &LogChain) -> Result<bool, PartitionError> {
     let known = store.history();
-    let Some(newest) = chain.salvaged().last().filter(|mark| known < mark.epoch) else {
+    let Some(newest) = chain.recoveries().last().filter(|mark| known < mark.epoch) else {
         return Ok(false);
     };
     if let Some(mark) = superseded(chain, known, store.applied()) {

@@ -11,7 +11,7 @@ use super::progress;
 use crate::error::PartitionError;
 use crate::node::chain_store::superseded;
 use crate::node::context::Context;
-use crate::snapshots::{Origin, SnapshotError, read_retained};
+use crate::snapshots::{RestoreSource, SnapshotError, read_retained};
 use crate::store_writes::may_block;
 
 /// Bytes of rows that are loaded at a time.
@@ -27,8 +27,8 @@ enum Log {
 }
 
 /// The initial state of a partition, if the cluster was restored from a backup.
-pub(super) fn origin(context: &Context, partition: PartitionId) -> Option<Origin> {
-    Origin::of(&context.view(), partition)
+pub(super) fn origin(context: &Context, partition: PartitionId) -> Option<RestoreSource> {
+    RestoreSource::of(&context.view(), partition)
 }
 
 /// Whether any snapshot meets the requirement, judging by its LSN alone. No files are downloaded.

@@ -15,7 +15,7 @@ mod scans;
 
 pub(crate) use error::SnapshotError;
 pub(crate) use export::SnapshotAuthor;
-pub use options::{ArchiveOptions, Origin};
+pub use options::{ArchiveOptions, RestoreSource};
 pub(crate) use records::SnapshotRecords;
 pub use repository::SnapshotRepository;
 pub(crate) use repository::{Retained, cluster_id, read_retained};

@@ -65,7 +65,7 @@ impl Default for ArchiveOptions {
 
 /// The initial state of a partition in a cluster that was restored from a backup; the document `origin/<partition>`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
+pub struct RestoreSource {
     /// The URL of the backup.
     pub url: String,
     /// The ID of the backup. Empty if version 0.2.0 or an earlier one has restored it.
@@ -79,7 +79,7 @@ pub struct Origin {
     pub snapshot: SnapshotRef,
 }
 
-impl Origin {
+impl RestoreSource {
     /// The initial state of a partition, if the cluster was restored from a backup.
     pub fn of(view: &View, partition: PartitionId) -> Option<Self> {
         let stored = view.raw(&keys::origin(partition))?;

@@ -24,7 +24,7 @@ use crate::store::StoreError;
 
 /// Where a cancellation comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin<'a> {
+pub(crate) enum Canceller<'a> {
     /// An operator has cancelled the invocation by its id.
     Operator,
     /// A handler that is not cancelled itself has cancelled the invocation by its id.
@@ -37,8 +37,8 @@ pub(crate) enum Origin<'a> {
     InheritedFromBulk(&'a [u8]),
 }
 
-impl<'a> Origin<'a> {
-    /// The origin of a cancellation signal.
+impl<'a> Canceller<'a> {
+    /// The canceller of a cancellation signal.
     pub(crate) fn of(signal: &'a proto::Signal) -> Self {
         match (signal.is_inherited, &signal.bulk_sender[..]) {
             (false, _) => Self::Handler,
@@ -47,7 +47,7 @@ impl<'a> Origin<'a> {
         }
     }
 
-    /// Whether a cancellation with this origin skips the invocation, which has not been cancelled before.
+    /// Whether a cancellation with this canceller skips the invocation, which has not been cancelled before.
     fn spares(self, invocation: &Invocation) -> bool {
         match self {
             Self::Operator | Self::Handler | Self::Inherited => false,
@@ -77,7 +77,7 @@ impl Transaction<'_> {
     pub(crate) fn cancel(
         &mut self,
         id: &InvocationId,
-        origin: Origin<'_>,
+        canceller: Canceller<'_>,
         waits: bool,
         request: Bytes,
     ) -> Result<OperateOutcome, StoreError> {
@@ -87,7 +87,7 @@ impl Transaction<'_> {
         let is_completed = invocation.status() == Status::Completed;
         let was_cancelled = invocation.cancelled && self.has(Feature::SingleCancellation);
         // In a bulk cancellation, the invocation may have ended already, because its caller passed the cancellation on.
-        if has_request(&invocation, &request) || is_completed && was_cancelled && origin == Origin::Bulk {
+        if has_request(&invocation, &request) || is_completed && was_cancelled && canceller == Canceller::Bulk {
             return Ok(if is_completed { OperateOutcome::Done } else { OperateOutcome::Appended });
         }
         if is_forgotten(&invocation, self.expiry_cutoff()) {
@@ -96,21 +96,22 @@ impl Transaction<'_> {
         if is_completed {
             return Ok(OperateOutcome::AlreadyCompleted);
         }
-        if !was_cancelled && self.has(Feature::Compensations) && origin.spares(&invocation) {
+        if !was_cancelled && self.has(Feature::Compensations) && canceller.spares(&invocation) {
             return Ok(OperateOutcome::Spared);
         }
         if self.has(Feature::Terms) {
             remember_request(&mut invocation, request);
         }
-        let is_named = matches!(origin, Origin::Operator | Origin::Handler);
+        let is_named = matches!(canceller, Canceller::Operator | Canceller::Handler);
         let is_delivered = !was_cancelled || is_named && invocation.cancelled_directly;
         if is_delivered && self.has(Feature::Compensations) {
-            invocation.set_interruption(origin.interruption());
+            invocation.set_interruption(canceller.interruption());
         }
         if self.has_not_started(&invocation, waits) {
             return self.end_unstarted(id, invocation);
         }
-        invocation.cancelled_directly |= (is_named || origin == Origin::Bulk) && self.has(Feature::SingleCancellation);
+        invocation.cancelled_directly |=
+            (is_named || canceller == Canceller::Bulk) && self.has(Feature::SingleCancellation);
         if is_delivered {
             invocation.cancelled = self.has(Feature::Rules);
             if let Some(retry) = &mut invocation.retry {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::action::{Action, OperateOutcome, Reply};
 use crate::apply::Transaction;
-use crate::invocations::cancellation::Origin;
+use crate::invocations::cancellation::Canceller;
 use crate::keys;
 use crate::proto::{self, Invocation, Operation, Status};
 use crate::store::StoreError;
@@ -16,7 +16,7 @@ impl Transaction<'_> {
         let Some(id) = InvocationId::from_bytes(&operate.id) else {
             return Ok(Reply::OperateOutcome(OperateOutcome::NotFound));
         };
-        let origin = if operate.is_bulk { Origin::Bulk } else { Origin::Operator };
+        let origin = if operate.is_bulk { Canceller::Bulk } else { Canceller::Operator };
         let operated = match operate.operation() {
             Operation::Cancel => self.cancel(&id, origin, operate.waits, operate.request_id)?,
             Operation::EndCancelled if self.has(Feature::Terms) => self.end_cancelled(&id)?,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::action::Action;
 use crate::apply::Transaction;
-use crate::invocations::cancellation::Origin;
+use crate::invocations::cancellation::Canceller;
 use crate::invocations::repeats::remember_request;
 use crate::journal::reads::StoredEntry;
 use crate::journal::waits::Wait;
@@ -180,7 +180,7 @@ impl Transaction<'_> {
         if name == NotificationId::CANCEL {
             // Versions before 3 ignored the request id of a cancellation.
             let request = if self.has(Feature::Terms) { signal.request_id.clone() } else { Bytes::new() };
-            return self.cancel(&id, Origin::of(&signal), false, request).map(drop);
+            return self.cancel(&id, Canceller::of(&signal), false, request).map(drop);
         }
         if name.awakeable().is_some() && self.has(Feature::RestartedAwakeables) {
             return self.answer_awakeable(&id, name, signal);

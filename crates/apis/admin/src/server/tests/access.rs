@@ -6,7 +6,7 @@ use expect_test::expect_file;
 use http::Method;
 
 use super::*;
-use crate::authorize::{Permission, Subject, permission_for, state_of};
+use crate::authorize::{Permission, Resource, permission_for, state_of};
 
 const GRANTS: [&str; 8] = [
     "caller",
@@ -55,11 +55,11 @@ async fn every_route_has_a_permission_for_each_grant_and_mode() {
                 table += &format!("{method} {path}: everyone\n");
                 continue;
             }
-            Permission::For(action, Subject::Known(target)) => (action, target),
-            Permission::For(action, Subject::State(service)) => (action, state_of(service, None)),
+            Permission::For(action, Resource::Known(target)) => (action, target),
+            Permission::For(action, Resource::State(service)) => (action, state_of(service, None)),
             // Depends on the target of the invocation.
-            Permission::For(action, Subject::Invocation(_)) => (action, Target::Cluster),
-            Permission::For(action, Subject::Each) => {
+            Permission::For(action, Resource::Invocation(_)) => (action, Target::Cluster),
+            Permission::For(action, Resource::Each) => {
                 note = " (only what the grant covers)";
                 (action, Target::Anything)
             }

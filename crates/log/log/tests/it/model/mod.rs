@@ -91,7 +91,7 @@ struct Space {
     proposals: [usize; 3],
     restarts: usize,
     wipes: usize,
-    /// The number of salvage orders that an operator may give.
+    /// The number of recovery orders that an operator may give.
     orders: usize,
     /// The number of times that a replica may trim its records.
     trims: usize,
@@ -116,7 +116,7 @@ struct State {
     version: u64,
     /// The records that a writer considered committed: LSN and the epoch that proposed it.
     committed: BTreeMap<Lsn, u8>,
-    /// Committed records that a salvage order discarded. Their deposed leader still considers them
+    /// Committed records that a recovery order discarded. Their deposed leader still considers them
     /// committed.
     discarded: BTreeMap<Lsn, u8>,
     restarts: usize,
@@ -298,7 +298,7 @@ fn one_lost_disk_loses_nothing() {
 }
 
 #[test]
-fn a_salvage_order_keeps_the_records_of_the_last_disk() {
+fn a_recovery_order_keeps_the_records_of_the_last_disk() {
     check("two lost disks, one candidate", Space { wipes: 2, orders: 1, candidates: 1, ..space(1, 0) });
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use abide_log::{
-    Admission, AppendOutcome, AppendReply, FenceOutcome, FenceReply, Record, ReplicaLog, Salvage, SequencerLimits,
-    StorageId, StoredSegment, Takeover, Wants, fence_quorum,
+    Admission, AppendOutcome, AppendReply, FenceOutcome, FenceReply, Record, RecoveryOrder, ReplicaLog,
+    SequencerLimits, StorageId, StoredSegment, Takeover, Wants, fence_quorum,
 };
 use abide_types::{Epoch, Lsn, NodeId};
 use bytes::Bytes;
@@ -109,7 +109,7 @@ impl Space {
         if expected == state.version {
             // The reply is delayed or lost: a retry finds the own segment in the chain.
             let epoch = Epoch(writer as u64 + 1);
-            let discarded = chain.salvaged().last().filter(|mark| mark.epoch == epoch);
+            let discarded = chain.recoveries().last().filter(|mark| mark.epoch == epoch);
             if let Some(mark) = discarded {
                 let lost = state.committed.split_off(&mark.at);
                 state.discarded.extend(lost);
@@ -296,9 +296,9 @@ impl Space {
         if fence_quorum(last.voters(), last.write_quorum()) <= present {
             return None;
         }
-        let salvage = Salvage { segment: last.epoch(), lost, floor: Lsn::ZERO, has_gap: false };
+        let order = RecoveryOrder { segment: last.epoch(), lost, floor: Lsn::ZERO, has_gap: false };
         state.orders = state.orders.checked_sub(1)?;
-        state.chain = state.chain.with_salvage(salvage)?;
+        state.chain = state.chain.with_order(order)?;
         state.version += 1;
         Some(())
     }

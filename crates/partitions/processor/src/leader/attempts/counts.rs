@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use abide_figures::Subject;
+use abide_figures::SeriesKey;
 use abide_partition_client::millis;
 use abide_schema::RampCounts;
 use abide_state_machine::proto::{self as state, outcome::Outcome};
@@ -39,7 +39,7 @@ pub(super) fn attempt_started(
 /// Counts a failed attempt in the figures of the node. The first failure also counts for the invocation's ramp. Must be
 /// called before the failure is recorded in `active`.
 pub(super) fn attempt_failed(context: &Context, active: &mut ActiveInvocation, target: &state::Target) {
-    let subject = Subject { service: &target.service, handler: &target.handler, deployment: active.deployment };
+    let subject = SeriesKey { service: &target.service, handler: &target.handler, deployment: active.deployment };
     let usage = std::mem::take(&mut active.usage);
     context.figures.attempt_failed(subject, usage, context.now());
     if active.is_in_ramp && active.last_failure.is_none() {
@@ -87,6 +87,6 @@ pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, co
     context.figures.count_for_ramp(&schema, subject, due, ramp_counts);
 }
 
-fn subject(target: &InvocationTarget, deployment: Option<DeploymentId>) -> Subject<'_> {
-    Subject { service: &target.service, handler: &target.handler, deployment }
+fn subject(target: &InvocationTarget, deployment: Option<DeploymentId>) -> SeriesKey<'_> {
+    SeriesKey { service: &target.service, handler: &target.handler, deployment }
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use abide_invoker::api::AttemptTrace;
 use abide_state_machine::proto as state;
-use abide_telemetry::{Span, Stage, Subject, Tracer, new_span_id};
+use abide_telemetry::{Span, Stage, TracedInvocation, Tracer, new_span_id};
 use abide_types::{InvocationId, InvocationTarget, Timestamp, TraceContext};
 
 /// Creates the span of a new attempt.
@@ -27,7 +27,7 @@ pub(crate) fn started(
     let from = UNIX_EPOCH + Duration::from_millis(at.0);
     let span = Span::new(
         Stage::Start,
-        Subject { id, target },
+        TracedInvocation { id, target },
         &context.with_span(context.start_span(id)),
         context.span_id,
         from.min(abide_clock::time_of_day()),
@@ -52,7 +52,7 @@ pub(crate) fn ended(
     };
     let span = Span::new(
         Stage::End,
-        Subject { id, target },
+        TracedInvocation { id, target },
         &context.with_span(new_span_id()),
         context.start_span(id),
         abide_clock::time_of_day(),

@@ -1,7 +1,7 @@
 //! Describes invoked invocations, whether they are in memory or in the backlog.
 
 use abide_clock::Instant;
-use abide_figures::{Subject, Usage};
+use abide_figures::{SeriesKey, Usage};
 use abide_partition_client::millis;
 use abide_partition_client::scan::AttemptInfo;
 use abide_partition_client::summary::Listed;
@@ -146,10 +146,10 @@ impl Attempts {
 
     /// Returns the usage of an invocation's attempts that is not yet in the figures of the node, or `None` if there is
     /// none.
-    pub(crate) fn usage(&self, id: &InvocationId) -> Option<(Subject<'_>, Usage)> {
+    pub(crate) fn usage(&self, id: &InvocationId) -> Option<(SeriesKey<'_>, Usage)> {
         let active = self.active.get(id)?;
         let (service, handler) = self.scheduler.names(active.handler);
-        let subject = Subject { service, handler, deployment: active.deployment };
+        let subject = SeriesKey { service, handler, deployment: active.deployment };
         (active.usage != Usage::default()).then_some((subject, active.usage))
     }
 
