@@ -9,7 +9,7 @@ use crate::output::count;
 pub(crate) fn in_words(replication: ReplicationSpec) -> String {
     let ReplicationSpec { replicas, write_quorum, zones, regions } = replication;
     let mut text = match replicas {
-        0 => "3 replicas with three or more nodes, otherwise 1".to_owned(),
+        0 => "a replica on each node, at most 3".to_owned(),
         replicas => count(replicas.into(), "replica"),
     };
     let spread: Vec<String> = [(regions, "region"), (zones, "zone")]
@@ -60,6 +60,6 @@ mod tests {
             words("{region: 1, zone: 2, node: 3}"),
             "3 replicas in at least 1 region and 2 zones, write quorum: majority"
         );
-        assert_eq!(words("0"), "3 replicas with three or more nodes, otherwise 1, write quorum: majority");
+        assert_eq!(words("0"), "a replica on each node, at most 3, write quorum: majority");
     }
 }

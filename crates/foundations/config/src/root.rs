@@ -53,9 +53,9 @@ pub struct Config {
     pub default_num_partitions: u16,
     /// Number of disks a record must reach before it is committed, in a new cluster. Higher values
     /// survive more failures. Lower values commit faster. With the value *n*, every partition has
-    /// *2n − 1* replicas. 0 means 2 with three or more nodes, otherwise 1. `{zone = 2, node = 3}`
-    /// sets the number of replicas and the minimum number of zones (or regions) instead. A majority
-    /// of the replicas then has to store each record.
+    /// *2n − 1* replicas. 0 means a replica on each node, at most three, so that two nodes both have to run.
+    /// `{zone = 2, node = 3}` sets the number of replicas and the minimum number of zones (or regions) instead. With 0
+    /// or a table, a majority of the replicas has to store each record.
     #[serde(with = "replication")]
     pub default_replication: ReplicationSpec,
     /// Number of worker threads. Blocking disk operations use other threads. [default: number of

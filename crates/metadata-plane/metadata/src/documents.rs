@@ -177,11 +177,10 @@ pub struct Replication {
 
 impl Replication {
     /// The number of replicas and the write quorum in a cluster with `nodes` log servers. Without a configured number,
-    /// this returns three replicas for at least three nodes, and otherwise one.
+    /// each node gets a replica, up to three.
     pub fn effective(self, nodes: usize) -> (u8, u8) {
         let replicas = match self.replicas {
-            0 if nodes >= 3 => 3,
-            0 => 1,
+            0 => u8::try_from(nodes).unwrap_or(u8::MAX).clamp(1, 3),
             replicas => replicas,
         };
         let write_quorum = match self.write_quorum {
@@ -510,6 +509,7 @@ mod tests {
     #[test]
     fn default_replication_depends_on_the_number_of_nodes() {
         assert_eq!(Replication::default().effective(1), (1, 1));
+        assert_eq!(Replication::default().effective(2), (2, 2));
         assert_eq!(Replication::default().effective(3), (3, 2));
         let five = Replication { replicas: 5, ..Replication::default() };
         assert_eq!(five.effective(5), (5, 3));
