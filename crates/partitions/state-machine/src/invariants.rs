@@ -19,7 +19,7 @@ use crate::invocations::awakeables::restart_key;
 use crate::invocations::backlog::read_lanes;
 use crate::invocations::cancellation::kill_timer;
 use crate::invocations::events::EVENTS_MAX;
-use crate::invocations::lifecycle::exclusive_object;
+use crate::invocations::locks::exclusive_object;
 use crate::invocations::names::{NAMES_COMPLETE, lacks_name, names_of};
 use crate::journal::commands::object;
 use crate::journal::notification_index;

@@ -20,7 +20,7 @@ use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::deletion::retention::journal_expires_at;
-use crate::invocations::lifecycle::{expires_at, first_deletion_at};
+use crate::invocations::retention::{expires_at, first_deletion_at};
 use crate::keys::{self, TallyId};
 use crate::proto::{ExpiryPage, Invocation, PageLink, Status, Tally};
 use crate::store::{Store, StoreError};

@@ -7,7 +7,7 @@ use crate::action::Trouble;
 use crate::deletion::expiry::{decode_page, page_time};
 use crate::deletion::retention::journal_expires_at;
 use crate::deletion::tallies::decode_tally;
-use crate::invocations::lifecycle::expires_at;
+use crate::invocations::retention::expires_at;
 use crate::keys::{self, Table, TallyId};
 use crate::legacy::indexed::Indexed;
 use crate::proto::Status;

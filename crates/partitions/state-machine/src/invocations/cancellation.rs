@@ -15,8 +15,8 @@ use bytes::Bytes;
 
 use crate::action::OperateOutcome;
 use crate::apply::Transaction;
-use crate::invocations::lifecycle::is_forgotten;
 use crate::invocations::repeats::{has_request, remember_request};
+use crate::invocations::retention::is_forgotten;
 use crate::journal::reads::{later_rows, visit_journal};
 use crate::keys::{TimerKey, TimerKind};
 use crate::proto::{self, Interruption, Invocation, Operation, Status};

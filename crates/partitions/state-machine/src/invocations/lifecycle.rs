@@ -1,31 +1,25 @@
-//! The lifecycle of an invocation: creation, waiting for its key or start time, start and
-//! completion.
-
-use std::ops::ControlFlow;
+//! Creates, starts and completes invocations. Start at [`Transaction::invoke`].
+//!
+//! A new invocation waits for its start time and for [its key](super::locks), if it has them, and is then *invoked*: the
+//! leader runs attempts until it completes, is suspended or is paused. Its completion answers its
+//! [waiters](super::waiters), and begins its [retention](super::retention).
 
 use abide_service_protocol::{MessageType, RawEntry};
-use abide_types::{Feature, HandlerKind, InvocationId, InvocationTarget, Timestamp};
+use abide_types::{Feature, InvocationId, InvocationTarget, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::retention::{counted_until, expires_at, is_forgotten};
 use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
 use crate::journal::reads::StoredEntry;
-use crate::keys::{self, Table, TimerKey, TimerKind};
+use crate::keys::{self, TimerKey, TimerKind};
 use crate::proto::{self, Interruption, Invocation, Status};
 use crate::store::{StoreError, decode_row};
-use crate::values::outcomes::{HasOutcome as _, StoredOutcome};
+use crate::values::outcomes::StoredOutcome;
 
-/// The failure of a second call to the same workflow: see `docs/interfaces/service-protocol.md`,
-/// "Effects of commands".
+/// The failure of a second call to the same workflow. Clients compare its text.
 const WORKFLOW_ALREADY_INVOKED: (u32, &str) = (409, "the workflow method was already invoked");
-
-/// The minimum retention of results. An ingress whose leader failed can retry within this time and
-/// still receives the result.
-const COMPLETION_RETENTION_MIN_MS: u64 = 60_000;
-
-/// The most waiters that are stored in the row of an invocation. Most invocations have only one, the caller.
-const SINKS_MAX: usize = 16;
 
 impl Transaction<'_> {
     pub(crate) fn load(&self, id: &InvocationId) -> Result<Option<Invocation>, StoreError> {
@@ -55,7 +49,7 @@ impl Transaction<'_> {
         self.store.put(keys::invocation(id), invocation.encode_to_vec().into());
     }
 
-    fn set_status(&mut self, id: &InvocationId, invocation: &mut Invocation, status: Status) {
+    pub(super) fn set_status(&mut self, id: &InvocationId, invocation: &mut Invocation, status: Status) {
         // A new invocation was never saved, and is not listed yet.
         let from = listed_status(invocation).filter(|_| invocation.modified_at > 0);
         invocation.set_status(status);
@@ -202,6 +196,8 @@ impl Transaction<'_> {
         Ok(true)
     }
 
+    /// Answers a request for an invocation that exists already. A caller gets the result, now or when it is known. The
+    /// exception is a second call of a workflow, which fails.
     fn join(
         &mut self,
         id: &InvocationId,
@@ -238,28 +234,6 @@ impl Transaction<'_> {
             execute_at: scheduled.then_some(Timestamp(existing.execute_at)),
             finished,
         }))
-    }
-
-    /// Starts the invocation, or queues it if another one holds its key.
-    pub(crate) fn start_or_queue(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
-        let Some((service, key)) = exclusive_object(invocation) else {
-            self.start(id, invocation);
-            return Ok(());
-        };
-        let lock = keys::lock(&service, &key);
-        if self.store.get(&lock)?.is_none() {
-            self.store.create(lock, Bytes::from(id));
-            self.start(id, invocation);
-            return Ok(());
-        }
-        let (lsn, index) = self.unique();
-        self.store.create(keys::inbox(&service, &key, lsn, index), Bytes::from(id));
-        invocation.inbox = Some(proto::OutboxPosition { lsn: lsn.0, index, term: 0 });
-        self.set_status(id, invocation, Status::Inboxed);
-        if invocation.inboxed_at == 0 {
-            invocation.inboxed_at = self.at.0;
-        }
-        Ok(())
     }
 
     /// Marks the invocation as running and asks the leader to start it.
@@ -365,15 +339,6 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// The result of a completed invocation.
-    fn retained_outcome(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-    ) -> Result<Option<StoredOutcome>, StoreError> {
-        self.outcome_for_waiter(invocation, |this, row| this.save_unmodified(id, row))
-    }
-
     fn disarm_start(&mut self, id: &InvocationId, invocation: &Invocation) {
         self.disarm_timer(&TimerKey {
             due: Timestamp(invocation.execute_at),
@@ -381,181 +346,6 @@ impl Transaction<'_> {
             invocation: *id,
             completion_id: 0,
         });
-    }
-
-    fn leave_inbox(&mut self, invocation: &mut Invocation) {
-        if let (Some((service, key)), Some(place)) = (exclusive_object(invocation), invocation.inbox.take()) {
-            self.store.delete(keys::inbox(&service, &key, abide_types::Lsn(place.lsn), place.index));
-        }
-    }
-
-    /// Releases the key, if the invocation holds it, and passes it to the first entry of the inbox.
-    fn release_key(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
-        if std::mem::take(&mut invocation.mutations_wait)
-            && let Some(target) = &invocation.target
-        {
-            let key = target.key.as_deref().unwrap_or_default();
-            let service = keys::service_in(invocation.concurrency_scope.as_deref(), &target.service);
-            return self.next_in_inbox(&service, key, None).map(drop);
-        }
-        let Some((service, key)) = exclusive_object(invocation) else {
-            return Ok(());
-        };
-        let lock = keys::lock(&service, &key);
-        let holder = self.store.get(&lock)?.unwrap_or_default();
-        let Some(place) = holder.strip_prefix(&id.to_bytes()) else {
-            return Ok(());
-        };
-        let Some((next_id, place)) = self.next_in_inbox(&service, &key, Some(place))? else {
-            self.store.delete(lock);
-            return Ok(());
-        };
-        let mut holder = next_id.to_bytes().to_vec();
-        if self.has(Feature::Terms) {
-            // Store the new holder's position in the inbox, so that the next search begins there. Otherwise that search
-            // would step over all entries that were deleted before.
-            holder.extend_from_slice(&place);
-        }
-        self.store.put(lock, holder.into());
-        if let Some(mut next) = self.load(&next_id)? {
-            next.inbox = None;
-            self.start(&next_id, &mut next);
-            self.save(&next_id, &mut next);
-        }
-        Ok(())
-    }
-
-    /// Sends the outcome to the partition of the waiting invocation.
-    pub(crate) fn respond(&mut self, sink: proto::Sink, outcome: Option<StoredOutcome>) -> Result<(), StoreError> {
-        self.respond_with(sink, outcome, false)
-    }
-
-    fn respond_with(
-        &mut self,
-        sink: proto::Sink,
-        outcome: Option<StoredOutcome>,
-        is_interrupted: bool,
-    ) -> Result<(), StoreError> {
-        let Some(waiting) = InvocationId::from_bytes(&sink.invocation) else {
-            return Ok(());
-        };
-        let is_for_schedule = sink.kind() == proto::SinkKind::Schedule;
-        // A stream only needs to know that its owner has ended.
-        let outcome = outcome.filter(|_| sink.kind() != proto::SinkKind::Stream);
-        let mut response = proto::Response { sink: Some(sink), is_interrupted, ..Default::default() };
-        match outcome {
-            // A schedule only records whether its run succeeded.
-            Some(outcome) if is_for_schedule => {
-                response.outcome = Some(outcome.inline.without_value());
-            }
-            Some(outcome) => response.put_outcome(outcome),
-            None => {}
-        }
-        if !self.has(Feature::BoundedRecords) {
-            response.read_outcome(self.store)?;
-        }
-        self.send_response(&waiting, response)
-    }
-
-    /// Attaches another invocation to the result of this one.
-    pub(crate) fn attach(&mut self, attach: proto::Attach) -> Result<(), StoreError> {
-        let (Some(id), Some(sink)) = (InvocationId::from_bytes(&attach.id), attach.sink) else {
-            return Ok(());
-        };
-        match self.load_retained(&id)? {
-            None => self.respond(sink, Some(proto::Outcome::failed(404, "not found").into())),
-            Some(mut invocation) if invocation.status() == Status::Completed => {
-                let outcome = self.retained_outcome(&id, &mut invocation)?;
-                self.respond(sink, outcome)
-            }
-            Some(_) if sink.kind() == proto::SinkKind::Output => self.respond(sink, None),
-            Some(mut invocation) => {
-                self.add_sink(&id, &mut invocation, sink);
-                self.save(&id, &mut invocation);
-                Ok(())
-            }
-        }
-    }
-
-    /// Adds a waiter for the result. The first [`SINKS_MAX`] waiters are in the row of the invocation. Later ones get
-    /// their own rows, so that adding one does not rewrite all others.
-    pub(crate) fn add_sink(&mut self, id: &InvocationId, invocation: &mut Invocation, sink: proto::Sink) {
-        if invocation.sinks.len() < SINKS_MAX || !self.has(Feature::Terms) {
-            invocation.sinks.push(sink);
-            return;
-        }
-        invocation.has_more_sinks = true;
-        let (lsn, index) = self.unique();
-        self.store.put(keys::sink(id, lsn, index), sink.encode_to_vec().into());
-    }
-
-    fn take_sinks(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<Vec<proto::Sink>, StoreError> {
-        let mut sinks = std::mem::take(&mut invocation.sinks);
-        if std::mem::take(&mut invocation.has_more_sinks) {
-            sinks.extend(self.take_sink_rows(id, &keys::rows_of(Table::Sink, id))?);
-        }
-        Ok(sinks)
-    }
-
-    /// Deletes the rows with this prefix, and returns the sinks that they contain. `id` is only used in errors.
-    pub(crate) fn take_sink_rows(&mut self, id: &InvocationId, prefix: &Bytes) -> Result<Vec<proto::Sink>, StoreError> {
-        let mut rows = Vec::new();
-        self.store.scan(prefix, &keys::prefix_end(prefix), &mut |key, value| {
-            rows.push((Bytes::copy_from_slice(key), value.clone()));
-            ControlFlow::Continue(())
-        })?;
-        let mut sinks = Vec::with_capacity(rows.len());
-        for (key, value) in rows {
-            sinks.push(decode_row("decode a waiter", id, value)?);
-            self.store.delete(key);
-        }
-        Ok(sinks)
-    }
-
-    pub(crate) fn arm_timer(&mut self, timer: TimerKey, invocation: &Invocation) {
-        let key = keys::timer(&timer);
-        let row = proto::Timer { incarnation: invocation.incarnation };
-        self.store.put(key.clone(), row.encode_to_vec().into());
-        self.actions.push(Action::ArmTimer { key, due: timer.due });
-    }
-
-    pub(crate) fn disarm_timer(&mut self, timer: &TimerKey) {
-        let key = keys::timer(timer);
-        self.store.delete(key.clone());
-        self.actions.push(Action::DisarmTimer { key, due: timer.due });
-    }
-
-    pub(crate) fn fire_timer(&mut self, key: &Bytes) -> Result<(), StoreError> {
-        let (Some(timer), Some(row)) = (keys::parse_timer(key), self.store.get(key)?) else {
-            return Ok(());
-        };
-        if timer.kind == TimerKind::Schedule {
-            // Only `StepSchedule` moves a schedule forward.
-            return Ok(());
-        }
-        self.store.delete(key.clone());
-        let row: proto::Timer = decode_row("decode timer", &timer.invocation, row)?;
-        let Some(mut invocation) = self.load(&timer.invocation)? else {
-            return Ok(());
-        };
-        if invocation.incarnation != row.incarnation {
-            return Ok(());
-        }
-        match timer.kind {
-            TimerKind::Sleep => self.complete_sleep(&timer.invocation, invocation, timer.completion_id),
-            TimerKind::Start if invocation.status() == Status::Scheduled => {
-                self.start_or_queue(&timer.invocation, &mut invocation)?;
-                self.save(&timer.invocation, &mut invocation);
-                Ok(())
-            }
-            TimerKind::Kill => {
-                self.continue_kill(&timer.invocation, &mut invocation, timer.due)?;
-                self.save_unmodified(&timer.invocation, &invocation);
-                Ok(())
-            }
-            TimerKind::Start | TimerKind::Schedule => Ok(()),
-            TimerKind::Expire => self.expire_workflow(timer, invocation),
-        }
     }
 }
 
@@ -571,64 +361,9 @@ pub fn listed_status(invocation: &Invocation) -> Option<Status> {
 pub const STATUSES: [Status; 6] =
     [Status::Scheduled, Status::Inboxed, Status::Invoked, Status::Suspended, Status::Paused, Status::Completed];
 
-/// Returns the end of a completed invocation's retention, rounded up so that many invocations share one tally.
-///
-/// The time is rounded to a multiple of a thousandth of the retention, or of a second if that is more. For example, a
-/// retention of one day is rounded to a multiple of 86.4 seconds.
-pub fn counted_until(invocation: &Invocation) -> Timestamp {
-    let retention = invocation.completion_retention_ms;
-    let step = (retention / 1000).max(1000);
-    let steps = retained_until(invocation, retention).0.div_ceil(step);
-    Timestamp(steps.saturating_mul(step))
-}
-
-/// When the row of a completed invocation can be deleted: at the end of its retention, but at least a minute after its
-/// completion.
-pub fn expires_at(invocation: &Invocation) -> Timestamp {
-    let retention = invocation.completion_retention_ms;
-    retained_until(invocation, retention.max(COMPLETION_RETENTION_MIN_MS))
-}
-
-/// When the next rows of a completed invocation can be deleted. That is when its journal expires, if it still has one
-/// that expires first, and otherwise [`expires_at`].
-pub(crate) fn first_deletion_at(invocation: &Invocation) -> Timestamp {
-    let journal = (0 < invocation.journal_length).then(|| retained_until(invocation, invocation.journal_retention_ms));
-    let whole = expires_at(invocation);
-    journal.map_or(whole, |journal| journal.min(whole))
-}
-
-/// Returns when a retention of `retention_ms` ends for a completed invocation.
-///
-/// A retention starts at the completion, or at the later `retained_from` if the clock was in doubt then. A retention of
-/// 0 always ends at the completion, because there is nothing to protect from a wrong clock.
-pub(crate) fn retained_until(invocation: &Invocation, retention_ms: u64) -> Timestamp {
-    let from = match retention_ms {
-        0 => invocation.completed_at,
-        _ => invocation.completed_at.max(invocation.retained_from),
-    };
-    Timestamp(from.saturating_add(retention_ms))
-}
-
-/// Whether the invocation is completed and its retention has passed `at` this time. Its row is kept a little longer, to
-/// answer retries of the request that created it. For all other requests, the invocation no longer exists.
-pub fn is_forgotten(invocation: &Invocation, at: Timestamp) -> bool {
-    invocation.status() == Status::Completed && retained_until(invocation, invocation.completion_retention_ms) <= at
-}
-
+/// Whether `invoke` is the request that has created the invocation, which its ingress has repeated after a failover.
 fn is_same_request(existing: &Invocation, invoke: &proto::Invoke) -> bool {
     !invoke.request_id.is_empty() && invoke.request_id == existing.request_id
-}
-
-/// The service and key that the invocation locks while it runs.
-pub(crate) fn exclusive_object(invocation: &Invocation) -> Option<(String, String)> {
-    let target = invocation.target.as_ref()?;
-    if HandlerKind::Exclusive != InvocationTarget::from(target).handler_kind {
-        return None;
-    }
-    Some((
-        keys::service_in(invocation.concurrency_scope.as_deref(), &target.service).into_owned(),
-        target.key.clone().unwrap_or_default(),
-    ))
 }
 
 /// Decodes a producer's position. An invalid one stops the partition: ignoring it would accept

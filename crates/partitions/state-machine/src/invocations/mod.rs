@@ -2,7 +2,10 @@
 //!
 //! | module | subject |
 //! | --- | --- |
-//! | `lifecycle` | how an invocation is created, queued, started and completed |
+//! | `lifecycle` | how an invocation is created, started and completed |
+//! | `locks`, `timers` | how it waits for its key, or for a time |
+//! | `waiters` | what waits for its result |
+//! | `retention` | until when it is kept after its completion |
 //! | `identity` | the random seed and the tag that distinguish two runs with the same id |
 //! | `decoded`, `running` | the cache of the rows of running invocations |
 //! | `names` | the index by idempotency keys and labels |
@@ -24,11 +27,15 @@ pub(crate) mod events;
 pub(crate) mod identity;
 pub(crate) mod lane;
 pub(crate) mod lifecycle;
+pub(crate) mod locks;
 pub(crate) mod names;
 pub(crate) mod operations;
 pub(crate) mod repeats;
 pub(crate) mod restart;
+pub(crate) mod retention;
 pub(crate) mod retries;
 mod running;
+mod timers;
 pub(crate) mod trace;
 pub(crate) mod trouble;
+mod waiters;

@@ -7,7 +7,8 @@ use abide_types::{DeploymentId, InvocationId, Timestamp};
 
 use crate::action::{Action, Trouble, TroubleKind};
 use crate::apply::Transaction;
-use crate::invocations::lifecycle::{counted_until, listed_status};
+use crate::invocations::lifecycle::listed_status;
+use crate::invocations::retention::counted_until;
 use crate::proto::{AttemptFailure, Failure, Invocation, Status, Tally, outcome::Outcome};
 
 /// The most bytes of a failure's message that a [`Trouble`] contains.

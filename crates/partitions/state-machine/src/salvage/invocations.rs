@@ -12,7 +12,7 @@ use super::pieces::References;
 use super::rows::{for_each_row, has_rows};
 use crate::invocations::awakeables::restart_key;
 use crate::invocations::events::EVENTS_MAX;
-use crate::invocations::lifecycle::exclusive_object;
+use crate::invocations::locks::exclusive_object;
 use crate::invocations::names::names_of;
 use crate::journal::commands::object;
 use crate::journal::reads::{journal_rows, unpack_entries};

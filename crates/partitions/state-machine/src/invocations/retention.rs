@@ -1,0 +1,53 @@
+//! Computes until when a completed invocation is kept. [`crate::deletion`] deletes it afterwards.
+
+use abide_types::Timestamp;
+
+use crate::proto::{Invocation, Status};
+
+/// The minimum retention of results. An ingress whose leader failed can retry within this time and
+/// still receives the result.
+const COMPLETION_RETENTION_MIN_MS: u64 = 60_000;
+
+/// Returns the end of a completed invocation's retention, rounded up so that many invocations share one tally.
+///
+/// The time is rounded to a multiple of a thousandth of the retention, or of a second if that is more. For example, a
+/// retention of one day is rounded to a multiple of 86.4 seconds.
+pub fn counted_until(invocation: &Invocation) -> Timestamp {
+    let retention = invocation.completion_retention_ms;
+    let step = (retention / 1000).max(1000);
+    let steps = retained_until(invocation, retention).0.div_ceil(step);
+    Timestamp(steps.saturating_mul(step))
+}
+
+/// When the row of a completed invocation can be deleted: at the end of its retention, but at least a minute after its
+/// completion.
+pub fn expires_at(invocation: &Invocation) -> Timestamp {
+    let retention = invocation.completion_retention_ms;
+    retained_until(invocation, retention.max(COMPLETION_RETENTION_MIN_MS))
+}
+
+/// When the next rows of a completed invocation can be deleted. That is when its journal expires, if it still has one
+/// that expires first, and otherwise [`expires_at`].
+pub(crate) fn first_deletion_at(invocation: &Invocation) -> Timestamp {
+    let journal = (0 < invocation.journal_length).then(|| retained_until(invocation, invocation.journal_retention_ms));
+    let whole = expires_at(invocation);
+    journal.map_or(whole, |journal| journal.min(whole))
+}
+
+/// Returns when a retention of `retention_ms` ends for a completed invocation.
+///
+/// A retention starts at the completion, or at the later `retained_from` if the clock was in doubt then. A retention of
+/// 0 always ends at the completion, because there is nothing to protect from a wrong clock.
+pub(crate) fn retained_until(invocation: &Invocation, retention_ms: u64) -> Timestamp {
+    let from = match retention_ms {
+        0 => invocation.completed_at,
+        _ => invocation.completed_at.max(invocation.retained_from),
+    };
+    Timestamp(from.saturating_add(retention_ms))
+}
+
+/// Whether the invocation is completed and its retention has passed `at` this time. Its row is kept a little longer, to
+/// answer retries of the request that created it. For all other requests, the invocation no longer exists.
+pub fn is_forgotten(invocation: &Invocation, at: Timestamp) -> bool {
+    invocation.status() == Status::Completed && retained_until(invocation, invocation.completion_retention_ms) <= at
+}
