@@ -2,6 +2,10 @@
 //!
 //! [`survey`] shows what the reachable log servers and partition stores still have. After the operator has confirmed
 //! the result, [`order`] lets the next leader continue from there. Records that only unreachable servers have are lost.
+//!
+//! Two positions decide what is kept. The *tail* is the first record that no reachable log server has, and the *floor*
+//! is the first that no reachable store has applied. The log continues at the higher one, unless there is a [`gap`]. For
+//! example, if the last log server has the records up to 90 and a store has applied those up to 99, it continues at 100.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +19,8 @@ use abide_types::{Epoch, Lsn, NodeId, NodeIncarnation, PartitionId, Role};
 
 /// The status of each member of the cluster, or why it is unknown.
 pub type NodeStatuses = BTreeMap<NodeId, Result<NodeStatus, CallError>>;
+
+const NO_SUCCESSOR: &str = "no reachable replica can become the leader";
 
 /// Why a recovery was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +53,7 @@ pub enum RecoverLogError {
         /// What must change first.
         obstacle: String,
     },
-    /// The metadata did not accept the order.
+    /// The order cannot be written to the metadata.
     #[error("cannot store the recovery order")]
     Commit(#[source] CommitError),
 }
@@ -68,6 +74,7 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
     let floor = floor(&stores);
     let committed = voters.iter().map(|found| found.committed).max();
     let gap = gap(partition, &chain, floor, statuses).filter(|_| stuck);
+    // Until a store has reached the gap, a recovery would lose records that a log server still has.
     let catches_up = gap
         .filter(|gap| floor < *gap)
         .map(|gap| format!("a replica still applies the records below {gap}; repeat the command"));
@@ -88,6 +95,7 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
     })
 }
 
+/// Describes the copy that a member of the last segment has, or why it has none.
 fn voter(partition: PartitionId, last: &Segment, member: &LogMember, statuses: &NodeStatuses) -> Option<LogVoter> {
     // A member without a storage id never answered the leader, so it stores nothing.
     let storage = member.storage?;
@@ -124,8 +132,8 @@ fn voter(partition: PartitionId, last: &Segment, member: &LogMember, statuses: &
 /// Such a gap exists if the remaining replica has missed a change of the leader. A recovery keeps only the records
 /// below it.
 fn gap(partition: PartitionId, chain: &LogChain, floor: u64, statuses: &NodeStatuses) -> Option<u64> {
-    // The store is empty, or is about to be restored from a snapshot. Giving up the later records for its sake is not
-    // worthwhile.
+    // Such a store is empty, or is about to be restored from a snapshot. Its position therefore does not show which
+    // records are needed, and must not cause any to be discarded.
     if floor <= Lsn::FIRST.0 || floor < chain.first_lsn().0 {
         return None;
     }
@@ -181,22 +189,18 @@ fn obstacle(view: &View, partition: PartitionId, stores: &[PartitionStore], stat
     let entry = view.partition_table.partitions.get(&partition)?;
     let cluster = view.cluster.as_ref()?;
     let wanted = entry.quorum(cluster.replication);
-    let answering = |node: &&NodeId| matches!(statuses.get(node), Some(Ok(_)));
-    let log_server = |node: &&NodeId| {
-        let entry = view.nodes.get(**node);
-        entry.is_some_and(|entry| entry.roles.contains(&Role::LogServer))
-    };
-    let there = entry.replicas.iter().filter(answering).filter(log_server);
-    let there = there.count();
-    if there < wanted {
+    let answers = |node: &&NodeId| matches!(statuses.get(node), Some(Ok(_)));
+    let is_log_server = |node: &&NodeId| view.nodes.get(**node).is_some_and(|it| it.roles.contains(&Role::LogServer));
+    let running = entry.replicas.iter().filter(answers).filter(is_log_server).count();
+    if running < wanted {
         let replicas: Vec<String> = entry.replicas.iter().map(NodeId::to_string).collect();
         return Some(format!(
-            "{wanted} of its replicas {} must run, but only {there} do; start the others again or start replacements with \
+            "{wanted} of its replicas {} must run, but only {running} do; start the others again or start replacements with \
              the same names, even with empty disks",
             replicas.join(" ")
         ));
     }
-    stores.iter().all(|store| !is_complete(store)).then(|| "no reachable replica can become the leader".to_owned())
+    stores.iter().all(|store| !is_complete(store)).then(|| NO_SUCCESSOR.to_owned())
 }
 
 /// Orders the log to continue without its lost voters, and makes the replica that has applied the most records the
@@ -233,19 +237,17 @@ pub async fn order(
         .iter()
         .filter(|voter| voter.state() != State::Present)
         .map(|voter| (NodeId(voter.node), abide_log::StorageId(voter.storage)));
-    let order = RecoveryOrder {
+    let recovery = RecoveryOrder {
         segment: Epoch(found.epoch),
         lost: lost.collect(),
         floor: Lsn(floor(&found.stores)),
         has_gap: found.kept < found.base,
     };
-    let ordered = chain.with_order(order).ok_or_else(unknown)?;
+    let ordered = chain.with_order(recovery).ok_or_else(unknown)?;
     let mut table = PartitionTable::clone(&view.partition_table);
     let entry = table.partitions.get_mut(&partition).ok_or_else(unknown)?;
-    let leader = successor(&view, &found.stores, is_alive).ok_or_else(|| RecoverLogError::Obstacle {
-        partition: number,
-        obstacle: "no reachable replica can become the leader".to_owned(),
-    })?;
+    let leader = successor(&view, &found.stores, is_alive)
+        .ok_or_else(|| RecoverLogError::Obstacle { partition: number, obstacle: NO_SUCCESSOR.to_owned() })?;
     // The new epoch stops a running takeover, which does not know about the recovery.
     *entry = PartitionEntry { epoch: entry.epoch.next(), leader: Some(leader), ..entry.clone() };
     let epoch = entry.epoch;
@@ -259,6 +261,7 @@ pub async fn order(
     Ok((epoch, leader.node))
 }
 
+/// The live replica that has applied the most records, or the lowest node among equal ones.
 fn successor(view: &View, stores: &[PartitionStore], is_alive: impl Fn(NodeId) -> bool) -> Option<NodeIncarnation> {
     stores
         .iter()
