@@ -246,61 +246,28 @@ pub(crate) fn command() -> clap::Command {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use abide_terminal::manual::{examples, leaves, mentions, words};
+
     use super::*;
 
     /// The reference of all commands.
     const PAGE: &str = include_str!("../../../docs/abide.md");
 
-    /// Full names of the commands without subcommands.
-    fn leaves(command: &clap::Command, path: &str, found: &mut Vec<String>) {
-        for sub in command.get_subcommands() {
-            let path = format!("{path}{}", sub.get_name());
-            if sub.has_subcommands() { leaves(sub, &format!("{path} "), found) } else { found.push(path) }
-        }
-    }
-
-    /// The words of a line, with single quotes as in a shell.
-    fn words(line: &str) -> Vec<String> {
-        let mut words = Vec::new();
-        for (index, part) in line.split('\'').enumerate() {
-            match index % 2 {
-                0 => words.extend(part.split_whitespace().map(str::to_owned)),
-                _ => words.push(part.to_owned()),
-            }
-        }
-        words
-    }
-
-    fn examples(command: &clap::Command, found: &mut Vec<String>) {
-        let text = command.get_after_help().map(ToString::to_string);
-        let text = text.unwrap_or_default();
-        let lines = text.lines().filter(|line| line.starts_with("  abide "));
-        found.extend(lines.map(str::to_owned));
-        let subcommands = command.get_subcommands();
-        subcommands.for_each(|sub| examples(sub, found));
-    }
-
     #[test]
     fn every_command_is_on_the_page() {
         command().debug_assert();
-        let mut commands = Vec::new();
-        leaves(&command(), "", &mut commands);
+        let mut commands = leaves(&command());
         assert!(commands.len() > 15, "{commands:?}");
-        for command in commands {
-            let alone = format!("`{command}`");
-            let with_arguments = format!("`{command} ");
-            assert!(PAGE.contains(&alone) || PAGE.contains(&with_arguments), "docs/abide.md does not have {command}");
-        }
+        commands.retain(|name| !mentions(PAGE, name));
+        assert_eq!(commands, [""; 0]);
     }
 
     #[test]
     fn examples_are_valid_commands() {
-        let mut found = Vec::new();
-        examples(&command(), &mut found);
+        let found = examples(&command(), "abide");
         assert!(found.len() > 10, "{found:?}");
         for example in found {
-            let line = example.split(" > ").next().unwrap();
-            let parsed = command().try_get_matches_from(words(line));
+            let parsed = command().try_get_matches_from(words(&example));
             assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
         }
     }

@@ -51,57 +51,20 @@ fn template() -> String {
 mod tests {
     use std::path::Path;
 
+    use abide_terminal::manual::{examples, leaves, mentions, visible, words};
+
     use super::*;
 
     /// The reference of all commands.
     const PAGE: &str = include_str!("../../../../docs/abidectl.md");
 
-    fn visible(command: &clap::Command) -> impl Iterator<Item = &clap::Command> {
-        command.get_subcommands().filter(|sub| !sub.is_hide_set())
-    }
-
-    /// Full names of the commands without subcommands.
-    fn leaves(command: &clap::Command, path: &str, found: &mut Vec<String>) {
-        for sub in visible(command) {
-            let path = format!("{path}{}", sub.get_name());
-            if sub.has_subcommands() { leaves(sub, &format!("{path} "), found) } else { found.push(path) }
-        }
-    }
-
-    /// The words of a line, with double quotes as in a shell.
-    fn words(line: &str) -> Vec<String> {
-        let mut words = Vec::new();
-        for (index, part) in line.split('"').enumerate() {
-            match index % 2 {
-                0 => words.extend(part.split_whitespace().map(str::to_owned)),
-                _ => words.push(part.to_owned()),
-            }
-        }
-        words
-    }
-
-    fn examples(command: &clap::Command, found: &mut Vec<String>) {
-        let text = command.get_after_help().map(ToString::to_string);
-        let text = text.unwrap_or_default();
-        let lines = text.lines().filter(|line| line.starts_with("  abidectl "));
-        found.extend(lines.map(str::to_owned));
-        visible(command).for_each(|sub| examples(sub, found));
-    }
-
     #[test]
     fn every_command_is_on_the_page() {
         command().debug_assert();
-        let mut commands = Vec::new();
-        leaves(&command(), "", &mut commands);
+        let mut commands = leaves(&command());
         assert!(commands.len() > 30, "{commands:?}");
-        for command in commands {
-            let alone = format!("`{command}`");
-            let with_arguments = format!("`{command} ");
-            assert!(
-                PAGE.contains(&alone) || PAGE.contains(&with_arguments),
-                "docs/abidectl.md does not have {command}"
-            );
-        }
+        commands.retain(|name| !mentions(PAGE, name));
+        assert_eq!(commands, [""; 0]);
     }
 
     #[test]
@@ -115,12 +78,10 @@ mod tests {
 
     #[test]
     fn examples_are_valid_commands() {
-        let mut found = Vec::new();
-        examples(&command(), &mut found);
+        let found = examples(&command(), "abidectl");
         assert!(found.len() > 10, "{found:?}");
         for example in found {
-            let line = example.split(" > ").next().unwrap();
-            let parsed = command().try_get_matches_from(words(line));
+            let parsed = command().try_get_matches_from(words(&example));
             assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
         }
     }

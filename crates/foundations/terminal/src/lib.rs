@@ -8,6 +8,7 @@ mod arguments;
 mod confirm;
 mod escape;
 mod format;
+pub mod manual;
 mod rows;
 mod streams;
 mod style;

@@ -1,0 +1,48 @@
+//! Compares the commands of a tool with its help and its page in the manual. The tests of both tools use this.
+
+use clap::Command;
+
+/// The full names of the visible commands without subcommands, such as `nodes drain`.
+pub fn leaves(command: &Command) -> Vec<String> {
+    let names = visible(command).flat_map(|sub| {
+        let name = sub.get_name();
+        if !sub.has_subcommands() {
+            return vec![name.to_owned()];
+        }
+        leaves(sub).iter().map(|leaf| format!("{name} {leaf}")).collect()
+    });
+    names.collect()
+}
+
+/// Whether a page has the name of a command in backticks, with or without arguments.
+pub fn mentions(page: &str, name: &str) -> bool {
+    page.contains(&format!("`{name}`")) || page.contains(&format!("`{name} "))
+}
+
+/// The examples in the help of all visible commands, without their redirections.
+pub fn examples(command: &Command, program: &str) -> Vec<String> {
+    let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let lines = text.lines().filter(|line| line.starts_with(&format!("  {program} ")));
+    let own = lines.filter_map(|line| line.split(" > ").next()).map(str::to_owned);
+    own.chain(visible(command).flat_map(|sub| examples(sub, program))).collect()
+}
+
+/// Splits a line into arguments at the spaces outside of quotes.
+pub fn words(line: &str) -> Vec<String> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    for character in line.chars() {
+        match (quote, character) {
+            (None, ' ') => words.extend(word.take()),
+            (None, '"' | '\'') => (quote, word) = (Some(character), word.or(Some(String::new()))),
+            (Some(open), _) if open == character => quote = None,
+            _ => word.get_or_insert_default().push(character),
+        }
+    }
+    words.extend(word);
+    words
+}
+
+/// The subcommands that the help lists.
+pub fn visible(command: &Command) -> impl Iterator<Item = &Command> {
+    command.get_subcommands().filter(|sub| !sub.is_hide_set())
+}
