@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use abide_input::number;
 use clap::{Args, ValueEnum};
 
+use crate::local::endpoint::mount_path;
+
 /// A server on this machine and the services to register.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
@@ -14,6 +16,9 @@ pub(crate) struct Dev {
     /// variable PORT, or 9080]
     #[arg(value_name = "SERVICE")]
     pub(crate) services: Vec<String>,
+    /// Find the handlers at this path, for each service that names no path itself [default: /]
+    #[arg(long, default_value = "", hide_default_value = true, value_parser = mount_path)]
+    pub(crate) path: String,
     /// Keep the data of the server in this folder [default: a temporary folder]
     #[arg(long, value_name = "FOLDER")]
     pub(crate) data: Option<PathBuf>,

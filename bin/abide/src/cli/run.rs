@@ -8,6 +8,8 @@ use std::time::Duration;
 use abide_input::{address, number};
 use clap::Args;
 
+use crate::local::endpoint::mount_path;
+
 /// A service to run, and how others find it.
 #[derive(Debug, Args)]
 pub(crate) struct Run {
@@ -18,7 +20,7 @@ pub(crate) struct Run {
     #[arg(long, value_name = "N", requires = "connect", value_parser = slots)]
     pub(crate) slots: Option<NonZeroU32>,
     /// Send attempts to the handlers that the service has mounted at this path [default: /]
-    #[arg(long, requires = "connect", value_parser = path)]
+    #[arg(long, requires = "connect", value_parser = mount_path)]
     pub(crate) path: Option<String>,
     /// Register the service with this name [default: the name of the current folder]
     #[arg(long, value_name = "NAME")]
@@ -51,11 +53,4 @@ fn slots(text: &str) -> Result<NonZeroU32, String> {
     let slots =
         number::parse::<u32>(text).ok().filter(|slots| *slots <= abide_dial_in::SLOTS_MAX).and_then(NonZeroU32::new);
     slots.ok_or_else(|| format!("use a number from 1 to {}", abide_dial_in::SLOTS_MAX))
-}
-
-/// Returns the path with a slash at its start and none at its end.
-fn path(text: &str) -> Result<String, &'static str> {
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.~%".contains(&byte));
-    let segments = text.split('/').filter(|segment| !segment.is_empty());
-    is_plain.then(|| segments.flat_map(|segment| ["/", segment]).collect()).ok_or("use a path such as /api/restate")
 }

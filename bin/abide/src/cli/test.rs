@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::local::endpoint::mount_path;
+
 /// Tests, and the services that they call.
 #[derive(Debug, Args)]
 pub(crate) struct Test {
@@ -12,6 +14,9 @@ pub(crate) struct Test {
     /// abide-test.toml]
     #[arg(long = "service", value_name = "COMMAND")]
     pub(crate) services: Vec<String>,
+    /// Find the handlers at this path, for each service that names no path itself [default: /]
+    #[arg(long, default_value = "", hide_default_value = true, value_parser = mount_path)]
+    pub(crate) path: String,
     /// Replay handlers at each wait, to find those that are not deterministic
     #[arg(long)]
     pub(crate) replay: bool,

@@ -8,6 +8,7 @@ use abide_terminal::{duration, inline, short_duration};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
 
+use crate::local::endpoint::PATH_HINT;
 use crate::local::project;
 
 /// What to do about a handler that is not deterministic.
@@ -213,7 +214,8 @@ impl fmt::Display for Event {
                     .try_for_each(|service| write!(f, "\n            {}: {}", service.name, service.handlers))
             }
             Self::NotRegistered { url, error } => {
-                write!(f, "cannot register the services at {url}: {error}")
+                write!(f, "cannot register the services at {url}: {error}")?;
+                if error.contains("404 Not Found") { write!(f, "\n            hint: {PATH_HINT}") } else { Ok(()) }
             }
             Self::CommandExited { command, code, restart_ms } => {
                 write!(f, "`{command}` exited with code {code}")?;

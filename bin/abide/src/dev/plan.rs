@@ -27,10 +27,10 @@ impl Plan {
     pub(super) async fn of(options: &Dev) -> Result<Self, Failure> {
         let port = std::env::var(PORT_VARIABLE).ok().and_then(|port| port.parse().ok());
         let port = port.unwrap_or(DEFAULT_PORT);
-        let first = Endpoint::parse(options.services.first().unwrap_or(&port.to_string()))?;
+        let first = Endpoint::parse(options.services.first().unwrap_or(&port.to_string()))?.below(&options.path);
         ports::check(options, Some(&first).filter(|_| !options.command.is_empty())).await?;
         if options.services.is_empty() && options.command.is_empty() {
-            let listed = listed_services()?;
+            let listed = listed_services(&options.path)?;
             if !listed.is_empty() {
                 if first.connect().await.is_some() {
                     note!(
@@ -47,7 +47,7 @@ impl Plan {
         }
         plan.services.push(first);
         for other in options.services.iter().skip(1) {
-            plan.services.push(Endpoint::parse(other)?);
+            plan.services.push(Endpoint::parse(other)?.below(&options.path));
         }
         Ok(plan)
     }
@@ -56,7 +56,7 @@ impl Plan {
     fn of_list(listed: Vec<Source>, first_port: u16, options: &Dev) -> Result<Self, Failure> {
         let of_running = |source: &Source| match source {
             Source::Running(endpoint) => endpoint.local_port(),
-            Source::Command(_) => None,
+            Source::Command { .. } => None,
         };
         let of_nodes = [options.ingress_port, options.admin_port, options.node_port]
             .map(|port| port..port.saturating_add(options.nodes));
@@ -67,8 +67,8 @@ impl Plan {
         for source in listed {
             plan.services.push(match source {
                 Source::Running(endpoint) => endpoint,
-                Source::Command(text) => {
-                    let endpoint = Endpoint::parse(&free.next().unwrap_or(first_port).to_string())?;
+                Source::Command { text, path } => {
+                    let endpoint = Endpoint::parse(&free.next().unwrap_or(first_port).to_string())?.below(&path);
                     let words = ["sh", "-c", &text].map(Into::into).into();
                     plan.commands.push(UserCommand::new(words, text, endpoint.clone(), options));
                     endpoint

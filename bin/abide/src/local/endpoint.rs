@@ -9,6 +9,9 @@ use tokio::net::TcpStream;
 use crate::failure::Failure;
 use crate::server::{Server, decode};
 
+/// The advice for a discovery that has reached a server, but not its handlers.
+pub(crate) const PATH_HINT: &str = "if a web framework serves the handlers at a path, name it, as in `--path /restate`";
+
 /// The address of a process with services.
 #[derive(Debug, Clone)]
 pub(crate) struct Endpoint {
@@ -27,6 +30,14 @@ impl Endpoint {
             hint: "use a URL such as http://localhost:9080, or a port; write a command after `--`".to_owned(),
         })?;
         Ok(Self { url, uses_http_11: false })
+    }
+
+    /// Sets the [`mount_path`], unless the URL has a path of its own.
+    pub(crate) fn below(mut self, path: &str) -> Self {
+        if self.url.path() == "/" {
+            self.url.set_path(path);
+        }
+        self
     }
 
     /// The URL without a slash at its end.
@@ -86,6 +97,13 @@ impl Endpoint {
     }
 }
 
+/// Parses the path at which a web framework serves the handlers. Returns it with a slash at its start and none at its end.
+pub(crate) fn mount_path(text: &str) -> Result<String, &'static str> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.~%".contains(&byte));
+    let segments = text.split('/').filter(|segment| !segment.is_empty());
+    is_plain.then(|| segments.flat_map(|segment| ["/", segment]).collect()).ok_or("use a path such as /api/restate")
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
@@ -100,5 +118,13 @@ mod tests {
         for wrong in ["", "ftp://shop", "a b"] {
             assert!(Endpoint::parse(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_url_keeps_its_own_path() {
+        let below = |text: &str, path: &str| Endpoint::parse(text).unwrap().below(&mount_path(path).unwrap());
+        assert_eq!(below("9080", "api/restate/").base(), "http://localhost:9080/api/restate");
+        assert_eq!(below("9080", "/").base(), "http://localhost:9080");
+        assert_eq!(below("http://shop/api", "/restate").base(), "http://shop/api");
     }
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::cli::Test;
 use crate::failure::Failure;
-use crate::local::endpoint::Endpoint;
+use crate::local::endpoint::{Endpoint, PATH_HINT};
 use crate::local::process::{PORT_VARIABLE, Process};
 use crate::local::project::{FILE, Source, listed_services};
 use crate::server::Server;
@@ -41,8 +41,8 @@ pub(super) struct Service {
 /// The services of the command line, or else those of the project.
 pub(super) fn sources(options: &Test) -> Result<Vec<Source>, Failure> {
     let sources = match &options.services[..] {
-        [] => listed_services()?,
-        services => services.iter().cloned().map(Source::parse).collect::<Result<_, _>>()?,
+        [] => listed_services(&options.path)?,
+        services => services.iter().map(|it| Source::parse(it.clone(), &options.path)).collect::<Result<_, _>>()?,
     };
     if sources.is_empty() {
         let hint = format!("name its command, as in `--service 'npm start'`, or in {FILE}");
@@ -65,11 +65,11 @@ impl Service {
     ) -> Result<Self, Failure> {
         let (endpoint, started) = match source {
             Source::Running(endpoint) => (endpoint, None),
-            Source::Command(text) => {
+            Source::Command { text, path } => {
                 let mut command = Command::new("sh");
                 command.args(["-c", &text]).envs(variables.iter().cloned());
                 let process = Process::service(command.env(PORT_VARIABLE, port.to_string()), log)?;
-                (Endpoint::parse(&port.to_string())?, Some((text, process)))
+                (Endpoint::parse(&port.to_string())?.below(&path), Some((text, process)))
             }
         };
         Ok(Self { endpoint, started })
@@ -85,7 +85,7 @@ impl Service {
         };
         let found = found.map_err(|failure| Failure::Negative {
             message: format!("cannot register the services at {}: {failure}", endpoint.base()),
-            hint: Some("check that the endpoint of an SDK listens there".to_owned()),
+            hint: Some(format!("check that the endpoint of an SDK listens there; {PATH_HINT}")),
         })?;
         Ok((endpoint, found))
     }

@@ -52,4 +52,8 @@ const account = restate.object({
   },
 });
 
-http2.createServer(restate.createEndpointHandler({ services: [shop, account] })).listen(Number(process.env.PORT), "127.0.0.1");
+const handle = restate.createEndpointHandler({ services: [shop, account] });
+const isMounted = (request) => request.url.startsWith(`${process.env.MOUNT_PATH ?? ""}/`);
+http2
+  .createServer((request, response) => (isMounted(request) ? handle(request, response) : response.writeHead(404).end()))
+  .listen(Number(process.env.PORT), "127.0.0.1");

@@ -173,6 +173,19 @@ fn a_wait_shows_its_timeout_and_logs_appear_only_after_a_failure_or_on_request()
 }
 
 #[test]
+fn handlers_below_a_path_are_tested_if_the_path_is_named() {
+    let Project { folder, service } = typescript();
+    let test = |options: &[&str], code: i32, words: &str| {
+        let mut command = abide(&folder);
+        command.env("MOUNT_PATH", "/api/restate").args(["test", "--service", &service]).args(options);
+        check(command.args(["--", "sh", "-ec", r#"echo "$("$ABIDE" call Shop/charge 1) charges""#]), code, &[words]);
+    };
+    test(&[], 1, "`--path /restate`");
+    test(&["--path", "/api/restate"], 0, "1 charges");
+    test(&["--path", "api/restate/", "--repeat-steps"], 0, "2 charges");
+}
+
+#[test]
 fn a_sleep_that_is_awaited_as_well_is_no_timeout() {
     let script = r#"id=$("$ABIDE" call Shop/coolOff --send); until "$ABIDE" invocations why $id | grep 'the awakeable'; do sleep 0.1; done"#;
     let text = output_of_test(&[], script, 0);
