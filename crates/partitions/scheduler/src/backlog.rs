@@ -1,9 +1,8 @@
 //! Decides which invocations wait on disk, and when they are read again.
 //!
-//! Millions of invocations can wait, so each lane keeps only a limited number in memory, its *window*. This is
-//! unrelated to the congestion window. An invocation that does not fit is *deferred*: a command appends it to the
-//! lane's rows in the backlog. When the head is half empty, the leader reads the next rows and *recalls* their
-//! invocations.
+//! Millions of invocations can wait, so each lane keeps only a limited number in memory, its *head*. An invocation that
+//! does not fit is *deferred*: a command appends it to the lane's rows in the backlog. When the head is half empty, the
+//! leader reads the next rows and *recalls* their invocations.
 //!
 //! Start at [`Scheduler::take_deferrals`] and [`Scheduler::next_read`].
 
@@ -20,15 +19,15 @@ use crate::lane::{Clients, Lane, Unread};
 use crate::scheduler::Scheduler;
 
 /// An invocation that has already run is older than the rows of its lane. It stays in memory unless the lane already
-/// has this many windows of invocations there.
-const OLDER_WINDOWS: usize = 4;
-/// The window of a lane of retries is smaller by this factor. A new leader has to read all retries that are not in the
+/// has this many heads of invocations there.
+const OLDER_HEADS: usize = 4;
+/// The head of a lane of retries is smaller by this factor. A new leader has to read all retries that are not in the
 /// backlog before it serves.
 const RETRIES_DIVISOR: usize = 4;
-/// All windows shrink by [`SCARCE_DIVISOR`] while the invocations that wait in memory would fill this many of them.
-/// That happens with many scopes, for example. With the default window of 256, each lane keeps only 4 invocations while
+/// All heads shrink by [`SCARCE_DIVISOR`] while the invocations that wait in memory would fill this many of them.
+/// That happens with many scopes, for example. With the default head of 256, each lane keeps only 4 invocations while
 /// 4,096 wait in memory.
-const WINDOWS_MAX: usize = 16;
+const HEADS_MAX: usize = 16;
 const SCARCE_DIVISOR: usize = 64;
 
 /// An invocation that has to be appended to the rows of a lane.
@@ -60,13 +59,13 @@ pub struct Read {
 impl Scheduler {
     /// The number of waiting invocations that a lane may keep in memory at the moment.
     fn memory_capacity(&self, lane: &Lane) -> usize {
-        let window = self.limits.window;
-        if WINDOWS_MAX * window <= self.entries.len() - self.running {
-            window.div_ceil(SCARCE_DIVISOR)
+        let head = self.limits.head_max;
+        if HEADS_MAX * head <= self.entries.len() - self.running {
+            head.div_ceil(SCARCE_DIVISOR)
         } else if lane.description.retries {
-            window.div_ceil(RETRIES_DIVISOR)
+            head.div_ceil(RETRIES_DIVISOR)
         } else {
-            window
+            head
         }
     }
 
@@ -77,11 +76,11 @@ impl Scheduler {
         }
         let in_memory = lane.head.len() + lane.backing_off;
         if entry.has_run && !lane.description.retries {
-            return OLDER_WINDOWS * self.memory_capacity(lane) <= in_memory;
+            return OLDER_HEADS * self.memory_capacity(lane) <= in_memory;
         }
-        // A new invocation normally follows the older ones to the disk. In a lane without levels or runners, it may overtake those
-        // that are still on their way there. Otherwise a steady stream of invocations would pass through the disk
-        // forever.
+        // A new invocation normally follows the older ones to the disk. In a lane without levels or runners, it may
+        // overtake those that are still on their way there. Otherwise a steady stream of invocations would pass through
+        // the disk forever.
         let follows = 0 < lane.on_disk() || 0 < lane.deferring && (!lane.levels.is_empty() || lane.runners.is_some());
         follows || self.memory_capacity(lane) <= in_memory
     }
@@ -104,7 +103,7 @@ impl Scheduler {
     pub fn add_rows(&mut self, stored: state::StoredLane, new: Unread) -> LaneId {
         let id = self.open(stored.lane.unwrap_or_default(), Clients::None);
         self.lanes.change(id, |Lane { rows, .. }| {
-            rows.backing_off_max = self.limits.window;
+            rows.backing_off_max = self.limits.head_max;
             (rows.length, rows.deferred_at) = (stored.length, stored.deferred_at);
             let known = rows.unread.take().unwrap_or_else(|| new.clone());
             rows.unread = Some(Unread { from: new.from.min(known.from), due: new.due.min(known.due) });

@@ -7,7 +7,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// The number of invocations that one lane keeps waiting in memory. Further ones wait on disk.
-    pub window: usize,
+    pub head_max: usize,
     /// The smallest size of the congestion windows of all partitions together. Each partition gets an equal part,
     /// however slow its commits are.
     pub recent_min: usize,
@@ -30,7 +30,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            window: 256,
+            head_max: 256,
             recent_min: 256,
             unanswered_min: 512,
             calls_min: 512,

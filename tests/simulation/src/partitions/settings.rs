@@ -291,7 +291,7 @@ fn processor(random: &Random) -> ProcessorOptions {
         cleanup_interval: millis(random.one_of([500, 2000])),
         give_up_after: millis(5000),
         scheduler: SchedulerLimits {
-            window: size([1, 2], default.scheduler.window),
+            head_max: size([1, 2], default.scheduler.head_max),
             recent_min: size([16, 32], default.scheduler.recent_min),
             calls_min: size([1, 2], default.scheduler.calls_min),
             unanswered_min: size([1, 2], default.scheduler.unanswered_min),

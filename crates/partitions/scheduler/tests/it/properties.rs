@@ -14,8 +14,8 @@ const TARGETS: [&str; 9] =
 const BOOKS: [&[(&str, u32)]; 4] =
     [&[], &[("s", 2), ("*/a", 1)], &[("*", 1), ("s", 3), ("s/*", 2), ("s/a/*", 1)], &[("*/*", 1)]];
 
-fn leader(window: usize, slots: usize, book: usize) -> Leader {
-    let mut leader = Leader::new(Limits { window, failing_min: 2, ..limits() });
+fn leader(head_max: usize, slots: usize, book: usize) -> Leader {
+    let mut leader = Leader::new(Limits { head_max, failing_min: 2, ..limits() });
     leader.slots = slots;
     set_book(&mut leader, book);
     leader
@@ -64,11 +64,11 @@ proptest! {
     /// The reasons are compared with the test's own counts.
     #[test]
     fn limits_hold_and_nothing_waits_that_could_start(
-        window in 1..4usize,
+        head_max in 1..4usize,
         slots in 1..12usize,
         steps in prop::collection::vec((0..12u8, any::<Index>()), 1..200),
     ) {
-        let mut leader = leader(window, slots, 0);
+        let mut leader = leader(head_max, slots, 0);
         for (kind, which) in steps {
             take_step(&mut leader, kind, which);
             let before = running_at_levels(&leader);
@@ -103,12 +103,12 @@ proptest! {
     /// Each flood is one party, however many lanes it has.
     #[test]
     fn floods_delay_others_by_one_start_each(
-        window in 1..9usize,
+        head_max in 1..9usize,
         floods in prop::collection::vec((any::<bool>(), 1..30usize), 1..4),
         begun in 1..20usize,
         newcomer in prop::sample::select(vec!["S/other", "S/flood0 in other"]),
     ) {
-        let mut leader = leader(window, 0, 0);
+        let mut leader = leader(head_max, 0, 0);
         for (flood, (is_scoped, keys)) in floods.iter().enumerate() {
             for number in 0..60 {
                 leader.send(&if *is_scoped {format!("S/flood0 in s{flood}/k{}", number % keys)} else {format!("S/flood{flood}")});
@@ -122,8 +122,8 @@ proptest! {
     }
 
     #[test]
-    fn a_failing_scope_delays_the_retry_of_another_by_one_retry(window in 1..300usize, failing in 20..150usize) {
-        let mut leader = leader(window, usize::MAX, 0);
+    fn a_failing_scope_delays_the_retry_of_another_by_one_retry(head_max in 1..300usize, failing in 20..150usize) {
+        let mut leader = leader(head_max, usize::MAX, 0);
         (0..failing).for_each(|_| _ = leader.send("S/h in broken"));
         let other = leader.send("S/h in other");
         for number in leader.start() {
@@ -140,11 +140,11 @@ proptest! {
 
     #[test]
     fn the_order_does_not_depend_on_what_is_on_disk(
-        window in 1..4usize,
+        head_max in 1..4usize,
         sent in prop::collection::vec((prop::sample::select(TARGETS.to_vec()), any::<bool>()), 1..60),
     ) {
-        let order = |window| {
-            let mut leader = leader(window, 0, 0);
+        let order = |head_max| {
+            let mut leader = leader(head_max, 0, 0);
             // Each lane has its place before any is awaited.
             let numbers: Vec<_> = sent.iter().map(|(target, _)| leader.send(target)).collect();
             let firsts: Vec<_> = TARGETS.iter().filter_map(|it| sent.iter().position(|(target, _)| target == it)).collect();
@@ -155,6 +155,6 @@ proptest! {
             leader.slots = 1;
             leader.drain()
         };
-        prop_assert_eq!(order(window), order(1000));
+        prop_assert_eq!(order(head_max), order(1000));
     }
 }

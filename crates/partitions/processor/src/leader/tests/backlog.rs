@@ -10,7 +10,7 @@ use crate::limits::ProcessorOptions;
 
 /// One invocation of each lane fits into memory.
 fn check(steps: &str, expected: Expect) {
-    let limits = Limits { window: 1, failing_retries_rate: NonZeroU32::MAX, ..Limits::default() };
+    let limits = Limits { head_max: 1, failing_retries_rate: NonZeroU32::MAX, ..Limits::default() };
     check_limited(limits, steps, expected);
 }
 
