@@ -745,7 +745,7 @@ demo() {
     headline "Waiting for the result at node$survivor's ingress"
     local since=$SECONDS
     result=$(curl --silent --show-error --fail-with-body --max-time 60 \
-        "http://127.0.0.1:$(ingress_port $survivor)/restate/invocation/$invocation/attach") ||
+        "http://127.0.0.1:$(ingress_port $survivor)/restate/attach/$invocation") ||
         die "no result: $result"
     echo "$result  (after $((SECONDS - since)) s)"
     [[ $result == "\"$order: reserve done, charge done, ship done\"" ]] || die "the result is wrong"

@@ -51,8 +51,7 @@ find_missing_for_builds() {
         has_libclang || need clang clang-devel -
     fi
     have git || need git git git
-    # cluster.sh needs its option `--fail-with-body`, and the commands of the manual need `--json`.
-    ! wants cli postgres || curl=7.82
+    # cluster.sh needs its option `--fail-with-body`.
     if is_too_old $curl curl curl; then
         advise "install curl $curl or later, from https://curl.se"
     else
@@ -108,7 +107,7 @@ find_missing_for_suites() {
     ! wants go || have go || need golang-go golang go
     # The tests of the SDKs run it.
     ! wants python || have timeout || need coreutils coreutils coreutils
-    # The commands of docs/moving-from-restate.md use it.
+    # The commands of docs/guide/moving-from-restate.md use it.
     ! wants peer || have jq || need jq jq jq
     # Network namespaces with firewalls and slow links, wrong clocks and small disks.
     ! wants faults offline || have ip || need iproute2 iproute -

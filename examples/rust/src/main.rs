@@ -2,8 +2,8 @@
 //!
 //! ```console
 //! $ cargo run --bin abide-example
-//! $ curl localhost:9070/deployments --json '{"uri": "http://localhost:9080"}'
-//! $ curl localhost:8080/Greeter/greet --json '"Ada"'
+//! $ abide services register http://localhost:9080
+//! $ abide call Greeter/greet '"Ada"'
 //! ```
 
 #![allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]

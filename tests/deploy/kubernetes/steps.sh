@@ -55,17 +55,19 @@ request() {
         --resolve "abide:$1:$(<service-ip)" "$scheme://abide:$1$2" "${@:3}"
 }
 
+post() { request "$@" --header 'content-type: application/json'; }
+
 register() {
     rm -f service-ip
-    eventually request 9070 /deployments --json "{\"uri\": \"http://$host:9080\", \"force\": true}"
-    eventually request 8080 /Greeter/greet --json '"Ada"'
+    eventually post 9070 /deployments --data "{\"uri\": \"http://$host:9080\", \"force\": true}"
+    eventually post 8080 /Greeter/greet --data '"Ada"'
 }
 
 # Adds one to each counter in turn. A call that fails is noted and repeated with its key, so each result is known.
 load() {
     local calls=0 result
     until [[ -e stop-load ]]; do
-        until result=$(request 8080 "/Counter/c$((calls % counters))/add" --header "idempotency-key: $calls" --json 1 2>&1); do
+        until result=$(post 8080 "/Counter/c$((calls % counters))/add" --header "idempotency-key: $calls" --data 1 2>&1); do
             echo "call $calls: $result" >>failed-calls
             sleep 0.2
         done

@@ -105,11 +105,11 @@ fn programs_that_are_too_old_count_as_missing() {
     // The package of the system would be too old as well.
     fs::remove_file(machine.home.path().join("bin/node")).unwrap();
     machine.add("apt-cache", "echo '  Candidate: 12.22.9~dfsg-1'");
-    machine.add("curl", "echo curl 7.81.0");
+    machine.add("curl", "echo curl 7.68.0");
     machine.check(
         "CHROMIUM=/gone scripts/test",
         1,
-        &["install Node.js 18", "install curl 7.82", "'/gone' does not start"],
+        &["install Node.js 18", "install curl 7.76", "'/gone' does not start"],
     );
 }
 

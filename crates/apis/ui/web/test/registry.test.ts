@@ -103,7 +103,7 @@ test("a command quotes what a shell would interpret", () => {
     const call = { service: service([greet]), handler: greet, key: "a/b c", idempotencyKey: "", delay: "" };
     assert.equal(
         toCommand("http://localhost:8080", { ...call, body: `"it's"` }),
-        `curl http://localhost:8080/greeter/a%2Fb%20c/greet --json '"it'\\''s"'`,
+        `curl http://localhost:8080/greeter/a%2Fb%20c/greet -H 'content-type: application/json' --data-binary '"it'\\''s"'`,
     );
 });
 

@@ -126,7 +126,7 @@ export function RegisterForm({ address = "http://localhost:9080", onRegistered }
             {found && <Preview found={found} standby={standby} />}
             <p class="muted">{t.overview.orCommand}</p>
             <Command
-                text={`curl ${quoted(`${location.origin}${prefix}/deployments`)} --json ${quoted(JSON.stringify({ ...addressOf(uri), ...(standby && { standby }) }))}`}
+                text={`curl ${quoted(`${location.origin}${prefix}/deployments`)} -H 'content-type: application/json' -d ${quoted(JSON.stringify({ ...addressOf(uri), ...(standby && { standby }) }))}`}
             />
         </>
     );

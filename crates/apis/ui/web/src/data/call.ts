@@ -109,14 +109,10 @@ async function toError(response: Response): Promise<ApiError> {
 
 /** The same call for a terminal. */
 export function toCommand(ingress: string, call: Call): string {
-    const headers = Object.entries(headersOf(call));
-    const isJson = headers.some(([, value]) => value === "application/json");
-    const flags = headers
-        .filter(([name]) => !(isJson && name === "content-type"))
-        .map(([name, value]) => ` -H ${quoted(`${name}: ${value}`)}`);
+    const flags = Object.entries(headersOf(call)).map(([name, value]) => ` -H ${quoted(`${name}: ${value}`)}`);
     // The shell replaces the variable, so that the token is not in the clipboard.
     if (callToken.value) flags.push(' -H "authorization: Bearer $TOKEN"');
-    const body = call.body ? ` ${isJson ? "--json" : "--data-binary"} ${quoted(call.body)}` : " -X POST";
+    const body = call.body ? ` --data-binary ${quoted(call.body)}` : " -X POST";
     const path = call.delay ? `${pathOf(call, "send")}?delay=${encodeURIComponent(call.delay)}` : pathOf(call, "call");
     return `curl ${quoted(ingress + path)}${flags.join("")}${body}`;
 }

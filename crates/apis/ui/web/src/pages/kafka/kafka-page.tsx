@@ -65,7 +65,7 @@ function Content({ kafka, onOpen, onChange }: ContentProps) {
                     icon="input"
                     title={t.none}
                     text={t.noneText}
-                    command={`curl ${location.origin}${prefix}/kafka-clusters --json '${example}'`}
+                    command={`curl ${location.origin}${prefix}/kafka-clusters -H 'content-type: application/json' -d '${example}'`}
                 >
                     <Button look="primary" onClick={() => onOpen("cluster")}>
                         {t.addCluster}

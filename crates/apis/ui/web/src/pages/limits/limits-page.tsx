@@ -67,7 +67,7 @@ function Content({ limits: { rules, usage }, onEdit, onChange }: ContentProps) {
                     icon="filter"
                     title={t.none}
                     text={t.noneText}
-                    command={`curl -X PUT ${location.origin}${prefix}/limits/rules --json '${example}'`}
+                    command={`curl -X PUT ${location.origin}${prefix}/limits/rules -H 'content-type: application/json' -d '${example}'`}
                 >
                     <Button look="primary" onClick={() => onEdit(null)}>
                         {t.add}
