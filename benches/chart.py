@@ -1,4 +1,4 @@
-"""Draws the chart of docs/performance.md from a file of `benches/compare --save`: chart.py FIGURES.csv >CHART.svg"""
+"""Draws the chart of docs/reference/performance.md from a file of `benches/compare --save`: chart.py FIGURES.csv >CHART.svg"""
 
 import csv
 import statistics

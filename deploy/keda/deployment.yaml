@@ -1,4 +1,4 @@
-# Runners of a service, which scaled-object.yaml scales. They need no Service. docs/scheduling.md explains it.
+# Runners of a service, which scaled-object.yaml scales. They need no Service. docs/guide/runners.md explains it.
 #
 # The image needs the program `abide`, which is /usr/local/bin/abide in the image of Abide. Create the Secret first:
 #

@@ -1,4 +1,4 @@
-# Scales the runners of deployment.yaml from their backlog in Abide, also from and to zero. docs/scheduling.md explains it.
+# Scales the runners of deployment.yaml from their backlog in Abide, also from and to zero. docs/guide/runners.md explains it.
 #
 # Replace `orders` with your Kubernetes deployment, and `Orders` with its services, such as `Orders|Cart`. If Prometheus
 # scrapes several clusters of Abide, add the label `cluster_name` to each metric.

@@ -1,5 +1,5 @@
 # Number of nodes. A cluster of three survives the loss of one node. You can raise and lower it at any
-# time; see docs/kubernetes.md.
+# time; see docs/operate/kubernetes.md.
 replicaCount: 3
 
 image:
@@ -31,7 +31,7 @@ provision:
 nodeName: $(POD_NAME)
 advertisedAddress: $(POD_NAME).$(SERVICE_NAME).$(POD_NAMESPACE).svc:5122
 
-# Additional configuration in TOML. docs/configuration.md describes the options. For options in sections
+# Additional configuration in TOML. docs/reference/configuration.md describes the options. For options in sections
 # that templates/config.yaml already contains, use the values below or `env`.
 config: ""
 
@@ -56,7 +56,7 @@ resources:
     memory: 4Gi
 
 storage:
-  # Kubernetes cannot change it in a StatefulSet. Follow "Grow the disks" in docs/kubernetes.md.
+  # Kubernetes cannot change it in a StatefulSet. Follow "Grow the disks" in docs/operate/kubernetes.md.
   size: 64Gi
   # [default: the default class of the cluster]
   storageClassName: ""
@@ -78,7 +78,7 @@ ingress:
   # Secret with the certificate. [default: no TLS]
   tlsSecretName: ""
 
-# A port for runners, which are processes of services that connect to the cluster; see docs/dial-in.md. Requires `tls`.
+# A port for runners, which are processes of services that connect to the cluster; see docs/guide/runners.md. Requires `tls`.
 dialIn:
   enabled: false
   # The host:port at which runners reach the service below. Connect keys contain it. The types LoadBalancer and NodePort
@@ -126,7 +126,7 @@ tls:
     # Issuer or ClusterIssuer
     kind: Issuer
 
-# Whether clients need a token: `off`, `watch` or `required`. docs/security.md explains how to create tokens.
+# Whether clients need a token: `off`, `watch` or `required`. docs/operate/security.md explains how to create tokens.
 access:
   mode: "off"
 
@@ -158,7 +158,7 @@ tolerations: []
 affinity: {}
 priorityClassName: ""
 # Spreads the pods. Each pod reports its zone, so that the replicas of a partition are in different zones, too. Before
-# Kubernetes 1.35 that needs a permission; see "Zones" in docs/kubernetes.md.
+# Kubernetes 1.35 that needs a permission; see "Zones" in docs/operate/kubernetes.md.
 topologySpreadConstraints:
   - maxSkew: 1
     topologyKey: topology.kubernetes.io/zone

@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     /// The reference of all commands.
-    const PAGE: &str = include_str!("../../../docs/abide.md");
+    const PAGE: &str = include_str!("../../../docs/reference/abide.md");
 
     #[test]
     fn every_command_is_on_the_page() {

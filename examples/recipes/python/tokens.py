@@ -1,4 +1,4 @@
-"""Writes to a stream from inside a step, where the SDK allows no calls. See docs/streams.md, "Write inside a step"."""
+"""Writes to a stream from inside a step, where the SDK allows no calls. See docs/guide/streams.md, "Write inside a step"."""
 
 import asyncio
 import contextlib

@@ -1,5 +1,5 @@
 // Connects the AI SDK's `useChat` to Abide: `chatObject` runs in the service, `chatRoute` in the web server, and
-// `openChat` in the browser. See docs/recipes/agent.md.
+// `openChat` in the browser. See docs/guide/recipes/agent.md.
 //
 // The state of an object has the questions and the finished answers. A stream has the draft of one answer. Its chunks
 // lack `start-step`, so `reset-step` discards the whole draft, and each writer or reader can start over at any time.
@@ -210,7 +210,7 @@ class Answer {
   }
 }
 
-// Writes chunks to a stream from inside steps; see docs/streams.md, "Write inside a step". It never fails a step,
+// Writes chunks to a stream from inside steps; see docs/guide/streams.md, "Write inside a step". It never fails a step,
 // because a retry would pay for the model again, and readers get the finished answer from the state.
 class Draft {
   readonly chunks: Chunk[];

@@ -95,7 +95,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             # The node derives its `location` from these variables, unless that option is set. Kubernetes 1.35 sets the labels.
-            # For earlier versions, see "Zones" in docs/kubernetes.md.
+            # For earlier versions, see "Zones" in docs/operate/kubernetes.md.
             - name: POD_TOPOLOGY_REGION
               valueFrom:
                 fieldRef:

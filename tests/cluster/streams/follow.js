@@ -11,7 +11,7 @@ while (!isClosed) {
     for (const message of batch.items) console.log(JSON.stringify(message));
     [offset, isClosed] = [batch.offset, batch.streamClosed];
   });
-  // The client does not reconnect if a node dies in the middle of a response. See docs/streams.md, "Read".
+  // The client does not reconnect if a node dies in the middle of a response. See docs/reference/streams.md, "Clients".
   await response.closed.catch((error) => {
     if (error.message !== "terminated") throw error;
   });

@@ -18,7 +18,7 @@ import pytest
 from restate.harness import RestateContainer
 
 TESTS = 282
-# These attach to an invocation of a private service through the ingress; see docs/compatibility.md.
+# These attach to an invocation of a private service through the ingress; see docs/reference/compatibility.md.
 REFUSED = {
     "tests/agents_signals.py::test_a_wait_returns_the_value_of_the_signal_that_resolves_it",
     "tests/agents_signals.py::test_a_signal_resolves_the_oldest_wait_of_its_name_or_is_dropped_or_kept",

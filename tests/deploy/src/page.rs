@@ -1,12 +1,21 @@
-//! Reads commands from a Markdown page. Start at [`Page::read`].
+//! Reads the steps that a reader follows from a Markdown page. Start at [`Page::read`].
 //!
 //! ~~~text
-//! <!-- needs: docker -->          the next block is checked but not run
 //! ```console
 //! $ abidectl status               a command; a backslash at the end continues it
 //! NODE   NAME  ...                expected output; `...` matches anything
 //! $ abidectl health  # exits 1    the expected exit code
 //! ```
+//! ~~~
+//!
+//! Comments before a block, which readers do not see, say how to follow it:
+//!
+//! ~~~text
+//! <!-- needs: docker -->          its commands are checked but not run
+//! <!-- language: python -->       only the readers who have chosen this language follow it
+//! <!-- file: service.py -->       it is the content of this file, or as a `diff` a change of it
+//! <!-- runs until Ctrl-C -->      its command keeps running in a terminal of its own
+//! <!-- Ctrl-C -->                 without a block: the reader ends that command
 //! ~~~
 
 use std::fs;
@@ -21,7 +30,7 @@ const NEEDS: [&str; 8] = [
     "a build",
     "other machines",
     "the package registries",
-    // For commands that run until Ctrl-C, or whose output is an example.
+    // For commands whose names or output are only examples.
     "a terminal",
 ];
 /// Languages of blocks that the test would miss.
@@ -37,12 +46,42 @@ pub struct Page {
 }
 
 /// A fenced block.
-#[derive(Debug)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Block {
     /// A requirement that prevents the test from running the commands.
     pub needs: Option<String>,
+    /// The language or framework to which the block belongs.
+    pub language: Option<String>,
+    /// What the reader does with it.
+    pub action: Action,
     /// The commands.
     pub commands: Vec<Command>,
+}
+
+/// What a reader does with a block.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub enum Action {
+    /// Runs its commands.
+    #[default]
+    Run,
+    /// Starts its command, and continues in another terminal when that has printed its output.
+    Start,
+    /// Ends the command that was started last.
+    CtrlC,
+    /// Writes a file.
+    Save {
+        /// Relative to the current folder.
+        file: String,
+        /// The content.
+        text: String,
+    },
+    /// Replaces the lines of a file that `diff` marks with `-` by those that it marks with `+`.
+    Edit {
+        /// Relative to the current folder.
+        file: String,
+        /// The change.
+        diff: String,
+    },
 }
 
 /// A command.
@@ -76,45 +115,55 @@ impl Page {
 
 fn parse(name: &str, text: &str) -> Vec<Block> {
     let mut blocks = Vec::new();
-    let mut needs = None;
-    let mut open: Option<Option<Block>> = None;
-    let mut indent = "";
-    for (index, line) in text.lines().enumerate() {
-        let at = format!("{name}:{}", index + 1);
+    let mut next = Block::default();
+    let mut lines = (1..).zip(text.lines());
+    while let Some((number, line)) = lines.next() {
+        let at = format!("{name}:{number}");
         // A block may be indented in a list.
         let bare = line.trim_start();
-        let fence = bare.strip_prefix("```");
-        match (&mut open, fence) {
-            (None, Some(language)) => {
-                assert!(
-                    !SHELLS.contains(&language),
-                    "{at}: write commands as ```console, with `$ ` before each command"
-                );
-                indent = &line[..line.len() - bare.len()];
-                open = Some((language == "console").then(|| Block { needs: needs.take(), commands: Vec::new() }));
-            }
-            (None, None) => {
-                if let Some(marker) = bare.strip_prefix("<!-- needs: ") {
-                    let marker = marker.trim_end_matches(" -->");
-                    assert!(NEEDS.contains(&marker), "{at}: invalid requirement '{marker}': use one of {NEEDS:?}");
-                    needs = Some(marker.to_owned());
-                } else if !bare.is_empty() {
-                    needs = None;
+        let indent = &line[..line.len() - bare.len()];
+        if let Some(syntax) = bare.strip_prefix("```") {
+            assert!(!SHELLS.contains(&syntax), "{at}: write commands as ```console, with `$ ` before each command");
+            let mut block = std::mem::take(&mut next);
+            loop {
+                let (number, line) = lines.next().unwrap_or_else(|| panic!("{at}: the block is not closed"));
+                let line = line.strip_prefix(indent).unwrap_or(line);
+                match &mut block.action {
+                    _ if line == "```" => break,
+                    Action::Save { text, .. } => text.extend([line, "\n"]),
+                    _ if syntax == "console" => push_line(&mut block, number, line, &format!("{name}:{number}")),
+                    _ => {}
                 }
             }
-            (Some(block), Some("")) => {
-                blocks.extend(block.take());
-                open = None;
-            }
-            (Some(Some(block)), _) => {
-                let text = line.strip_prefix(indent).unwrap_or(line);
-                push_line(block, index + 1, text, &at);
-            }
-            (Some(None), _) => {}
+            block.action = match block.action {
+                Action::Save { file, text } if syntax == "diff" => Action::Edit { file, diff: text },
+                Action::Run if syntax != "console" => continue,
+                action => action,
+            };
+            blocks.push(block);
+        } else if bare == "<!-- Ctrl-C -->" {
+            blocks.push(Block { action: Action::CtrlC, ..Block::default() });
+        } else if let Some(comment) = bare.strip_prefix("<!-- ").and_then(|it| it.strip_suffix(" -->")) {
+            mark(&mut next, comment, &at);
+        } else if !bare.is_empty() {
+            assert_eq!(next, Block::default(), "{at}: put the comments directly before their block");
         }
     }
-    assert!(open.is_none(), "{name}: the last block is not closed");
     blocks
+}
+
+/// Applies a comment to the block after it.
+fn mark(block: &mut Block, comment: &str, at: &str) {
+    match comment.split_once(": ") {
+        Some(("needs", needs)) => {
+            assert!(NEEDS.contains(&needs), "{at}: invalid requirement '{needs}': use one of {NEEDS:?}");
+            block.needs = Some(needs.to_owned());
+        }
+        Some(("language", language)) => block.language = Some(language.to_owned()),
+        Some(("file", file)) => block.action = Action::Save { file: file.to_owned(), text: String::new() },
+        _ if comment == "runs until Ctrl-C" => block.action = Action::Start,
+        _ => {}
+    }
 }
 
 fn push_line(block: &mut Block, line: usize, text: &str, at: &str) {
@@ -174,6 +223,20 @@ $ true
         assert_eq!((health.text.as_str(), health.exits), ("abidectl health", 1));
         assert_eq!(health.output, ["error: ..."]);
         assert_eq!((last.text.as_str(), last.line), ("true", 15));
+    }
+
+    #[test]
+    fn files_and_terminals_are_read() {
+        let text = "<!-- language: go -->\n<!-- file: a -->\n```go\n x\n```\n<!-- file: a -->\n```diff\n-x\n```\n\
+            <!-- runs until Ctrl-C -->\n```console\n$ serve\n```\n<!-- Ctrl-C -->\n";
+        let read = Vec::from_iter(parse("page.md", text).into_iter().map(|it| (it.language, it.action)));
+        let expected = [
+            (Some("go".to_owned()), Action::Save { file: "a".to_owned(), text: " x\n".to_owned() }),
+            (None, Action::Edit { file: "a".to_owned(), diff: "-x\n".to_owned() }),
+            (None, Action::Start),
+            (None, Action::CtrlC),
+        ];
+        assert_eq!(read, expected);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Runs the commands of pages in a folder with its own cluster. Start at [`Session::run`].
+//! Runs commands in a folder with its own cluster. Start at [`Session::run`].
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -10,9 +10,10 @@ use std::{env, io, iter};
 use abide_test_cluster::{beside_the_test, free_ports};
 use regex::{Captures, Regex};
 use tempfile::TempDir;
+use tokio::process::Child;
 
 use crate::output::differs;
-use crate::page::{Command, Page};
+use crate::page::Command;
 
 /// Files and folders of the repository that the folder links to.
 const LINKED: [&str; 8] = ["cluster.sh", "scripts", "deploy", "docs", "examples", "helm", "k8s", "README.md"];
@@ -23,11 +24,13 @@ const DOCUMENTED: [u16; 4] = [8080, 9070, 9090, 9080];
 /// The timeout of a command. Generous, because tests share few cores.
 const COMMAND_WITHIN: Duration = Duration::from_secs(240);
 /// How long the cluster may take to reach the documented state.
-const TRUE_WITHIN: Duration = Duration::from_secs(180);
+pub(crate) const TRUE_WITHIN: Duration = Duration::from_secs(180);
 
 /// A folder with a cluster, for any number of pages.
 pub struct Session {
-    folder: TempDir,
+    /// Stands for the clone. Pages create their projects beside it.
+    folder: PathBuf,
+    _parent: TempDir,
     /// The first port of each range in this session.
     ports: [u16; 4],
     /// Further variables of all commands.
@@ -40,11 +43,13 @@ impl Session {
     /// # Errors
     /// Fails if the folder cannot be created.
     pub fn new(root: &Path) -> io::Result<Session> {
-        let folder = tempfile::tempdir()?;
+        let parent = tempfile::tempdir()?;
+        let folder = parent.path().join("abide");
+        fs::create_dir(&folder)?;
         for name in LINKED {
-            symlink(root.join(name), folder.path().join(name))?;
+            symlink(root.join(name), folder.join(name))?;
         }
-        let binaries = folder.path().join("bin");
+        let binaries = folder.join("bin");
         fs::create_dir(&binaries)?;
         for (program, variable) in [
             ("abide-server", "ABIDE_TEST_SERVER"),
@@ -60,39 +65,19 @@ impl Session {
             symlink(beside_the_test(program), binaries.join(program))?;
         }
         // Hides the progress of transfers and limits their time.
-        fs::write(folder.path().join(".curlrc"), "silent\nshow-error\nmax-time = 120\n")?;
+        fs::write(folder.join(".curlrc"), "silent\nshow-error\nmax-time = 120\n")?;
         let ports = DOCUMENTED.map(|_| free_ports(RANGE));
-        Ok(Session { folder, ports, environment: Vec::new() })
+        Ok(Session { folder, _parent: parent, ports, environment: Vec::new() })
     }
 
-    /// The folder in which commands run.
+    /// The folder that stands for the clone.
     pub fn folder(&self) -> &Path {
-        self.folder.path()
+        &self.folder
     }
 
-    /// Runs the commands of a page, without the variables of the previous one. Returns how many ran.
-    ///
-    /// # Panics
-    /// Panics with the line number if an exit code or an output differs from the page.
-    pub async fn follow(&self, page: &Page) -> usize {
-        let _ = fs::remove_file(self.variables());
-        let name = &page.name;
-        let mut run = 0;
-        for block in &page.blocks {
-            for command in &block.commands {
-                let Command { line, text, .. } = command;
-                if let Some(needs) = &block.needs {
-                    println!("{name}:{line}: skipped, needs {needs}: {text}");
-                    continue;
-                }
-                println!("{name}:{line}: {text}");
-                if let Err(problem) = self.run(command).await {
-                    panic!("{name}:{line}: {text}\n{problem}");
-                }
-                run += 1;
-            }
-        }
-        run
+    /// The folder in which the last command has ended, and the next one begins.
+    pub(crate) fn current_folder(&self) -> PathBuf {
+        fs::read_to_string(self.folder.join("current-folder")).map_or_else(|_| self.folder.clone(), PathBuf::from)
     }
 
     /// Runs a command and compares its output.
@@ -126,17 +111,18 @@ impl Session {
         let path = env::var("PATH").unwrap_or_default();
         let mut process = tokio::process::Command::new(program);
         process
-            .current_dir(self.folder.path())
-            .env("PATH", format!("{}/bin:{path}", self.folder.path().display()))
-            .env("ABIDE_BIN", self.folder.path().join("bin"))
+            .current_dir(self.current_folder())
+            .env("PATH", format!("{}/bin:{path}", self.folder.display()))
+            .env("ABIDE_BIN", self.folder.join("bin"))
             .env("ABIDE_INGRESS_BASE_PORT", ingress.to_string())
             .env("ABIDE_ADMIN_BASE_PORT", admin.to_string())
             .env("ABIDE_NODE_BASE_PORT", node.to_string())
             .env("ABIDE_SERVICES_PORT", services.to_string())
             .env("ABIDE_START_SECONDS", "180")
-            .env("CURL_HOME", self.folder.path())
-            .env("TMPDIR", self.folder.path())
-            .env("XDG_STATE_HOME", self.folder.path().join("state"))
+            .env("CARGO_HOME", self.folder.join("cargo"))
+            .env("CURL_HOME", &self.folder)
+            .env("TMPDIR", &self.folder)
+            .env("XDG_STATE_HOME", self.folder.join("state"))
             .envs(self.environment.iter().cloned())
             .env_remove("ABIDECTL_ADDRESS")
             .env("ABIDE_ADMIN_URL", format!("http://localhost:{admin}"))
@@ -164,24 +150,25 @@ impl Session {
         }
     }
 
-    async fn once(&self, text: &str) -> Result<(Option<i32>, String), String> {
-        let log = self.folder.path().join("output");
-        let file = fs::File::create(&log).map_err(|error| error.to_string())?;
-        let both = file.try_clone().map_err(|error| error.to_string())?;
-        let variables = self.variables();
-        // Keeps variables for the next command, as in one shell.
+    /// Starts a command of a page, with its output in the file `log`.
+    pub(crate) fn spawn(&self, text: &str, log: &Path) -> io::Result<Child> {
+        let file = fs::File::create(log)?;
+        let [ingress, admin, node, services] = self.ports;
+        let dev =
+            format!("PORT={services} exec abide dev --ingress-port {ingress} --admin-port {admin} --node-port {node}");
+        // Keeps the variables and the folder for the next command, as in one shell.
         let script = format!(
-            "set -aeuo pipefail\n[[ ! -f '{0}' ]] || source '{0}'\n{1}\ndeclare -px >'{0}'\n",
-            variables.display(),
-            self.with_ports(text, Way::Here),
+            "set -aeuo pipefail\n[[ ! -f '{0}' ]] || source '{0}'\n{1}\ndeclare -px >'{0}'\nprintf %s \"$PWD\" >'{2}'\n",
+            self.variables().display(),
+            self.with_ports(text, Way::Here).replace("abide dev", &dev),
+            self.folder.join("current-folder").display(),
         );
-        let mut child = self
-            .process("bash")
-            .args(["-c", &script])
-            .stdout(file)
-            .stderr(both)
-            .spawn()
-            .map_err(|error| error.to_string())?;
+        self.process("bash").args(["-c", &script]).stdout(file.try_clone()?).stderr(file).spawn()
+    }
+
+    async fn once(&self, text: &str) -> Result<(Option<i32>, String), String> {
+        let log = self.folder.join("output");
+        let mut child = self.spawn(text, &log).map_err(|error| error.to_string())?;
         let ended = tokio::time::timeout(COMMAND_WITHIN, child.wait()).await;
         let printed = fs::read(&log).map_err(|error| error.to_string())?;
         let printed = self.with_ports(&String::from_utf8_lossy(&printed), Way::Back);
@@ -192,12 +179,12 @@ impl Session {
         }
     }
 
-    fn variables(&self) -> PathBuf {
-        self.folder.path().join("variables")
+    pub(crate) fn variables(&self) -> PathBuf {
+        self.folder.join("variables")
     }
 
     /// Replaces the documented ports with those of this session, or the other way round.
-    fn with_ports(&self, text: &str, way: Way) -> String {
+    pub(crate) fn with_ports(&self, text: &str, way: Way) -> String {
         let pattern = Regex::new(r"(localhost|127\.0\.0\.1):([0-9]{4,5})").expect("the pattern is valid");
         let replaced = pattern.replace_all(text, |found: &Captures<'_>| {
             let port = found[2].parse().unwrap_or(0);
@@ -217,7 +204,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        let state = self.folder.path().join(".cluster");
+        let state = self.folder.join(".cluster");
         if std::thread::panicking() {
             for node in 1..=3 {
                 let log = fs::read_to_string(state.join(format!("logs/node{node}.log")));
@@ -229,9 +216,9 @@ impl Drop for Session {
         }
         if state.exists() {
             // An error cannot be reported here, and the folder is removed anyway.
-            let _ = std::process::Command::new(self.folder.path().join("cluster.sh"))
+            let _ = std::process::Command::new(self.folder.join("cluster.sh"))
                 .arg("clean")
-                .env("XDG_STATE_HOME", self.folder.path().join("state"))
+                .env("XDG_STATE_HOME", self.folder.join("state"))
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .status();
@@ -239,19 +226,19 @@ impl Drop for Session {
     }
 }
 
-enum Way {
+pub(crate) enum Way {
     Here,
     Back,
 }
 
 /// Whether a command is read-only, so that it can be repeated.
 fn is_read_only(text: &str) -> bool {
-    const READ_ONLY: [&str; 11] =
-        ["status", "list", "describe", "get", "health", "locate", "tail", "sql", "show", "stats", "why"];
+    const READ_ONLY: [&str; 12] =
+        ["status", "list", "describe", "get", "health", "locate", "tail", "sql", "show", "stats", "why", "incidents"];
     let mut words = text.split_whitespace();
     match words.next() {
         Some("abidectl" | "abide" | "./cluster.sh") => words.any(|word| READ_ONLY.contains(&word)),
-        Some("curl") => !["--json", "--data", "--request", "-X", "-d"].iter().any(|flag| text.contains(flag)),
+        Some("curl") => !["--data", "--request"].iter().any(|flag| text.contains(flag)),
         _ => false,
     }
 }
@@ -268,7 +255,7 @@ mod tests {
         for text in [
             "./cluster.sh kill node2",
             "abidectl provision --yes",
-            "curl localhost:8080/Greeter/greet --json '\"Ada\"'",
+            "curl localhost:8080/Greeter/greet --data '\"Ada\"'",
         ] {
             assert!(!is_read_only(text), "{text}");
         }

@@ -45,7 +45,7 @@ struct Arguments {
     duration: u16,
 }
 
-/// A kind of call, with its costs on the machine of `docs/internals/measurements.md`.
+/// A kind of call, with its costs on the machine of `benches/README.md`.
 #[derive(Clone, Copy)]
 struct Call {
     name: &'static str,

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     /// The reference of all commands.
-    const PAGE: &str = include_str!("../../../../docs/abidectl.md");
+    const PAGE: &str = include_str!("../../../../docs/reference/abidectl.md");
 
     #[test]
     fn every_command_is_on_the_page() {

@@ -32,7 +32,7 @@ pub(crate) async fn check_own_certificate(
             code: "certificate-expires".to_owned(),
             subjects: vec!["operator".to_owned()],
             message: format!("your certificate {} is valid only until {until}", file.display()),
-            advice: "renew it as docs/security.md describes".to_owned(),
+            advice: "renew it as docs/operate/security.md describes".to_owned(),
             ..Problem::default()
         };
         cluster.problems.insert(cluster.problems.partition_point(|it| it.severity != "notice"), problem);

@@ -1,6 +1,6 @@
 //! All errors of the API, and the status and body that a client gets for each.
 //!
-//! Clients compare many of these texts, so they are part of the interface: see `docs/interfaces/admin-api.md`,
+//! Clients compare many of these texts, so they are part of the interface: see `docs/reference/admin-api.md`,
 //! "Errors".
 
 use abide_access::Denied;

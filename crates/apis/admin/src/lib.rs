@@ -5,7 +5,7 @@
 //! `document_change`, and call the rest of the node through [`abide_admin_ports`]. `authorize` checks tokens, and
 //! `browser` keeps other websites out. `error` maps every error to a status and a body. Start at [`Admin::router`].
 //!
-//! `docs/interfaces/admin-api.md` describes the interface.
+//! `docs/reference/admin-api.md` describes the interface.
 
 mod authorize;
 mod browser;

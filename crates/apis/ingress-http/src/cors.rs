@@ -1,4 +1,4 @@
-//! Allows scripts of other websites to call the ingress. See `docs/interfaces/ingress-http.md`,
+//! Allows scripts of other websites to call the ingress. See `docs/reference/ingress-http.md`,
 //! "Cross-origin requests". The layer of `tower-http` would miss the refusals of the listener, which no service sees.
 
 use abide_input::origin::OriginPattern;

@@ -1,4 +1,4 @@
-//! Errors of the ingress itself. See `docs/interfaces/ingress-http.md`, "Errors".
+//! Errors of the ingress itself. See `docs/reference/ingress-http.md`, "Errors".
 
 use std::str::Utf8Error;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Parses paths into routes. See `docs/interfaces/ingress-http.md`, "Routes" and "Paths".
+//! Parses paths into routes. See `docs/reference/ingress-http.md`, "Routes" and "Paths".
 //!
 //! Parsing needs the schema, because a key follows the service only if the service is keyed. Start
 //! at [`route`].

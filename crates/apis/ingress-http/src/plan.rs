@@ -1,4 +1,4 @@
-//! Validates a request and derives its operation. See `docs/interfaces/ingress-http.md`,
+//! Validates a request and derives its operation. See `docs/reference/ingress-http.md`,
 //! "Requests".
 //!
 //! The order of the checks is part of the interface: [`operation`] does those before the body is

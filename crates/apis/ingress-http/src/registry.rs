@@ -1,4 +1,4 @@
-//! Registration and discovery of the instances of services. See `docs/registry.md`.
+//! Registration and discovery of the instances of services. See `docs/reference/registry.md`.
 //!
 //! [`route`] parses a path. [`Registry::serve`] handles a request.
 

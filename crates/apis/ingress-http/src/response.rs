@@ -1,4 +1,4 @@
-//! Creates responses for results and errors. See `docs/interfaces/ingress-http.md`, "Responses" and
+//! Creates responses for results and errors. See `docs/reference/ingress-http.md`, "Responses" and
 //! "Errors".
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Converts a record of a topic to an invocation. See `docs/kafka.md`.
+//! Converts a record of a topic to an invocation. See `docs/guide/kafka.md`.
 
 use abide_partition_client::api::{NewInvocation, Produced};
 use abide_schema::{ResolveError, Schema, Subscription};

@@ -1,4 +1,4 @@
-//! The [Durable Streams protocol] 1.0 over HTTP, without forks and subscriptions. See `docs/streams.md`.
+//! The [Durable Streams protocol] 1.0 over HTTP, without forks and subscriptions. See `docs/reference/streams.md`.
 //!
 //! The ingress finds a stream with [`route`], reads the head of the request with [`Request::parse`], checks the sender,
 //! and passes the request to [`Streams`]. Start there.

@@ -1,7 +1,7 @@
 //! One parser for each kind of value that people write, for the configuration, the APIs and the command lines.
 //!
-//! Each accepts the usual spellings, and rejects ambiguous ones with the reason. `docs/input.md` lists them. Start at
-//! [`duration::parse`] for a value, and at [`shape::at`] for the names of fields.
+//! Each accepts the usual spellings, and rejects ambiguous ones with the reason. `docs/reference/input.md` lists them.
+//! Start at [`duration::parse`] for a value, and at [`shape::at`] for the names of fields.
 
 pub mod address;
 pub mod cron;

@@ -1,4 +1,4 @@
-//! The text form of ids, `<prefix>_1<base62>`: see `docs/interfaces/service-protocol.md`, "Identifiers".
+//! The text form of ids, `<prefix>_1<base62>`: see `docs/reference/service-protocol.md`, "Identifiers".
 
 /// Why a string is not a valid ID of the expected kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! The scope of an invocation and the limit key within it: see `docs/interfaces/ingress-http.md`, "Scopes and limit
+//! The scope of an invocation and the limit key within it: see `docs/reference/ingress-http.md`, "Scopes and limit
 //! keys".
 
 use xxhash_rust::xxh3::Xxh3;

@@ -1,4 +1,4 @@
-//! Ids that clients see, with their text forms: see `docs/interfaces/service-protocol.md`, "Identifiers".
+//! Ids that clients see, with their text forms: see `docs/reference/service-protocol.md`, "Identifiers".
 
 use std::fmt;
 use std::num::NonZeroU32;

@@ -1,4 +1,4 @@
-//! Maps keys to partitions: see `docs/interfaces/service-protocol.md`, "Partition keys".
+//! Maps keys to partitions: see `docs/reference/service-protocol.md`, "Partition keys".
 
 use std::fmt;
 use std::ops::RangeInclusive;

@@ -29,7 +29,7 @@ use crate::wal::{FullFile, Start, Wal, WalError, WalFile, WalOptions};
 /// The advice in each error that can mean damage. The files must be kept, because a node that fails to start cannot
 /// know whether other copies of its records exist.
 const KEEP_FILES: &str = "keep the log directory, because it can have the only copy of its records; check the disk and \
-                          the permissions, then follow 'Rebuild a corrupt directory' in docs/recovery.md";
+                          the permissions, then follow 'Rebuild a corrupt directory' in docs/operate/recovery.md";
 
 /// Why a log server's directory cannot be used.
 #[derive(Debug, thiserror::Error)]

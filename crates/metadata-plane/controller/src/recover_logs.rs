@@ -4,8 +4,9 @@
 //! the result, [`order`] lets the next leader continue from there. Records that only unreachable servers have are lost.
 //!
 //! Two positions decide what is kept. The *tail* is the first record that no reachable log server has, and the *floor*
-//! is the first that no reachable store has applied. The log continues at the higher one, unless there is a [`gap`]. For
-//! example, if the last log server has the records up to 90 and a store has applied those up to 99, it continues at 100.
+//! is the first that no reachable store has applied. The log continues at the higher one, unless there is a [`gap`].
+//! For example, if the last log server has the records up to 90 and a store has applied those up to 99, it continues at
+//! 100.
 
 use std::collections::BTreeMap;
 

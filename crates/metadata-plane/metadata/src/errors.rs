@@ -20,7 +20,7 @@ pub enum ServerFailure {
     /// histories cannot be combined.
     #[error(
         "{node} has continued from an older state of the cluster, and this node has acknowledged data that may exist nowhere \
-         else; nothing was deleted, see \"A disk went back in time\" in docs/recovery.md"
+         else; nothing was deleted, see \"A disk went back in time\" in docs/operate/recovery.md"
     )]
     Diverged {
         /// A node that has forgotten the changes.

@@ -1,4 +1,4 @@
-//! The rule book, which limits when attempts of invocations start: see `docs/limits.md`.
+//! The rule book, which limits when attempts of invocations start: see `docs/guide/limits.md`.
 //!
 //! A rule has a [`Pattern`], and each subject that matches the pattern has counters of its own. For example, the
 //! pattern `*` gives each scope its own limit. An invocation can have several subjects, such as its scope, its service

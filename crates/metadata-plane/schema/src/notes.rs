@@ -1,4 +1,4 @@
-//! Notes about settings that have no effect or a limited one: see `docs/interfaces/admin-api.md`,
+//! Notes about settings that have no effect or a limited one: see `docs/reference/admin-api.md`,
 //! "Services and handlers".
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Rules for the input and output of a handler: see `docs/interfaces/ingress-http.md`, "Input and
+//! Rules for the input and output of a handler: see `docs/reference/ingress-http.md`, "Input and
 //! output rules".
 
 use std::fmt;

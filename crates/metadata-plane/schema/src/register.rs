@@ -1,5 +1,5 @@
 //! Registers and updates deployments and services. Every change is a function that returns a new schema. See
-//! `docs/interfaces/admin-api.md`, "Deployments" and "Services and handlers".
+//! `docs/reference/admin-api.md`, "Deployments" and "Services and handlers".
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -260,7 +260,7 @@ impl HandlerSettings {
     }
 
     /// How long an invocation is retained after it has completed. `idempotent` is true if it has an idempotency key.
-    /// See `docs/interfaces/ingress-http.md`, "Idempotency and retention".
+    /// See `docs/reference/ingress-http.md`, "Idempotency and retention".
     pub fn retention(&self, kind: HandlerKind, idempotent: bool) -> Retention {
         let completion = match kind {
             HandlerKind::Workflow => self.workflow_completion_retention,

@@ -1,5 +1,5 @@
-//! All changes to Kafka clusters and subscriptions: see `docs/interfaces/admin-api.md`, "Kafka
-//! clusters" and "Subscriptions".
+//! All changes to Kafka clusters and subscriptions: see `docs/reference/admin-api.md`, "Kafka
+//! clusters and subscriptions".
 //!
 //! Clusters are registered through the admin API or defined in the configuration file of a node. A
 //! cluster of the file hides a registered one with the same name and cannot be changed here. Start

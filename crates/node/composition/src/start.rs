@@ -122,7 +122,7 @@ pub(crate) async fn start(
 /// Warns if other machines can control the cluster without credentials.
 fn warn_if_open(config: &Config, ports: &[BoundPort]) {
     for address in exposure::open_addresses(config, ports) {
-        tracing::warn!(address, "anyone who can reach this port can control the cluster; see docs/security.md");
+        tracing::warn!(address, "anyone who can reach this port can control the cluster; see docs/operate/security.md");
     }
 }
 

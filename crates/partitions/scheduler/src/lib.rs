@@ -1,7 +1,7 @@
 //! Decides which calls a partition's leader admits, which invocation it starts next, and why an invocation waits.
 //!
 //! The scheduler has no I/O and no clock. The leader tells it what has happened and what time it is, and carries out
-//! its decisions. `docs/scheduling.md` has the rules, and `docs/internals/scheduling.md` the design.
+//! its decisions. `docs/reference/scheduling.md` has the rules, and `docs/internals/scheduling.md` the design.
 //!
 //! | question | start at | module |
 //! | --- | --- | --- |

@@ -1,7 +1,7 @@
 //! Decides which calls are refused because they would wait too long. Sends are never refused, because they can wait on
 //! disk.
 //!
-//! Official clients do not retry, so a refusal is the last resort. A call is judged only by the queues that it would
+//! Clients do not retry by default, so a refusal is the last resort. A call is judged only by the queues that it would
 //! join: that of its key, and that of its handler in its scope.
 //!
 //! By default, the first call is refused when 512 calls wait and it would wait for more than 30 seconds. The queue then

@@ -1,4 +1,4 @@
-//! Compares the exposed metrics with `docs/observability.md`, and checks the PromQL expressions in dashboards and
+//! Compares the exposed metrics with `docs/reference/metrics.md`, and checks the PromQL expressions in dashboards and
 //! rules.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,24 +96,28 @@ impl Exposition {
     }
 }
 
-/// The metrics in `docs/observability.md`.
+/// The metrics in `docs/reference/metrics.md`.
 pub struct Page(BTreeMap<String, Metric>);
 
 impl Page {
     pub fn read() -> Self {
-        let text = fs::read_to_string(root().join("docs/observability.md")).unwrap();
+        let text = fs::read_to_string(root().join("docs/reference/metrics.md")).unwrap();
         let mut metrics = BTreeMap::new();
+        let mut conditional = false;
         for line in text.lines() {
+            if let Some(heading) = line.strip_prefix("## ") {
+                // The test nodes have all roles, but use neither Kafka nor tracing.
+                conditional = ["Only: w", "Only: after"].iter().any(|only| heading.starts_with(only));
+            }
             let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-            let [name, kind @ ("counter" | "gauge" | "summary" | "histogram"), labels, meaning] = cells[..] else {
+            let [name, kind @ ("counter" | "gauge" | "summary" | "histogram"), labels, _] = cells[..] else {
                 continue;
             };
             let labels = labels.split(',').map(|label| label.trim().trim_matches('`').to_owned());
             let metric = Metric {
                 kind: kind.to_owned(),
                 labels: labels.filter(|label| !label.is_empty()).collect(),
-                // The test nodes have all roles, but use neither Kafka nor tracing.
-                conditional: ["*Only: w", "*Only: after"].iter().any(|only| meaning.contains(only)),
+                conditional,
             };
             metrics.insert(name.trim_matches('`').to_owned(), metric);
         }

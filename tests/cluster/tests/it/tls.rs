@@ -197,7 +197,7 @@ async fn certificates_and_tokens_are_renewed_while_clients_use_them() {
     secured.cluster.assert_running();
 }
 
-/// Replaces the authority step by step, as `docs/security.md` describes it.
+/// Replaces the authority step by step, as `docs/operate/security.md` describes it.
 async fn replace_authority(secured: &mut Secured, next: &Certificates) {
     let former = &secured.certificates;
     let (old, new) = (former.authority(), next.authority());

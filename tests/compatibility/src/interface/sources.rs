@@ -15,8 +15,13 @@ use crate::release::Programs;
 
 pub(super) fn list(checkout: &Path) -> List {
     let mut list = List::default();
-    config_keys(&mut list, &read(&checkout.join("docs/configuration.md")));
-    metrics(&mut list, &read(&checkout.join("docs/observability.md")));
+    // Up to 0.4.0, the manual had no folder for the reference.
+    let pages = match checkout.join("docs/reference") {
+        folder if folder.exists() => ["configuration.md", "metrics.md"].map(|name| folder.join(name)),
+        _ => ["configuration.md", "observability.md"].map(|name| checkout.join("docs").join(name)),
+    };
+    config_keys(&mut list, &read(&pages[0]));
+    metrics(&mut list, &read(&pages[1]));
     let schema = read(&checkout.join("helm/abide/values.schema.json"));
     let schema: Value = serde_json::from_str(&schema).expect("the schema is JSON");
     for entry in schema_entries(&schema, &schema) {

@@ -235,7 +235,7 @@ fn the_files_of_the_page_on_languages_call_each_other() {
     let project = tempfile::tempdir().unwrap();
     let project = project.path();
     prints(project, &["init", "typescript"]);
-    for listing in include_str!("../../../../docs/languages.md").split("Save this as `").skip(1) {
+    for listing in include_str!("../../../../docs/guide/languages.md").split("Save this as `").skip(1) {
         let (name, rest) = listing.split_once('`').unwrap();
         let (_language, code) = rest.split("```").nth(1).unwrap().split_once('\n').unwrap();
         fs::create_dir_all(project.join(name).parent().unwrap()).unwrap();

@@ -1,61 +1,84 @@
 //! Runs the commands in the documentation and compares their output with the pages.
 //!
-//! The pages in [`RUN`] share one cluster and run in this order. Other commands are only checked: their subcommands,
-//! options and files must exist.
+//! The README and the tutorial run as a new user follows them. The pages in [`RUN`] share one cluster. Other commands
+//! are only checked: their subcommands, options and files must exist.
 
-use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command as Process;
+use std::{env, fs};
 
-use abide_test_cluster::beside_the_test;
+use abide_test_cluster::{beside_the_test, node};
 use abide_test_deploy::{Page, Session};
 use regex::Regex;
 
-use crate::repository::{pages_in, root};
+use crate::repository::{root, tracked};
 
 /// Pages whose commands are run, in this order.
-const RUN: [&str; 13] = [
-    "README.md",
-    "docs/quickstart.md",
-    "docs/abide.md",
-    "docs/guarantees.md",
-    "docs/schedules.md",
-    "docs/streams.md",
-    "docs/limits.md",
-    "docs/registry.md",
-    "docs/configuration.md",
-    "docs/deployment.md",
-    "docs/operations.md",
-    "docs/failover-drills.md",
-    "docs/backup.md",
+const RUN: [&str; 10] = [
+    "docs/guide/calling.md",
+    "docs/guide/incidents.md",
+    "docs/guide/schedules.md",
+    "docs/guide/streams.md",
+    "docs/guide/limits.md",
+    "docs/reference/registry.md",
+    "docs/reference/configuration.md",
+    "docs/operate/operations.md",
+    "docs/operate/recovery.md",
+    "docs/operate/backup.md",
 ];
+const BEGINNING: [&str; 2] = ["README.md", "docs/guide/tutorial.md"];
 
+/// The gate uses no registry. Node.js finds the packages of the recipes in the folder above the projects.
 #[tokio::test]
-async fn the_quickstart_prints_what_it_shows() {
-    let run = run_pages(&["docs/quickstart.md"]).await;
-    assert!(run > 10, "ran only {run} commands");
+async fn a_new_user_follows_the_readme_and_the_tutorial() {
+    let mut session = Session::new(&root()).unwrap();
+    symlink(root().join("examples/recipes/typescript/node_modules"), session.folder().join("../node_modules")).unwrap();
+    session.environment.push(("npm_config_ignore_scripts", "true".to_owned()));
+    let run = follow(&session, Some("typescript"), &BEGINNING).await;
+    assert!(run > 25, "ran only {run} commands");
+}
+
+/// The templates install their packages themselves here.
+#[tokio::test]
+async fn commands_print_what_the_readme_and_the_tutorial_in_python_show() {
+    let run = follow(&Session::new(&root()).unwrap(), Some("python"), &BEGINNING).await;
+    assert!(run > 25, "ran only {run} commands");
 }
 
 #[tokio::test]
 async fn commands_print_what_the_pages_show() {
-    let run = run_pages(&RUN).await;
-    assert!(run > 30, "ran only {run} commands");
+    let run = follow(&Session::new(&root()).unwrap(), None, &RUN).await;
+    assert!(run > 60, "ran only {run} commands");
 }
 
 /// The page needs a cluster of its own, with TLS.
 #[tokio::test]
 async fn commands_print_what_the_page_on_security_shows() {
-    let run = run_pages(&["docs/security.md"]).await;
+    let run = follow(&Session::new(&root()).unwrap(), None, &["docs/operate/security.md"]).await;
     assert!(run > 8, "ran only {run} commands");
 }
 
+#[tokio::test]
+async fn commands_print_what_the_page_on_frameworks_shows() {
+    // The system's Node.js can be too old.
+    let node = node();
+    let path = format!("{}:{}", node.parent().unwrap().display(), env::var("PATH").unwrap());
+    for framework in ["hono", "next", "fastapi"] {
+        let mut session = Session::new(&root()).unwrap();
+        session.environment.push(("PATH", format!("{}/bin:{path}", session.folder().display())));
+        session.environment.push(("NEXT_TELEMETRY_DISABLED", "1".to_owned()));
+        session.check(&[("mkdir ../app && cd ../app", 0, "")]).await;
+        let run = follow(&session, Some(framework), &["docs/guide/frameworks.md"]).await;
+        assert!(run >= 4, "{framework}: ran only {run} commands");
+    }
+}
+
 /// Returns how many commands ran.
-async fn run_pages(names: &[&str]) -> usize {
-    let root = root();
-    let session = Session::new(&root).unwrap();
+async fn follow(session: &Session, language: Option<&str>, names: &[&str]) -> usize {
     let mut run = 0;
     for name in names {
-        run += session.follow(&Page::read(&root, name)).await;
+        run += session.follow_in(language, &Page::read(&root(), name)).await;
     }
     run
 }
@@ -64,7 +87,7 @@ async fn run_pages(names: &[&str]) -> usize {
 fn all_commands_exist() {
     let root = root();
     let mut checked = 0;
-    for name in pages(&root) {
+    for name in pages() {
         for command in Page::read(&root, &name).commands() {
             let problems = problems(&root, &command.text);
             assert!(problems.is_empty(), "{name}:{}: {}\n{}", command.line, command.text, problems.join("\n"));
@@ -75,16 +98,14 @@ fn all_commands_exist() {
 }
 
 #[test]
-fn translated_pages_have_the_same_commands() {
-    let root = root();
-    for page in ["README", "docs/quickstart"] {
-        let commands = |name: &str| -> Vec<(String, Vec<String>, i32)> {
-            let page = Page::read(&root, name);
-            let commands = page.commands();
-            commands.map(|command| (command.text.clone(), command.output.clone(), command.exits)).collect()
-        };
-        let translated = format!("{page}.zh.md");
-        assert_eq!(commands(&translated), commands(&format!("{page}.md")), "{translated}");
+fn translated_pages_have_the_same_steps() {
+    let steps = |name: &str| {
+        let mut blocks = Page::read(&root(), name).blocks;
+        blocks.iter_mut().flat_map(|block| &mut block.commands).for_each(|command| command.line = 0);
+        blocks
+    };
+    for page in BEGINNING {
+        assert_eq!(steps(&page.replace(".md", ".zh.md")), steps(page), "{page}");
     }
 }
 
@@ -95,7 +116,7 @@ fn the_pages_need_only_a_clone() {
     let first: Vec<_> = readme.commands().take(2).map(|it| &it.text).collect();
     assert_eq!(first, ["./cluster.sh demo", "scripts/test"]);
     let unpublished = Regex::new(r"@abide/|(ghcr\.io|oci://)\S*abide|releases/download").unwrap();
-    for name in pages(&root) {
+    for name in pages() {
         let text = fs::read_to_string(root.join(&name)).unwrap();
         assert_eq!(unpublished.find(&text), None, "{name}");
     }
@@ -111,53 +132,15 @@ fn unknown_commands_are_reported() {
         "abide-server --confg-file x",
         "helm install abide helm/abyde",
         "./cluster.sh explode",
+        "curl localhost:8080/Greeter/greet --json 1",
     ] {
         assert!(!problems(&root, wrong).is_empty(), "{wrong}");
     }
 }
 
-#[test]
-fn all_links_are_valid() {
-    let root = root();
-    let link = Regex::new(r"\]\(([^)#:]+)(#[^)]*)?\)").unwrap();
-    let mut names = pages(&root);
-    names.extend(pages_in(&root, "docs/decisions"));
-    names.extend(pages_in(&root, "docs/internals"));
-    names.push("CHANGELOG.md".to_owned());
-    for name in names {
-        let text = fs::read_to_string(root.join(&name)).unwrap();
-        let folder = root.join(&name).parent().unwrap().to_owned();
-        for found in link.captures_iter(&text) {
-            let target = folder.join(&found[1]);
-            assert!(target.exists(), "{name} links to {}", &found[1]);
-        }
-    }
-}
-
-#[test]
-fn all_pages_are_in_the_index_of_their_folder() {
-    let root = root();
-    for folder in ["docs", "docs/decisions", "docs/internals", "docs/recipes"] {
-        let index = fs::read_to_string(root.join(folder).join("README.md")).unwrap();
-        for name in pages_in(&root, folder) {
-            let page = name.rsplit('/').next().unwrap();
-            assert!(
-                page == "README.md" || index.contains(&format!("({page})")),
-                "{folder}/README.md does not link to {page}"
-            );
-        }
-    }
-}
-
 /// All pages with commands, relative to the root.
-fn pages(root: &Path) -> Vec<String> {
-    let mut names = pages_in(root, "docs");
-    names.extend(pages_in(root, "docs/interfaces"));
-    names.extend(pages_in(root, "docs/recipes"));
-    names.insert(0, "README.md".to_owned());
-    names.insert(1, "README.zh.md".to_owned());
-    names.insert(2, "CONTRIBUTING.md".to_owned());
-    names
+fn pages() -> Vec<String> {
+    tracked(&["docs/*.md", "README*.md", "CONTRIBUTING.md", "benches/README.md", "tests/simulation/README.md"])
 }
 
 /// Splits a command at spaces outside of quotes.
@@ -177,6 +160,9 @@ fn words(text: &str) -> Vec<&str> {
 fn problems(root: &Path, text: &str) -> Vec<String> {
     let words = words(text);
     let mut problems = Vec::new();
+    if words.contains(&"curl") && words.contains(&"--json") {
+        problems.push("the curl of Ubuntu 22.04 lacks --json".to_owned());
+    }
     for (index, word) in words.iter().enumerate() {
         let program = word.trim_start_matches("$(");
         match program.rsplit('/').next().unwrap_or_default() {

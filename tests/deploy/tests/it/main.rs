@@ -5,6 +5,7 @@
 mod cluster_script;
 mod docs;
 mod image;
+mod manual;
 mod nginx;
 mod prerequisites;
 mod recipes;

@@ -71,7 +71,7 @@ async fn a_link_to_a_stream_has_the_port_of_nginx() {
     }
 }
 
-/// What the comments in nodes.conf and docs/deployment.md say about a frozen node.
+/// What the comments in nodes.conf and docs/operate/deployment.md say about a frozen node.
 #[tokio::test]
 async fn a_frozen_node_holds_the_call_that_reaches_it_and_gets_no_further_ones() {
     let cluster = Cluster::start(3, Options::small()).await;

@@ -6,7 +6,7 @@ use abide_test_deploy::{Page, Postgres, Session};
 use regex::Regex;
 use tokio::process::Child;
 
-use crate::repository::{pages_in, root};
+use crate::repository::{root, tracked};
 
 /// Commands for the recipes in one language.
 struct Language {
@@ -45,7 +45,7 @@ fn each_page_shows_its_files() {
         let mut languages = Vec::new();
         for found in listing.captures_iter(&text) {
             let (_, [path, language, code]) = found.extract();
-            let file = fs::read_to_string(root.join("docs/recipes").join(path)).unwrap();
+            let file = fs::read_to_string(root.join("docs/guide/recipes").join(path)).unwrap();
             assert_eq!(code, file, "{name} differs from {path}");
             languages.push(language.trim_end_matches('x'));
         }
@@ -206,8 +206,7 @@ async fn survive_kills(language: &Language) {
 }
 
 fn recipes() -> Vec<String> {
-    let mut names = pages_in(&root(), "docs/recipes");
+    let mut names = tracked(&["docs/guide/recipes/*.md"]);
     names.retain(|name| !name.ends_with("/README.md"));
-    assert!(!names.is_empty());
     names
 }

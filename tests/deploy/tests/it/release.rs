@@ -118,7 +118,7 @@ async fn installed_programs_need_neither_the_checkout_nor_the_cache() {
     Session::new(&root()).unwrap().check(&steps).await;
 }
 
-/// The command of docs/installation.md. It reads no setting of this checkout, and installs its last commit.
+/// The command of docs/operate/deployment.md. It reads no setting of this checkout, and installs its last commit.
 #[test]
 fn cargo_installs_the_programs_from_the_repository() {
     let folder = tempfile::tempdir().unwrap();

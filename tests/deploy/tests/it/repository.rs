@@ -1,20 +1,16 @@
 //! Finds files of the repository.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
 }
 
-/// The Markdown files in a folder, relative to the root.
-pub(crate) fn pages_in(root: &Path, folder: &str) -> Vec<String> {
-    let mut names: Vec<String> = fs::read_dir(root.join(folder))
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .filter(|name| name.ends_with(".md"))
-        .map(|name| format!("{folder}/{name}"))
-        .collect();
-    names.sort();
+/// The tracked files that match one of git's patterns, relative to the root. A `*` also matches slashes.
+pub(crate) fn tracked(patterns: &[&str]) -> Vec<String> {
+    let listed = Command::new("git").args(["ls-files", "--"]).args(patterns).current_dir(root()).output().unwrap();
+    let names = Vec::from_iter(String::from_utf8(listed.stdout).unwrap().lines().map(str::to_owned));
+    assert!(!names.is_empty(), "no file matches {patterns:?}");
     names
 }

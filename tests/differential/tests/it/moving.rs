@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/moving-from-restate.md`: a service moves from another server to Abide.
+//! Runs the commands of `docs/guide/moving-from-restate.md`: a service moves from another server to Abide.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use abide_test_deploy::{Command, Page, differs};
 use abide_test_differential::peer::Peer;
 use serde_json::json;
 
-const PAGE: &str = "docs/moving-from-restate.md";
+const PAGE: &str = "docs/guide/moving-from-restate.md";
 
 /// Runs a command of the page, with the addresses and the service of this test.
 async fn run(command: &Command, replaced: &[(&str, String)]) {
@@ -58,7 +58,7 @@ async fn a_virtual_object_moves_from_restate_and_back() {
         ("restate:9070", peer.admin()),
         ("abide:9070", cluster.admin(0)),
         ("http://services:9080", uri),
-        ("abide state", format!("'{}' state", beside_the_test("abide").display())),
+        ("abide s", format!("'{}' s", beside_the_test("abide").display())),
     ];
     run(register, &replaced).await;
     run(close, &replaced).await;

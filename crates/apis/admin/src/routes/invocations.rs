@@ -152,7 +152,7 @@ pub(super) fn parse_id(id: &str) -> Result<InvocationId, AdminError> {
     id.parse().map_err(|error: IdError| AdminError::Field { field: "invocation_id", reason: error.to_string() })
 }
 
-/// The HTTP status of an operation, or the error: see `docs/interfaces/admin-api.md`, "Operations on invocations".
+/// The HTTP status of an operation, or the error: see `docs/reference/admin-api.md`, "Operations on invocations".
 pub(super) fn operation_status(
     id: InvocationId,
     operation: Operation,

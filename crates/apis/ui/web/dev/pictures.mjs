@@ -129,19 +129,13 @@ async function takeStuck() {
     await sleep(minute + 10_000);
     await open("overview");
     await row("Checkout/order").waitFor();
-    await take("stuck-overview", 1200, 620);
     await row("Checkout/order").click();
     await page.getByRole("region", { name: "Why is it waiting?" }).getByText("wakes up").waitFor();
     await take("stuck-why", 1200, 640);
     await page.getByRole("link", { name: "Stock/lamp/recount" }).first().click();
-    await page.getByText("Sleeping, wakes up").waitFor();
     await page.getByRole("button", { name: "Cancel", exact: true }).click();
-    await take("stuck-cancel", 1200, 600);
     await page.getByRole("button", { name: "Confirm cancellation" }).click();
     await cluster.reaches(order, "completed");
-    await open(`invocations/${order}`);
-    await page.getByText("create shipment").waitFor();
-    await take("stuck-completed", 1200, 760);
 }
 
 async function takeIncident() {

@@ -1,4 +1,4 @@
-//! Generates `docs/configuration.md` from the types of this crate: fields, documentation, defaults.
+//! Generates `docs/reference/configuration.md` from the types of this crate: fields, documentation, defaults.
 //!
 //! The test fails when the page is out of date. To update the page:
 //!
@@ -30,7 +30,7 @@ A node reads its configuration at startup from these sources. Later sources over
 3. Environment variables
 4. Command-line options (see `abide-server --help`)
 
-[`deploy/config/abide.toml`](../deploy/config/abide.toml) is an example for a production cluster.
+[`deploy/config/abide.toml`](../../deploy/config/abide.toml) is an example for a production cluster.
 
 To print the effective configuration:
 
@@ -82,14 +82,15 @@ fn the_page_is_up_to_date() {
     let defaults: Value = toml::from_str(&Config::default().to_toml()).unwrap();
     let mut page = INTRODUCTION.to_owned();
     write_section(&mut page, &types, "Config", "", Some(&defaults));
-    expect_file!["../../../../../docs/configuration.md"].assert_eq(&page);
+    expect_file!["../../../../../docs/reference/configuration.md"].assert_eq(&page);
 }
 
 #[test]
 fn every_key_of_the_tree_is_on_the_page() {
     // The page uses the names in the source code, and this test those of serde. Both must agree.
     let page =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/configuration.md")).unwrap();
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/configuration.md"))
+            .unwrap();
     let defaults: Value = toml::from_str(&Config::default().to_toml()).unwrap();
     let mut keys = Vec::new();
     collect_keys("", &defaults, &mut keys);

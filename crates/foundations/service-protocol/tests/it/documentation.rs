@@ -2,7 +2,7 @@
 
 use abide_service_protocol::MessageType;
 
-const PAGE: &str = include_str!("../../../../../docs/compatibility.md");
+const PAGE: &str = include_str!("../../../../../docs/reference/compatibility.md");
 
 #[test]
 fn every_message_is_on_the_page_about_compatibility() {

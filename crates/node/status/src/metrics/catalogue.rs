@@ -1,6 +1,6 @@
 //! The list of all metrics: name, type, labels and description.
 //!
-//! Nodes expose the descriptions as `# HELP`, and `docs/observability.md` has them in a table. Tests compare the
+//! Nodes expose the descriptions as `# HELP`, and `docs/reference/metrics.md` has them in a table. Tests compare the
 //! table, this list and the metrics of running nodes. Add new metrics here first.
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
@@ -178,7 +178,7 @@ pub const FAMILIES: &[Family] = &[
     gauge("abide_invocations_backing_off", &[], "Invocations that wait for their next attempt after a failure.").when(WORKER),
     gauge("abide_invocations_on_disk", &[], "Invocations that wait for a retry, a limit or a slot, and use no memory meanwhile.").when(WORKER),
     gauge("abide_invocations_blocked", &["reason"], "Invocations that wait for an attempt, by the [reason](scheduling.md#why-an-invocation-waits).").when(WORKER),
-    gauge("abide_service_backlog", &["service", "state"], "Invocations that [need their service](scheduling.md#scale-a-service-from-its-backlog): `ready` ones could start now, and the others are `retrying` or `running`.").when("while a service has such invocations"),
+    gauge("abide_service_backlog", &["service", "state"], "Invocations that [need their service](../guide/runners.md#scale-from-the-backlog): `ready` ones could start now, and the others are `retrying` or `running`.").when("while a service has such invocations"),
     counter("abide_calls_refused_total", &["reason"], "[Refused](scheduling.md#what-is-refused) calls: by a leader for their `key` or their `handler`, or by the ingress for a lack of `room`.").when("role worker or http-ingress"),
     counter("abide_stream_sends_rejected_total", &["code"], "Sends from handlers to streams that were rejected, by HTTP status. The handler does not see these errors.").when("after the first rejected send"),
     counter("restate_usage_leader_action_count_total", &["action"], "Same as restate_partition_handle_leader_action_total, for usage reports.").when(WORKER),
@@ -279,32 +279,38 @@ mod tests {
         }
     }
 
-    const BEGIN: &str =
-        "<!-- The table is made from crates/node/status/src/metrics/catalogue.rs: UPDATE_EXPECT=1 updates it. -->\n";
-    const END: &str = "<!-- The end of the table. -->\n";
+    const INTRODUCTION: &str = "\
+# Metrics
 
-    fn table() -> String {
-        let mut table = "| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
-        for Family { name, kind, labels, help, when } in FAMILIES {
-            let labels: Vec<_> = labels.iter().map(|label| format!("`{label}`")).collect();
-            let only = if when.is_empty() { String::new() } else { format!(" *Only: {when}.*") };
-            let (labels, kind) = (labels.join(", "), kind.name());
-            table.push_str(&format!("| `{name}` | {kind} | {labels} | {help}{only} |\n"));
-        }
-        table
-    }
+<!-- Generated from crates/node/status/src/metrics/catalogue.rs. UPDATE_EXPECT=1 updates this page. -->
+
+`GET /metrics` on the node port and the admin port returns these metrics for Prometheus. `metrics.bind-address` adds a
+separate port. All have the labels `cluster_name` and `node_name`. Summaries contain the quantiles 0.5, 0.9, 0.99 and 1 of
+the last minute. Metrics with the prefix `restate_` have the same meaning as in Restate, so that its dashboards keep working.
+
+The series of a deleted service stay until the node restarts. The ingress has series for 1,000 services, and a node for 300
+pairs of a handler and a deployment. Further ones are added up under the name `(other)`.
+";
 
     #[test]
     fn the_documentation_lists_every_metric() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/observability.md");
-        let page = std::fs::read_to_string(path).unwrap();
-        let (before, rest) = page.split_once(BEGIN).unwrap();
-        let (found, after) = rest.split_once(END).unwrap();
-        if std::env::var_os("UPDATE_EXPECT").is_some() {
-            let page = format!("{before}{BEGIN}\n{}\n{END}{after}", table());
-            std::fs::write(path, page).unwrap();
-            return;
+        let mut conditions = Vec::new();
+        for family in FAMILIES {
+            if !conditions.contains(&family.when) {
+                conditions.push(family.when);
+            }
         }
-        assert_eq!(found.trim(), table().trim(), "run this test with UPDATE_EXPECT=1");
+        let mut page = INTRODUCTION.to_owned();
+        for condition in conditions {
+            let heading = if condition.is_empty() { "On each node".to_owned() } else { format!("Only: {condition}") };
+            page.push_str(&format!(
+                "\n## {heading}\n\n| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n"
+            ));
+            for Family { name, kind, labels, help, .. } in FAMILIES.iter().filter(|it| it.when == condition) {
+                let labels: Vec<_> = labels.iter().map(|label| format!("`{label}`")).collect();
+                page.push_str(&format!("| `{name}` | {} | {} | {help} |\n", kind.name(), labels.join(", ")));
+            }
+        }
+        expect_test::expect_file!["../../../../../docs/reference/metrics.md"].assert_eq(&page);
     }
 }

@@ -9,7 +9,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         for ending in node.status.iter().flat_map(|it| &it.credentials).filter(|it| it.is_ending) {
             let until = time(ending.expires_at);
             let message = format!("the TLS {} of {} is valid only until {until}", ending.name, node_name(node));
-            let advice = "renew it as docs/security.md describes; the node reads the new files without a restart";
+            let advice =
+                "renew it as docs/operate/security.md describes; the node reads the new files without a restart";
             report
                 .add(Severity::Warning, "certificate-expires", vec![node_subject(node.node)], message, advice)
                 .with("time", &until);

@@ -21,7 +21,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
                 "anyone who can reach {} can control the cluster",
                 names.join(", ")
             ),
-            "enable TLS and tokens, see docs/security.md; or set `bind-ip = \"127.0.0.1\"` if other machines need no access",
+            "enable TLS and tokens, see docs/operate/security.md; or set `bind-ip = \"127.0.0.1\"` if other machines need no access",
         );
     }
 }

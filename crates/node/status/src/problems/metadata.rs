@@ -70,7 +70,7 @@ pub(super) fn check_conflicts(cluster: &ClusterStatus, report: &mut Report) {
                     node_name(node),
                     name_of(cluster, *witness)
                 ),
-                "decide which data to keep; see \"A disk went back in time\" in docs/recovery.md",
+                "decide which data to keep; see \"A disk went back in time\" in docs/operate/recovery.md",
             );
         }
     }

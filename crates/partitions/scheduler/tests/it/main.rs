@@ -1,4 +1,4 @@
-//! The rules of `docs/scheduling.md`, with a leader whose log, disk and services answer at once.
+//! The rules of `docs/reference/scheduling.md`, with a leader whose log, disk and services answer at once.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

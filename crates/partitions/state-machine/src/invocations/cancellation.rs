@@ -1,4 +1,4 @@
-//! Cancels and kills invocations: see `docs/interfaces/service-protocol.md`, "Cancel and kill".
+//! Cancels and kills invocations: see `docs/reference/service-protocol.md`, "Cancel and kill".
 //!
 //! A handler reacts to a cancellation by undoing its work, which is called its *compensation*. A second cancellation
 //! signal would interrupt that. An invocation therefore gets a second signal only if it was cancelled directly before,

@@ -1,7 +1,7 @@
 //! Creates, starts and completes invocations. Start at [`Transaction::invoke`].
 //!
-//! A new invocation waits for its start time and for [its key](super::locks), if it has them, and is then *invoked*: the
-//! leader runs attempts until it completes, is suspended or is paused. Its completion answers its
+//! A new invocation waits for its start time and for [its key](super::locks), if it has them, and is then *invoked*:
+//! the leader runs attempts until it completes, is suspended or is paused. Its completion answers its
 //! [waiters](super::waiters), and begins its [retention](super::retention).
 
 use abide_service_protocol::{MessageType, RawEntry};

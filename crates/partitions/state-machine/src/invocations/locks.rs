@@ -1,7 +1,7 @@
 //! Lets one exclusive invocation at a time run for each key. Start at [`Transaction::start_or_queue`].
 //!
-//! The *lock* of a key is a row with the id of the invocation that holds it. Later invocations, and an operator's changes
-//! of the state, wait in the key's *inbox* in the order of their arrival.
+//! The *lock* of a key is a row with the id of the invocation that holds it. Later invocations, and an operator's
+//! changes of the state, wait in the key's *inbox* in the order of their arrival.
 
 use abide_types::{Feature, HandlerKind, InvocationId, InvocationTarget};
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Remembers what waits for the result of an invocation, and answers it. Start at [`Transaction::attach`].
 //!
-//! A *sink* is the stored address of one waiter: a call or an attachment of another handler, a schedule, or a stream that
-//! the invocation owns. Clients have no sinks, because they ask the next leader again after a failover.
+//! A *sink* is the stored address of one waiter: a call or an attachment of another handler, a schedule, or a stream
+//! that the invocation owns. Clients have no sinks, because they ask the next leader again after a failover.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! The effects of each command of a handler: see `docs/interfaces/service-protocol.md`, "Effects of
+//! The effects of each command of a handler: see `docs/reference/service-protocol.md`, "Effects of
 //! commands".
 
 use std::ops::ControlFlow;

@@ -256,7 +256,7 @@ pub fn entry_version(name: &[u8], value: Option<&[u8]>) -> String {
     version.finish()
 }
 
-/// Computes the version of a key's state: see `docs/interfaces/admin-api.md`, "Object state".
+/// Computes the version of a key's state: see `docs/reference/admin-api.md`, "Object state".
 /// `entries` must be sorted by key.
 pub fn state_version(entries: &[(Bytes, Bytes)]) -> String {
     let mut version = StateVersion::default();

@@ -1,4 +1,4 @@
-//! Streams: named sequences of messages that only grow. See `docs/streams.md`.
+//! Streams: named sequences of messages that only grow. See `docs/guide/streams.md`.
 //!
 //! A stream has one row, and one *chunk* for each append. A path can be used again while the chunks of an earlier
 //! stream are still being deleted, so each stream has an incarnation, which its chunks and offsets contain. Start at

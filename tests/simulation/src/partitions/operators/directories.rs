@@ -1,4 +1,4 @@
-//! Copies the data directories of all nodes and puts them back later, as `docs/backup.md` describes. Start at
+//! Copies the data directories of all nodes and puts them back later, as `docs/operate/backup.md` describes. Start at
 //! [`put_back`].
 //!
 //! The repository then has snapshots of a history that the cluster has left, at epochs and positions that it reaches

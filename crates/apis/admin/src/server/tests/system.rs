@@ -134,7 +134,7 @@ async fn only_supported_versions_are_served() {
 /// segment.
 #[test]
 fn every_compatible_route_is_on_the_page_about_compatibility() {
-    const PAGE: &str = include_str!("../../../../../../docs/compatibility.md");
+    const PAGE: &str = include_str!("../../../../../../docs/reference/compatibility.md");
     for path in crate::server::routes(ApiVersion::Current).paths {
         let last = path.rsplit('/').next().unwrap_or_default();
         let is_listed = PAGE.contains(&format!("`{path}`")) || PAGE.contains(&format!("`…/{last}`"));

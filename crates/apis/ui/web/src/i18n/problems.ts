@@ -49,7 +49,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         "subscription-failing": [`订阅没有进展（${names}）${cause}`, "请检查 Kafka 代理、主题和凭据"],
         "data-diverged": [
             `集群已从较旧的数据副本继续运行，可能丢失了已确认的调用（${names}）`,
-            "请决定保留哪份数据，参见 docs/recovery.md",
+            "请决定保留哪份数据，参见 docs/operate/recovery.md",
         ],
         "two-clusters": [
             `${names} 上运行着另一个集群`,
@@ -196,7 +196,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "certificate-expires": [
             `${names} 的 TLS 证书或其颁发机构${expires}`,
-            "请按照 docs/security.md 更新证书；节点无需重启即可读取新文件",
+            "请按照 docs/operate/security.md 更新证书；节点无需重启即可读取新文件",
         ],
         "token-expires": [`${names} ${expires}`, "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌"],
         "node-duplicate": [
@@ -217,7 +217,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "ports-unprotected": [
             `任何能够访问 ${names} 的人都可以控制整个集群`,
-            '请启用 TLS 和访问令牌，参见 docs/security.md；如果其他机器无需访问，请设置 `bind-ip = "127.0.0.1"`',
+            '请启用 TLS 和访问令牌，参见 docs/operate/security.md；如果其他机器无需访问，请设置 `bind-ip = "127.0.0.1"`',
         ],
         "versions-mixed": ["节点运行的版本不一致", "请完成升级"],
     };

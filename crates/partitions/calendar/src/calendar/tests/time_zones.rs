@@ -46,7 +46,7 @@ fn has_same_offset(at: &DateTime<Tz>) -> bool {
     offset.seconds() == at.offset().fix().local_minus_utc()
 }
 
-/// Whether a run is due at `at`, by the rules in `docs/schedules.md`.
+/// Whether a run is due at `at`, by the rules in `docs/guide/schedules.md`.
 fn is_due(at: DateTime<Tz>, is_fixed: bool, matches: Matches) -> bool {
     let local = at.naive_local();
     if !is_fixed {
