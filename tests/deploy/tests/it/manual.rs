@@ -26,7 +26,7 @@ fn anchor(heading: &str) -> String {
 fn the_manual_can_be_read_in_an_evening() {
     let words =
         |patterns: &[&str]| -> usize { tracked(patterns).iter().map(|it| read(it).split_whitespace().count()).sum() };
-    let guides = words(&["docs/guide/*.md", "docs/operate/*.md", ":!docs/guide/recipes", ":!*.zh.md"]);
+    let guides = words(&["docs/guide/*.md", "docs/operate/*.md", ":!docs/guide/recipes", ":!docs/guide/*.zh.md"]);
     assert!(guides <= 21_000, "the guides have {guides} words");
     let all = words(&["docs/*.md"]);
     assert!(all <= 65_000, "the manual has {all} words");
