@@ -16,7 +16,7 @@ nameOverride: ""
 fullnameOverride: ""
 
 # Settings of the new cluster. The number of partitions cannot change later. `replication` is the number
-# of disks that must store a write before it is committed. 0 means 1 with one node, and otherwise 2.
+# of disks that must store a write before it is committed. 0 means 2 with three or more pods, otherwise 1.
 cluster:
   name: abide
   partitions: 24
