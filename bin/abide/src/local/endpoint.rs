@@ -10,7 +10,8 @@ use crate::failure::Failure;
 use crate::server::{Server, decode};
 
 /// The advice for a discovery that has reached a server, but not its handlers.
-pub(crate) const PATH_HINT: &str = "if a web framework serves the handlers at a path, name it, as in `--path /restate`";
+pub(crate) const PATH_HINT: &str =
+    "`--path` or `path` in abide-test.toml names the path at which a web framework serves the handlers";
 
 /// The address of a process with services.
 #[derive(Debug, Clone)]

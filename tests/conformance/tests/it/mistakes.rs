@@ -180,7 +180,7 @@ fn handlers_below_a_path_are_tested_if_the_path_is_named() {
         command.env("MOUNT_PATH", "/api/restate").args(["test", "--service", &service]).args(options);
         check(command.args(["--", "sh", "-ec", r#"echo "$("$ABIDE" call Shop/charge 1) charges""#]), code, &[words]);
     };
-    test(&[], 1, "`--path /restate`");
+    test(&[], 1, "`--path`");
     test(&["--path", "/api/restate"], 0, "1 charges");
     test(&["--path", "api/restate/", "--repeat-steps"], 0, "2 charges");
 }

@@ -81,6 +81,13 @@ async fn discovery_uses_the_path_of_the_endpoint_and_all_headers() {
 async fn invalid_responses_are_reported() {
     check(404, "text/plain", "nothing here", expect!["META0003 the endpoint URI answered the discovery with 404 Not Found (check that the URI includes the path at which the SDK's handler is mounted): nothing here, asked 1"]).await;
     check(
+        403,
+        "text/html; charset=utf-8",
+        "<html>",
+        expect!["META0003 the endpoint URI answered the discovery with 403 Forbidden: a web page, asked 1"],
+    )
+    .await;
+    check(
         503,
         "text/plain",
         "soon",
