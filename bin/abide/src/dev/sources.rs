@@ -100,13 +100,13 @@ fn is_source_folder(entry: &DirEntry, is_in_src: bool) -> bool {
         && !entry.path().join("pyvenv.cfg").exists()
 }
 
-/// Editors keep their unsaved copies in hidden files, and a service does not load its tests.
+/// Editors keep their unsaved copies in hidden files, and a service loads neither its tests nor declarations of types.
 fn is_source_file(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     let name = name.to_string_lossy();
     let is_code = name.rsplit_once('.').is_some_and(|(_, extension)| EXTENSIONS.contains(&extension));
     let is_test = name.starts_with("test_") || [".test.", ".spec.", "_test."].iter().any(|it| name.contains(it));
-    NAMES.contains(&&*name) || is_code && !name.starts_with('.') && !is_test
+    NAMES.contains(&&*name) || is_code && !name.starts_with('.') && !is_test && !name.ends_with(".d.ts")
 }
 
 #[cfg(test)]
@@ -134,6 +134,7 @@ mod tests {
             "orders.json",
             "shop.log",
             "shop.test.ts",
+            "next-env.d.ts",
             "node_modules/a/index.js",
             ".venv/a.py",
             "src/.#shop.ts",
