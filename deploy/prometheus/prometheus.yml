@@ -9,6 +9,10 @@ rule_files:
 scrape_configs:
   - job_name: abide
     metrics_path: /metrics
+    # With TLS, name the authority of the cluster. Prometheus needs no certificate of its own, and no token.
+    # scheme: https
+    # tls_config:
+    #   ca_file: ca.pem
     static_configs:
       - targets:
           - node1:5122

@@ -37,7 +37,7 @@ pub(crate) use self::storage::{Compact, Recover, Salvage, Storage};
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) target: Target,
-    /// Skip confirmation prompts
+    /// Skip confirmation prompts, except those of `recover`
     #[arg(short = 'y', long, global = true, help_heading = GLOBAL)]
     pub(crate) yes: bool,
     /// Print JSON, one object per line
