@@ -30,23 +30,31 @@ pub(crate) enum Kind {
     Brief,
 }
 
-/// The scope or the key of a call or send, its handler, and its deployment.
+/// The parties of a call or send.
 pub(crate) fn parties_of(callee: &Callee<'_>, kind: Kind) -> Parties {
-    let (service, name) = (&callee.handler.service, &callee.handler.handler);
-    let narrow = match (&callee.scope, &callee.key) {
-        (Some(scope), _) => ("scope", "", scope),
-        (None, Some(key)) => ("key", service.as_str(), key),
-        (None, None) => ("handler", service.as_str(), name),
-    };
-    let deployment = callee.handler.deployment;
-    Parties::new((kind, narrow), (kind, service, name), (kind, deployment))
+    parties_of_target(callee.handler, callee.scope.as_deref(), callee.key.as_deref(), kind)
 }
 
-/// The parties of a request that names only an id. The invocations of a scope or a key have the same partition key.
-/// Those without a known handler all count as one.
-pub(crate) fn parties_of_id(id: InvocationId, handler: Option<&ResolvedHandler>, kind: Kind) -> Parties {
-    let (name, deployment) = (handler.map(|it| (&it.service, &it.handler)), handler.map(|it| it.deployment));
-    Parties::new((kind, id.partition_key()), (kind, name), (kind, deployment))
+/// The scope or the key of an invocation, its handler, and its deployment.
+pub(crate) fn parties_of_target(
+    handler: &ResolvedHandler,
+    scope: Option<&str>,
+    key: Option<&str>,
+    kind: Kind,
+) -> Parties {
+    let (service, name) = (handler.service.as_str(), handler.handler.as_str());
+    let narrow = match (scope, key) {
+        (Some(scope), _) => ("scope", "", scope),
+        (None, Some(key)) => ("key", service, key),
+        (None, None) => ("handler", service, name),
+    };
+    Parties::new((kind, narrow), (kind, service, name), (kind, handler.deployment))
+}
+
+/// The parties of a request of which only the id is known. The invocations of a scope or a key have the same partition
+/// key, but so do those of different handlers of a plain service.
+pub(crate) fn parties_of_id(id: InvocationId, kind: Kind) -> Parties {
+    Parties::new((kind, id.partition_key()), (kind, "unknown"), (kind, "unknown"))
 }
 
 /// The scope or the key of a stream, its service, and all streams.

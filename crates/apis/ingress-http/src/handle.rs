@@ -25,7 +25,7 @@ use metrics::Gauge;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 pub(crate) use self::streams::Port;
-use crate::admission::{Admission, Kind, Permit, parties_of, parties_of_id};
+use crate::admission::{Admission, Kind, Permit, parties_of, parties_of_id, parties_of_target};
 use crate::error::{Attempted, IngressError};
 use crate::grants::Grants;
 use crate::ingress_rates::IngressRates;
@@ -263,8 +263,12 @@ impl IngressService {
             found = self.partitions.get(id).await.ok().flatten();
         }
         let schema = self.schema();
-        let handler = found.and_then(|it| schema.resolve_retained(&it.target.service, &it.target.handler).ok());
-        self.permit(parts, Kind::Attach, |kind| parties_of_id(id, handler, kind))
+        let known =
+            found.and_then(|it| Some((schema.resolve_retained(&it.target.service, &it.target.handler).ok()?, it)));
+        self.permit(parts, Kind::Attach, |kind| match &known {
+            Some((handler, it)) => parties_of_target(handler, it.scope.as_deref(), it.target.key.as_deref(), kind),
+            None => parties_of_id(id, kind),
+        })
     }
 
     /// Returns the permit for a call or send.
@@ -345,7 +349,7 @@ impl IngressService {
             Operation::Awakeable { id, resolve } => {
                 drop(schema);
                 let parties = |kind| match id {
-                    Some(id) => parties_of_id(id.invocation, None, kind),
+                    Some(id) => parties_of_id(id.invocation, kind),
                     None => Parties::only(kind),
                 };
                 let _permit = self.permit(parts, Kind::Brief, parties)?;
@@ -483,7 +487,7 @@ impl IngressService {
         let scope = self.allow_selecting(sender, id, named).await?;
         let _permit = match read_mode {
             ReadMode::Attach => self.permit_to_attach(parts, id).await?,
-            _ => self.permit(parts, Kind::Brief, |kind| parties_of_id(id, None, kind))?,
+            _ => self.permit(parts, Kind::Brief, |kind| parties_of_id(id, kind))?,
         };
         let attached = match read_mode {
             ReadMode::Attach => self.partitions.attach(id).await,
