@@ -4,7 +4,9 @@
 //! A seed chooses the party, what it does, and its targets. `ABIDE_TEST_SEED=N` repeats one with the test `more_seeds`.
 
 use std::any::Any;
+use std::cell::Cell;
 
+use futures::FutureExt as _;
 use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -196,7 +198,17 @@ impl Trial {
                 }
             }
         };
-        let (result, overtaken) = tokio::join!(world.call(target, &input), release);
+        let has_ended = Cell::new(false);
+        let call = world.call(target, &input).inspect(|_| has_ended.set(true));
+        let keep_releasing = async {
+            let overtaken = release.await;
+            // If the commit of its step is slow, the call is suspended, and needs a slot again.
+            while Self::competes(self.misdeed) && !has_ended.get() {
+                world.release_one().await;
+            }
+            overtaken
+        };
+        let (result, overtaken) = tokio::join!(call, keep_releasing);
         assert_eq!(result, json!(who));
         println!("{target:?} was overtaken by {overtaken}");
         assert!(overtaken <= OVERTAKEN_MAX, "{target:?}: {overtaken}");
