@@ -5,6 +5,7 @@ mod dev;
 mod examples;
 mod invocations;
 mod limits;
+mod path;
 mod run;
 mod schedules;
 mod scope;
@@ -25,6 +26,7 @@ pub(crate) use self::invocations::{
     Complete, Filter, Incidents, Invocations, InvocationsCommand, List, Replay, Restart, Selection,
 };
 pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit};
+pub(crate) use self::path::mount_path;
 pub(crate) use self::run::Run;
 pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule};
 pub(crate) use self::services::{Register, Services, ServicesCommand};

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use abide_input::number;
 use clap::{Args, ValueEnum};
 
-use crate::local::endpoint::mount_path;
+use super::path::mount_path;
 
 /// A server on this machine and the services to register.
 #[derive(Debug, Args)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use abide_input::{address, number};
 use clap::Args;
 
-use crate::local::endpoint::mount_path;
+use super::path::mount_path;
 
 /// A service to run, and how others find it.
 #[derive(Debug, Args)]

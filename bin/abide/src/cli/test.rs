@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::local::endpoint::mount_path;
+use super::path::mount_path;
 
 /// Tests, and the services that they call.
 #[derive(Debug, Args)]

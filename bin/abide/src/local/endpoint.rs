@@ -33,7 +33,7 @@ impl Endpoint {
         Ok(Self { url, uses_http_11: false })
     }
 
-    /// Sets the [`mount_path`], unless the URL has a path of its own.
+    /// Sets the path of the handlers, unless the URL has a path of its own.
     pub(crate) fn below(mut self, path: &str) -> Self {
         if self.url.path() == "/" {
             self.url.set_path(path);
@@ -98,18 +98,11 @@ impl Endpoint {
     }
 }
 
-/// Parses the path at which a web framework serves the handlers. Returns it with a slash at its start and none at its
-/// end.
-pub(crate) fn mount_path(text: &str) -> Result<String, &'static str> {
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.~%".contains(&byte));
-    let segments = text.split('/').filter(|segment| !segment.is_empty());
-    is_plain.then(|| segments.flat_map(|segment| ["/", segment]).collect()).ok_or("use a path such as /api/restate")
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use crate::cli::mount_path;
 
     #[test]
     fn a_service_can_be_a_port_or_an_address() {

@@ -5,7 +5,8 @@ use std::{fs, io};
 use abide_input::text;
 use serde::Deserialize;
 
-use super::endpoint::{Endpoint, mount_path};
+use super::endpoint::Endpoint;
+use crate::cli::mount_path;
 use crate::failure::Failure;
 
 /// Names the services if the command line does not.
@@ -94,7 +95,8 @@ mod tests {
         };
         let list = r#""a", { command = "b", path = "api/" }, { command = "c" }, "9080", "http://shop/own""#;
         assert_eq!(paths(list).as_deref(), Some("/default /api /default /default /own"));
-        for wrong in [r#"{ path = "/api" }"#, r#"{ command = "a", paht = "/api" }"#, r#"{ command = "a", path = "?" }"#]
+        for wrong in
+            [r#"{ path = "/api" }"#, r#"{ command = "a", mount = "/api" }"#, r#"{ command = "a", path = "?" }"#]
         {
             assert_eq!(paths(wrong), None, "{wrong}");
         }
