@@ -1,6 +1,7 @@
 //! The environment variables that set options. Start at [`sort`].
 
 use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
 
 use abide_input::names::is_same;
 use abide_input::shape::{self, Shape};
@@ -26,7 +27,7 @@ impl Variable {
     /// Whether its value seems to end with a comment. `docker run --env-file` and systemd take that for a part of the
     /// value.
     pub(crate) fn has_comment(&self) -> bool {
-        !self.value.starts_with(['[', '{']) && [" #", "\t#"].iter().any(|start| self.value.contains(start))
+        !is_list_or_table(&self.value) && [" #", "\t#"].iter().any(|start| self.value.contains(start))
     }
 
     /// Its name, for a message about its value.
@@ -99,13 +100,22 @@ fn option_of(path: &[&str], words: &[&str]) -> Option<String> {
     })
 }
 
+/// Whether a value is written as TOML. An address such as `[::1]:5122` begins like a list, but is text.
+fn is_list_or_table(value: &str) -> bool {
+    let value = value.trim_start();
+    match value.strip_prefix('[') {
+        Some(rest) => rest.split_once([']', '%']).is_none_or(|(host, _)| host.parse::<Ipv6Addr>().is_err()),
+        None => value.starts_with('{'),
+    }
+}
+
 /// Converts the variables to a tree. Values that look like a list or a table are parsed as TOML.
 /// Other values stay text, which is converted to a number or a boolean where necessary.
 pub(crate) fn nest(variables: &Variables) -> Result<Table, ConfigError> {
     let mut root = Table::new();
     for (key, Variable { name, value }) in variables {
         let invalid = |problem: String| ConfigError::Value { origin: name.clone(), problem };
-        let value = if value.trim_start().starts_with(['[', '{']) {
+        let value = if is_list_or_table(value) {
             let line: Table = format!("value = {value}")
                 .parse()
                 .map_err(|error| invalid(format!("invalid list or table: {error}")))?;

@@ -134,6 +134,24 @@ fn the_environment_overrides_the_file() {
 }
 
 #[test]
+fn variables_take_addresses_of_ipv6() {
+    let environment = [
+        ("ABIDE_BIND_ADDRESS", "[::]:5123"),
+        ("ABIDE_INGRESS__BIND_ADDRESS", "[fe80::1%2]:8081"),
+        ("ABIDE_ADVERTISED_ADDRESS", "[fd00::1]:5123"),
+        ("ABIDE_DIAL_IN__BIND_PORT", "9060"),
+        ("ABIDE_DIAL_IN__ADVERTISED_ADDRESS", "[fd00::1]:9060"),
+        ("ABIDE_METADATA_CLIENT__ADDRESSES", r#"["[fd00::1]:5123", "[fd00::2]:5123"]"#),
+    ];
+    let config = load("", &environment).unwrap();
+    assert_eq!(config.node_bind().to_string(), "[::]:5123");
+    assert_eq!(config.ingress_bind().to_string(), "[fe80::1%2]:8081");
+    assert_eq!(config.advertised_host_port().unwrap(), "[fd00::1]:5123");
+    assert_eq!(config.dial_in.advertised_address.unwrap(), "[fd00::1]:9060");
+    assert_eq!(config.metadata_client.addresses, ["[fd00::1]:5123", "[fd00::2]:5123"]);
+}
+
+#[test]
 fn unknown_variables_cause_a_warning() {
     let environment = owned(&[
         ("ABIDE_PORT", "tcp://10.0.0.1:80"),
