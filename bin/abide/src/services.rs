@@ -140,12 +140,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         body["use_http_11"] = true.into();
         response = server.admin(Method::POST, "/deployments", Some(&body)).await;
     }
-    let runners = abide_input::address::runners_at(&options.url).and_then(Result::ok);
-    let response = response.map_err(|failure| failure.advise(500, match (options.url.strip_prefix("registry://"), runners) {
-            (Some(name), _) => format!("check that an instance runs, for example with `abide run --service {name} -- node app.js`"),
-            (_, Some(name)) => format!("check `abide runners`, or start a runner with `abide run --connect {name} -- node app.js`"),
-            (None, None) => "check that the service runs and that the server can reach this URL; in a container, `localhost` is the container itself".to_owned(),
-        }))?;
+    let response = response.map_err(|failure| advise(failure, &options.url))?;
     let is_known = response.status() == StatusCode::OK && !options.force;
     let registered: WithJson<RegisterDeploymentResponse> = decode(response).await?;
     if is_known {
@@ -168,6 +163,26 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         }
     }
     Ok(if json { json_lines([registered.json]) } else { overview(services) })
+}
+
+/// Adds a hint to a failed registration of `url`. If the endpoint has answered, the error already says what is wrong.
+fn advise(failure: Failure, url: &str) -> Failure {
+    let runners = abide_input::address::runners_at(url).and_then(Result::ok);
+    let hint = match (url.strip_prefix("registry://"), runners) {
+        (Some(name), _) => {
+            format!("check that an instance runs, for example with `abide run --service {name} -- node app.js`")
+        }
+        (_, Some(name)) => {
+            format!("check `abide runners`, or start a runner with `abide run --connect {name} -- node app.js`")
+        }
+        _ if failure.to_string().contains("cannot be reached") => {
+            "check that the service runs and that the server can \
+            reach this URL; in a container, `localhost` is the container itself"
+                .to_owned()
+        }
+        _ => return failure,
+    };
+    failure.advise(500, hint)
 }
 
 async fn figures(server: &Server, service: &str, last: &str, json: bool) -> Result<String, Failure> {

@@ -300,6 +300,9 @@ fn errors(abide: &Abide) {
     abide.rejects("call RustBasics/echo Ada", 2, "invalid JSON");
     abide.rejects("services show Nope", 1, "does not exist");
     abide.rejects("services register http://127.0.0.1:1", 1, "META0003");
+    // A server that answers needs no advice on how to reach it.
+    let wrong_path = abide.run(&["services", "register", &format!("{}/nope", abide.admin)]).stderr;
+    assert!(wrong_path.contains("includes the path") && !wrong_path.contains("can reach"), "{wrong_path}");
     abide.rejects("invocations cancel inv_x --yes", 1, "inv");
     abide.rejects(&["sql", "select * from nope"], 1, "nope");
     let nowhere = Abide { admin: "http://127.0.0.1:1".to_owned(), ingress: "http://127.0.0.1:1".to_owned() };
