@@ -139,6 +139,7 @@ fn variables_take_addresses_of_ipv6() {
         ("ABIDE_BIND_ADDRESS", "[::]:5123"),
         ("ABIDE_INGRESS__BIND_ADDRESS", "[fe80::1%2]:8081"),
         ("ABIDE_ADVERTISED_ADDRESS", "[fd00::1]:5123"),
+        ("ABIDE_DIAL_IN__BIND_IP", "::1"),
         ("ABIDE_DIAL_IN__BIND_PORT", "9060"),
         ("ABIDE_DIAL_IN__ADVERTISED_ADDRESS", "[fd00::1]:9060"),
         ("ABIDE_METADATA_CLIENT__ADDRESSES", r#"["[fd00::1]:5123", "[fd00::2]:5123"]"#),
