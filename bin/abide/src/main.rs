@@ -9,6 +9,7 @@
 mod arguments;
 mod call;
 mod cli;
+mod clients;
 mod commands;
 mod deployments;
 mod dev;

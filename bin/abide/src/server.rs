@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 use self::urls::Urls;
 pub(crate) use self::urls::base;
 use crate::cli::{TOKEN_VARIABLE, Target};
+use crate::clients::client;
 use crate::failure::{Api, Failure, Rejection};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,24 +86,17 @@ impl Server {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }
-        let mut http = Client::builder();
-        if let Some(path) = &target.cacert {
-            http = http.tls_certs_only(authorities(path)?);
-        }
-        // A proxy for the internet would not reach a server on this machine.
-        let http = http
-            .default_headers(headers)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .no_proxy()
-            .build()
-            .map_err(std::io::Error::other)
-            .map_err(Failure::cannot("create an HTTP client"))?;
-        Ok(Self {
-            http,
-            admin: Arc::new(Urls::parse(&target.admin, 9070)?),
-            ingress: Arc::new(Urls::parse(&target.ingress, 8080)?),
-            warnings: Arc::default(),
-        })
+        let authorities = target.cacert.as_deref().map(authorities).transpose()?;
+        let (admin, ingress) = (Urls::parse(&target.admin, 9070)?, Urls::parse(&target.ingress, 8080)?);
+        let http = client(admin.all().chain(ingress.all()), |http| {
+            let http = http.default_headers(headers.clone()).connect_timeout(CONNECT_TIMEOUT);
+            match authorities.clone() {
+                Some(authorities) => http.tls_certs_only(authorities),
+                None => http,
+            }
+        });
+        let http = http.map_err(std::io::Error::other).map_err(Failure::cannot("create an HTTP client"))?;
+        Ok(Self { http, admin: Arc::new(admin), ingress: Arc::new(ingress), warnings: Arc::default() })
     }
 
     /// Sends a request to the admin API.

@@ -94,7 +94,8 @@ impl Api {
     fn build(deadline: Duration, customize: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Api {
         // The client requires a provider even without TLS. Only the first call installs it.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = reqwest::Client::builder().timeout(deadline).no_proxy();
+        // No test needs the authorities of the system, which take long to read.
+        let client = reqwest::Client::builder().timeout(deadline).no_proxy().tls_certs_only([]);
         let client = customize(client).build().expect("the options are valid");
         Api { client }
     }

@@ -6,10 +6,11 @@ use abide_input::text;
 use abide_service_protocol::manifest;
 use abide_service_protocol::replay::{DECLARE_IT, HEADER, NO_REPLAY, Probe, Recording, Verdict, can_replay, failed};
 use abide_terminal::{json_lines, root_cause};
-use reqwest::{Client, Method, RequestBuilder, Response, header};
+use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Response, header};
 use serde_json::{Value, json};
 
 use crate::cli::Replay;
+use crate::clients;
 use crate::failure::Failure;
 use crate::server::{Server, base, bytes, route};
 
@@ -75,10 +76,10 @@ pub(crate) fn request(client: &Client, base: &str, recording: &Recording) -> Req
 
 /// A client for HTTP/2 if the service has it. A harmless request finds that out, so that the handler runs only once.
 async fn connect(base: &str) -> reqwest::Result<Client> {
-    let client = Client::builder().no_proxy().http2_prior_knowledge().build()?;
+    let client = clients::client([base], ClientBuilder::http2_prior_knowledge)?;
     match client.get(format!("{base}/health")).send().await {
         Ok(_) => Ok(client),
-        Err(_) => Client::builder().no_proxy().http1_only().build(),
+        Err(_) => clients::client([base], ClientBuilder::http1_only),
     }
 }
 

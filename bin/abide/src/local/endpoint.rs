@@ -2,10 +2,11 @@
 
 use abide_admin_types::deployments::RegisterDeploymentResponse;
 use abide_admin_types::services::ServiceMetadata;
-use reqwest::{Client, Method, Url};
+use reqwest::{Client, ClientBuilder, Method, Url};
 use serde_json::json;
 use tokio::net::TcpStream;
 
+use crate::clients::{client, is_local};
 use crate::failure::Failure;
 use crate::server::{Server, decode};
 
@@ -48,8 +49,7 @@ impl Endpoint {
 
     /// Its port, if it is on this machine.
     pub(crate) fn local_port(&self) -> Option<u16> {
-        let is_local = matches!(self.url.host_str()?, "localhost" | "127.0.0.1" | "[::1]");
-        self.url.port_or_known_default().filter(|_| is_local)
+        self.url.port_or_known_default().filter(|_| is_local(&self.url))
     }
 
     pub(crate) async fn connect(&self) -> Option<TcpStream> {
@@ -60,9 +60,8 @@ impl Endpoint {
 
     /// A client for its version of HTTP.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let client =
-            if self.uses_http_11 { Client::builder().http1_only() } else { Client::builder().http2_prior_knowledge() };
-        let client = client.no_proxy().build().map_err(std::io::Error::other);
+        let version = if self.uses_http_11 { ClientBuilder::http1_only } else { ClientBuilder::http2_prior_knowledge };
+        let client = client([self.url.as_str()], version).map_err(std::io::Error::other);
         client.map_err(Failure::cannot("create an HTTP client"))
     }
 

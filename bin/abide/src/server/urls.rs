@@ -23,6 +23,10 @@ impl Urls {
         Ok(Self { all: all.collect::<Result<_, _>>()?, current: AtomicUsize::new(0) })
     }
 
+    pub(super) fn all(&self) -> impl Iterator<Item = &str> {
+        self.all.iter().map(String::as_str)
+    }
+
     /// The URL with which requests are built.
     pub(super) fn first(&self) -> &str {
         &self.all[0]

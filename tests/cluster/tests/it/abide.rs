@@ -111,6 +111,7 @@ async fn commands_work_on_a_cluster() {
     schedules(&abide).await;
     tools(&abide);
     errors(&abide);
+    without_authorities(&abide);
     cluster.assert_running();
 }
 
@@ -308,6 +309,19 @@ fn errors(abide: &Abide) {
     let nowhere = Abide { admin: "http://127.0.0.1:1".to_owned(), ingress: "http://127.0.0.1:1".to_owned() };
     nowhere.rejects("services", 1, "cannot connect to the admin API");
     nowhere.rejects("call A/b", 1, "cannot connect to the ingress");
+}
+
+/// Small container images have no certificate authorities.
+fn without_authorities(abide: &Abide) {
+    let empty = tempfile::tempdir().unwrap();
+    // The command does not use the ingress, but its client must be ready for it.
+    for ingress in [abide.ingress.as_str(), "https://127.0.0.1:1"] {
+        let mut command = Command::new(beside_the_test("abide"));
+        command.args(["services", "--admin", &abide.admin, "--ingress", ingress]);
+        command.env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", empty.path());
+        let output = ToolOutput::from(command.output().unwrap());
+        assert!(output.stdout.contains("RustStore"), "{ingress}: {output:?}");
+    }
 }
 
 /// A port whose connections go to one endpoint after another, like a service that restarts with other code.
