@@ -1,7 +1,7 @@
 //! A released version never changes its meaning: replicas with different programs apply the same log.
 //!
-//! `tests/released/VERSION.bin` has logs that end in this version, and `VERSION.txt` has digests of the rows after each
-//! of their records. Never change these files. If the test fails, put the new behaviour behind a new version.
+//! `tests/released/VERSION.bin.zst` has logs that end in this version, and `VERSION.txt` has digests of the rows after
+//! each of their records. Never change these files. If the test fails, put the new behaviour behind a new version.
 #![allow(clippy::needless_update, reason = "commands gain fields")]
 
 mod commands;
@@ -22,6 +22,7 @@ use self::proposer::PARTITIONS;
 use crate::harness::MapStore;
 
 const RELEASED: [u32; 5] = [2, 5, 6, 7, 8];
+const COMPRESSION_LEVEL: i32 = 12;
 
 /// The logs of several clusters, each in the order of its partitions.
 #[derive(prost::Message)]
@@ -39,13 +40,16 @@ struct Log {
 #[test]
 fn stored_logs_produce_the_rows_of_their_release() {
     for version in RELEASED {
-        let (stored, pinned) = (file(version, "bin"), file(version, "txt"));
+        let stored = file(version, "bin.zst");
+        let pinned = file(version, "txt");
         if std::env::var_os("RECORD_RELEASE").is_some() && !stored.exists() {
             let logs = record(version);
-            std::fs::write(&stored, logs.encode_to_vec()).unwrap();
+            let compressed = zstd::encode_all(&logs.encode_to_vec()[..], COMPRESSION_LEVEL).unwrap();
+            std::fs::write(&stored, compressed).unwrap();
             std::fs::write(&pinned, digests(&logs)).unwrap();
         }
         let stored = std::fs::read(stored).expect("set RECORD_RELEASE=1 to record a new version");
+        let stored = zstd::decode_all(&stored[..]).unwrap();
         let found = digests(&Logs::decode(Bytes::from(stored)).unwrap());
         let pinned = std::fs::read_to_string(pinned).unwrap();
         let changed = found.lines().filter(|line| !pinned.contains(line));
