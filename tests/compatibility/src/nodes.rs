@@ -27,6 +27,8 @@ default-retry-policy.initial-interval = "1h"
 default-retry-policy.max-interval = "1h"
 shutdown-timeout = "10s"
 "#;
+/// Without a key, a backup leaves out the secret headers.
+const BACKUP_KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 /// A cluster, the programs that it runs and its services.
 pub(crate) struct Nodes {
@@ -79,12 +81,18 @@ impl Nodes {
         let mut cluster = Cluster::prepare(2, options);
         let snapshots = format!("file://{}/snapshots", cluster.folder().display());
         std::fs::create_dir(cluster.folder().join("snapshots")).expect("create a folder");
+        let key_file = format!("{}/backup.key", cluster.folder().display());
+        std::fs::write(&key_file, BACKUP_KEY).expect("write the key");
         let roles = [
             r#"["metadata-server", "log-server", "worker", "http-ingress", "admin"]"#,
             r#"["log-server", "worker", "http-ingress"]"#,
         ];
         for (node, roles) in roles.into_iter().enumerate() {
-            let variables = [("ABIDE_ROLES", roles), ("ABIDE_WORKER__SNAPSHOTS__DESTINATION", &snapshots)];
+            let variables = [
+                ("ABIDE_ROLES", roles),
+                ("ABIDE_WORKER__SNAPSHOTS__DESTINATION", &snapshots),
+                ("ABIDE_WORKER__SNAPSHOTS__BACKUP_KEY_FILE", &key_file),
+            ];
             let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
             cluster.set_environment(node, variables.into());
             cluster.set_program(node, programs.path("abide-server"));

@@ -46,6 +46,10 @@ pub(crate) enum Wait {
     Attach(String),
     /// Its own cancellation, and then a hanging step.
     Cancellation,
+    /// A step that ends the invocation with a failure the first time, and hangs in a repair.
+    RefusedStep,
+    /// The result of a callee with this job.
+    CallOf(Box<Job>),
 }
 
 /// The input of `Work/run`.
@@ -136,10 +140,12 @@ impl Ledger {
     fn step(&self, name: &str, step: &'static str) -> impl Future<Output = HandlerResult<String>> + Send + use<> {
         let (ledger, entry) = (self.clone(), format!("{name}/{step}"));
         async move {
+            let is_repeated = ledger.entries().steps.contains(&entry);
             ledger.entries().steps.push(entry);
             match (ledger.era, step) {
                 (Era::After, _) => Ok("after".to_owned()),
-                (Era::Before, "hanging") => pending().await,
+                (Era::Before, "refused") if !is_repeated => Err(TerminalError::new("refused").into()),
+                (Era::Before, "hanging" | "refused") => pending().await,
                 (Era::Before, "failing") => Err(io::Error::other("not yet").into()),
                 (Era::Before, _) => Ok("before".to_owned()),
             }
@@ -195,6 +201,8 @@ impl Work {
                 step!(ctx, self.0, &name, "hanging");
                 ended.unwrap_or_else(|error| error.code().to_string())
             }
+            Wait::RefusedStep => step!(ctx, self.0, &name, "refused"),
+            Wait::CallOf(job) => ctx.service_client::<WorkClient>().run(Json(*job)).call().await?,
         };
         let last = step!(ctx, self.0, &name, "last");
         Ok(format!("{first} ({waited}) {last}"))

@@ -68,7 +68,63 @@ impl<'a> Work<'a> {
         if nodes.has_route("/api/v1/stream-messages").await {
             work.stream().await;
         }
+        if nodes.has_route("/api/v1/plans/{operation}").await {
+            work.scoped_object().await;
+            work.inherited_tenant().await;
+            work.counted_callback().await;
+            work.repaired_tree().await;
+            work.restarted_workflow().await;
+        }
         work.script
+    }
+
+    /// An object whose key also exists outside its scope.
+    async fn scoped_object(&mut self) {
+        let append = Request::new("ingress POST /restate/scope/shop/call/Account/saved/append");
+        self.now(append.clone().body("x").returns("x")).await;
+        self.later(append.body("y").returns("xy"));
+    }
+
+    /// A callee without a scope, whose caller has one.
+    async fn inherited_tenant(&mut self) {
+        let send = job("ingress POST /restate/scope/shop/send/Work/run", "outer", call_of("inner", Wait::HangingStep));
+        self.send("outer", send, "suspended").await;
+        self.wait_for_step("inner/hanging").await;
+        self.ends("outer", "before (before (after) after) after", &["last"]);
+        self.script.steps.extend(["inner/hanging", "inner/last"].map(String::from));
+    }
+
+    /// A rule that counts the handlers that wait for a callback.
+    async fn counted_callback(&mut self) {
+        let rule = json!([{ "pattern": "jobs", "limits": { "concurrency": 1 }, "count_callbacks": true }]);
+        self.now(Request::new("admin PUT /limits/rules").body(rule)).await;
+        let change = json!([{ "pattern": "jobs", "priority": 1 }]);
+        let change = Request::new("admin PATCH /limits/rules").body(change);
+        self.repeat(change.returns(json!([{ "count_callbacks": true }]))).await;
+    }
+
+    /// A repaired caller that waits for the restart of its callee.
+    async fn repaired_tree(&mut self) {
+        let failed = self.run("repaired", call_of("payment", Wait::RefusedStep), "completed").await;
+        let repair = Request::new("admin POST /internal/invocations_batch_operations/repair");
+        self.now(repair.body(json!({ "invocation_ids": [failed] }))).await;
+        let restart = format!("select id, status from sys_invocation where restarted_from = '{failed}'");
+        let restart = self.now(Request::rows(&restart, json!([{ "status": "suspended" }]))).await;
+        self.ids.insert("repaired".to_owned(), text(&restart["rows"][0]["id"]));
+        self.ends("repaired", "before (before (after) after) after", &["last"]);
+        self.script.steps.extend(["payment/refused", "payment/last"].map(String::from));
+    }
+
+    /// A workflow that has restarted under its key, with its first step, its state and one promise.
+    async fn restarted_workflow(&mut self) {
+        let resolve = |name| Request::new("ingress POST /Order/again/resolve").body(name);
+        let id = self.send("again", Request::new("ingress POST /Order/again/run/send"), "suspended").await;
+        self.now(resolve("shipped")).await;
+        self.now(operation(&id, "kill")).await;
+        self.now(operation(&id, "restart-as-new?from=3")).await;
+        self.now(has_status(&id, "suspended")).await;
+        self.later(resolve("paid"));
+        self.ends("again", "before (paid shipped) after", &["last"]);
     }
 
     /// An open stream, which takes a further message later.
@@ -369,6 +425,10 @@ fn job(line: &str, name: &str, wait: Wait) -> Request {
     let request = Request::new(line).header("idempotency-key", name);
     let name = name.to_owned();
     request.body(Job { name, wait })
+}
+
+fn call_of(name: &str, wait: Wait) -> Wait {
+    Wait::CallOf(Box::new(Job { name: name.to_owned(), wait }))
 }
 
 fn pause_key(paused: bool) -> Request {

@@ -61,6 +61,8 @@ pub async fn missing_in_a_cluster() -> Vec<String> {
     // A ramp lists its handlers after its first inspection, which races with the command that starts the ramp.
     // `abide deployments list` waits for that inspection, and must have the same fields.
     released.remove(|line, entry| line.starts_with("abide deployments ramp") && entry.starts_with(".ramp.handlers[]"));
+    // These keys of a plan are IDs, not names of fields.
+    released.remove(|_, entry| entry.starts_with(".incidents.inc_"));
     released.missing_in(&tour::list(Programs::current(), &released).await)
 }
 

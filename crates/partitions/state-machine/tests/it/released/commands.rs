@@ -4,7 +4,7 @@ use abide_service_protocol::{Await, NotificationId, RawEntry};
 use abide_state_machine::keys::{self, Table, TimerKind};
 use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
 use abide_state_machine::whole_message;
-use abide_state_machine::{OutboxPosition, entry_version, schedule_id, state_version};
+use abide_state_machine::{OutboxPosition, entry_version, read_journal, schedule_id, state_version};
 use abide_types::{InvocationId, QueueId};
 use bytes::Bytes;
 use prost::Message as _;
@@ -38,6 +38,7 @@ const COMMANDS: &[(Propose, u32, usize)] = &[
     (move_to, 6, 3),
     (mutate_entry, 7, 4),
     (change_stream, 8, 4),
+    (continue_failed, 9, 8),
 ];
 
 pub fn random(leader: &Proposer) -> Option<Kind> {
@@ -264,10 +265,11 @@ fn mutate_state(leader: &Proposer) -> Option<Kind> {
 fn mutate_entry(leader: &Proposer) -> Option<Kind> {
     let (_, row) = leader.invocation(|_| true)?;
     let (target, name) = (row.target?, leader.name());
+    let scope = row.concurrency_scope.filter(|_| leader.since(9));
     let large = Bytes::from("large".repeat(2000));
     Some(Kind::MutateEntry(Box::new(state::MutateEntry {
         shared_value: None,
-        service: target.service,
+        service: keys::service_in(scope.as_deref(), &target.service).into_owned(),
         key: target.key?,
         service_kind: target.service_kind,
         name: name.to_owned(),
@@ -286,6 +288,41 @@ fn restart(leader: &Proposer) -> Option<Kind> {
         from: leader.pick(0..row.journal_length)?,
         deployment: row.pinned,
         force: leader.since(8) && leader.one_in(2),
+        ..Default::default()
+    }))
+}
+
+/// A repair or another restart with a plan, which reopens some of the kept steps.
+fn continue_failed(leader: &Proposer) -> Option<Kind> {
+    let (id, row) = leader.invocation(|row| {
+        let outcome = row.outcome.as_ref().and_then(|stored| stored.outcome.as_ref());
+        let has_failed = matches!(outcome, Some(state::outcome::Outcome::Failure(_)));
+        row.status() == Status::Completed && has_failed && row.journal_length > 1 && row.journal_retention_ms > 0
+    })?;
+    let store = &leader.stores[usize::from(leader.partition.0)];
+    let journal = read_journal(store, &id, &row).ok()?;
+    let from = leader.pick(0..row.journal_length)?;
+    let any_id = || leader.any_id().map(Bytes::from).unwrap_or_default();
+    let kept = journal.iter().take(from as usize + 1);
+    let reopened = kept
+        .filter_map(|entry| entry.outline().result_completion())
+        .filter(|_| !leader.one_in(4))
+        .map(|completion| state::ReopenedStep { completion, callee: any_id() });
+    let continuation = state::Continuation {
+        incarnation: row.incarnation - u64::from(leader.one_in(10)),
+        reopened: reopened.collect(),
+        is_repair: !leader.one_in(4),
+        caller: leader.one_of([Bytes::new(), any_id()]),
+        ..Default::default()
+    };
+    let uuid = u128::from(leader.below(u64::MAX)).pow(2).to_be_bytes();
+    Some(Kind::RestartAsNew(state::RestartAsNew {
+        id: id.into(),
+        new_id: InvocationId::new(id.partition_key(), uuid).into(),
+        from,
+        deployment: row.pinned,
+        force: leader.one_in(2),
+        continuation: Some(Box::new(continuation)),
         ..Default::default()
     }))
 }
@@ -418,6 +455,7 @@ fn defer(leader: &Proposer) -> Option<Kind> {
             handler: target.handler,
             retries,
             concurrency_scope: row.concurrency_scope.map(|it| *it),
+            tenant: row.tenant,
             ..Default::default()
         }),
         due: leader.later(),
