@@ -2,4 +2,5 @@
 
 mod data;
 mod interface;
+mod metadata;
 mod rolling;

@@ -162,6 +162,27 @@ async fn an_upgrade_can_be_undone_until_it_is_finalized() {
     users.stop_and_audit().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgraded_cluster_returns_to_release_0_5() {
+    let old = Release { commit: "2b9730d".to_owned() }.programs().path("abide-server");
+    let new = Programs::current().path("abide-server");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let url = |name| format!("file://{}/{name}", folder.path().display());
+    let snapshots = ("ABIDE_WORKER__SNAPSHOTS__DESTINATION".to_owned(), url("snapshots"));
+    let (mut cluster, users) = start(&old, &[snapshots]).await;
+
+    switch(&mut cluster, &users, &new).await;
+    observe::healthy(&cluster).await;
+    cluster.operator(&["backup", "create", "--to", &url("backups")]).await;
+
+    let logged = cluster.output(2).len();
+    switch(&mut cluster, &users, &old).await;
+    assert!(cluster.output(2)[logged..].contains("restored from a snapshot"), "0.5.0 reads the new snapshots");
+    cluster.operator(&["backup", "verify", "--at", &url("backups")]).await;
+    users.stop_and_audit().await;
+    cluster.assert_running();
+}
+
 /// Takes snapshots, and then gives each node another server. The last node is killed and loses its partition stores.
 async fn switch(cluster: &mut Cluster, users: &Clients, server: &Path) {
     observe::eventually("the logs are trimmed", async || {
