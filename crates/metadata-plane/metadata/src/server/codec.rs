@@ -59,6 +59,9 @@ pub(crate) fn membership_from(membership: &pb::Membership) -> Result<Membership,
     if voter_sets.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
+    if voter_sets.iter().any(BTreeSet::is_empty) {
+        return Err(Malformed("membership"));
+    }
     Membership::new(voter_sets, nodes).map_err(|_| Malformed("membership"))
 }
 
@@ -139,5 +142,7 @@ mod tests {
         assert!(log_id_from(&pb::LogId::default()).is_err());
         let lacks_node = pb::Membership { voter_sets: vec![pb::VoterSet { nodes: vec![1, 2] }], nodes: vec![1] };
         assert!(membership_from(&lacks_node).is_err());
+        let lacks_voters = pb::Membership { voter_sets: vec![pb::VoterSet::default()], nodes: vec![1] };
+        assert!(membership_from(&lacks_voters).is_err());
     }
 }

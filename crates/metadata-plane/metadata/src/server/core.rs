@@ -309,7 +309,7 @@ impl Core {
         status.snapshot = metrics.snapshot.map_or(0, |id| id.index);
         status.purged = metrics.purged.map_or(0, |id| id.index);
         status.voters = membership.voter_ids().map(to_node).collect();
-        status.learners = membership.learner_ids().map(to_node).collect();
+        status.learners = membership.non_write_voter_ids().map(to_node).collect();
         status.changing =
             membership.get_joint_config().len() > 1 || metrics.membership_config != metrics.committed_membership_config;
         status.voters.sort();

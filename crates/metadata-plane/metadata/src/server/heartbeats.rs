@@ -18,11 +18,8 @@ use super::core::{Core, Raft};
 use super::replay;
 use crate::options::MetadataOptions;
 
-/// How often a server that starts asks for votes before raft's own timeout applies.
-const FIRST_ELECTIONS: u32 = 3;
-
-/// Returns the heartbeat interval to configure in openraft, which is also its timeout for replies. This is the longest
-/// interval that openraft accepts with the configured election timeout.
+/// Returns the heartbeat interval to configure in openraft, which is also its timeout for replies. Openraft requires it
+/// to be shorter than the election timeout.
 pub(super) fn reply_timeout(options: &MetadataOptions) -> Duration {
     options.election_timeout_min.saturating_sub(options.heartbeat_interval / 2) * 3 / 4
 }
@@ -89,8 +86,11 @@ impl Unconfirmed {
     }
 }
 
-/// Starts a few early elections, so that a cluster has a leader soon after all its servers have restarted. If a leader
+/// Starts early elections, so that a cluster has a leader soon after all its servers have restarted. If a leader
 /// already exists, the other servers refuse the pre-vote, so the attempts do no harm.
+///
+/// After its start, a follower refuses to vote for `election_timeout_max`, in case its leader still runs. The attempts
+/// therefore continue until raft's own timeout applies.
 pub(super) async fn elect_first(core: Arc<Core>, raft: Raft) {
     let state = || {
         let vote = raft.server_metrics().borrow_watched().vote;
@@ -100,7 +100,8 @@ pub(super) async fn elect_first(core: Arc<Core>, raft: Raft) {
     if core.wait_until_checked().await.is_err() || core.is_replaying(&raft) {
         return;
     }
-    for _ in 0..FIRST_ELECTIONS {
+    let end = now() + core.options.election_timeout_max + core.options.election_timeout_min;
+    while now() < end {
         sleep(jittered(core.options.heartbeat_interval, 0.5..3.0)).await;
         if state() != first || raft.is_leader() || raft.trigger().elect(true).await.is_err() {
             return;

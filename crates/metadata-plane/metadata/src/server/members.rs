@@ -107,7 +107,7 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
     let mut data = raft.data_metrics();
     loop {
         applied.borrow_and_update();
-        let leads = core.is_leader();
+        let leads = core.is_leader() && has_applied_own_entry(&core, &raft);
         let mut waits_for_answers = false;
         if leads {
             let lock = core.membership_lock.lock().await;
@@ -138,6 +138,13 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
     }
 }
 
+/// Whether an entry of the current leader is applied. Openraft rejects changes of the membership until one is committed.
+fn has_applied_own_entry(core: &Core, raft: &Raft) -> bool {
+    let leader = raft.server_metrics().borrow_watched().vote.leader_id;
+    let applied = core.shared.read(|state| state.applied);
+    applied.is_some_and(|entry| entry.leader_id == leader)
+}
+
 /// Removes a server from Raft's membership, so that it is added again as a new learner. Returns `false` if the removal
 /// did not complete and must be retried.
 pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
@@ -157,7 +164,7 @@ pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
 fn members(core: &Core, raft: &Raft) -> Members {
     let server = raft.server_metrics().borrow_watched().clone();
     let membership = server.membership_config.membership();
-    let learners: BTreeSet<u64> = membership.learner_ids().collect();
+    let learners: BTreeSet<u64> = membership.non_write_voter_ids().collect();
     let data = raft.data_metrics().borrow_watched().clone();
     let last = data.last_log.map_or(0, |id| id.index);
     let matched = |node: &u64| -> Option<u64> {

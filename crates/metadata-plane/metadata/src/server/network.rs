@@ -11,7 +11,7 @@ use bytes::Bytes;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -109,7 +109,7 @@ pub(crate) fn vote_request_to(rpc: &VoteRequest<RaftTypes>) -> pb::VoteRequest {
     pb::VoteRequest {
         vote: Some(vote_to(&rpc.vote)),
         last: rpc.last_log_id.as_ref().map(log_id_to),
-        leadership_transfer: rpc.leadership_transfer,
+        leadership_transfer: rpc.leadership_transfer_from.is_some(),
     }
 }
 
@@ -121,6 +121,23 @@ fn vote_reply_from(reply: &pb::VoteReply) -> Result<VoteResponse<RaftTypes>, Rpc
     ))
 }
 
+fn append_reply_from(
+    reply: pb::AppendReply,
+    request: &AppendEntriesRequest<RaftTypes>,
+) -> Result<AppendResult<RaftTypes>, Malformed> {
+    use pb::append_reply::Outcome;
+    Ok(match reply.outcome.ok_or(Malformed("reply to an append"))? {
+        Outcome::Done(_) => Ok(request.last_log_id()),
+        Outcome::Partial(partial) => Ok(optional_log_id_from(partial.up_to.as_ref())?),
+        Outcome::Mismatch(_) => {
+            let log_id = request.prev_log_id.ok_or(Malformed("reply to an append"))?;
+            // Without a hint, the leader finds the last common entry by a binary search.
+            Err(AppendError::Conflict { log_id, hint: None })
+        }
+        Outcome::HigherVote(vote) => Err(AppendError::HigherVote(vote_from(Some(&vote))?)),
+    })
+}
+
 impl RaftNetworkV2<RaftTypes> for PeerClient {
     type SnapshotData = Bytes;
 
@@ -128,8 +145,7 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         &mut self,
         rpc: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftTypes>, RpcError> {
-        use pb::append_reply::Outcome;
+    ) -> Result<AppendResult<RaftTypes>, RpcError> {
         let core = self.network.core.upgrade();
         if rpc.entries.is_empty() && core.is_some_and(|core| core.is_silent.load(Relaxed)) {
             return Err(unreachable_peer("the leader has lost its majority"));
@@ -145,19 +161,7 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         };
         let reply: pb::AppendReply =
             self.call(message, timeout, |mut client, request| async move { client.append(request).await }).await?;
-        Ok(match reply.outcome {
-            Some(Outcome::Done(_)) => AppendEntriesResponse::Success,
-            Some(Outcome::Partial(partial)) => {
-                AppendEntriesResponse::PartialSuccess(optional_log_id_from(partial.up_to.as_ref()).map_err(malformed)?)
-            }
-            Some(Outcome::Mismatch(_)) if rpc.prev_log_id.is_some() => AppendEntriesResponse::Conflict,
-            Some(Outcome::HigherVote(vote)) => {
-                AppendEntriesResponse::HigherVote(vote_from(Some(&vote)).map_err(malformed)?)
-            }
-            Some(Outcome::Mismatch(_)) | None => {
-                return Err(malformed(Malformed("reply to an append")));
-            }
-        })
+        append_reply_from(reply, &rpc).map_err(malformed)
     }
 
     async fn vote(

@@ -10,7 +10,7 @@ use abide_types::{Generation, NodeId, ReplicationSpec};
 use bytes::{Bytes, BytesMut};
 use futures::Stream;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -113,9 +113,13 @@ impl Service {
     }
 }
 
-fn vote_request_from(request: &pb::VoteRequest) -> Result<VoteRequest<RaftTypes>, Malformed> {
+fn vote_request_from(request: &pb::VoteRequest, raft: &Raft) -> Result<VoteRequest<RaftTypes>, Malformed> {
     let mut message = VoteRequest::new(vote_from(request.vote.as_ref())?, optional_log_id_from(request.last.as_ref())?);
-    message.leadership_transfer = request.leadership_transfer;
+    if request.leadership_transfer {
+        // Openraft ends only the lease of the leader that a request names. The message names none, and ends any lease.
+        // That is safe, because reads ask a majority instead of relying on the lease.
+        message.leadership_transfer_from = Some(raft.metrics().borrow_watched().vote);
+    }
     Ok(message)
 }
 
@@ -142,13 +146,12 @@ impl pb::raft_server::Raft for Service {
         };
         self.check_sender(&message.vote)?;
         self.check_history(&raft, &message)?;
+        let last = message.last_log_id();
         let outcome = match raft.append_entries(message).await.map_err(stopped)? {
-            AppendEntriesResponse::Success => Outcome::Done(Done {}),
-            AppendEntriesResponse::PartialSuccess(up_to) => {
-                Outcome::Partial(Partial { up_to: up_to.as_ref().map(log_id_to) })
-            }
-            AppendEntriesResponse::Conflict => Outcome::Mismatch(Mismatch {}),
-            AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(vote_to(&vote)),
+            Ok(up_to) if up_to == last => Outcome::Done(Done {}),
+            Ok(up_to) => Outcome::Partial(Partial { up_to: up_to.as_ref().map(log_id_to) }),
+            Err(AppendError::Conflict { .. }) => Outcome::Mismatch(Mismatch {}),
+            Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to(&vote)),
         };
         if !is_outdated && !matches!(outcome, Outcome::HigherVote(_)) {
             self.core.renew_contact();
@@ -158,7 +161,7 @@ impl pb::raft_server::Raft for Service {
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteReply>, Status> {
         let raft = self.raft(&request)?;
-        let message = vote_request_from(request.get_ref()).map_err(malformed)?;
+        let message = vote_request_from(request.get_ref(), &raft).map_err(malformed)?;
         self.check_sender(&message.vote)?;
         let reply = raft.vote(message).await.map_err(stopped)?;
         Ok(Response::new(vote_reply_to(&reply)))
@@ -166,7 +169,7 @@ impl pb::raft_server::Raft for Service {
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteReply>, Status> {
         let raft = self.raft(&request)?;
-        let message = vote_request_from(request.get_ref()).map_err(malformed)?;
+        let message = vote_request_from(request.get_ref(), &raft).map_err(malformed)?;
         self.check_sender(&message.vote)?;
         let reply = raft.pre_vote(message).await.map_err(stopped)?;
         Ok(Response::new(vote_reply_to(&reply)))

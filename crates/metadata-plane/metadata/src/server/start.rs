@@ -173,9 +173,7 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
         replication_lag_threshold: options.snapshot_every.saturating_add(options.entries_kept),
         // Send entries to followers while the leader's own disk is still writing them.
         broadcast_submitted_on_append: Some(true),
-        // Because entries are sent early, a power failure can erase entries on the leader that its followers have
-        // committed. The leader must not write different entries in their place, so it needs a new term after each
-        // restart.
+        // A former leader would start an election at once, without a pre-vote and before its directory is verified.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
         // `heartbeats::run` enables elections once the server may start them.
@@ -185,11 +183,11 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
         // A restored copy of a directory can be too recent for the marks to detect. Let such a follower catch up,
         // although its log has become shorter.
         allow_log_reversion: Some(true),
-        backoff: format!(
+        backoff: Some(format!(
             "{}ms ...{}ms",
             millis(options.retry_pause_min).max(1),
             millis(options.retry_pause_max).max(1)
-        ),
+        )),
         api_channel_size: Some(1024),
         ..Config::default()
     };

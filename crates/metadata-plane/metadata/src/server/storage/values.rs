@@ -253,6 +253,21 @@ mod tests {
     }
 
     #[test]
+    fn a_joint_membership_with_a_learner_is_stable() {
+        let voters = vec![BTreeSet::from([1]), BTreeSet::from([1, 2])];
+        let nodes = BTreeMap::from([1, 2, 300].map(|node| (node, EmptyNode {})));
+        let membership = Membership::new(voters, nodes).unwrap();
+        let last_membership = StoredMembership::new(Some(log_id(6)), membership);
+        let meta = SnapshotMeta { last_log_id: Some(log_id(7)), last_membership };
+        let log_ids: &[u8] = &[1, 3, 2, 7, 1, 3, 2, 6];
+        let voters: &[u8] = &[2, 1, 1, 2, 1, 2];
+        let nodes: &[u8] = &[3, 1, 2, 251, 44, 1];
+        let bytes = [&[2], log_ids, voters, nodes, &[0], &5_u64.to_be_bytes()].concat();
+        assert_eq!(Format::Bincode.applied(&meta, 5).unwrap(), bytes);
+        assert_eq!(read_applied(&bytes).unwrap(), (meta, 5));
+    }
+
+    #[test]
     fn truncated_and_extended_values_are_rejected() {
         let value = Format::Bincode.log_id(&log_id(258)).unwrap();
         assert!(read_log_id(&value[..value.len() - 1]).is_err());
