@@ -110,6 +110,7 @@ fn connector(authority: Option<&Path>) -> Result<TlsConnector, Box<dyn Error>> {
             roots.add(certificate?)?;
         }
     }
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let provider = rustls::crypto::ring::default_provider();
     let config = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()?

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::ValueEnum;
-use rand::Rng;
+use rand::RngExt;
 
 /// The number of keys that [`Workload::Counter`] uses.
 const KEYS: u32 = 1000;
@@ -104,7 +104,7 @@ impl Expected {
 
 impl Workload {
     /// Returns the next call.
-    pub fn call(self, random: &mut impl Rng, parameters: Parameters) -> Call {
+    pub fn call(self, random: &mut impl RngExt, parameters: Parameters) -> Call {
         use Expected::{Count, Number, Text};
         let number = random.random_range(0..1_000_000u64);
         let (sleep, bytes) = (parameters.sleep_ms, parameters.bytes as u64);
@@ -157,7 +157,7 @@ fn document(number: u64, bytes: u64) -> String {
 }
 
 /// Text that JSON ignores.
-fn white_space(random: &mut impl Rng, bytes: usize) -> String {
+fn white_space(random: &mut impl RngExt, bytes: usize) -> String {
     let mut text = vec![0; bytes];
     random.fill_bytes(&mut text);
     for byte in &mut text {

@@ -79,6 +79,7 @@ fn main() -> ExitCode {
 
 fn run(config: Config, load: LoadConfig, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
     // HTTP clients need a default provider. The call fails only if there already is one.
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(abide_node::sizing(&config).worker_threads)

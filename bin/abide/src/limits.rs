@@ -58,7 +58,7 @@ fn named(subject: &str) -> String {
 
 /// Such as `2027-01-31T13:30:00Z (Sun 14:30 CET, in 2h 5m)`, so that the user sees how a time was read.
 fn moment(at: Timestamp) -> String {
-    let local = at.to_zoned(TimeZone::system());
+    let local = at.to_zoned_datetime(TimeZone::system());
     let millis = at.as_millisecond() - Timestamp::now().as_millisecond();
     // A duration was measured from the start of the command.
     let distance = duration(millis.unsigned_abs() + 500);

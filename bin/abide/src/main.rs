@@ -50,6 +50,7 @@ async fn main() -> ExitCode {
     let is_default = |option: &str| matches.value_source(option) == Some(ValueSource::DefaultValue);
     cli.target.use_local_cluster(is_default);
     // The HTTP client requires a provider even without TLS. Another one cannot be installed yet.
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     abide_terminal::use_style(cli.style);
     match run(&cli).await {

@@ -93,6 +93,7 @@ impl Api {
 
     fn build(deadline: Duration, customize: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Api {
         // The client requires a provider even without TLS. Only the first call installs it.
+        #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         // No test needs the authorities of the system, which take long to read.
         let client = reqwest::Client::builder().timeout(deadline).no_proxy().tls_certs_only([]);

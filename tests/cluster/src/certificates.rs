@@ -94,7 +94,11 @@ impl Certificates {
             let certificate = certificate.expect("the authority has a certificate");
             roots.add(certificate).expect("the certificate is valid");
         }
-        let config = rustls::ClientConfig::builder().with_root_certificates(roots);
+        #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
+        let provider = rustls::crypto::ring::default_provider();
+        let config = rustls::ClientConfig::builder_with_provider(provider.into());
+        let config = config.with_safe_default_protocol_versions().expect("ring supports the default versions");
+        let config = config.with_root_certificates(roots);
         TlsConnector::from(Arc::new(config.with_no_client_auth()))
     }
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt as _, stream};
 use http::Method;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::Value;
 use tokio::sync::RwLock;
 use tokio::task::JoinSet;

@@ -2,7 +2,7 @@
 
 use http::Method;
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 
 use crate::cluster::Cluster;
 use crate::observe::{eventually, require};

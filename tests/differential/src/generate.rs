@@ -6,7 +6,7 @@
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::program::{Ending, Failure, How, Never, Operator, Part, Program, Root, Step, Target, Wait};
 

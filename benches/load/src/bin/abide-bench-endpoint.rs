@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng as _};
+use rand::{RngExt, SeedableRng as _};
 use restate_sdk::prelude::*;
 
 /// Serves the handlers for benchmarks.
@@ -128,7 +128,7 @@ fn finish_if_recovered() -> HandlerResult<u64> {
 }
 
 /// Text that LZ4 cannot compress, and that JSON need not escape.
-fn random_text(random: &mut impl Rng, bytes: usize) -> String {
+fn random_text(random: &mut impl RngExt, bytes: usize) -> String {
     const SYMBOLS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";
     let mut text = vec![0; bytes];
     random.fill_bytes(&mut text);

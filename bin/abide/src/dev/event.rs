@@ -123,7 +123,7 @@ impl Event {
             // The first lines are a summary, not an event.
             Self::Ready { .. } => format!("{self}\n"),
             _ => {
-                let now = Timestamp::now().to_zoned(TimeZone::system());
+                let now = Timestamp::now().to_zoned_datetime(TimeZone::system());
                 let hint = self.hint().map(|hint| format!("          hint: {hint}\n"));
                 let hint = hint.unwrap_or_default();
                 format!("{}  {self}\n{hint}", now.strftime("%H:%M:%S"))

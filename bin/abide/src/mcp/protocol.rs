@@ -194,6 +194,7 @@ mod tests {
     use crate::server::Server;
 
     async fn reply(method: &str, params: Value) -> Value {
+        #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let url = "http://127.0.0.1:1".to_owned();
         let target = Target { admin: url.clone(), ingress: url, token: None, cacert: None };

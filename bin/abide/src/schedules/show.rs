@@ -163,7 +163,7 @@ pub(super) fn zone(schedule: &Value) -> TimeZone {
 
 /// Such as `Mon 2027-02-01 09:00:00 CET`.
 pub(super) fn local(at: Timestamp, zone: &TimeZone) -> String {
-    let local = at.to_zoned(zone.clone());
+    let local = at.to_zoned_datetime(zone.clone());
     local.strftime("%a %Y-%m-%d %H:%M:%S %Z").to_string()
 }
 

@@ -102,6 +102,7 @@ fn http(
     headers: HeaderMap,
     rejected: Arc<Mutex<Rejected>>,
 ) -> Result<SpanExporter, Error> {
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

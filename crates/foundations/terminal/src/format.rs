@@ -84,7 +84,7 @@ fn signed(millis: u64) -> SignedDuration {
 
 /// A moment, or its distance from now in `millis`.
 fn at(then: Result<Timestamp, jiff::Error>, millis: u64, format: TimeFormat) -> String {
-    let then = then.map(|then| then.to_zoned(TimeZone::UTC));
+    let then = then.map(|then| then.to_zoned_datetime(TimeZone::UTC));
     match (format, then) {
         (TimeFormat::Iso8601, Ok(then)) => then.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
         (TimeFormat::Rfc2822, Ok(then)) => rfc2822::to_string(&then).unwrap_or_else(|_| duration(millis)),

@@ -31,7 +31,7 @@ pub(crate) fn table_with(
 ) -> String {
     let borders = style::has_borders();
     let mut table = Table::new();
-    table.load_preset(if borders { presets::UTF8_FULL_CONDENSED } else { presets::NOTHING });
+    table.load_style(if borders { presets::UTF8_FULL_CONDENSED } else { presets::NOTHING });
     table.set_header(header.iter().enumerate().map(|(at, name)| cell(at, name)));
     for row in rows {
         table.add_row(row.iter().enumerate().map(|(at, text)| cell(at, text)));

@@ -205,6 +205,7 @@ fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, Certi
 
 /// The algorithms, the fastest cipher for this processor first.
 fn provider() -> CryptoProvider {
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let mut provider = ring::default_provider();
     let fastest =
         if has_aes() { CipherSuite::TLS13_AES_128_GCM_SHA256 } else { CipherSuite::TLS13_CHACHA20_POLY1305_SHA256 };

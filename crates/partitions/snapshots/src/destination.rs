@@ -386,6 +386,7 @@ fn below(prefix: &ObjectPath, path: &str) -> ObjectPath {
 
 fn bucket_of(scheme: &str, bucket: &str, settings: &StoreSettings) -> Result<Arc<dyn ObjectStore>, StoreError> {
     // Keep the provider if the process has already installed one.
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let first_pause =
         settings.retry.initial_interval.min(settings.retry.max_interval).max(std::time::Duration::from_millis(1));

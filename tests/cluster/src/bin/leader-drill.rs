@@ -10,7 +10,7 @@ use abide_test_cluster::under_load::UnderLoad;
 use abide_test_cluster::{Cluster, Load, Options};
 use clap::Parser;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::Value;
 
 /// Leaders have settled when none has moved for this time. Longer than a node's failure timeout.

@@ -1,6 +1,6 @@
 //! The list of attacks. Start at [`Attack::run`].
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::attacker::{Attacker, Outcome};
 

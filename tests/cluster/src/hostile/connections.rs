@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use futures::future::join_all;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};

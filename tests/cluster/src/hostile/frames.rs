@@ -3,7 +3,7 @@
 //! After a preface, both nodes send frames: the length, the kind, the service, a number for the reply, and the payload.
 //! See `crates/foundations/rpc/src/frame.rs`.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::attacker::{Attacker, Outcome};
 use super::targets::Port;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::io::AsyncWriteExt as _;
 
 use super::attacker::{Attacker, Outcome, read, summary as summarize};

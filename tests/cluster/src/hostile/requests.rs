@@ -1,6 +1,6 @@
 //! Attacks with valid HTTP: expensive queries, nested JSON, and wrong tokens. Start at [`Attacker::query`].
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 

@@ -6,7 +6,7 @@ use abide_test_cluster::Clock;
 use abide_test_cluster::under_load::LONGER_THAN_THE_FAILURE_TIMEOUT;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::Plan;
 

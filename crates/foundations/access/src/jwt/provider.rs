@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ::ring::rand::SystemRandom;
-use jsonwebtoken::crypto::{CryptoProvider, JwkUtils, JwtSigner, JwtVerifier};
+use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{ErrorKind, Result, new_error};
 use jsonwebtoken::signature::{Error as SignatureError, Signer, Verifier};
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, EncodingKey};
@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 use ring::signature as ring;
 
 static PROVIDER: CryptoProvider =
-    CryptoProvider { signer_factory, verifier_factory, jwk_utils: JwkUtils::new_unimplemented() };
+    CryptoProvider { signer_factory, verifier_factory, key_utils: KeyUtils::new_unimplemented() };
 
 /// Sets the cryptography of the process. Repetitions have no effect.
 pub(crate) fn install() {
@@ -21,7 +21,7 @@ pub(crate) fn install() {
 fn signer_factory(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>> {
     let signer = match algorithm {
         Algorithm::EdDSA => ed25519_pair(key).map(RingSigner::Ed25519),
-        Algorithm::RS256 => ring::RsaKeyPair::from_der(key.inner()).ok().map(|pair| RingSigner::Rsa(Box::new(pair))),
+        Algorithm::RS256 => ring::RsaKeyPair::from_der(key.as_bytes()).ok().map(|pair| RingSigner::Rsa(Box::new(pair))),
         _ => return Err(new_error(ErrorKind::InvalidAlgorithm)),
     };
     Ok(Box::new(signer.ok_or(ErrorKind::InvalidKeyFormat)?))
@@ -32,11 +32,11 @@ fn signer_factory(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn Jw
 fn ed25519_pair(key: &EncodingKey) -> Option<Arc<ring::Ed25519KeyPair>> {
     static LAST: RwLock<Option<(EncodingKey, Arc<ring::Ed25519KeyPair>)>> = RwLock::new(None);
     if let Some((last, pair)) = &*LAST.read()
-        && last.inner() == key.inner()
+        && last.as_bytes() == key.as_bytes()
     {
         return Some(pair.clone());
     }
-    let pair = Arc::new(ring::Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.inner()).ok()?);
+    let pair = Arc::new(ring::Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.as_bytes()).ok()?);
     *LAST.write() = Some((key.clone(), pair.clone()));
     Some(pair)
 }

@@ -381,6 +381,7 @@ async fn spans_are_exported_over_tls_with_the_certificates_of_the_system() {
     let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     std::fs::write(path, pair.cert.pem()).unwrap();
     let key = pair.signing_key.serialize_der().try_into().unwrap();
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -6,7 +6,7 @@ use abide_types::Timestamp;
 use expect_test::expect;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::{RampPlan, Side};

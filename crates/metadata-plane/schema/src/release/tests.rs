@@ -5,7 +5,7 @@ use std::time::Duration;
 use abide_service_protocol::manifest;
 use abide_types::{InvocationId, PartitionKey};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 
 use super::*;

@@ -40,6 +40,7 @@ struct Aws {
 impl Aws {
     async fn start(self: &Arc<Self>) -> String {
         // Fails if another test of this process has done it.
+        #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -56,6 +56,7 @@ fn server_config(protocols: &[&[u8]]) -> Arc<ServerConfig> {
     let read = |name: &str| std::fs::read(folder.join(name)).unwrap();
     let certificate = CertificateDer::from(read("certificate.der"));
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(read("key.der")));
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -204,6 +205,7 @@ async fn a_certificate_for_another_name_is_rejected() {
 #[tokio::test]
 async fn an_untrusted_certificate_is_rejected() {
     let key = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
+    #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let pkcs8 = PrivatePkcs8KeyDer::from(key.signing_key.serialize_der());
     let config = ServerConfig::builder_with_provider(provider)

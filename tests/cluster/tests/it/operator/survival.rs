@@ -5,7 +5,7 @@ use abide_test_cluster::observe::{self, eventually, require};
 use abide_test_cluster::{Cluster, Options};
 use http::Method;
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use super::{rejects_all, text};

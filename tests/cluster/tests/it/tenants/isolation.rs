@@ -9,7 +9,7 @@ use std::cell::Cell;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 

@@ -7,7 +7,7 @@ use abide_test_differential::interpreter;
 use abide_test_differential::ledger::Ledger;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 /// The rule that holds invocations from time to time.
